@@ -125,7 +125,8 @@ type guardedStore struct {
 	version  func() kv.Version
 }
 
-// Ask implements Store.
+// Ask forwards a request to the wrapped Store. For a user's call, it authorizes both the request
+// and the response.
 func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	c := userCallOf(ctx)
 	if c == nil {

@@ -95,22 +95,22 @@ func refused(what, instead string) error {
 
 const membershipAdvice = "add a node with kvd start --join, and remove one with kvcli decommission"
 
-// MemberAdd implements pb.ClusterServer.
+// MemberAdd implements pb.ClusterServer. It always fails: etcd's API cannot change kvd's nodes.
 func (s *clusterService) MemberAdd(context.Context, *pb.MemberAddRequest) (*pb.MemberAddResponse, error) {
 	return nil, refused("add members", membershipAdvice)
 }
 
-// MemberRemove implements pb.ClusterServer.
+// MemberRemove implements pb.ClusterServer. It always fails: etcd's API cannot change kvd's nodes.
 func (s *clusterService) MemberRemove(context.Context, *pb.MemberRemoveRequest) (*pb.MemberRemoveResponse, error) {
 	return nil, refused("remove members", membershipAdvice)
 }
 
-// MemberUpdate implements pb.ClusterServer.
+// MemberUpdate implements pb.ClusterServer. It always fails: etcd's API cannot change kvd's nodes.
 func (s *clusterService) MemberUpdate(context.Context, *pb.MemberUpdateRequest) (*pb.MemberUpdateResponse, error) {
 	return nil, refused("change members", membershipAdvice)
 }
 
-// MemberPromote implements pb.ClusterServer.
+// MemberPromote implements pb.ClusterServer. It always fails: kvd promotes learners automatically.
 func (s *clusterService) MemberPromote(context.Context, *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	return nil, refused("promote members", "kvd promotes learners automatically")
 }

@@ -137,7 +137,7 @@ type notice struct {
 	oldest                kv.Revision // previous values are compacted for events up to this revision
 	watcher               *watcher    // the recipient of the events
 	own                   bool        // the events slice is not shared, and may be modified
-	behind                bool        // not a message; hands the watcher to the fetcher
+	behind                bool        // not sent; tells the sender to start the watcher's catch-up
 }
 
 func (n *notice) headerBytes() int {
@@ -145,7 +145,8 @@ func (n *notice) headerBytes() int {
 		sizeOfNumber(fieldRevision, uint64(n.revision)) + sizeOfNumber(fieldRaftTerm, n.term)
 }
 
-// EncodedLen implements wire.Encoder.
+// EncodedLen returns the size of the notice as an encoded pb.WatchResponse. It implements
+// wire.Encoder.
 func (n *notice) EncodedLen() int {
 	size := sizeOfBytes(fieldHeader, n.headerBytes()) + sizeOfNumber(fieldWatchID, uint64(n.id)) +
 		sizeOfNumber(fieldCreated, number(n.created)) + sizeOfNumber(fieldCanceled, number(n.canceled)) +
@@ -157,7 +158,7 @@ func (n *notice) EncodedLen() int {
 	return size
 }
 
-// AppendTo implements wire.Encoder.
+// AppendTo appends the notice to b as an encoded pb.WatchResponse. It implements wire.Encoder.
 func (n *notice) AppendTo(b []byte) []byte {
 	b = protowire.AppendVarint(protowire.AppendTag(b, fieldHeader, protowire.BytesType), uint64(n.headerBytes()))
 	b = appendNumber(b, fieldClusterID, n.cluster)

@@ -48,7 +48,7 @@ type hub struct {
 
 	waiters   map[*watcher]struct{} // calls that wait for an event; also indexed in live
 	previous  int                   // number of watchers, live or behind, that requested previous values
-	interrupt func()                // cancels the poll in flight; nil if that requests previous values
+	interrupt func()                // cancels the poll in flight; nil if that poll already fetches previous values
 
 	recent recent
 

@@ -42,7 +42,7 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 	for {
 		leader, hasReplica := o.knownLeader(ctx)
 		pause, timeout := probeEvery, kv.RequestTimeoutDefault
-		if hasReplica { // the replica may learn of a leader before that serves requests
+		if hasReplica { // poll often: a new leader is known before it serves requests
 			pause, timeout = observeEvery, probeEvery
 		}
 		if leader != 0 || m.probe(ctx, o.Store, timeout) {
@@ -54,7 +54,8 @@ func (m *leaderMonitor) run(ctx context.Context, o *Options) {
 	}
 }
 
-// probe arms the alarms, sends a request to the leader, and reports whether it succeeded.
+// probe starts the timers that declare the leader absent and lost, sends a request to the leader,
+// and reports whether it succeeded.
 func (m *leaderMonitor) probe(ctx context.Context, store Store, timeout time.Duration) bool {
 	m.absent.arm()
 	m.lost.arm()

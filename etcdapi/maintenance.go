@@ -131,7 +131,8 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 	return &pb.MoveLeaderResponse{Header: s.server.header(a)}, nil
 }
 
-// Downgrade implements pb.MaintenanceServer.
+// Downgrade implements pb.MaintenanceServer. It always fails: etcd's API cannot change kvd's
+// version.
 func (s *maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
 	return nil, refused("change its version", "see docs/upgrading.md")
 }

@@ -57,7 +57,7 @@ func (c *calls) register(g *grpc.Server) {
 // count runs a call and counts it.
 func (c *calls) count(name string, run func() error) error {
 	m := c.methods[name]
-	if m == nil { // Lock and Election methods have two names; only one is counted
+	if m == nil { // unary Lock and Election calls arrive under recipespb's unregistered names
 		return run()
 	}
 	m.started.Inc()

@@ -145,8 +145,9 @@ func (q queue) held(ctx context.Context, p *queueEntry) (*kv.Response, *kv.KeyVa
 	return a, mine, err
 }
 
-// The leader reserves a page for each read in flight. These limits bound the share of the link to
-// the leader that Lock and Election calls use when thousands of them wake at the same time.
+// The leader reserves a page of memory for each read in flight. These limits keep Lock and Election
+// calls from monopolizing the connection to the leader when thousands of them wake at the same
+// time.
 const (
 	queueReadsMax  = 256
 	queuePageBytes = 64 << 10

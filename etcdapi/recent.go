@@ -11,7 +11,7 @@ import (
 // the hub's mu.
 type recent struct {
 	events  []*event // all events after revision from
-	batches []batch  // partitions events by poll, oldest first
+	batches []batch  // one entry for the events of each poll, oldest first
 	from    kv.Revision
 	bare    kv.Revision // events up to this revision may lack previous values
 	bytes   int

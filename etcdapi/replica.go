@@ -26,7 +26,7 @@ func (o *Options) knownLeader(ctx context.Context) (leader kv.NodeID, ok bool) {
 // storeFunc adapts a function to Store.
 type storeFunc func(context.Context, *kv.Revised) (*kv.Response, *kv.Error)
 
-// Ask implements Store.
+// Ask calls f.
 func (f storeFunc) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	return f(ctx, q)
 }

@@ -67,7 +67,7 @@ func (s space) operations(ops []*pb.RequestOp) ([]kv.Operation, error) {
 		case *pb.RequestOp_RequestRange:
 			out[i].Range = &kv.Range{}
 			s.fillRange(out[i].Range, o.RequestRange)
-			if o.RequestRange.Revision < 0 { // only in a transaction does etcd treat it as a real revision
+			if o.RequestRange.Revision < 0 { // in a transaction, etcd does not read this as "newest"
 				out[i].Range.Revision = kv.RevisionBelowAll
 			}
 		case *pb.RequestOp_RequestPut:

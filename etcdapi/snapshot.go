@@ -115,7 +115,7 @@ func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history
 		return bad
 	}
 	index, term, from := a.Revised.State.Index, a.Term, a.Revised.Compacted
-	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd can only express a gap as a compaction
+	for _, g := range a.Revised.State.Gaps.Between(from, upTo) { // etcd has no gaps: treat them as compacted
 		from = g.To
 	}
 	if !history || from > upTo { // a compaction may have happened after the leases were listed

@@ -11,16 +11,17 @@ import (
 	"github.com/kvd-db/kvd/internal/pace"
 )
 
-// The approximate CPU time of serving a new connection, and of starting or rejecting a waiting call.
+// The approximate CPU time of serving a new connection, and of starting or rejecting a waiting
+// call.
 const (
 	connectionCost = 500 * time.Microsecond
 	callCost       = 300 * time.Microsecond
 )
 
-// throttle spreads out work that arrives in bursts, while the CPUs are busy (rule M7). The work then
-// waits in the clients' sockets, instead of in the run queue ahead of other clients' requests.
+// throttle spreads out work that arrives in bursts, while the CPUs are busy (rule M7). The work
+// then waits in the clients' sockets, instead of in the run queue ahead of other clients' requests.
 type throttle struct {
-	mu   sync.Mutex // held during a rest, so that all callers share one CPU allowance
+	mu   sync.Mutex // held while sleeping, so that all callers share one CPU allowance
 	pace *pace.Pacer
 }
 
@@ -33,8 +34,9 @@ func (t *throttle) spend(cost time.Duration) {
 	t.pace.Spend(cost)
 }
 
-// tap runs on the goroutine that reads a connection, before a call gets its own. It throttles the
-// connections that open waiting calls by the hundred.
+// tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
+// throttles new long-lived calls, such as watches, on a connection that already exceeds its memory
+// allowance, and then authorizes the call.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
 		s.opening.spend(callCost)
@@ -48,7 +50,8 @@ type throttledListener struct {
 	throttle
 }
 
-// Accept implements net.Listener. It rests before it waits, so a lone connection is not delayed.
+// Accept implements net.Listener. It throttles before it waits for a connection, not after, so that
+// a lone connection is not delayed.
 func (l *throttledListener) Accept() (net.Conn, error) {
 	l.spend(connectionCost)
 	return l.Listener.Accept()

@@ -43,7 +43,7 @@ var errNoMemory = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has
 // watchMemory accounts for the memory of watches and waiting calls.
 type watchMemory struct {
 	node    *memory.Budget
-	catchUp *memory.Budget // acquired before node
+	catchUp *memory.Budget // budget for watchers that are behind; charged before the node's
 
 	mu     sync.Mutex
 	claims map[*claim]struct{}

@@ -83,7 +83,7 @@ func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 	h.addresses.registry.Store(&nodes)
 	h.group.Go(func() {
 		err := h.dir.Update(func(s *Store) {
-			newest := *h.addresses.registry.Load() // the goroutines may run in any order
+			newest := *h.addresses.registry.Load() // not nodes: these goroutines may run out of order
 			s.Peers = h.addresses.book.WithAnnounced(newest)
 			s.Address = cmp.Or(addressIn(newest, s.Node), s.Address)
 		})
@@ -114,7 +114,7 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 // relies only on the registry, not on earlier responses or on the store file, and runs until ctx is
 // done.
 func (h *Host) registerAddress(ctx context.Context, r *running) {
-	r.peers.AwaitLink(ctx) // a duplicate process has failed by now
+	r.peers.AwaitLink(ctx) // a second process with this node's ID exits before this returns
 	pause, next, said := registerBackoffMin, time.Now(), ""
 	for sleep(ctx, registerCheckEvery) {
 		before := h.registeredAddress()

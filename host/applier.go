@@ -28,17 +28,17 @@ type applier struct {
 	metrics *applyMetrics
 
 	line overtake.Line[*node.Apply]
-	held atomic.Int64 // bytes in line
+	held atomic.Int64 // size of the applies queued in line
 
 	collects  *queue[*node.CollectTask] // bounded steps of garbage collection
 	collected func(*node.CollectTask)
 
-	plans       *queue[*core.PlanTask] // separate, so that repairs never wait for the disk
+	plans       *queue[*core.PlanTask] // placement planning; own queue, so it never waits for the disk
 	planned     func(*core.PlanTask)
 	measureDisk func() // called every second
 
 	waits  atomic.Bool   // retrying a transient error; the node was notified
-	wanted chan struct{} // flush requests; capacity 1
+	wanted chan struct{} // signals that an engine flush is wanted; capacity 1
 	end    chan struct{}
 	group  sync.WaitGroup
 }
@@ -77,14 +77,15 @@ func (a *applier) run() {
 	}
 }
 
-// apply runs applies and reports them to the event loops. It returns false if the applier must stop.
+// apply runs applies and reports them to the event loops. It returns false if the applier must
+// stop.
 func (a *applier) apply(work []*node.Apply, pause func()) bool {
 	if len(work) == 0 {
 		return true
 	}
 	begun := time.Now()
 	if err := node.RunAppliesInSteps(a.engine, work, a.wait, pause); err != nil {
-		if !a.ended() { // otherwise the next start applies the entries from the log
+		if !a.ended() { // an error during shutdown is harmless: the next start replays the log
 			a.fail(err)
 		}
 		return false
@@ -209,7 +210,7 @@ func (a *applier) reportFlushed() {
 		list = append(list, node.Flushed{Partition: p, Applied: applied})
 	})
 	if err != nil {
-		a.fail(err) // without the full list, no replica's state is known
+		a.fail(err) // it is unknown how far any replica's state is durable
 		return
 	}
 	a.flushed(list)

@@ -60,7 +60,7 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	if r == nil {
 		return nil, h.notRunning()
 	}
-	if req.NodeStatus != nil && req.NodeStatus.Slow { // bypass the loops: they may be the slow part
+	if req.NodeStatus != nil && req.NodeStatus.Slow { // bypass the event loops, which may be what is slow
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
 	if a, err := h.answerStale(ctx, req); a != nil || err != nil {

@@ -17,7 +17,7 @@ type background struct {
 	compactions restStats
 }
 
-// restStats is the state shared by all pacers of one kind of background work.
+// restStats holds the throttling state that is shared by all engine flushes, or by all compactions.
 type restStats struct {
 	share atomic.Uint64 // float64 bits of the latest CPU share; the next file starts with it
 	total atomic.Int64  // total time paused, as a time.Duration
@@ -48,5 +48,5 @@ func (b *background) pace(w mvcc.Background) func() {
 	}
 }
 
-// seconds returns the total time that the work has paused.
+// seconds returns the total time for which throttling has paused this kind of background work.
 func (r *restStats) seconds() float64 { return time.Duration(r.total.Load()).Seconds() }

@@ -338,7 +338,7 @@ func (b *bootstrapper) logProgress(what string) {
 // warnOfMismatch logs a rate-limited warning if, at a first start, a node in --join is unreachable
 // only because its TLS configuration does not match.
 func (b *bootstrapper) warnOfMismatch(address string, err error) {
-	if !errors.As(err, new(*certs.Mismatch)) || b.dir.Current().IsMember() { // a member's links log the mismatch
+	if !errors.As(err, new(*certs.Mismatch)) || b.dir.Current().IsMember() { // once a member, its links log this
 		return
 	}
 	b.mu.Lock()

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Port describes the node's gRPC server and its memory budget, for the services of this module.
+// Port returns the settings with which this module's gRPC services charge their calls to the node's
+// memory budget.
 func (h *Host) Port() admission.Port {
 	return admission.Port{Budget: h.memory, MessageBytes: PeerMessageBytesMax, WindowBytes: streamWindowBytes}
 }
@@ -39,8 +40,8 @@ func (c budgetCollector) Collect(out chan<- prometheus.Metric) {
 	out <- prometheus.MustNewConstMetric(budgetRefused, prometheus.CounterValue, float64(u.Refused))
 }
 
-// shortChecks is the number of consecutive health checks at which memory must be short before that
-// is reported. A few large requests that take turns finish sooner.
+// shortChecks is the number of consecutive health checks that must find the memory budget exhausted
+// before that is reported. A brief queue of large requests clears sooner.
 const shortChecks = 5
 
 // memoryCheck returns a health check that reports a budget that has been exhausted for a while.

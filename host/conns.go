@@ -39,8 +39,8 @@ func divideFiles(files int) fileShares {
 		links:     max(min(rest/4, max(rest/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
 	}
-	// For each undecided connection, another may be receiving its refusal. The same holds for the
-	// admin port.
+	// Undecided connections count twice, because as many again may be open to receive a refusal.
+	// The admin port counts three times: for its served, undecided and refused connections.
 	s.clients = max(rest-rest/6-2*s.undecided-s.spare-s.links-3*s.admin, 8)
 	return s
 }
@@ -89,9 +89,10 @@ func (h *Host) clientPortOptions(s fileShares) mux.Options {
 	return o
 }
 
-// knows reports whether a connection may take a client slot. Until the node has received the list
-// of users, any verified certificate qualifies, because closing those connections would only make
-// them repeat their handshakes. Their calls are still authorized individually.
+// knows reports whether a TLS peer is a known node or user, whose connection is therefore not
+// treated as anonymous. Until the node has received the list of users, any verified certificate
+// qualifies, because closing those connections would only make them repeat their handshakes. Their
+// calls are still authorized individually.
 func (h *Host) knows(p certs.Peer) bool {
 	return h.guard.Knows(p) || p.Name != "" && h.Policy() == nil
 }

@@ -36,7 +36,7 @@ type disk struct {
 
 	line    overtake.Line[diskWork]
 	staging staging
-	held    atomic.Int64 // bytes in line
+	held    atomic.Int64 // size of the work queued in line
 
 	health  diskHealth
 	metrics *diskMetrics
@@ -44,10 +44,11 @@ type disk struct {
 	group   sync.WaitGroup
 }
 
-// diskWork is one item in the disk's queue. Exactly one of append, release and probe is set.
+// diskWork is one item in the log writer's queue. At most one of append, release and probe is set;
+// an empty item only wakes the writer.
 type diskWork struct {
 	append  *replication.Append
-	release uint64 // the given loop needs no segment below this one
+	release uint64 // oldest log segment that the event loop still needs
 	loop    int
 	probe   bool
 }
@@ -65,7 +66,7 @@ func (w diskWork) bytes() (n int64) {
 }
 
 func startDisk(d *disk, probePath string) error {
-	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so idle and busy nodes are comparable
+	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so the latencies are comparable
 	if err != nil {
 		return kv.Errorf(kv.Internal, "cannot open %s: %v", probePath, err)
 	}
@@ -100,8 +101,9 @@ func (d *disk) run() {
 			return
 		}
 		if several {
-			// Runnable writers can add to this batch, which gave 10 to 21% more puts. Yielding before
-			// sends, replies or loop iterations, or spacing out syncs, gave no gain.
+			// Yield so that runnable writers can add to this batch, which raised put throughput by
+			// 10 to 21%. Yielding before sends, replies or loop iterations, or spacing out syncs,
+			// gave no gain.
 			pace.Yield()
 			work = d.work.takeMore(work)
 		}
@@ -208,7 +210,7 @@ func (d *disk) release(segment uint64) bool {
 	switch err := d.log.ReleaseBefore(segment); {
 	case err == nil:
 	case kv.KindOf(err) == kv.DiskFull:
-		d.becameFull(err) // the release is repeated with the next segment
+		d.becameFull(err) // deleting old segments is retried with the next segment
 	default:
 		d.fail(err)
 		return false
@@ -236,7 +238,7 @@ func (d *disk) probe() bool {
 func (d *disk) prepare() {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	ready := uint64(0) // segment whose successor is prepared
+	ready := uint64(0) // log segment for which the next one is already prepared
 	for {
 		if s := d.log.Stats().Segment; s != ready {
 			if err := d.log.PrepareNext(); err == nil {

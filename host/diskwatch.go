@@ -24,8 +24,8 @@ const (
 const (
 	paceSlack    = 16
 	paceSlackMax = 16 * time.Second
-	// For paceAfter after a write of at least paceAfterBytes, other writes get the same allowance,
-	// because the engine then writes the same data again.
+	// For paceAfter after a write of at least paceAfterBytes, other writes get as much time as that
+	// write before they count as stalled, because the engine then writes the same data again.
 	paceAfter        = 10 * time.Second
 	paceAfterBytes   = 16 << 20
 	paceBytesMin     = 1 << 20 // smaller writes measure sync latency, not throughput
@@ -38,13 +38,13 @@ const (
 type diskHealth struct {
 	started  time.Time
 	writing  atomic.Pointer[writing] // write in progress, or nil
-	lastSync atomic.Int64            // a time.Duration
-	full     atomic.Bool             // set by a write that found no space, until the reserve is restored
-	fullAt   atomic.Int64            // time of the last such write, as a time.Duration
-	retry    time.Duration           // interval between attempts to restore the reserve
+	lastSync atomic.Int64            // time of the last successful sync, as a time.Duration
+	full     atomic.Bool             // set when the disk fills up, until the reserve file is recreated
+	fullAt   atomic.Int64            // when a write last found the disk full, as a time.Duration
+	retry    time.Duration           // interval between attempts to recreate the reserve file
 	pace     float64                 // recent throughput in bytes per second; writer only
 	large    int64                   // size of the latest large write; writer only
-	largeAt  time.Duration           // completion time of that write
+	largeAt  time.Duration           // when the latest large write completed
 	stalled  bool                    // still writing the backlog of a stall; writer only
 	segment  uint64                  // newest segment reported to the loops; writer only
 
@@ -92,8 +92,8 @@ func (h *diskHealth) allowedTime(bytes int64) time.Duration {
 }
 
 // end records the completion of a write and returns its duration. Only a successful sync updates
-// the throughput estimate. A stalled write, and the large writes that drain its backlog, raise no
-// allowance; otherwise the next stall would go unnoticed.
+// the throughput estimate. A stalled write, and the large writes that drain its backlog, do not
+// extend the time allowed for later writes; otherwise the next stall would go unnoticed.
 func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.writing.Store(nil)
 	now := h.now()
@@ -102,7 +102,7 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 	h.meter.End(kv.Instant(now), synced)
 	h.mu.Unlock()
 	large := w.bytes >= paceAfterBytes
-	hung := took > h.allowedTime(w.bytes) // ignores the allowance from earlier large writes
+	hung := took > h.allowedTime(w.bytes) // without the extra time granted after a large write
 	h.stalled = hung || h.stalled && large
 	if large && !h.stalled {
 		h.large, h.largeAt = w.bytes, now

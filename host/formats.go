@@ -5,8 +5,9 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 )
 
-// Store is the content of the file DATA/store: the identity of a node (StoreID, Nonce, Cluster, Node
-// and Incarnation), the nodes that it knows, and the cluster version that it is marked for.
+// Store is the content of the file DATA/store: the identity of a node (StoreID, Nonce, Cluster,
+// Node and Incarnation), the nodes that it knows, and the minimum version that a program must
+// support to open the directory.
 type Store = datadir.Store
 
 const (

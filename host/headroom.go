@@ -51,7 +51,7 @@ func (h *Host) measureRoom(r *running) (least *diskUse) {
 		}
 		u := &diskUse{headroom: h.options.Storage.headroom(total)}
 		if u.room = max(free-pending-u.headroom, 0); r.disk.health.full.Load() {
-			u.room = 0 // the free bytes come from the released reserve
+			u.room = 0 // any free space comes only from deleting the reserve file
 		}
 		if least == nil || u.room < least.room {
 			least = u

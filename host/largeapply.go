@@ -9,8 +9,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// largeApplyBytes is the size from which other partitions overtake an apply (rule S16). Below it, the
-// apply takes about as long as a few syncs of the log.
+// largeApplyBytes is the size from which a batch of committed entries is applied in steps, so that
+// other partitions can overtake it (rule S16). A smaller batch takes about as long as a few syncs
+// of the log.
 const largeApplyBytes = 8 << 20
 
 func classifyApply(a *node.Apply) (overtake.Kind, kv.PartitionID) { return a.Order(largeApplyBytes) }
@@ -21,9 +22,9 @@ func (a *applier) admit(work []*node.Apply) []*node.Apply {
 	return work
 }
 
-// applyLarge runs the large applies that are due, and the work that waited for them. Between their
-// steps it runs the applies of other partitions, on the same goroutine. It returns false if the
-// applier must stop.
+// applyLarge applies the queued batches of at least largeApplyBytes, and the work that waited for
+// them. It applies them in steps, and between steps applies the entries of other partitions on the
+// same goroutine. It returns false if the applier must stop.
 func (a *applier) applyLarge() bool {
 	for large, due := a.line.Start(); due; large, due = a.line.Start() {
 		ok := true
@@ -50,5 +51,5 @@ func (a *applier) applyLarge() bool {
 	return true
 }
 
-// load returns the bytes that wait for the engine or are being applied.
+// load returns the size of the committed entries that are queued for the engine or being applied.
 func (a *applier) load() int64 { return a.work.load() + a.held.Load() }

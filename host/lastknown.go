@@ -34,8 +34,9 @@ const (
 	lastKnownVersion kv.Version = 9
 )
 
-// replicaTimeSlack is how far the time of an up-to-date replica of the core can trail the newest
-// timestamp. The replica's time advances only when the oracle extends its bound.
+// replicaTimeSlack is how far the timestamp stored in an up-to-date replica of the core can trail
+// the newest allocated one. The stored one advances only when the timestamp oracle reserves a new
+// range.
 const replicaTimeSlack = 3 * time.Second
 
 // clusterRecord is the status and topology that the core's leader reported at one time. It is
@@ -69,7 +70,7 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 	if err == nil {
 		err = os.Rename(path+".new", path)
 	}
-	if err != nil { // the log and the engine report a full or failing disk
+	if err != nil { // not logged: the log and the engine already report disk problems
 		_ = os.Remove(path + ".new")
 	}
 }

@@ -322,7 +322,7 @@ func (l *loop) send(e *node.Effects) {
 		s := &e.Sends[i]
 		if s.Guard != nil {
 			if fresh == 0 {
-				fresh = l.clock.Now() // check the lease after the iteration that used it (L17)
+				fresh = l.clock.Now() // check the leader's lease against a fresh clock reading (L17)
 			}
 			if !s.Guard.Holds(fresh) {
 				continue
@@ -337,7 +337,7 @@ func (l *loop) send(e *node.Effects) {
 			continue
 		}
 		l.executors.peers.Send(p, &s.Message)
-		if !slices.Contains(touched, p) { // there are few peers
+		if !slices.Contains(touched, p) { // linear search, because there are few peers
 			touched = append(touched, p)
 		}
 	}

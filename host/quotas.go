@@ -33,8 +33,8 @@ type quota struct {
 	kv.Quota
 	name     string
 	admitted *atomic.Int64 // total bytes admitted by this node
-	counted  int64         // part of admitted that Bytes already includes
-	mark     int64         // value of admitted at markedAt; the next value of counted
+	counted  int64         // part of admitted that the core's usage figure already includes
+	mark     int64         // value of admitted at markedAt; later becomes counted
 	markedAt time.Time
 }
 
@@ -84,7 +84,7 @@ func (q *quotas) admit(r *kv.Request) *kv.Error {
 		}
 	}
 	for _, g := range all {
-		if r.Prepare == nil { // a prepare is counted as part of its commit
+		if r.Prepare == nil { // a Prepare's bytes are already counted with its commit
 			g.quota.admitted.Add(g.bytes)
 		}
 	}

@@ -224,7 +224,7 @@ func (w *worker) run(r *readers) {
 			if reply, ok := x.read.Finish(fresh); ok {
 				d.back, d.charge = false, nil
 				if id, _ := x.recipient(); id == nil {
-					x.charge.Release() // a local caller needs the memory for its own charge
+					x.charge.Release() // release first: a caller on this node charges the response again
 				}
 				x.request.answer(reply.Response, reply.Err)
 				x.charge.Release()

@@ -14,7 +14,7 @@ import (
 // Other reads fail, because an event loop is waiting for them.
 type readMeter struct {
 	budget *memory.Budget
-	charge *memory.Charge // nil until the read exceeds free
+	charge *memory.Charge // nil until the read retains more than the free allowance
 	urgent bool
 	free   int64 // bytes allowed without a charge
 	credit memory.Credited
@@ -44,10 +44,11 @@ func (w *readWork) recipient() (id any, held int64) {
 	return nil, 0
 }
 
-// Keep implements mvcc.Meter.
+// Keep charges the memory budget for the total bytes of rows that the read retains so far. An error
+// aborts the read. It implements mvcc.Meter.
 func (m *readMeter) Keep(total int) error {
 	if err := m.cover(memory.RowCost(total)); err != nil {
-		m.want = min(4*m.want, m.budget.Max()) // the final size of the read is unknown
+		m.want = min(4*m.want, m.budget.Max()) // wait for extra, since the final size is unknown
 		return err
 	}
 	return nil
@@ -97,8 +98,8 @@ func (m *readMeter) end(x *readWork) bool {
 	return m.want == 0 || m.urgent
 }
 
-// prepareRead records the memory credit of a read's caller. It also releases the charge for an
-// earlier read of the same request, whose result this read replaces.
+// prepareRead lets a read use the memory that its caller on this node has already reserved. It also
+// releases the charge for an earlier read of the same request, whose result this read replaces.
 func (t *requestTable) prepareRead(w *readWork) {
 	r := t.get(uint64(w.read.Task.Request))
 	if r == nil || r.submission == nil {

@@ -153,7 +153,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	if c.commits, c.silent, err = c.askLeaders(ctx, a.Topology); err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to report which leaders are live: %v", err)
 	}
-	own, err := c.running.nodeStatus() // queried last, so it can have reached the leaders' indexes
+	own, err := c.running.nodeStatus() // last, so that replicas have time to reach the leaders' commit indexes
 	if err != nil {
 		return err.Error()
 	}
@@ -173,7 +173,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	case len(lacks) > 0:
 		c.incompleteAt = time.Now()
 		return summary(lacks)
-	case listed == "": // arrives with the core's replica or after the first report
+	case listed == "": // the node registry has not arrived from the core yet
 		return "waiting for the cluster's registry"
 	case c.running.clock.Now() < c.running.votesFrom: // a stopping node could not transfer leadership here yet
 		return "waiting until this node may vote again after its restart"
@@ -212,7 +212,7 @@ func (c *readinessCheck) askLeaders(ctx context.Context, t *kv.Topology) (map[kv
 			}
 		}
 	}
-	if len(silent) == 0 || c.host.options.Admin == nil { // without Admin, other nodes can never be queried
+	if len(silent) == 0 || c.host.options.Admin == nil { // without Options.Admin, no other node can be queried
 		return commits, nil, nil
 	}
 	a, err := c.host.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})

@@ -188,7 +188,7 @@ func (s *Survivor) rewrite(plan *recovery.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err = s.dir.Update(func(st *Store) { st.Incarnation++ }); err == nil { // see wal.Options.Run
+	if err = s.dir.Update(func(st *Store) { st.Incarnation++ }); err == nil { // required before the first log write
 		stopped.Engine, err = mvcc.Open(s.engineOptions())
 	}
 	if err == nil {

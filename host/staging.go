@@ -8,16 +8,17 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// staging is the large append that is being written ahead, while the log writer serves the other
-// partitions (rule S15).
+// staging is a large log append that is being written into the next segment in the background,
+// while the log writer serves the other partitions (rule S15).
 type staging struct {
 	work   diskWork
 	staged *wal.Staged
-	filled chan struct{} // closed when Fill has returned
+	filled chan struct{} // closed once the background write of the data has finished
 }
 
-// classify orders the log writer's work. A release waits for all earlier appends, because one of
-// them may have moved a partition's state out of the released segments.
+// classify returns what an item of the log writer's queue must wait for, and its partition. A
+// request to delete old segments waits for all earlier appends, because one of them may have moved
+// a partition's state out of those segments.
 func (d *disk) classify(w diskWork) (overtake.Kind, kv.PartitionID) {
 	switch {
 	case w.release != 0:
@@ -30,8 +31,9 @@ func (d *disk) classify(w diskWork) (overtake.Kind, kv.PartitionID) {
 	return overtake.Small, w.append.Partition()
 }
 
-// advance writes the staged append if it is filled, then the work that waited for it, and stages
-// the next one. With drain it waits until no work is held. It returns false if the disk has failed.
+// advance completes the large append once its background write has finished, writes the work that
+// waited for it, and starts the next large append. If drain is set, it blocks until no large append
+// is left. It returns false if the disk has failed.
 func (d *disk) advance(drain bool) bool {
 	defer func() { d.held.Store(d.line.Bytes()) }()
 	for d.line.Busy() {
@@ -61,7 +63,7 @@ func (d *disk) stage(w diskWork) {
 	d.group.Go(func() {
 		s.staged.Fill(pace.Bulk(pace.Sleeper(d.end)).Pause)
 		close(s.filled)
-		d.work.put(diskWork{}) // wakes the writer
+		d.work.put(diskWork{}) // an empty item wakes the log writer
 	})
 }
 
@@ -74,5 +76,5 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
-// load returns the bytes that wait for the log or are being written.
+// load returns the bytes that are queued for the log or being written.
 func (d *disk) load() int64 { return d.work.load() + d.held.Load() }

@@ -20,7 +20,7 @@ const usageEvery = 500 * time.Millisecond
 type usage struct {
 	at    kv.Instant    // time of the last measurement
 	cpu   time.Duration // CPU time of the process at that time
-	awake time.Duration // busy time of the loop between at and woke
+	awake time.Duration // time the loop worked from the last measurement until it last woke
 	woke  time.Time     // when the loop last woke up
 	limit string        // path of the cgroup's CPU limit file
 }

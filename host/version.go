@@ -8,9 +8,9 @@ import (
 // Version returns the cluster version as known to this node.
 func (h *Host) Version() kv.Version { return h.dir.Current().Version() }
 
-// markVersions durably records the cluster's versions in the store and then notifies the loops.
-// From then on, the node exchanges no messages with peers that do not support the version that the
-// store is marked for.
+// markVersions durably records the cluster version, and the minimum version that programs must
+// support, in the store file. It then notifies the event loops. From then on, the node exchanges no
+// messages with peers that do not support that minimum.
 func (h *Host) markVersions(r *running, v node.Versions) error {
 	was := h.dir.Current().Versions
 	now := was.Join(v)

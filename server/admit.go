@@ -81,8 +81,9 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	if err := s.guard.Refused(rights.Request(q, p.Revisioned)); err != nil {
 		return p, err
 	}
-	// A client's early Prepare is only an optimization (rule H10), so the commit proceeds if it is
-	// rejected. If it named a nonexistent anchor, its locks could never be resolved.
+	// A Prepare that a client sends directly is only an optimization (rule H10), so the commit
+	// proceeds if it is rejected. If it named a nonexistent anchor, the partition that decides the
+	// outcome, its locks could never be resolved.
 	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
 		return p, kv.Errorf(kv.Unavailable, "this node cannot confirm that partition %d holds the anchor key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}

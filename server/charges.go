@@ -71,7 +71,8 @@ func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
 	return u.charge.Wait(ctx, m.stream, cost)
 }
 
-// Admit implements wire.Meter.
+// Admit waits for the memory of a large message before its body is read. It returns false, and
+// records the error, if the body must be skipped. It implements wire.Meter.
 func (m meter) Admit(bytes int) bool {
 	ctx, cancel := context.WithTimeout(m.ended, memory.WaitMax)
 	defer cancel()
@@ -79,7 +80,9 @@ func (m meter) Admit(bytes int) bool {
 	return m.stream.receiver.upload.refusal == nil
 }
 
-// Received implements wire.Meter. An upload yields to other work while the CPUs are busy.
+// Received is called after each chunk of a large message is read. It throttles the upload while the
+// CPUs are busy, and returns false if the client has stalled and must be disconnected. It
+// implements wire.Meter.
 func (m meter) Received(step, length int, took time.Duration) bool {
 	u := &m.stream.receiver.upload
 	if u.pace == nil {
@@ -145,5 +148,6 @@ func (s *stream) release(c *charges) {
 	}
 }
 
-// Connection implements memory.Recipient.
+// Connection returns the request's stream and the bytes charged for that stream. It implements
+// memory.Recipient.
 func (o *streamRequest) Connection() (id any, held int64) { return o.stream, o.stream.held.Load() }

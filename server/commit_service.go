@@ -206,7 +206,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	}
 	p, err := svc.permit(ctx, &c.Op.Request)
 	switch {
-	case err != nil && name != nil && len(q.Writes) > 0: // the caller may have sent this commit before
+	case err != nil && name != nil && len(q.Writes) > 0: // an earlier attempt may have committed
 		return nil, wire.Status(access.Unsure(err), protoadapt.MessageV1Of(name))
 	case err != nil:
 		return nil, wire.Status(err)

@@ -56,7 +56,7 @@ func (g *grpcTransport) Recv(m meter) ([]byte, error) {
 }
 
 func (g *grpcTransport) Send(batch []byte) error {
-	g.reply.Frames = batch // encoded before Send returns
+	g.reply.Frames = batch // reusable, because Send encodes it before returning
 	return g.stream.Send(&g.reply)
 }
 
@@ -172,7 +172,7 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	if caller := svc.server.guard.CallerOf(ctx); wholeIndex(m) && !caller.Rights().All() {
 		return sendEntries(svc.server.router.Scan(ctx, q), ks, caller, out)
 	}
-	p, err := svc.permit(ctx, &kv.Request{Scan: &kv.Scan{Span: q.Spans()[0]}}) // grants are the same in all buckets
+	p, err := svc.permit(ctx, &kv.Request{Scan: &kv.Scan{Span: q.Spans()[0]}}) // one hash bucket stands for all
 	if err != nil {
 		return wire.Status(err)
 	}

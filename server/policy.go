@@ -57,7 +57,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
 		case <-time.After(pause):
 		}
 		pause = policyInterval
-		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // the first release has no users
+		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry
 		}

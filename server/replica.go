@@ -45,5 +45,5 @@ func (s *Server) submit(ctx context.Context, q *kv.Request) (*kv.Response, *kv.E
 // replyChannel receives the reply to one submission.
 type replyChannel chan reply
 
-// Answer implements kv.Caller.
+// Answer sends the backend's reply on the channel. It implements kv.Caller.
 func (c replyChannel) Answer(a *kv.Response, err *kv.Error) { c <- reply{response: a, err: err} }

@@ -252,7 +252,7 @@ func (s *stream) joinGroup(o *streamRequest, more bool) {
 
 func (s *stream) newRequest(id uint64) *streamRequest {
 	var o *streamRequest
-	if s.receiver.upload.admitted() { // a slab would keep the large body alive after the reply
+	if s.receiver.upload.admitted() { // a shared allocation would keep the large body alive
 		o = new(streamRequest)
 	} else {
 		if len(s.receiver.slab) == 0 {
@@ -333,7 +333,8 @@ func (o *streamRequest) groupComplete() bool {
 	return o.group.groupLeft <= 0
 }
 
-// Answer implements kv.Caller.
+// Answer queues the backend's reply for the sending goroutine, or discards it if the client no
+// longer waits for it. It implements kv.Caller.
 func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	s := o.stream
 	s.chargeResponse(o, a)
@@ -356,7 +357,7 @@ func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 // replyWithError queues an error reply that does not come from the backend.
 func (s *stream) replyWithError(id uint64, err *kv.Error) {
 	s.mu.Lock()
-	s.inFlight.active++ // until the reply is sent
+	s.inFlight.active++ // counts as in flight until the reply is sent
 	s.inFlight.ready = append(s.inFlight.ready, reply{id: id, err: err})
 	s.mu.Unlock()
 	s.wakeSender()

@@ -71,7 +71,7 @@ func (d *demo) killDuringImport(ctx context.Context, done chan error) error {
 		case err := <-done:
 			done <- err
 			if err != nil {
-				return nil // the caller reports it
+				return nil // the caller reads the error from done
 			}
 			d.report("the import finished before a node could be killed")
 			return nil

@@ -51,7 +51,7 @@ func (l *layers) applyMemoryLimit() error {
 	}
 	limit, err := kv.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil || limit == 0 {
-		return nil // build reports an invalid limit
+		return nil // an invalid limit is reported later, by layers.build
 	}
 	limit -= min(budgetMin, limit/2)
 	smaller := map[string]any{}

@@ -23,14 +23,14 @@ type conn struct {
 	socket   net.Conn
 	listener *Listener
 	peer     certs.Peer
-	protocol string // Calls or a magic; initially Undecided
+	protocol string // Calls, or a key of Protocols; initially Undecided
 	first    []byte // sniffed bytes that Read must return first
 
 	provisional atomic.Bool
 	refused     atomic.Bool
 	inPreface   atomic.Bool
 	ended       atomic.Bool
-	ending      *timeout // closes a provisional connection
+	ending      *timeout // closes the connection unless it is admitted in time
 	anonymous   bool
 	read        int           // bytes read while anonymous
 	decided     chan struct{} // closed once the connection is admitted or closed

@@ -79,7 +79,7 @@ type Options struct {
 // cannot collide.
 const (
 	Undecided = "undecided"
-	Calls     = "calls"     // returned by Accept
+	Calls     = "calls"     // within the limit and returned by Accept; normally gRPC
 	Spare     = "spare"     // returned by Accept, but beyond the limit for Calls
 	Anonymous = "anonymous" // served provisionally, in any protocol, until it authenticates
 	Refused   = "refused"

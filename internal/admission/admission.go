@@ -1,5 +1,6 @@
-// Package admission charges the calls of a gRPC server to the node's memory budget: the call itself,
-// its request before it is read, and its response until the transport has sent it.
+// Package admission charges the calls of a gRPC server to the node's memory budget. It charges each
+// call's fixed overhead, its request before the body is read, and its response until the transport
+// has sent it.
 package admission
 
 import (
@@ -18,25 +19,30 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// callBytes is the memory of a call in flight: a goroutine's stack, the stream and its contexts.
+// callBytes is the fixed memory overhead of a call in flight: a goroutine's stack, the stream and
+// its contexts.
 const callBytes = 16 << 10
 
-// Port describes a gRPC server. The server must use the codec of wire.ServerOptions.
+// Port configures how the calls of one gRPC server are charged to a memory budget. The server must
+// use the codec of wire.ServerOptions.
 type Port struct {
 	Budget *memory.Budget
-	// MessageBytes and WindowBytes are the server's largest request and its stream window. gRPC
-	// buffers up to a window of a request that waits.
+	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
+	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int
-	// Status translates a refusal for the port's clients.
+	// Status converts a rejection by the budget to the gRPC error that this server's clients
+	// expect.
 	Status func(*kv.Error) error
-	// Exempt has the full names of the methods that are not charged beyond the reading of a unary request,
-	// such as those that wait indefinitely and charge for themselves.
+	// Exempt lists, by full name, the methods that are charged only while a unary request is being
+	// read. Examples are methods that wait indefinitely and do their own accounting.
 	Exempt map[string]bool
-	// Pages is, by full name, the memory of the streaming methods that send pages until they are done.
+	// Pages maps the full name of each method that streams a paginated result to the bytes reserved
+	// for the duration of a call.
 	Pages map[string]int64
 }
 
-// Registrar returns a registrar whose services are charged.
+// Registrar wraps r so that the calls of all services registered through it are charged to the
+// memory budget.
 func (p *Port) Registrar(r grpc.ServiceRegistrar) grpc.ServiceRegistrar {
 	if p.Budget == nil {
 		return r
@@ -49,7 +55,8 @@ type registrar struct {
 	next grpc.ServiceRegistrar
 }
 
-// RegisterService implements grpc.ServiceRegistrar.
+// RegisterService registers a service after wrapping its handlers, so that their calls are charged
+// to the memory budget.
 func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	d := *desc
 	d.Methods, d.Streams = nil, nil
@@ -66,7 +73,8 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 	r.next.RegisterService(&d, service)
 }
 
-// clientOf identifies the connection of a call.
+// clientOf returns the local address of a call's connection. With a mux.Listener, that address
+// identifies the connection.
 func clientOf(ctx context.Context) net.Addr {
 	if p, ok := peer.FromContext(ctx); ok {
 		return p.LocalAddr
@@ -74,7 +82,7 @@ func clientOf(ctx context.Context) net.Addr {
 	return nil
 }
 
-// call is one unary call.
+// call holds the memory charges and the handler of one unary gRPC call.
 type call struct {
 	memory.Call
 	port        *Port
@@ -107,11 +115,11 @@ func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler
 	}
 }
 
-// trackedBytesMin is the charge from which a response is followed through the transport. Shorter ones
-// fit the smallest window that a client can have, and leave at once.
+// trackedBytesMin is the charge above which a response stays charged until the transport has sent
+// it. Smaller responses fit in any client's flow-control window and are sent immediately.
 const trackedBytesMin = 64 << 10
 
-// decode reads the request, once there is memory for it.
+// decode charges the memory budget for the request, waiting if necessary, and then reads it.
 func (c *call) decode(request any) error {
 	err := c.port.Receive(c.Context, request, func(bytes int) *kv.Error {
 		cost := memory.BodyCopies * int64(bytes)
@@ -129,8 +137,9 @@ func (c *call) decode(request any) error {
 	return err
 }
 
-// Queue runs a wait for the memory of a request. Meanwhile the call, and what gRPC buffers of the
-// request, count as standing memory: however many wait, small calls find room.
+// Queue calls wait, which waits for the memory of a request of the given size, with a timeout of
+// memory.WaitMax. Meanwhile the call and the part of the request that gRPC buffers are charged to
+// class memory.Standing, so that waiting calls never use up the memory reserved for small ones.
 func (p *Port) Queue(ctx context.Context, bytes int, wait func(context.Context) *kv.Error) *kv.Error {
 	if err := p.Budget.Check(memory.BodyCopies * int64(bytes)); err != nil {
 		return err
@@ -145,7 +154,8 @@ func (p *Port) Queue(ctx context.Context, bytes int, wait func(context.Context) 
 	return wait(ctx)
 }
 
-// intercept puts run behind the server's own interceptor, which then sees a call only once.
+// intercept calls run inside the server's own interceptor, so that the interceptor sees a call only
+// once even if run restarts the handler.
 func (c *call) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if c.handler = handler; c.interceptor == nil {
 		return c.run(ctx, request)
@@ -153,7 +163,8 @@ func (c *call) intercept(ctx context.Context, request any, info *grpc.UnaryServe
 	return c.interceptor(ctx, request, info, c.run)
 }
 
-// run runs the handler until its responses have fitted the budget.
+// run calls the handler. If that fails because its responses exceeded the memory budget, run waits
+// for enough memory and calls it again.
 func (c *call) run(ctx context.Context, request any) (any, error) {
 	for {
 		response, err := c.handler(ctx, request)
@@ -190,13 +201,14 @@ func (p *Port) stream(handler grpc.StreamHandler, pages int64) grpc.StreamHandle
 	}
 }
 
-// pagedStream is a stream that holds bulk memory, so its client has to keep reading.
+// pagedStream is a stream that holds memory for its pages. Its client is disconnected if it stops
+// reading while others wait for memory.
 type pagedStream struct {
 	grpc.ServerStream
 	port *Port
 }
 
-// SendMsg implements grpc.ServerStream.
+// SendMsg sends a message, and disconnects the client if it stalls while others wait for memory.
 func (s pagedStream) SendMsg(m any) error {
 	defer s.port.watch(s.Context(), 0, func() {}).finish()
 	return s.ServerStream.SendMsg(m)

@@ -18,22 +18,24 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// rawStream is the part of grpc-go's server stream that reads a message in two steps. gRPC has no
-// public hook between a message's length and its body, and RecvMsg opens the window for all of the
-// body. Every test of this package fails if a new release of gRPC drops these methods.
+// rawStream is the part of grpc-go's server stream that reads a message's header and body
+// separately. gRPC has no public hook between the two, and RecvMsg opens the flow-control window
+// for the whole body. Every test of this package fails if a new release of gRPC drops these
+// methods.
 type rawStream interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
 }
 
-// Receive reads the next message of a call in place of RecvMsg. admit gets its length first, and may
-// wait or refuse. The error is io.EOF if the client has closed its side.
+// Receive reads the next message of a call, in place of RecvMsg. Before reading the body, it passes
+// the length to admit, which may wait for memory or reject the message. The error is io.EOF if the
+// client has closed its side.
 func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *kv.Error) error {
 	s, ok := grpc.ServerTransportStreamFromContext(ctx).(rawStream)
 	if !ok {
 		return status.Error(codes.Internal, "this build of gRPC cannot read a message in two steps: report this")
 	}
-	var header [5]byte // a flag for compression, and the length
+	var header [5]byte // gRPC's message prefix: a compression flag and the length
 	if err := s.ReadMessageHeader(header[:]); err != nil {
 		return err
 	}
@@ -63,18 +65,20 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 	return nil
 }
 
-// lookEvery is how often a transfer is checked for a stall, and for a connection that has ended.
+// lookEvery is the interval at which a message in transit is checked for a stalled client or a
+// closed connection.
 const lookEvery = time.Second
 
-// transfer is a message on its way to or from a client, for which memory is held.
+// transfer tracks a message that is being sent to or received from a client while memory is charged
+// for it.
 type transfer struct {
 	mu    sync.Mutex
-	timer *time.Timer // nil once it has finished
+	timer *time.Timer // schedules the next stall check; nil after finish
 	done  func()
 }
 
-// watch follows a transfer until finish is called or the connection ends, and then calls done. It
-// ends the connection of a client that stalls while others wait for memory.
+// watch monitors a message in transit until finish is called or the connection closes, and then
+// calls done. It disconnects a client that stalls while others wait for memory.
 func (p *Port) watch(ctx context.Context, bytes int64, done func()) *transfer {
 	t, began := &transfer{done: done}, time.Now()
 	conn := clientOf(ctx)

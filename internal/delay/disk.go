@@ -7,17 +7,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Times describes how long a disk has lately needed for its writes.
+// Times summarizes the recent write latencies of a disk.
 type Times struct {
-	// Median is the median of the last few syncs.
+	// Median is the median duration of the last few synced writes.
 	Median time.Duration
-	// Pending is the age of the write in flight, or 0.
+	// Pending is how long the write in flight has taken beyond the allowance for its size, or 0.
 	Pending time.Duration
-	// Recent is the longest write of the last two or three seconds, including the one in flight. It
-	// predicts how long a vote or a commit has to wait right now.
+	// Recent is the longest write latency of the last two or three seconds, including the write in
+	// flight. It predicts how long a Raft vote or commit currently waits for the disk.
 	Recent time.Duration
-	// Worst is the longest write that this disk must be expected to repeat. An isolated stall counts
-	// for ten seconds, and one that has recurred counts for a minute.
+	// Worst is the longest write latency that is likely to recur. A single stall is remembered for
+	// ten seconds, and a repeated one for a minute.
 	Worst time.Duration
 }
 
@@ -25,22 +25,23 @@ const (
 	medianOf        = 9
 	recentSeconds   = 3
 	isolatedSeconds = 10
-	// stallMin keeps ordinary writes out of the window, which then costs nothing on a fast disk.
+	// stallMin is the shortest write latency that is recorded in Disk.stalls. A fast disk therefore
+	// spends no time on updating that window.
 	stallMin = 20 * time.Millisecond
 )
 
-// Disk measures the writes of one log, of which one is in flight at a time. The zero value is ready
-// for use.
+// Disk measures the write latency of one log, which has at most one write in flight. The zero value
+// is ready to use.
 type Disk struct {
-	syncs   [medianOf]time.Duration // ring
-	next    int                     // index in syncs
+	syncs   [medianOf]time.Duration // ring buffer of the latest sync latencies
+	next    int                     // index in syncs to overwrite next
 	stalls  Window
 	writing bool
-	from    kv.Instant // when the allowance of the write in flight ends
+	from    kv.Instant // when the write in flight starts to count as delayed
 }
 
-// Begin records the start of a write. The allowance is the time that the write may take for its
-// size alone; it does not count as delay.
+// Begin records the start of a write. allowance is the time that a write of this size is expected
+// to take; it is subtracted from the measured latency.
 func (d *Disk) Begin(now kv.Instant, allowance time.Duration) {
 	d.writing, d.from = true, now.Add(allowance)
 }
@@ -64,7 +65,7 @@ func (d *Disk) pending(now kv.Instant) time.Duration {
 	return time.Duration(max(now-d.from, 0))
 }
 
-// Times returns the current figures.
+// Times returns the disk's latency statistics as of now.
 func (d *Disk) Times(now kv.Instant) Times {
 	syncs := d.syncs
 	slices.Sort(syncs[:])

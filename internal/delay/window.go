@@ -1,5 +1,6 @@
 // Package delay summarizes recently observed delays, so that timeouts can adapt to them. It reads
-// no clock and takes no lock: the host and the simulator both feed it with their own time.
+// no clock and takes no lock, so that both real and simulated nodes can use it, each passing in its
+// own time.
 package delay
 
 import (
@@ -9,16 +10,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// WindowSeconds is how far back a Window remembers.
+// WindowSeconds is the number of seconds for which a Window remembers a delay.
 const WindowSeconds = 60
 
 // Window keeps the longest delay of each recent second. The zero value is empty.
 type Window struct {
-	longest [WindowSeconds]time.Duration // ring, indexed by second
+	longest [WindowSeconds]time.Duration // ring buffer, indexed by second
 	newest  int64                        // the second of the last Add
 }
 
-// second offsets the clock so that negative instants, which clocks may show, still index the ring.
+// second converts an instant to a count of seconds. It adds a large offset, so that the result is a
+// valid ring buffer index even for a negative instant.
 func second(now kv.Instant) int64 { return int64(now)/int64(time.Second) + 1<<40 }
 
 // Add records a delay that ended now.
@@ -31,8 +33,8 @@ func (w *Window) Add(now kv.Instant, d time.Duration) {
 	w.longest[at%WindowSeconds] = max(w.longest[at%WindowSeconds], d)
 }
 
-// Longest returns the longest delay that was reached in at least n of the last seconds, counting
-// the current one. An n above 1 ignores isolated incidents.
+// Longest returns the nth largest of the per-second maximum delays over the given number of
+// seconds, including the current one. An n above 1 therefore ignores isolated spikes.
 func (w *Window) Longest(now kv.Instant, seconds, n int) time.Duration {
 	var buf [WindowSeconds]time.Duration
 	seen := buf[:0]

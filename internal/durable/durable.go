@@ -1,5 +1,5 @@
-// Package durable makes the names of files and directories survive a power failure. Syncing a file
-// does not sync its name, which belongs to the directory above it.
+// Package durable makes directory entries survive a power failure. Syncing a file does not sync its
+// entry, which belongs to the parent directory.
 package durable
 
 import (
@@ -11,8 +11,9 @@ import (
 	"syscall"
 )
 
-// SyncDir makes the names in a directory durable. It succeeds where that is impossible: on a file
-// system that cannot sync directories, and in a directory that this user may write but not read.
+// SyncDir syncs a directory, which makes its entries durable. It returns nil if syncing is
+// impossible: on a file system that cannot sync directories, or for a directory that this user may
+// write but not read.
 func SyncDir(dir string) error {
 	f, err := os.Open(dir)
 	if err == nil {
@@ -32,7 +33,7 @@ func Rename(from, to string) error {
 	return SyncDir(filepath.Dir(to))
 }
 
-// MkdirAll is os.MkdirAll, and syncs the parent of each directory that it creates.
+// MkdirAll is like os.MkdirAll, but also syncs the parent of each directory that it creates.
 func MkdirAll(path string, perm fs.FileMode) error {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -52,8 +53,8 @@ func MkdirAll(path string, perm fs.FileMode) error {
 	if info, statErr := os.Stat(path); statErr != nil || !info.IsDir() {
 		return err
 	}
-	// An earlier run may have crashed before its sync. The parent may also be on another file
-	// system, whose errors do not concern the caller.
+	// The directory already exists, but an earlier run may have crashed before syncing its parent.
+	// Errors are ignored, because the parent may be on an unrelated file system.
 	_ = SyncDir(parent)
 	return nil
 }

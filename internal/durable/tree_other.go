@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SyncTree writes out all file systems, which is cheaper than a sync for each file below root.
+// SyncTree makes all files and directories below root durable. It syncs all file systems, which is
+// cheaper than syncing each file.
 func SyncTree(root string) error {
 	if err := unix.Sync(); err != nil {
 		return os.NewSyscallError("sync", err)

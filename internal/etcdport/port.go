@@ -1,6 +1,7 @@
-// Package etcdport connects package etcdapi to a running node. A Port owns the listening sockets for
-// one revisioned keyspace. It looks the keyspace up, creates it if necessary, and runs an
-// etcdapi.Server for it. If the keyspace is dropped, the Port serves the next keyspace of that name.
+// Package etcdport connects package etcdapi to a running node. A Port owns the listening sockets
+// for one revisioned keyspace. It looks the keyspace up, creates it if necessary, and runs an
+// etcdapi.Server for it. If the keyspace is dropped, the Port serves the next keyspace of that
+// name.
 //
 // The server's requests reach the keyspace's leader through the node's router (routedStore), or go
 // directly to the node's own replica (localReplica).
@@ -47,14 +48,14 @@ type Node struct {
 type Port struct {
 	opts    Options
 	sockets []net.Listener
-	opened  chan struct{}                  // closed once the port serves, or has given up
+	opened  chan struct{}                  // closed once the port serves or has stopped trying
 	server  atomic.Pointer[etcdapi.Server] // the current server; nil before the first
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
 }
 
-// Listen binds the addresses, so that a conflict is reported before the node starts. Connections are
-// not accepted until Open is called. The caller must call Close.
+// Listen binds the addresses, so that a conflict is reported before the node starts. Connections
+// are not accepted until Open is called. The caller must call Close.
 func Listen(o Options) (*Port, error) {
 	p := &Port{opts: o, opened: make(chan struct{}), cancel: func() {}}
 	for _, a := range o.Addresses {
@@ -144,8 +145,9 @@ func (p *Port) serve(ctx context.Context, n Node) {
 	}
 }
 
-// accept starts accepting connections before their server exists. After a restart, the TLS
-// handshakes of many clients then overlap with the elections. Requests wait until serving is closed.
+// accept starts accepting connections before the etcdapi.Server exists. After a restart, the TLS
+// handshakes of many clients then overlap with the Raft elections. Requests wait until the serving
+// channel is closed.
 func (p *Port) accept(ctx context.Context, n Node, sockets []net.Listener, serving <-chan struct{}) (ports []net.Listener) {
 	protocols := etcdapi.ProtocolsOf(func() *etcdapi.Server {
 		select {

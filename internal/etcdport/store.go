@@ -18,7 +18,8 @@ type routedStore struct {
 // ReportRetry logs the permanent errors of the background tasks of etcdapi.
 func (s routedStore) ReportRetry(task string, err *kv.Error) { s.router.ReportRetry(task, err) }
 
-// Ask implements etcdapi.Store.
+// Ask sends a request to the keyspace's leader. After a NotFound error, it prompts awaitDrop to
+// check whether the keyspace was dropped.
 func (s routedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	a, err := s.router.Revised(ctx, s.keyspace, q)
 	if err != nil && err.Kind == kv.NotFound {
@@ -38,22 +39,24 @@ type localReplica struct {
 	partition kv.PartitionID
 }
 
-// Ask implements etcdapi.Replica.
+// Ask serves a read from this node's replica, without contacting other nodes.
 func (r localReplica) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	return r.node.Clients.ReadReplica(ctx, r.partition, q)
 }
 
-// Leader implements etcdapi.Replica.
+// Leader returns the leader known to this node's replica, or 0. It returns false if the node has no
+// replica.
 func (r localReplica) Leader(ctx context.Context) (kv.NodeID, bool) {
 	return r.node.Host.KnownLeader(ctx, r.partition)
 }
 
-// Bytes implements etcdapi.Storage.
+// Bytes estimates the size of all versions in this node's replica, and their size on disk. ok is
+// false if the node has no replica.
 func (r localReplica) Bytes(ctx context.Context) (stored, onDisk int64, ok bool) {
 	return r.node.Host.ReplicaBytes(ctx, r.partition)
 }
 
-// Quota implements etcdapi.Storage.
+// Quota returns the keyspace's storage quota and usage, or false if it has no quota.
 func (r localReplica) Quota() (kv.Quota, bool) {
 	for _, q := range r.node.Host.Quotas() {
 		if q.Keyspace == r.keyspace.ID {
@@ -63,12 +66,12 @@ func (r localReplica) Quota() (kv.Quota, bool) {
 	return kv.Quota{}, false
 }
 
-// OutOfSpace implements etcdapi.Storage.
+// OutOfSpace reports whether the keyspace rejects new data because its replicas lack disk space.
 func (r localReplica) OutOfSpace(ctx context.Context) bool {
 	return r.node.Host.OutOfSpace(ctx, r.partition)
 }
 
-// Defragment implements etcdapi.Storage.
+// Defragment garbage-collects this node's replica and compacts its files, to free disk space.
 func (r localReplica) Defragment(ctx context.Context) *kv.Error {
 	return r.node.Host.Defragment(ctx, r.keyspace, r.partition)
 }

@@ -1,4 +1,5 @@
-// Package hold suspends the automatic compaction of a revisioned keyspace while its history is copied.
+// Package hold suspends the automatic compaction of a revisioned keyspace while its history is
+// copied.
 package hold
 
 import (
@@ -8,11 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// renewEvery lets a hold survive several lost requests.
+// renewEvery is the interval between requests to suspend compaction. It is short enough that the
+// suspension survives several lost requests.
 const renewEvery = kv.CompactionHold / 5
 
-// Compaction passes requests for a hold to ask, until ctx ends or release is called. They may fail:
-// the copy must cope with the compactions of clients in any case.
+// Compaction suspends automatic compaction until ctx is done or release is called, by periodically
+// sending a request through ask. Failures are ignored, because the caller must cope with
+// compactions that clients request anyway.
 func Compaction(ctx context.Context, ask func(context.Context, *kv.Revised)) (release func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup

@@ -1,5 +1,6 @@
-// Package hostname guards plain HTTP against DNS rebinding: a foreign web page whose name comes to
-// point at a node could otherwise read whatever the node serves without authentication.
+// Package hostname protects plain HTTP against DNS rebinding. In that attack, a web page's domain
+// is made to resolve to a node's address, so that the page can read whatever the node serves
+// without authentication.
 package hostname
 
 import (
@@ -11,8 +12,8 @@ import (
 	"strings"
 )
 
-// Admit reports whether a request is addressed to an IP address, to localhost or to one of the
-// node's own names, which may have ports. Otherwise it answers the request with status 403.
+// Admit reports whether a request's Host header is an IP address, localhost or one of the node's
+// own names, which may include ports. If not, it responds with status 403.
 func Admit(w http.ResponseWriter, r *http.Request, own []string) bool {
 	name := bare(r.Host)
 	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {

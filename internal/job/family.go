@@ -11,8 +11,9 @@ import (
 // process is an entry of the system's process table.
 type process struct{ pid, parent int }
 
-// family returns the processes for which isRoot holds and their descendants. Parents come first,
-// so that a shell is killed before it can notice the death of a command and start the next one.
+// family returns the PIDs of the processes for which isRoot is true, and of their descendants.
+// Parents come first, so that a shell is killed before it can notice that a command has died and
+// start the next one.
 func family(isRoot func(process) bool) (pids []int) {
 	all := processes()
 	roots, children := map[int]bool{}, map[int][]int{}
@@ -20,7 +21,7 @@ func family(isRoot func(process) bool) (pids []int) {
 		roots[p.pid] = isRoot(p)
 		children[p.parent] = append(children[p.parent], p.pid)
 	}
-	seen := map[int]bool{} // the table is no snapshot, so it may contain a cycle
+	seen := map[int]bool{} // guards against cycles: the process table is not read atomically
 	var add func(pid int)
 	add = func(pid int) {
 		if !seen[pid] {
@@ -39,7 +40,8 @@ func family(isRoot func(process) bool) (pids []int) {
 }
 
 func hasMarker(pid int, marker string) bool {
-	// The guard has the marker among its arguments, which macOS returns with the environment.
+	// Exclude this process. The guard has the marker among its arguments, and macOS returns a
+	// process's arguments together with its environment.
 	return pid != os.Getpid() && bytes.Contains(environment(pid), []byte(marker))
 }
 
@@ -49,7 +51,8 @@ func signalAll(pids []int, s syscall.Signal) {
 	}
 }
 
-// killMarked kills a job that has lost its guard, and waits until it is gone.
+// killMarked sends SIGKILL to every process whose environment contains marker, and to its
+// descendants, until none is left. Run uses it when the guard process has died.
 func killMarked(marker string) {
 	for pause := sweepMin; ; pause = min(2*pause, sweepMax) {
 		pids := family(func(p process) bool { return hasMarker(p.pid, marker) })

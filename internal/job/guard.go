@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// guardName is argument 0 of the guard. It does not contain the caller's name, so that a user who
-// kills the caller by name does not kill the guard too.
+// guardName is argv[0] of the guard process. It does not contain the calling program's name, so
+// that killing that program by name does not also kill the guard.
 const guardName = "job-guard"
 
-// The guard starts in init, so that it works in every binary that can call Run, tests included.
+// init runs the guard instead of main if the binary was started with guardName as argv[0]. This
+// works in every binary that can call Run, including tests.
 func init() {
 	if len(os.Args) < 5 || os.Args[0] != guardName {
 		return
@@ -28,33 +29,33 @@ func init() {
 }
 
 const (
-	// sweepMin is the first pause between two looks at a job that is being ended. The pause doubles
-	// up to sweepMax while processes survive SIGKILL.
+	// sweepMin is the initial pause between rounds of SIGKILL. The pause doubles, up to sweepMax,
+	// for as long as some of the job's processes survive.
 	sweepMin = 10 * time.Millisecond
 	sweepMax = time.Second
 )
 
-// guard is the state of the guard process.
+// guard is the state of the helper process that starts the program and terminates the job.
 type guard struct {
 	link              *os.File
 	marker, path      string
 	args              []string
 	killAfter, notice time.Duration
-	deadline          time.Time // zero: none
+	deadline          time.Time // when the job gets SIGKILL; zero if there is no deadline
 
-	program    int  // its pid until it has exited
-	adopts     bool // orphans of the job become children of the guard
+	program    int  // PID of the program; 0 after it has exited
+	adopts     bool // the job's orphaned processes are reparented to the guard
 	childless  bool
 	expired    bool
 	terminated bool          // the job has been sent SIGTERM
-	killAt     time.Time     // of the next SIGKILL; zero until the job is being ended
-	sweep      time.Duration // zero until the job has been sent SIGKILL
+	killAt     time.Time     // time of the next SIGKILL; zero until termination begins
+	sweep      time.Duration // pause between SIGKILLs; zero before the first
 }
 
 func (g *guard) run() {
 	signals := make(chan os.Signal, 8)
 	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(s) { // the program inherits an ignored signal, as under nohup
+		if !signal.Ignored(s) { // keep it ignored, so that the program inherits that, as under nohup
 			signal.Notify(signals, s)
 		}
 	}
@@ -67,7 +68,7 @@ func (g *guard) run() {
 		}
 		g.handle(m)
 	}
-	if g.deadlineIsNear() { // the caller was stopped on its way here
+	if g.deadlineIsNear() { // the caller was delayed for so long that the program must not start
 		send(g.link, expired, 0)
 		send(g.link, done, 0)
 		return
@@ -108,8 +109,8 @@ func (g *guard) start() (err error) {
 	g.program, err = syscall.ForkExec(g.path, g.args, &syscall.ProcAttr{
 		Env: append(os.Environ(), g.marker), Files: []uintptr{0, 1, 2}, Sys: programAttributes(),
 	})
-	// The program has inherited the caller's process group, which the guard now leaves. This fails
-	// only for the leader of a group.
+	// The program has inherited the caller's process group, which the guard now leaves. Setsid
+	// fails only for a process group leader.
 	_, _ = syscall.Setsid()
 	return err
 }
@@ -135,13 +136,13 @@ func (g *guard) handle(m message) {
 
 func (g *guard) ending() bool { return !g.killAt.IsZero() }
 
-// gone reports whether a job that is being ended has no process left.
+// gone reports whether termination has begun and all of the job's processes have exited.
 func (g *guard) gone() bool {
 	return g.ending() && g.childless && (g.adopts || len(g.members()) == 0)
 }
 
-// end sends SIGTERM, unless the job has had it, and schedules SIGKILL. A second SIGTERM would hit
-// the commands with which the job cleans up after the first.
+// end begins to terminate the job: it sends SIGTERM, unless that was already sent, and schedules
+// SIGKILL. A second SIGTERM would kill the cleanup commands that the job runs after the first.
 func (g *guard) end() {
 	if !g.ending() {
 		g.killAt = time.Now().Add(g.killAfter)
@@ -156,7 +157,8 @@ func (g *guard) terminate() {
 	g.signal(syscall.SIGTERM, syscall.SIGCONT) // a stopped process cannot handle SIGTERM
 }
 
-// due returns when enforce has to act next, or zero for never.
+// due returns the next time at which enforce must signal the job, or the zero time if there is
+// none.
 func (g *guard) due() time.Time {
 	switch {
 	case g.deadline.IsZero(), g.sweep > 0, g.program == 0 && !g.ending():
@@ -176,7 +178,7 @@ func earlier(orZero, t time.Time) time.Time {
 
 func (g *guard) timer() <-chan time.Time {
 	switch due := g.due(); {
-	case g.ending() && !g.adopts: // no SIGCHLD reports the exit of an orphan
+	case g.ending() && !g.adopts: // poll, because no SIGCHLD reports the exit of an orphan
 		return time.After(min(time.Until(due), 10*sweepMin))
 	case !due.IsZero():
 		return time.After(time.Until(due))
@@ -188,7 +190,8 @@ func (g *guard) deadlineIsNear() bool {
 	return !g.deadline.IsZero() && time.Until(g.deadline) <= g.notice
 }
 
-// enforce ends a job whose deadline is near, and kills one whose time is up.
+// enforce sends SIGTERM to the job once its deadline is within the notice period. It sends SIGKILL
+// once the deadline or killAt has passed.
 func (g *guard) enforce() {
 	if !g.expired && g.program != 0 && g.deadlineIsNear() {
 		g.expired = true
@@ -198,7 +201,7 @@ func (g *guard) enforce() {
 	if !g.ending() || time.Now().Before(g.due()) {
 		return
 	}
-	// This repeats, because a process may fork between the listing and the signal.
+	// SIGKILL is sent repeatedly, because a process may fork after the job's processes were listed.
 	left, before := g.signal(syscall.SIGKILL), g.sweep
 	g.sweep = min(max(2*before, sweepMin), sweepMax)
 	g.killAt = time.Now().Add(g.sweep)
@@ -207,7 +210,8 @@ func (g *guard) enforce() {
 	}
 }
 
-// reap collects the children that have exited: the program, and adopted orphans.
+// reap waits for the children that have exited, which are the program and adopted orphans, and
+// reports the program's exit status to the caller.
 func (g *guard) reap() {
 	for {
 		var status syscall.WaitStatus
@@ -226,7 +230,7 @@ func (g *guard) reap() {
 	}
 }
 
-// signal sends signals to all processes of the job, and returns these processes.
+// signal sends the signals to all processes of the job, and returns their PIDs.
 func (g *guard) signal(signals ...syscall.Signal) []int {
 	pids := g.members()
 	for _, s := range signals {
@@ -239,7 +243,7 @@ func (g *guard) members() []int {
 	pids := family(func(p process) bool {
 		return p.parent == os.Getpid() || !g.adopts && hasMarker(p.pid, g.marker)
 	})
-	if len(pids) == 0 && g.program != 0 { // processes cannot be listed here
+	if len(pids) == 0 && g.program != 0 { // the process table is unavailable on this system
 		return []int{g.program}
 	}
 	return pids

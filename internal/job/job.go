@@ -29,7 +29,7 @@ import (
 	"time"
 )
 
-// Job is a program and the conditions under which it is ended.
+// Job describes a program to run, and when to terminate it together with all its descendants.
 type Job struct {
 	Path           string
 	Args           []string // including the name of the program
@@ -37,37 +37,42 @@ type Job struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
 
-	// KillAfter is the time from SIGTERM to SIGKILL when the job is ended.
+	// KillAfter is the time between SIGTERM and SIGKILL when the job is terminated.
 	KillAfter time.Duration
-	// End ends the job when it is closed. It may be nil.
+	// End is a channel that the caller closes to terminate the job. It may be nil.
 	End <-chan struct{}
-	// Signals are passed on: SIGHUP to the program, which may take it as a request to reload, and
-	// others to all processes. If the program then exits, the rest of the job is ended.
+	// Signals delivers signals to forward. SIGHUP goes only to the program, which may treat it as a
+	// request to reload; other signals go to all of the job's processes. If the program then exits,
+	// the remaining processes are terminated.
 	Signals <-chan os.Signal
-	// OnTerminal says that the job gets SIGINT and SIGQUIT from its terminal already.
+	// OnTerminal is true if the terminal already delivers SIGINT and SIGQUIT to the job, so that
+	// they are not forwarded.
 	OnTerminal bool
 	// Deadline returns the time at which the job gets SIGKILL. It is polled, and may be nil.
 	Deadline func() time.Time
 	// Notice is how long before the deadline the job gets SIGTERM.
 	Notice time.Duration
-	// OnStuck is called once if a process survives SIGKILL, for example that of another user. Run
-	// keeps waiting for it. It may be nil.
+	// OnStuck is called once if a process survives SIGKILL, for example because it belongs to
+	// another user. Run keeps waiting for that process. OnStuck may be nil.
 	OnStuck func(pid int)
 }
 
-// Result says how the program ended.
+// Result describes how the program exited.
 type Result struct {
 	Status syscall.WaitStatus
-	Ended  bool // because of End or Deadline
+	Ended  bool // the job was terminated because of Job.End or Job.Deadline
 }
 
-// ErrGuardLost is returned if the guard died. The job has then been killed.
+// ErrGuardLost is returned by Run if the guard process died. Run has then killed the job's
+// processes.
 var ErrGuardLost = errors.New("the process that guards the job has died, so the job was killed")
 
-// deadlinePoll is small against the shortest lease, which lasts two seconds.
+// deadlinePoll is the interval between calls of Job.Deadline. It is much shorter than the shortest
+// lease, which lasts two seconds.
 const deadlinePoll = 50 * time.Millisecond
 
-// Run runs the job. Any error other than ErrGuardLost means that the program was not started.
+// Run starts the program and waits until it exits or, if the job is terminated, until all its
+// processes have exited. Any error other than ErrGuardLost means that the program was not started.
 func (j *Job) Run() (Result, error) {
 	c := &caller{Job: j, marker: "KVCLI_JOB_" + rand.Text() + "=1"}
 	guard, err := c.startGuard()
@@ -79,16 +84,16 @@ func (j *Job) Run() (Result, error) {
 		killMarked(c.marker)
 	}
 	_ = c.link.Close()
-	_ = guard.Wait() // its messages have said everything
+	_ = guard.Wait() // the guard has already reported the outcome over the socket
 	return c.result, err
 }
 
-// caller is the state of Run.
+// caller is the state of Run in the calling process, which supervises the guard process.
 type caller struct {
 	*Job
-	marker    string // the entry in the environment of the job's processes
+	marker    string // environment entry that identifies the job's processes
 	link      *os.File
-	deadline  time.Time // the last one that the guard was told
+	deadline  time.Time // the deadline last sent to the guard
 	signalled time.Time // when the last signal arrived
 	result    Result
 }
@@ -98,8 +103,9 @@ func (c *caller) startGuard() (*exec.Cmd, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The guard inherits its end under a number that is free here. ExtraFiles would replace
-	// descriptor 3, which the user may have opened for the program.
+	// The guard inherits its end of the socket pair under the descriptor number that it has in this
+	// process. ExtraFiles would replace descriptor 3, which the user may have opened for the
+	// program.
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err != nil {
 		return nil, err
@@ -122,7 +128,7 @@ func (c *caller) startGuard() (*exec.Cmd, error) {
 
 func (c *caller) send(k kind, value int64) { send(c.link, k, value) }
 
-// extend tells the guard the deadline if it has changed.
+// extend sends the job's deadline to the guard if it has changed.
 func (c *caller) extend() {
 	if c.Deadline == nil {
 		return
@@ -133,7 +139,8 @@ func (c *caller) extend() {
 	}
 }
 
-// supervise returns when the guard has closed the link.
+// supervise forwards signals, deadlines and termination requests to the guard process, and handles
+// its messages, until the guard closes the socket.
 func (c *caller) supervise() error {
 	messages, outcome := receive(c.link), ErrGuardLost
 	poll := time.NewTicker(deadlinePoll)
@@ -189,8 +196,8 @@ func (c *caller) forward(s syscall.Signal) {
 	}
 }
 
-// interrupted reports whether a signal made the program exit. A program that handled the signal,
-// went on working and succeeded later has exited by itself.
+// interrupted reports whether the program's exit is attributed to a signal or to Job.End. It is not
+// if the program handled the signal, kept running and succeeded later.
 func (c *caller) interrupted() bool {
 	select {
 	case <-c.Signals:
@@ -199,6 +206,6 @@ func (c *caller) interrupted() bool {
 		return true
 	default:
 	}
-	const reaction = 3 * time.Second // enough for a handler that cleans up and exits with 0
+	const reaction = 3 * time.Second // time for a signal handler to clean up and exit with 0
 	return !c.signalled.IsZero() && (c.result.Status.ExitStatus() != 0 || time.Since(c.signalled) < reaction)
 }

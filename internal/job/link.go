@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// message is what the caller and the guard send each other.
+// message is exchanged between the process that called Run and the guard process.
 type message struct {
 	Kind  kind
 	Value int64
@@ -18,23 +18,24 @@ type message struct {
 type kind uint8
 
 const (
-	// From the caller.
+	// Sent by the caller to the guard.
 	setKillAfter kind = iota // Value is a duration
 	setNotice                // Value is a duration
 	setDeadline              // Value is a time on the system's monotonic clock
 	start                    // start the program
-	end                      // end the job
-	leave                    // the program has exited by itself: leave its processes alone
+	end                      // terminate the job
+	leave                    // the program exited by itself; let its descendants keep running
 
-	// In both directions. Value is a signal to pass on, or one that the guard has received.
+	// Sent in both directions. Value is a signal for the guard to forward to the job, or one that
+	// the guard has received.
 	signalled
 
-	// From the guard.
+	// Sent by the guard to the caller.
 	failed  // the program could not be started; Value is the errno
-	expired // the job is being ended because of its deadline
+	expired // the job is being terminated because of its deadline
 	exited  // the program has exited; Value is its wait status
-	stuck   // the process Value has survived SIGKILL
-	done    // the guard exits in good order
+	stuck   // the process with PID Value has survived SIGKILL
+	done    // the guard is exiting normally
 )
 
 func openLink(fd int) *os.File {
@@ -42,7 +43,7 @@ func openLink(fd int) *os.File {
 	return os.NewFile(uintptr(fd), "job link")
 }
 
-// send ignores errors: the receiving side notices that the link has closed.
+// send writes a message to the socket. It ignores errors, because receive detects a closed socket.
 func send(link *os.File, k kind, value int64) {
 	_ = binary.Write(link, binary.LittleEndian, message{k, value})
 }
@@ -59,9 +60,10 @@ func receive(link *os.File) <-chan message {
 	return messages
 }
 
-// A deadline is sent as a time of the monotonic clock that all processes share. A duration would
-// be wrong if either side were stopped while the message is in flight. Both conversions read their
-// two clocks in the order that makes the deadline earlier after such a stop.
+// A deadline is sent as a reading of the monotonic clock that all processes share. A duration would
+// be wrong if either process were suspended while the message is in flight. Both conversions order
+// their two clock readings so that a suspension between them makes the deadline earlier, never
+// later.
 
 func toSystemClock(t time.Time) int64 {
 	now := systemClock()

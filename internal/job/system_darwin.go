@@ -18,8 +18,8 @@ func processes() (all []process) {
 	return all
 }
 
-// environment returns the arguments and the environment, or nothing for a process that has exited
-// or belongs to another user.
+// environment returns the arguments and environment of a process, or nothing if it has exited or
+// belongs to another user.
 func environment(pid int) []byte {
 	b, _ := unix.SysctlRaw("kern.procargs2", pid)
 	return b

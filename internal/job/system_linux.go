@@ -12,7 +12,8 @@ import (
 
 func adoptOrphans() bool { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil }
 
-// programAttributes has the kernel kill the program if both the caller and the guard are killed.
+// programAttributes makes the kernel send SIGKILL to the program if the guard process dies. This
+// covers the case in which the caller is killed too and cannot clean up.
 func programAttributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 }
@@ -36,7 +37,8 @@ func processes() (all []process) {
 	return all
 }
 
-// parentIn reads "PID (NAME) STATE PARENT ...". The name may contain spaces and parentheses.
+// parentIn returns the parent's PID from the contents of /proc/PID/stat, which are "PID (NAME)
+// STATE PARENT ...". The name may contain spaces and parentheses.
 func parentIn(stat []byte) (int, bool) {
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 2 {
@@ -46,7 +48,8 @@ func parentIn(stat []byte) (int, bool) {
 	return parent, err == nil
 }
 
-// environment returns nothing for a process that has exited or belongs to another user.
+// environment returns the environment of a process, or nothing if it has exited or belongs to
+// another user.
 func environment(pid int) []byte {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
 	return b

@@ -4,7 +4,8 @@ package job
 
 import "syscall"
 
-// On other systems only the program itself is ended.
+// On systems other than Linux and macOS, processes cannot be listed. Only the program itself is
+// terminated, not its descendants.
 
 func adoptOrphans() bool { return false }
 

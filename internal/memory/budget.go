@@ -1,9 +1,10 @@
-// Package memory is the budget of a node for memory whose size clients control: request bodies,
-// responses, watch buffers and waiting calls. docs/design/memory.md has the rules.
+// Package memory limits the memory of a node whose size clients control: request bodies, responses,
+// watch buffers and waiting calls. docs/design/memory.md has the rules.
 //
-// Every charge belongs to a class. A class has a floor that no other class can take; the rest of the
-// budget is shared. A caller waits only while it holds no bulk memory of this node, and a request
-// that was forwarded waits only for a floor, so nodes that forward to each other cannot deadlock.
+// Every charge belongs to a class. A class has a floor, which is a part of the budget reserved for
+// it; the rest of the budget is shared. A caller waits only while it holds no Bulk memory on this
+// node, and a forwarded request waits only for memory within a floor, so nodes that forward to each
+// other cannot deadlock.
 package memory
 
 import (
@@ -12,20 +13,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Class says which floor a charge uses.
+// Class is a category of memory use. It determines which reserved part of the budget a charge may
+// use, and whether the charge may wait for memory.
 type Class uint8
 
-// The classes.
+// The memory classes.
 const (
-	// Small is for calls in flight and for short bodies and responses. It never waits.
+	// Small is for the overhead of calls in flight, and for small requests and responses. Its
+	// charges fail instead of waiting.
 	Small Class = iota
-	// Standing is for memory that may be held indefinitely: open streams, waiting calls, watch
-	// buffers. It never waits, and takes at most half of the shared memory.
+	// Standing is for memory that may be held indefinitely: open streams, waiting calls and watch
+	// buffers. Its charges fail instead of waiting. Beyond its reserved part, it may use at most
+	// half of the shared memory.
 	Standing
-	// Page is for requests that this node serves itself and that fit the floor. Its holders wait only
-	// for the disk and the network.
+	// Page is for requests that this node serves without forwarding and that fit in the part of the
+	// budget reserved for this class. Its holders wait only for the disk and the network.
 	Page
-	// Bulk is for everything else. It has no floor.
+	// Bulk is for all other requests. It has no reserved part of the budget and uses only shared
+	// memory.
 	Bulk
 	classes
 )
@@ -34,10 +39,11 @@ var classNames = [classes]string{"small", "standing", "page", "bulk"}
 
 func (c Class) String() string { return classNames[c] }
 
-// SmallBytesMax is the largest amount that counts as small.
+// SmallBytesMax is the size limit for a request or response to be charged to class Small.
 const SmallBytesMax = 256 << 10
 
-// Budget accounts for the memory of one node. A nil Budget grants everything.
+// Budget limits and accounts for the client-controlled memory of one node. A nil Budget is
+// unlimited.
 type Budget struct {
 	floor  [classes]int64
 	shared int64
@@ -55,7 +61,7 @@ func New(bytes int64) *Budget {
 	return b
 }
 
-// Max is the most that one charge can hold.
+// Max returns the maximum size of a single charge, in bytes.
 func (b *Budget) Max() int64 {
 	if b == nil {
 		return 1 << 62
@@ -63,7 +69,8 @@ func (b *Budget) Max() int64 {
 	return b.shared
 }
 
-// Share is how much small memory one connection may hold. Its further requests count as pages.
+// Share returns how many bytes of class Small one connection may hold. Its further requests are
+// charged to class Page.
 func (b *Budget) Share() int64 {
 	if b == nil {
 		return 1 << 62
@@ -71,7 +78,8 @@ func (b *Budget) Share() int64 {
 	return b.floor[Small] / 4
 }
 
-// Serving is the class for a request or response of a given size that this node does not forward.
+// Serving returns the class for a request or response that this node serves without forwarding:
+// Page if it fits in that class's reserved part, and Bulk otherwise.
 func (b *Budget) Serving(bytes int64) Class {
 	if b != nil && bytes > b.floor[Page] {
 		return Bulk
@@ -82,12 +90,13 @@ func (b *Budget) Serving(bytes int64) Class {
 // Usage is a snapshot of a budget.
 type Usage struct {
 	Bytes   int64
-	Used    [classes]int64 // by Class
+	Used    [classes]int64 // bytes in use, indexed by Class
 	Waiting int
 	Refused uint64
 }
 
-// Usage reports the present state.
+// Usage returns the budget's size, the bytes in use, and the numbers of waiting and rejected
+// charges.
 func (b *Budget) Usage() Usage {
 	if b == nil {
 		return Usage{}
@@ -100,8 +109,9 @@ func (b *Budget) Usage() Usage {
 	}
 }
 
-// fits reports whether c may grow by n. A charge that is not first may not take shared memory, which
-// accumulates for the first waiter. It runs under mu.
+// fits reports whether c may grow by n bytes. first says that no waiter is ahead of c. Without it,
+// a Page or Bulk charge may not take shared memory, which is saved for the first waiter. b.mu must
+// be held.
 func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 	after := b.used
 	if after[c.class] += n; after[c.class] <= b.floor[c.class] {
@@ -119,13 +129,14 @@ func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 	case Standing:
 		return all <= b.shared && borrowed[Standing] <= b.shared/2
 	}
-	// Standing memory may never come back, so one large charge may run beside it.
+	// Standing memory may never be released, so a single large charge may exceed the budget.
 	after[c.class] -= c.bytes + n
 	alone := after[Bulk] == 0 && after[Page] <= b.floor[Page]
 	return first && (all <= b.shared || alone)
 }
 
-// add changes the size of a charge. It runs under mu.
+// add changes the size of a charge by n bytes, and grants any freed memory to waiters. b.mu must be
+// held.
 func (b *Budget) add(c *Charge, n int64) {
 	c.bytes += n
 	b.used[c.class] += n
@@ -134,14 +145,15 @@ func (b *Budget) add(c *Charge, n int64) {
 	}
 }
 
-// Exhausted is the retryable refusal of an amount that fits once other requests have finished.
+// Exhausted returns the retryable error for an amount that does not fit in the budget now, but will
+// once other requests have finished.
 func Exhausted(bytes int64) *kv.Error {
 	err := kv.Errorf(kv.Unavailable, "this node's memory budget has no room for %d more bytes now: retry later, or raise --memory-limit", bytes)
 	err.What = kv.MemoryLimit
 	return err
 }
 
-// Check refuses, for good, an amount that can never fit.
+// Check returns a non-retryable kv.Limit error if an amount is too large to ever fit in the budget.
 func (b *Budget) Check(bytes int64) *kv.Error {
 	if bytes <= b.Max() {
 		return nil
@@ -152,7 +164,7 @@ func (b *Budget) Check(bytes int64) *kv.Error {
 	return err
 }
 
-// Refused reports whether err is a retryable refusal by a budget.
+// Refused reports whether err is the retryable error of an exhausted memory budget.
 func Refused(err *kv.Error) bool {
 	return err != nil && err.Kind == kv.Unavailable && err.What == kv.MemoryLimit
 }

@@ -14,25 +14,26 @@ import (
 // call's owner drops them, waits in Restart for the total and runs the call again.
 type Call struct {
 	context.Context
-	// Small holds the call itself, and its body and responses if they are short. Bulk holds the rest.
+	// Small is charged for the call's overhead, and for its request and responses if they are
+	// small. Bulk is charged for larger ones.
 	Small, Bulk Charge
 
 	mu        sync.Mutex
-	body      int64 // the part of Bulk that is for the request
+	body      int64 // bytes of Bulk that are charged for the request
 	responses int64
-	want      int64 // the total to wait for; 0: Receive has not failed
+	want      int64 // bytes that Restart must wait for; 0 if memory has not run out
 	wrote     bool
 	ended     bool
 }
 
 type callKey struct{}
 
-// Begin prepares a call.
+// Begin initializes c with a parent context and empty charges against b.
 func (c *Call) Begin(ctx context.Context, b *Budget) {
 	c.Context, c.Small, c.Bulk = ctx, b.Open(Small), b.Open(Bulk)
 }
 
-// Value implements context.Context.
+// Value implements context.Context. It returns c itself for the key that CallOf uses.
 func (c *Call) Value(key any) any {
 	if key == (callKey{}) {
 		return c
@@ -40,23 +41,25 @@ func (c *Call) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// CallOf returns the call of a context, or nil.
+// CallOf returns the Call from which ctx is derived, or nil if there is none.
 func CallOf(ctx context.Context) *Call {
 	c, _ := ctx.Value(callKey{}).(*Call)
 	return c
 }
 
-// WaitForBody waits for the memory of a long request.
+// WaitForBody blocks until the memory for a large request body is available, and charges it to
+// c.Bulk.
 func (c *Call) WaitForBody(ctx context.Context, client any, bytes int64) *kv.Error {
 	c.body = bytes
 	return c.Bulk.Wait(ctx, client, bytes)
 }
 
-// freeBytes of responses are covered by the charge for the call itself.
+// freeBytes is the total size of responses that the call's fixed overhead already covers.
 const freeBytes = 4 << 10
 
-// Receive charges the outcome of a request; a is nil if it failed. It never fails once a request of
-// the call may have written, because the call could then be neither refused nor run again.
+// Receive charges the budget for the response a to request q; a is nil if q failed. It never fails
+// once any request of the call may have written, because the call can then be neither rejected nor
+// run again.
 func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	if c == nil {
 		return nil
@@ -90,7 +93,7 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	}
 	err := c.Bulk.Grow(total - held)
 	if err != nil {
-		// Doubling bounds the restarts of a call whose size is not known in advance.
+		// If the total size is unknown, wait for twice as much, to limit the number of restarts.
 		if c.want = total; rest == 0 && c.responses > cost {
 			c.want = min(2*total, b.Max())
 		}
@@ -98,11 +101,12 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	return err
 }
 
-// SharedValueBytesMin is the length from which the values of a listing are sent without a copy.
+// SharedValueBytesMin is the minimum length at which a value in a range response is sent without
+// being copied.
 const SharedValueBytesMin = 512
 
-// listingCost is the charge for a page of a range, and an estimate for the pages after it. Only the
-// first page has the count that the estimate needs.
+// listingCost returns the bytes to charge for one page of a range read, and an estimate for the
+// remaining pages. Only the first page has the key count that the estimate needs.
 func listingCost(q *kv.Range, page *kv.Result) (cost, rest int64) {
 	cost = rowsCost(page.Rows)
 	for i := range page.Rows {
@@ -120,15 +124,17 @@ func listingCost(q *kv.Range, page *kv.Result) (cost, rest int64) {
 	return cost, rest
 }
 
-// Credited is a caller on this node whose call holds bulk memory. A read for it must neither be charged
-// for that memory again nor wait for more, or it would wait for its own caller.
+// Credited wraps a caller on this node whose Call already holds memory of class Bulk. A read for
+// that caller must use this memory instead of being charged again. It must not wait for more,
+// because it could be waiting for its own caller.
 type Credited struct {
 	kv.Caller
 	Call  *Call
-	Bytes int64 // that the call holds and has not used yet
+	Bytes int64 // charged to Call but not used yet
 }
 
-// Credit returns the caller of a request that the call submits to this node.
+// Credit wraps caller in a Credited if c holds memory of class Bulk, so that a read on this node
+// can use that memory. Otherwise it returns caller unchanged.
 func (c *Call) Credit(caller kv.Caller) kv.Caller {
 	if !c.HoldsBulk() {
 		return caller
@@ -138,8 +144,9 @@ func (c *Call) Credit(caller kv.Caller) kv.Caller {
 	return Credited{caller, c, max(c.Bulk.Bytes()-c.body-c.responses, 0)}
 }
 
-// Lacks is told that a read on this node found no room for at least so many bytes. The call will
-// restart with more, unless the error says that it can never fit.
+// Lacks records that a read for this call could not get the given bytes from the budget, and
+// returns the error for that read. Restart then waits for more memory, unless the error is kv.Limit
+// because the amount can never fit.
 func (c *Call) Lacks(bytes int64) *kv.Error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -151,12 +158,13 @@ func (c *Call) Lacks(bytes int64) *kv.Error {
 	return Exhausted(bytes)
 }
 
-// HoldsBulk reports whether the call holds bulk memory. It must then give up when another node has no
-// memory for it: the holders there may be waiting for this node.
+// HoldsBulk reports whether the call holds memory of class Bulk. Such a call must fail instead of
+// waiting if another node is out of memory, because the calls there may be waiting for this node's
+// memory.
 func (c *Call) HoldsBulk() bool { return c != nil && c.Bulk.Bytes() > 0 }
 
-// Restart is called after the call has failed. If it failed for lack of memory, Restart waits for
-// enough of it and reports true: the call has had no effect and should run again.
+// Restart is called after the call has failed. If it failed for lack of memory and had no effect,
+// Restart waits for enough memory and returns true, and the call should run again.
 func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.mu.Lock()
 	want, again := c.want, c.want > 0 && !c.wrote && c.body == 0
@@ -172,8 +180,8 @@ func (c *Call) Restart(client any) (bool, *kv.Error) {
 	return err == nil, err
 }
 
-// End stops the accounting and moves the charge for the responses to the given one, which the caller
-// releases once they are sent.
+// End releases the call's memory. If responses is not nil, the charge for the responses is moved
+// there instead, and the caller releases it once they are sent.
 func (c *Call) End(responses *Charge) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,7 +197,7 @@ func (c *Call) End(responses *Charge) {
 	c.Bulk.Release()
 }
 
-// Gathered is the cost of the responses so far.
+// Gathered returns the memory cost, in bytes, of the responses received so far.
 func (c *Call) Gathered() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()

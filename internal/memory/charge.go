@@ -6,8 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Charge is memory that one owner holds. It is safe for concurrent use and must not be copied once
-// it holds anything. The zero Charge and a nil one grant everything.
+// Charge is the part of a Budget that one owner holds. It is safe for concurrent use and must not
+// be copied once it is nonempty. A zero or nil Charge has no budget, so growing it always succeeds.
 type Charge struct {
 	budget *Budget
 	class  Class
@@ -15,14 +15,15 @@ type Charge struct {
 	bytes  int64 // guarded by budget.mu
 }
 
-// Open returns an empty charge.
+// Open returns an empty Charge of the given class against b.
 func (b *Budget) Open(class Class) Charge { return Charge{budget: b, class: class} }
 
-// OpenUrgent returns an empty charge that passes the waiters if there is room. It is for work that
-// can neither wait nor queue, such as the evaluation of a transaction.
+// OpenUrgent is like Open, but the charge may take free memory ahead of those that are waiting for
+// it. It is for work that cannot wait, such as the evaluation of a transaction.
 func (b *Budget) OpenUrgent(class Class) Charge { return Charge{budget: b, class: class, urgent: true} }
 
-// TryTake charges standing memory, such as a waiter or a watch buffer. It never waits.
+// TryTake returns a charge of class Standing, for long-lived memory such as a waiting call or a
+// watch buffer. It fails instead of waiting.
 func (b *Budget) TryTake(bytes int64) (*Charge, *kv.Error) {
 	c := b.Open(Standing)
 	if err := c.Grow(bytes); err != nil {
@@ -31,9 +32,9 @@ func (b *Budget) TryTake(bytes int64) (*Charge, *kv.Error) {
 	return &c, nil
 }
 
-// Take waits for bulk memory, which its holder must release soon. The caller must hold no other
-// bulk memory. client is any comparable value that identifies the connection. An amount up to
-// SmallBytesMax is taken as by TryTake if there is room.
+// Take waits for memory of class Bulk, which the caller must release soon. The caller must hold no
+// other Bulk memory. client is any comparable value that identifies the connection. For an amount
+// up to SmallBytesMax, Take first tries TryTake.
 func (b *Budget) Take(ctx context.Context, client any, bytes int64) (*Charge, *kv.Error) {
 	if bytes <= SmallBytesMax {
 		if c, err := b.TryTake(bytes); err == nil {
@@ -49,7 +50,7 @@ func (b *Budget) Take(ctx context.Context, client any, bytes int64) (*Charge, *k
 
 func (c *Charge) free() bool { return c == nil || c.budget == nil }
 
-// Bytes is how much the charge holds.
+// Bytes returns the current size of the charge.
 func (c *Charge) Bytes() int64 {
 	if c.free() {
 		return 0
@@ -71,7 +72,8 @@ func (c *Charge) Grow(bytes int64) *kv.Error {
 		b.refused++
 		return err
 	}
-	// A bulk holder has had its turn. Letting it finish frees memory sooner than a restart does.
+	// A Bulk charge that already holds memory may grow ahead of the waiters, because finishing its
+	// call frees memory sooner than restarting it would.
 	if !b.fits(c, bytes, b.queue.length() == 0 || c.urgent || c.class == Bulk && c.bytes > 0) {
 		b.refused++
 		return Exhausted(bytes)
@@ -80,8 +82,9 @@ func (c *Charge) Grow(bytes int64) *kv.Error {
 	return nil
 }
 
-// Force adds to the charge even if there is no room. It is for memory that exists already and cannot
-// be dropped, such as the response to a write. Others wait until the overdraft is released.
+// Force adds to the charge even if that exceeds the budget. It is for memory that is already
+// allocated and cannot be dropped, such as the response to a write. Others wait until the excess is
+// released.
 func (c *Charge) Force(bytes int64) {
 	if c.free() {
 		return
@@ -102,7 +105,7 @@ func (c *Charge) Move(to *Charge, bytes int64) {
 	c.bytes -= to.bytes
 }
 
-// Shrink gives back what the charge holds beyond the given amount.
+// Shrink reduces the charge to at most the given size, and returns the excess to the budget.
 func (c *Charge) Shrink(to int64) {
 	if c.free() {
 		return
@@ -114,11 +117,13 @@ func (c *Charge) Shrink(to int64) {
 	}
 }
 
-// Release gives everything back. The charge may be used, or released, again.
+// Release returns all of the charge's memory to the budget. The charge may then be reused or
+// released again.
 func (c *Charge) Release() { c.Shrink(0) }
 
-// Recipient is a kv.Caller that can tell which connection it answers to, and how much memory the
-// requests and responses of that connection hold.
+// Recipient is an optional interface of kv.Caller. It identifies the client connection that
+// receives the response, and reports the bytes charged for that connection's requests and
+// responses.
 type Recipient interface {
 	Connection() (id any, held int64)
 }

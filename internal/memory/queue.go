@@ -9,24 +9,26 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// queue orders the waiters by weighted fair queuing over bytes. Clients get equal shares, smaller
-// amounts pass larger ones, and each amount that passes brings a large waiter closer to the front.
+// queue orders the charges that are waiting for memory by weighted fair queuing over bytes. Clients
+// get equal shares. Smaller amounts overtake larger ones, but each that does moves the larger one
+// closer to the front, so it does not starve.
 type queue struct {
-	waiters [classes][]*waiter // by finish; only Page and Bulk have any
-	now     int64              // virtual time: the finish of the last waiter that was granted
+	waiters [classes][]*waiter // sorted by virtual finish time; only Page and Bulk wait
+	now     int64              // virtual time, in bytes: finish time of the last granted waiter
 	clients map[any]*backlog
-	// starts has the virtual time at which a client began a wait that timed out. Its next wait continues
-	// from there, so that a large request keeps its age across retries.
+	// starts holds, per client, the virtual start time of a wait that timed out. The client's next
+	// wait starts at that time, so that a large request keeps its place in the queue across
+	// retries.
 	starts map[any]int64
 }
 
-// startsMax bounds queue.starts, whose clients may never come back.
+// startsMax limits the number of entries in queue.starts, because their clients may never retry.
 const startsMax = 1024
 
 // backlog describes the waiters of one client.
 type backlog struct {
 	waiters int
-	finish  int64 // of the last one
+	finish  int64 // latest virtual finish time of the client's waiters
 }
 
 type waiter struct {
@@ -60,7 +62,7 @@ func (q *queue) push(w *waiter) {
 	q.waiters[w.charge.class] = slices.Insert(list, at, w)
 }
 
-// remove reports whether w was still waiting.
+// remove deletes w from the queue and reports whether it was there.
 func (q *queue) remove(w *waiter) bool {
 	list := q.waiters[w.charge.class]
 	at := slices.Index(list, w)
@@ -85,7 +87,8 @@ func (q *queue) head(c Class) *waiter {
 	return q.waiters[c][0]
 }
 
-// grant serves the waiters that fit now. It runs under mu.
+// grant gives memory to the waiters at the front of the queue, for as long as their amounts fit in
+// the budget. b.mu must be held.
 func (b *Budget) grant() {
 	for q := &b.queue; ; {
 		page, bulk := q.head(Page), q.head(Bulk)
@@ -99,7 +102,7 @@ func (b *Budget) grant() {
 		default:
 			return
 		}
-		if w == bulk || pageFirst { // a page that came in through its floor took no turn
+		if w == bulk || pageFirst { // a Page grant out of order does not advance virtual time
 			q.now = max(q.now, w.finish)
 		}
 		q.remove(w)
@@ -108,12 +111,13 @@ func (b *Budget) grant() {
 	}
 }
 
-// WaitMax is how long a port lets a request wait for memory. It is below the 30 s after which a client
-// gives up a connection that takes nothing in.
+// WaitMax is how long a client's request may wait for memory. It is below the 30 s after which a
+// client abandons a connection that accepts no data.
 const WaitMax = 20 * time.Second
 
-// Wait grows an empty charge of class Page or Bulk, and waits for its turn if it has to. The error is
-// kv.Limit, at once, if the amount can never fit, and a retryable refusal if ctx ends first.
+// Wait grows an empty charge of class Page or Bulk, and blocks until the memory is available. It
+// returns kv.Limit immediately if the amount can never fit, and a retryable error if ctx is done
+// first.
 func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
 	if c.free() {
 		return nil
@@ -148,19 +152,21 @@ func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
 	if b.queue.length() > 0 {
 		b.queue.starts[client] = w.finish - bytes
 	}
-	b.grant() // it may have held others back
+	b.grant() // w may have blocked the waiters behind it
 	return Exhausted(bytes)
 }
 
-// A client gets stallBase, plus a second for each stallRate bytes, to send or take what it holds
-// memory for. That allows for a long garbage collection in the client and a slow link.
+// A client may take stallBase, plus one second per stallRate bytes, to send or receive a message
+// for which memory is charged. That allows for a long garbage collection in the client and a slow
+// network.
 const (
 	stallBase = 10 * time.Second
 	stallRate = 4 << 20
 )
 
-// Stalled reports whether a client that has taken so long over a transfer should be disconnected. It
-// may take any time while nobody waits for memory and the budget is not overdrawn.
+// Stalled reports whether to disconnect a client that has spent the time took on sending or
+// receiving a message of the given size. There is no time limit while nobody waits for memory and
+// the budget is not exceeded.
 func (b *Budget) Stalled(bytes int64, took time.Duration) bool {
 	if b == nil || took <= stallBase+time.Duration(bytes/stallRate)*time.Second {
 		return false

@@ -6,14 +6,15 @@ import "github.com/kvd-db/kvd/kv"
 // log entry, the log's write buffer or the message to a follower, and the engine's batch.
 const BodyCopies = 4
 
-// RowBytes is the memory of one row beside its key and value: its structs, decoded and as a
-// protocol buffer.
+// RowBytes is the memory overhead of one row in addition to its key and value: its decoded struct
+// and its protocol buffer struct.
 const RowBytes = 256
 
-// RowCost is the charge for a row of a response, which exists once as read and once encoded.
+// RowCost returns the bytes to charge for a response row whose key and value have the given size.
+// They count twice: once as read and once encoded.
 func RowCost(bytes int) int64 { return 2*int64(bytes) + RowBytes }
 
-// ResponseCost is the charge for a response until it has been sent.
+// ResponseCost returns the bytes to charge for a response until it has been sent.
 func ResponseCost(r *kv.Response) (n int64) {
 	if r == nil {
 		return 0
@@ -61,5 +62,6 @@ func resultsCost(results []kv.Result) (n int64) {
 	return n
 }
 
-// LongBodyBytes is the length from which a request waits for its memory instead of being refused.
+// LongBodyBytes is the request size above which a request counts as large, and must wait its turn
+// for memory before its body is read.
 const LongBodyBytes = SmallBytesMax / BodyCopies

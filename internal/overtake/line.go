@@ -1,10 +1,11 @@
-// Package overtake lets the work of other partitions pass one large piece of work, such as the log
-// write or the apply of a commit of tens of MiB. The work of each partition stays in order.
+// Package overtake lets the work of other partitions overtake one large work item, such as writing
+// a commit of tens of MiB to the log or applying it to the engine. The work of each partition stays
+// in order.
 package overtake
 
 import "github.com/kvd-db/kvd/kv"
 
-// Kind says how an item is ordered.
+// Kind determines which earlier work items an item must wait for.
 type Kind uint8
 
 const (
@@ -16,20 +17,22 @@ const (
 	Ordered
 )
 
-// Line holds back the items that must wait for a large one. It is not safe for concurrent use.
+// Line is a queue that holds a large work item and the items that must wait for it. It is not safe
+// for concurrent use.
 type Line[T any] struct {
-	// Classify returns an item's kind and its partition, or 0 if it has none.
+	// Classify returns an item's kind and its partition. The partition is 0 if the item has none.
 	Classify func(T) (Kind, kv.PartitionID)
-	// Size returns an item's bytes.
+	// Size returns an item's size in bytes.
 	Size func(T) int64
 
 	bytes      int64
-	held       []T // the first one is large
+	held       []T // in arrival order; the first is of kind Large
 	started    bool
-	partitions map[kv.PartitionID]bool // of the held items
+	partitions map[kv.PartitionID]bool // partitions that have an item in held
 }
 
-// Admit removes the items that must wait, in place, and returns those that can run now.
+// Admit queues the large items and those that must wait for one, and returns the others, which can
+// run now. The result reuses the items slice.
 func (l *Line[T]) Admit(items []T) []T {
 	ready := items[:0]
 	for _, x := range items {
@@ -48,7 +51,8 @@ func (l *Line[T]) Admit(items []T) []T {
 	return ready
 }
 
-// Start returns the large item that is due, once. The caller must have finished all admitted items.
+// Start returns the large item at the front of the queue. ok is false if there is none or it has
+// already been started. The caller must have finished all items that Admit returned.
 func (l *Line[T]) Start() (x T, ok bool) {
 	if len(l.held) == 0 || l.started {
 		return x, false
@@ -57,7 +61,8 @@ func (l *Line[T]) Start() (x T, ok bool) {
 	return l.held[0], true
 }
 
-// Finish ends the large item, and returns the items that can run now.
+// Finish removes the completed large item from the queue, and returns the queued items that can now
+// run.
 func (l *Line[T]) Finish() []T {
 	waiting := l.held[1:]
 	clear(l.held[:1])
@@ -66,8 +71,8 @@ func (l *Line[T]) Finish() []T {
 	return l.Admit(waiting)
 }
 
-// Busy reports whether a large item is due or in progress.
+// Busy reports whether a large item is queued or in progress.
 func (l *Line[T]) Busy() bool { return len(l.held) > 0 }
 
-// Bytes returns the size of all held items, including the large one in progress.
+// Bytes returns the total size of the queued items, including the large one in progress.
 func (l *Line[T]) Bytes() int64 { return l.bytes }

@@ -14,35 +14,36 @@ import (
 // other goroutines and processes after each one. A slow yield shows that others are waiting for a
 // CPU; the worker then reduces its CPU share by sleeping.
 const (
-	paceSlice = 500 * time.Microsecond // approximate length of a slice
+	paceSlice = 500 * time.Microsecond // approximate working time between two yields
 	// A yield that takes longer than paceLate indicates contention. With an idle CPU a yield takes
 	// 5 to 50 µs; on busy CPUs half of the yields exceed paceLate.
 	paceLate     = 200 * time.Microsecond
-	paceWorkMax  = 4 * paceSlice         // cap per slice, which may include waits for the disk or a CPU
+	paceWorkMax  = 4 * paceSlice         // most work counted per slice, which may include I/O waits
 	paceRestMin  = 2 * time.Millisecond  // shorter sleeps are combined; timers have 1 ms resolution
 	paceRestMax  = 50 * time.Millisecond // longest single sleep
-	paceAgeMax   = time.Second           // older reads are no longer throttled: a client is waiting
+	paceAgeMax   = time.Second           // reads older than this are not throttled: a client waits
 	paceShareMin = 0.02                  // minimum share of one CPU
-	// paceDown and paceUp scale the share after a slice with and without contention. The share
-	// settles where a third of the slices see contention.
+	// paceDown multiplies a worker's CPU share after a slice of work with CPU contention, and
+	// paceUp after one without. The share settles where a third of the slices see contention.
 	paceDown = 0.7
 	paceUp   = 1.2
 )
 
-// Pacer throttles one worker. It is not safe for concurrent use.
+// Pacer limits the CPU share of one worker while others are waiting for a CPU. It is not safe for
+// concurrent use.
 type Pacer struct {
 	now   func() kv.Instant
 	yield func() // lets other goroutines and processes run
-	// Least returns the minimum share at a given time. If it is nil, the minimum is paceShareMin,
-	// and reads older than paceAgeMax are not throttled.
+	// Least returns the minimum CPU share at a given time. If it is nil, the minimum is
+	// paceShareMin, and reads older than paceAgeMax are not throttled.
 	Least  func(kv.Instant) float64
 	asked  kv.Instant          // arrival time of the current read
 	Slept  time.Duration       // total time slept
 	sleep  func(time.Duration) // sleeps for about the given time
 	Share  float64             // share of one CPU, from paceShareMin to 1
-	worked time.Duration       // work done in the current slice
+	worked time.Duration       // working time since the last yield
 	owed   time.Duration       // sleep that is due; negative after oversleeping
-	bulk   bool                // made by Bulk
+	bulk   bool                // created by Bulk: a long yield counts as sleep
 	began  kv.Instant          // when work last resumed
 }
 
@@ -50,12 +51,12 @@ func New(now func() kv.Instant, sleep func(time.Duration)) *Pacer {
 	return &Pacer{now: now, sleep: sleep, Share: 1, yield: func() { runtime.Gosched(); Yield() }}
 }
 
-// bulkShareMin is the least share of a CPU for bulk work. A client waits for that work, and its
-// timeout assumes a few MiB per second (replication.ExtraTimeout).
+// bulkShareMin is the minimum share of one CPU for a Pacer created by Bulk. A client waits for that
+// work, and its timeout assumes a few MiB per second (replication.ExtraTimeout).
 const bulkShareMin = 0.25
 
-// Bulk returns a running pacer for work that a client waits for, such as one stage of a large
-// commit.
+// Bulk returns a Pacer for work that a client waits for, such as one stage of a large commit. It
+// allows at least bulkShareMin of a CPU, and needs no call of Begin.
 func Bulk(sleep func(time.Duration)) *Pacer {
 	began := time.Now()
 	p := New(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
@@ -70,11 +71,11 @@ func (p *Pacer) Begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
 // byteCost is the approximate CPU time that both ends of a connection spend on one byte.
 const byteCost = 2 * time.Nanosecond
 
-// Transferred calls Spend for bytes that were sent or received.
+// Transferred throttles the worker by the estimated CPU cost of bytes that it has sent or received.
 func (p *Pacer) Transferred(bytes int) { p.Spend(time.Duration(bytes) * byteCost) }
 
-// Spend is Pause for work that cannot be timed, because it happens elsewhere or includes waits for
-// the network. The caller estimates its cost instead.
+// Spend is like Pause, for work that cannot be timed because it happens elsewhere or includes waits
+// for the network. cost is the caller's estimate of its CPU time.
 func (p *Pacer) Spend(cost time.Duration) {
 	p.Begin(p.now())
 	p.worked += cost
@@ -84,8 +85,8 @@ func (p *Pacer) Spend(cost time.Duration) {
 // Working returns the current time minus the time slept, that is, a clock that stops during sleeps.
 func (p *Pacer) Working() kv.Instant { return p.now().Add(-p.Slept) }
 
-// Pause ends the current slice if it has run long enough. It then yields, adjusts the share, and
-// sleeps if enough sleep is due.
+// Pause is called by the worker between steps. If it has worked for paceSlice since the last yield,
+// Pause yields the CPU, adjusts the CPU share, and sleeps if the share requires it.
 func (p *Pacer) Pause() {
 	now := p.now()
 	p.worked += time.Duration(now - p.began)
@@ -96,7 +97,7 @@ func (p *Pacer) Pause() {
 	p.began = p.now()
 	yielded := time.Duration(p.began - now)
 	if p.bulk && yielded > paceRestMin {
-		// On a starved machine one yield lasts as long as many rests, so it counts as rest.
+		// When CPUs are starved, one yield lasts as long as many sleeps, so count it as sleep.
 		p.Share, p.owed = bulkShareMin, 0
 		p.worked = paceSlice - time.Duration(float64(yielded)*bulkShareMin/(1-bulkShareMin))
 		return

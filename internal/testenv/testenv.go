@@ -1,4 +1,5 @@
-// Package testenv keeps the way a test was started from reaching the processes that the test starts.
+// Package testenv keeps a test's child processes from inheriting the ignored signals and the
+// environment variables with which the test was started.
 package testenv
 
 import (
@@ -9,9 +10,9 @@ import (
 	"syscall"
 )
 
-// RestoreSignals gives child processes the default action for SIGHUP and SIGINT, which nohup and a
-// shell's background jobs ignore. A child inherits an ignored signal but not a handler, so this
-// process goes on ignoring them by means of a handler that does nothing.
+// RestoreSignals gives child processes the default action for SIGHUP and SIGINT, which are ignored
+// under nohup and in a shell's background jobs. A child inherits an ignored signal but not a
+// handler, so this process installs a handler that does nothing instead of ignoring them.
 func RestoreSignals() {
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT} {
 		if signal.Ignored(s) {
@@ -20,8 +21,8 @@ func RestoreSignals() {
 	}
 }
 
-// IsSetting reports whether kvd or kvcli would act on an entry of the environment: their own
-// variables, those of a service manager, and the limits of Go's garbage collector.
+// IsSetting reports whether a NAME=value environment entry affects kvd or kvcli. That is true of
+// their own variables, those of a service manager, and those of Go's garbage collector.
 func IsSetting(entry string) bool {
 	prefixes := []string{"KVD_", "NOTIFY_SOCKET=", "WATCHDOG_", "GOGC=", "GOMEMLIMIT="}
 	return slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(entry, p) })

@@ -34,7 +34,7 @@ type Store struct {
 	Cluster     uint64 // 0 until the node founds or joins a cluster
 	Node        kv.NodeID
 	Incarnation uint64
-	Support     time.Duration // support duration; the same on all nodes (L7)
+	Support     time.Duration // how long a promise not to elect other leaders lasts (L7)
 	// Formatted is set once the node's initial state is durable in the log. From then on, an empty
 	// log means that the log was lost.
 	Formatted bool
@@ -61,15 +61,17 @@ type Dir struct {
 	store Store
 }
 
-// SupportDefault is the support duration of a new store if Options.Support is zero.
+// SupportDefault is the support duration of a new store if Options.Support is zero: how long a
+// node's promise not to elect other leaders lasts.
 const SupportDefault = 600 * time.Millisecond
 
 // Options configures Open.
 type Options struct {
 	// Path names the data directory, which is created if it does not exist.
 	Path string
-	// Support is the configured support duration. An existing store must have the same value. Zero
-	// accepts any stored value, and selects SupportDefault for a new store.
+	// Support is how long a node's promise not to elect other leaders lasts. An existing store must
+	// have the same value. Zero accepts any stored value, and selects SupportDefault for a new
+	// store.
 	Support time.Duration
 }
 

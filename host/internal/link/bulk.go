@@ -15,8 +15,8 @@ import (
 
 const (
 	bulkBytesMin = 1 << 20   // size of values at which a message counts as bulk
-	bulkBytesMax = 512 << 20 // queue limit per peer; the log and requests retain the data anyway
-	partsSince   = 8         // first protocol version with parts
+	bulkBytesMax = 512 << 20 // queue limit per peer; large, as the data is in memory anyway
+	partsSince   = 8         // first protocol version that sends large messages in parts
 
 	// framePart is the first byte of a frame that holds a part of the output of node.AppendBulk. No
 	// regular message starts with this byte. The layout is [framePart][remaining bytes including

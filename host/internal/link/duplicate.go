@@ -40,7 +40,8 @@ func (l instance) same(o instance) bool {
 	return l.incarnation == o.incarnation && l.address == o.address
 }
 
-// yields reports whether l must exit in favor of o. Both processes reach the same decision.
+// yields reports whether process l must exit in favor of o, which has the same node ID. The lower
+// incarnation exits, or else the lower instance ID, so both reach the same decision.
 func (l instance) yields(o instance) bool {
 	if l.incarnation != o.incarnation {
 		return l.incarnation < o.incarnation

@@ -42,7 +42,7 @@ func (o *outbox) add(m *node.Message) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !o.open {
-		o.lost = o.lost || m.Bulk() >= bulkBytesMin // report it, or the node would wait out a long timeout
+		o.lost = o.lost || m.Bulk() >= bulkBytesMin // report the loss, to avoid a long timeout
 		return
 	}
 	if m.Urgent() {

@@ -253,7 +253,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	if !x.out.opened(x.version.Load() >= partsSince) {
 		return ctx.Err()
 	}
-	if self := p.self(); x.version.Load() < self.Oldest { // the store was marked during the handshake
+	if self := p.self(); x.version.Load() < self.Oldest { // an upgrade began during the handshake
 		x.out.shut()
 		return kv.Errorf(kv.Denied, "the cluster is at version %d, but node %d supports versions up to %d; start a newer kvd there", self.Oldest, x.id, x.version.Load())
 	}
@@ -266,8 +266,9 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 		x.out.shut()
 		_ = conn.Close()
 	})
-	// Bulk messages yield on busy CPUs. That also keeps them from filling the socket's buffers ahead
-	// of short messages, which wait for one rest of a few milliseconds at most.
+	// Large messages are throttled when CPUs are busy. That also keeps them from filling the
+	// socket's buffers ahead of short messages, which wait for at most one pause of a few
+	// milliseconds.
 	bulk := pace.Bulk(time.Sleep)
 	for frames := x.out.take(nil); frames != nil && err == nil; frames = x.out.take(frames) {
 		_, err = conn.Write(frames)
@@ -277,7 +278,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 		}
 	}
 	_ = conn.Close()
-	return <-ended // a surviving watcher would shut the next link's outbox
+	return <-ended // wait for the watch goroutine, or it could shut the next link's outbox
 }
 
 // open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer

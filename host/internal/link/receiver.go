@@ -58,7 +58,7 @@ func (r *Receiver) Serve(c net.Conn) error {
 	}
 	defer x.end(serial)
 	back := r.self()
-	if err := h.checkProtocol(&back); err != nil { // the store may have been marked since Admit
+	if err := h.checkProtocol(&back); err != nil { // an upgrade may have begun since Admit
 		return l.refuse(h.Protocol, err)
 	}
 	back.To, back.Protocol = h.Node, h.common(&back)
