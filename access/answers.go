@@ -10,7 +10,7 @@ import (
 type Permit struct {
 	Rights     *Rights // the rights that allowed it
 	Request    *kv.Request
-	Revisioned kv.KeyspaceID // the argument of Rights.Request
+	Revisioned kv.KeyspaceID // the keyspace ID that was passed to Rights.Request
 }
 
 // Recheck returns an error if r no longer allows a request that earlier Rights allowed.
@@ -32,7 +32,7 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 	case refusal == nil:
 	case !q.Writes():
 		return nil, refusal
-	case q.Commit == nil || err != nil || len(a.Sums) > 0: // a bare commit acknowledgment reveals no data
+	case q.Commit == nil || err != nil || len(a.Sums) > 0: // only a commit acknowledgment without data may still be returned
 		return nil, Unsure(refusal)
 	}
 	switch {
@@ -78,8 +78,9 @@ func withoutIDs(a *kv.Response) *kv.Response {
 	return &shown
 }
 
-// ownLeases filters the leases of a response. It removes the keys that the caller may not read and,
-// unless the leader has checked them, other users' leases.
+// ownLeases filters the leases in a response. It removes the attached keys that the caller may not
+// read. It also removes other users' leases, unless checked says that the leader has authorized
+// them.
 func (r *Rights) ownLeases(a *kv.Response, checked bool) *kv.Response {
 	shown, revised := *a, *a.Revised
 	shown.Revised, revised.Leases = &revised, nil

@@ -21,7 +21,7 @@ type Guard struct {
 	table atomic.Pointer[table]
 }
 
-// NewGuard returns a guard that has no policy yet. If plain is set, the node accepts unencrypted
+// NewGuard returns a Guard that has no policy yet. If plain is set, the node accepts unencrypted
 // connections, and their callers may do everything.
 func NewGuard(plain bool) *Guard {
 	g := &Guard{plain: plain}

@@ -85,7 +85,8 @@ func (r *Rights) sharesLeases(id kv.KeyspaceID) bool {
 	return r.writer && id != 0 && id == r.table.leases
 }
 
-// checkAnyGrant is like Some, but also admits callers for which sharesLeases is true.
+// checkAnyGrant returns an error unless the caller has verb v for some key of the keyspace, or may
+// hold leases there without a grant (see sharesLeases).
 func (r *Rights) checkAnyGrant(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	if r.sharesLeases(id) {
 		return nil
@@ -93,7 +94,8 @@ func (r *Rights) checkAnyGrant(v kv.Verb, id kv.KeyspaceID) *kv.Error {
 	return r.Some(v, id)
 }
 
-// ownsMark reports whether k is the kv.ExpiryMark of one of the caller's leases.
+// ownsMark reports whether k is the marker key (kv.ExpiryMark) of one of the caller's leases, whose
+// deletion signals that the lease has ended.
 func (r *Rights) ownsMark(k kv.Key) bool {
 	if !r.sharesLeases(k.Keyspace()) {
 		return false

@@ -31,7 +31,7 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 
 func (r *Rights) read(q *kv.Read) *kv.Error {
 	v := kv.VerbRead
-	if !q.Claim.IsZero() { // a claim delays writers
+	if !q.Claim.IsZero() { // claiming keys delays other writers, so it needs write access
 		v = kv.VerbWrite
 	}
 	for _, k := range q.Keys {

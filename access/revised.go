@@ -18,10 +18,10 @@ func (r *Rights) revised(q *kv.Revised, id kv.KeyspaceID) *kv.Error {
 		if err := r.transaction(q.Transaction, id); err != nil {
 			return err
 		}
-		return r.checkAnyGrant(kv.VerbRead, id) // the transaction may contain no key
+		return r.checkAnyGrant(kv.VerbRead, id) // even a transaction without keys needs some grant
 	case q.Lease != nil:
 		return r.leaseRequest(q.Lease, id)
-	case q.Compact != nil && r.sharesLeases(id): // clients take turns compacting; none needs old revisions
+	case q.Compact != nil && r.sharesLeases(id): // any client may compact the leases keyspace: none needs its old revisions
 		return nil
 	case q.Compact != nil:
 		return r.whole(kv.VerbWrite, id, "a compaction")
@@ -44,7 +44,7 @@ func (r *Rights) keysIn(id kv.KeyspaceID, v kv.Verb, k kv.Keys) *kv.Error {
 	if err := r.Keys(v, k); err != nil {
 		return err
 	}
-	return r.checkAnyGrant(v, id) // the range may be empty
+	return r.checkAnyGrant(v, id) // even an empty range needs some grant
 }
 
 // transaction authorizes the comparisons and both branches, regardless of which one is taken.
@@ -80,7 +80,7 @@ func (r *Rights) operation(o *kv.Operation, id kv.KeyspaceID) *kv.Error {
 
 func (r *Rights) put(p *kv.RevisionPut, id kv.KeyspaceID) *kv.Error {
 	err := r.keysIn(id, kv.VerbWrite, kv.Keys{Key: p.Key})
-	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // a marker must not be used to store data
+	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // storing data in a lease's marker key needs an ordinary grant
 		err = r.Key(kv.VerbWrite, p.Key)
 	}
 	if err == nil && p.Lease != 0 {

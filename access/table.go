@@ -50,7 +50,7 @@ func (t *table) rightsOf(u kv.User) *Rights {
 		switch {
 		case g.Verb == kv.VerbAdmin:
 			r.all = true
-		case g.Keyspace == t.expiry: // ignored: free writes to the expiry index could delete any key
+		case g.Keyspace == t.expiry: // ignored: unrestricted writes to the expiry index could delete any key
 		case exists && (g.Verb == kv.VerbRead || g.Verb == kv.VerbWrite):
 			grants[g.Keyspace] = append(grants[g.Keyspace], g)
 			r.writer = r.writer || g.Verb == kv.VerbWrite

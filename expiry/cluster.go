@@ -20,24 +20,25 @@ type cluster struct {
 
 var _ sweep.TimedCluster = cluster{}
 
-// Times implements sweep.Cluster.
+// Times returns the local clock, and the router's observed and estimated timestamps.
 func (c cluster) Times() sweep.Times {
 	observed, _ := c.options.Router.Observed()
 	return sweep.Times{Clock: kv.Instant(time.Since(c.started)), Observed: observed, Present: c.options.Router.Present()}
 }
 
-// Draw implements sweep.Cluster.
+// Draw obtains a fresh timestamp from the oracle by reading key.
 func (c cluster) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
 	_, drawn, err := c.options.Router.ReadMany(c.ctx, []kv.Key{key}, router.From{})
 	return drawn, err
 }
 
-// ClusterTime implements sweep.TimedCluster.
+// ClusterTime queries the core's leader for cluster time. It returns nil if the leader runs an
+// older release.
 func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 	return c.options.Router.ClusterTime(c.ctx, kv.KeyspaceExpiry)
 }
 
-// Scan implements sweep.Cluster.
+// Scan returns up to limit rows of the expiry index in the span.
 func (c cluster) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
 	scan := c.options.Router.Scan(c.ctx, router.ScanQuery{
@@ -53,7 +54,8 @@ func (c cluster) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
 	}
 }
 
-// Commit implements sweep.Cluster.
+// Commit runs one commit per list of writes, concurrently, and returns the error of each. within is
+// their common timeout.
 func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 	ctx, cancel := context.WithTimeout(c.ctx, within)
 	defer cancel()
@@ -74,13 +76,14 @@ func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 	return errs
 }
 
-// Partition implements sweep.Cluster.
+// Partition returns the partition that contains k according to the router's map, or 0 if it is
+// unknown.
 func (c cluster) Partition(k kv.Key) kv.PartitionID {
 	p, _ := c.options.Router.Lookup(k)
 	return p
 }
 
-// Keyspaces implements sweep.Cluster.
+// Keyspaces refreshes the router's map and returns all keyspaces according to the core's leader.
 func (c cluster) Keyspaces() ([]kv.Keyspace, *kv.Error) {
 	if err := c.options.Router.Refresh(c.ctx, ""); err != nil {
 		return nil, err
@@ -92,12 +95,13 @@ func (c cluster) Keyspaces() ([]kv.Keyspace, *kv.Error) {
 	return a.Topology.Keyspaces, nil
 }
 
-// Leases implements sweep.Cluster.
+// Leases looks up the internal keyspace that stores leases.
 func (c cluster) Leases() (kv.Keyspace, *kv.Error) {
 	return c.options.Router.Keyspace(c.ctx, kv.KeyspaceLeases)
 }
 
-// Revised implements sweep.Cluster.
+// Revised sends a request to the leases keyspace, and refreshes the router's map if that keyspace
+// is not found.
 func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
 	a, err := c.options.Router.Revised(c.ctx, leases, q)
 	if err != nil {
@@ -111,10 +115,10 @@ func (c cluster) Revised(leases kv.Keyspace, q *kv.Revised) (*kv.RevisedAnswer, 
 	return a.Revised, nil
 }
 
-// Removed implements sweep.Cluster.
+// Removed records the deletion of expired keys in the metrics.
 func (c cluster) Removed(entries []kv.Expiry, now kv.Timestamp) { c.metrics.removed(entries, now) }
 
-// Unreadable implements sweep.Cluster.
+// Unreadable logs a warning about an index entry that cannot be decoded.
 func (c cluster) Unreadable(entry []byte, why *kv.Error) {
 	c.options.Log.Warn("cannot decode expiry index entry, possibly written by a newer kvd; its key will not expire", "entry", fmt.Sprintf("%x", entry), "why", why.Message, "error", why.Message)
 }

@@ -20,11 +20,11 @@ const (
 	LeaseAfterTransfer Mutant = "LeaseAfterTransfer"
 	TermNotCompared    Mutant = "TermNotCompared"
 	CachedClock        Mutant = "CachedClock"
-	CheckBefore        Mutant = "CheckBefore" // harmless by rule L17; listed to demonstrate that
+	CheckBefore        Mutant = "CheckBefore" // the lease is checked before a read instead of after it; harmless by rule L17
 	NoCheckQuorum      Mutant = "NoCheckQuorum"
 	NoWakeOnEpoch      Mutant = "NoWakeOnEpoch"
 	NoIncRelease       Mutant = "NoIncRelease"
-	HeldDropped        Mutant = "HeldDropped"   // a leader that has lost its vote notifies no other node (rules L23, L82)
+	HeldDropped        Mutant = "HeldDropped"   // a leader that is no longer a voter does not release its followers (rules L23, L82)
 	TransferBlind      Mutant = "TransferBlind" // leadership is transferred however far the target's log lags
 	NoFarewell         Mutant = "NoFarewell"
 	RemovedAtOnce      Mutant = "RemovedAtOnce"    // a voter is demoted and removed in a single change
@@ -33,18 +33,18 @@ const (
 	ToTheRestarted     Mutant = "ToTheRestarted"   // leadership is transferred to a node that may not campaign yet
 	NoPatience         Mutant = "NoPatience"       // timeouts do not grow with the size of the data
 	GuessPassedOn      Mutant = "GuessPassedOn"    // nodes outside the core exchange and follow guesses about its leader
-	RemovedTrusted     Mutant = "RemovedTrusted"   // a node trusts its core replica although that replica's leader reports that it no longer leads
+	RemovedTrusted     Mutant = "RemovedTrusted"   // a node relies on its own core replica although that replica's leader says it no longer leads
 	RemovedWaits       Mutant = "RemovedWaits"     // a node waits forever for its core replica to have a leader again
 	SilentUncalled     Mutant = "SilentUncalled"   // the core's leader sends the registry only to nodes that report to it
-	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core keeps using its old map
+	FormerMapKept      Mutant = "FormerMapKept"    // a node that has left the core keeps using its old partition map
 
 	// Upgrades.
 	RaiseUnmarked Mutant = "RaiseUnmarked" // the cluster version rises while older binaries can still open a store
 
 	// Several event loops per node (docs/adr/0008).
-	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease counts loop 0's support for the followers of every loop
+	AckOfOtherLoop    Mutant = "AckOfOtherLoop"    // a lease relies on a peer's event loop 0 even for followers that another loop owns
 	StalledLeads      Mutant = "StalledLeads"      // loop 0 keeps leading, without leases, while another loop stalls
-	RenewWhileStalled Mutant = "RenewWhileStalled" // a node requests support while one of its loops stalls
+	RenewWhileStalled Mutant = "RenewWhileStalled" // a node renews its leases while one of its event loops stalls
 	ReleaseByOneLoop  Mutant = "ReleaseByOneLoop"  // log segments are deleted while another loop needs them
 )
 
@@ -95,15 +95,15 @@ const (
 	SharedVolatile     Mutant = "SharedVolatile"
 	NoShared           Mutant = "NoShared"
 	ConfirmEarly       Mutant = "ConfirmEarly"
-	ConfirmUnproved    Mutant = "ConfirmUnproved" // a participant confirms without proving leadership (rule H7)
+	ConfirmUnproved    Mutant = "ConfirmUnproved" // a participant confirms a Resolve without proving leadership (rule H7)
 	AbortOnDepose      Mutant = "AbortOnDepose"
 	GhostNoTerm        Mutant = "GhostNoTerm"
 	ResolveBelowGC     Mutant = "ResolveBelowGC"
 	GCApplied          Mutant = "GCApplied"
-	FirstUnproven      Mutant = "FirstUnproven" // a resolve assumes without proof that its versions are new (rule F3)
+	FirstUnproven      Mutant = "FirstUnproven" // resolving locks skips the check for existing versions without proof (rule F3)
 	StageOver          Mutant = "StageOver"     // a late duplicate of a resolved transaction is staged (rule P2)
 	LockUnapplied      Mutant = "LockUnapplied" // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
-	AheadAcked         Mutant = "AheadAcked"    // a lock that is being removed is acknowledged (rule H10)
+	AheadAcked         Mutant = "AheadAcked"    // a Prepare is acknowledged while its locks are being removed (rule H10)
 )
 
 // Mutants of parallel commit (rules P).
@@ -147,10 +147,12 @@ const CoreInOneZone Mutant = "CoreInOneZone"
 // that has the data of both.
 const TwinsHeard Mutant = "TwinsHeard"
 
-// OvertakesOwnPartition lets small work pass a large log write or apply of its own partition.
+// OvertakesOwnPartition lets a small log write or apply overtake an earlier, large one of the same
+// partition.
 const OvertakesOwnPartition Mutant = "OvertakesOwnPartition"
 
-// StagedMoved keeps a staged record although the log has entered another segment since.
+// StagedMoved keeps a large log record that was written ahead into the next segment's file,
+// although the log has moved to another segment since.
 const StagedMoved Mutant = "StagedMoved"
 
 // Mutants of storage.
@@ -159,7 +161,7 @@ const (
 	AnswersOutOfOrder   Mutant = "AnswersOutOfOrder"
 	TornMiddleCut       Mutant = "TornMiddleCut"
 	ShortLogAccepted    Mutant = "ShortLogAccepted" // a log that lacks its newest segments is accepted as a shorter log
-	ClosingTrusted      Mutant = "ClosingTrusted"   // a log's recorded closing position is trusted despite later writes
+	ClosingTrusted      Mutant = "ClosingTrusted"   // the log end recorded at a clean shutdown is trusted despite later writes
 	LostLogIgnored      Mutant = "LostLogIgnored"   // a replica continues although it has lost entries that it acknowledged
 	LongestWaits        Mutant = "LongestWaits"     // a replica lets replicas with shorter logs campaign first
 	VanishedIgnored     Mutant = "VanishedIgnored"  // a node does not notice a missing replica, so it is never replaced
@@ -182,7 +184,7 @@ const (
 	AtHandUnder         Mutant = "AtHandUnder"        // a lock resolved late, below newer versions, is cached as the newest
 	AtHandStale         Mutant = "AtHandStale"        // a version remains cached after it is overwritten
 	AtHandIngest        Mutant = "AtHandIngest"       // a version remains cached after a replica snapshot is installed
-	ShortRowsStay       Mutant = "ShortRowsStay"      // a stored lock or record that one batch overwrites and deletes remains
+	ShortRowsStay       Mutant = "ShortRowsStay"      // a stored lock or record survives a batch that overwrites and then deletes it
 	LocksSurviveIngest  Mutant = "LocksSurviveIngest" // a replica snapshot without locks keeps locks written during its transfer
 )
 
@@ -191,8 +193,8 @@ const (
 	NewestLate      Mutant = "NewestLate"      // the leader records its observed timestamp at the response, not at arrival
 	NewestDeleted   Mutant = "NewestDeleted"   // tombstones do not limit a response's validity interval
 	NewestCollected Mutant = "NewestCollected" // the GC threshold does not limit a response's validity interval
-	NewestAnyway    Mutant = "NewestAnyway"    // the client combines responses whose intervals do not overlap
-	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot continues reading at the upper end of its interval
+	NewestAnyway    Mutant = "NewestAnyway"    // the client combines responses whose validity intervals do not overlap
+	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot continues reading at the upper end of its first read's validity interval
 	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp requested with the first read does not bound the snapshot
 	BoundObserved   Mutant = "BoundObserved"   // the node returns its observed timestamp instead of a fresh one
 )
@@ -213,7 +215,7 @@ const (
 	RingGap              Mutant = "RingGap"              // a change is missed between the engine's history and the in-memory history
 	MarkAhead            Mutant = "MarkAhead"            // changes are reported as complete up to a revision that they omit
 	OmittedSpanShort     Mutant = "OmittedSpanShort"     // the span of an omitted revision excludes its last key
-	PieceSkipsKeys       Mutant = "PieceSkipsKeys"       // a response shortened by previous values keeps its old cursor
+	PieceSkipsKeys       Mutant = "PieceSkipsKeys"       // a page of changes that is cut short to fit previous values keeps its old resume key
 	PreviousEarly        Mutant = "PreviousEarly"        // a change's previous value is read before it is applied
 	RenewUnproven        Mutant = "RenewUnproven"        // a lease is renewed by a leader that may have been deposed
 	PauseExpires         Mutant = "PauseExpires"         // time during which the leader was paused counts against leases
@@ -224,9 +226,9 @@ const (
 	LargeUnapplied       Mutant = "LargeUnapplied"       // a large write is evaluated before the revisions ahead of it are applied
 	LargeOverlooked      Mutant = "LargeOverlooked"      // requests do not wait for the changes of a large write
 	LargeKeepsLeases     Mutant = "LargeKeepsLeases"     // the leader's leases keep keys that a large write has deleted
-	ImportsMix           Mutant = "ImportsMix"           // a page is accepted from any importer
+	ImportsMix           Mutant = "ImportsMix"           // an import in progress accepts pages from another import
 	ImportForgotten      Mutant = "ImportForgotten"      // a new leader does not know that an import is in progress
-	LatePageShown        Mutant = "LatePageShown"        // a late duplicate of a page puts old versions into the version cache
+	LatePageShown        Mutant = "LatePageShown"        // a late duplicate of an import page puts old versions into the version cache
 	RevisedTwice         Mutant = "RevisedTwice"         // the client resends a write whose response was lost
 	WriteRepeated        Mutant = "WriteRepeated"        // a node retries a write with a new ID without querying its receipt
 	IDLeftOpen           Mutant = "IDLeftOpen"           // a leader responds "not executed" but executes the write when it arrives
@@ -244,7 +246,7 @@ const (
 // Mutants of automatic compaction.
 const (
 	CompactedYoung     Mutant = "CompactedYoung"     // a revision sample is used at half the required age
-	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a compaction hold is ignored
+	CompactedWhileHeld Mutant = "CompactedWhileHeld" // a request to hold off automatic compaction is ignored
 	HoldLostWithLeader Mutant = "HoldLostWithLeader" // a new leader does not honor its predecessor's compaction holds
 )
 
@@ -256,16 +258,16 @@ const (
 	KeptUnseen       Mutant = "KeptUnseen"       // the next sweep starts after entries that this one failed to process
 	NoLookBack       Mutant = "NoLookBack"       // the next sweep starts exactly where this one ended
 	LeaseUnasked     Mutant = "LeaseUnasked"     // a key is deleted although its lease is still active
-	MisfiledStays    Mutant = "MisfiledStays"    // a client does not move entries that it filed under a wrong time
+	MisfiledStays    Mutant = "MisfiledStays"    // a client does not correct expiry index entries that it wrote with a wrong due time
 )
 
 // Mutants of change feeds (rules W).
 const (
 	FeedAhead       Mutant = "FeedAhead"       // a response does not wait for in-flight writes
 	MarkPastLock    Mutant = "MarkPastLock"    // a response does not wait for the outcome of locks
-	FeedGap         Mutant = "FeedGap"         // the leader's tracked writes count as complete from the beginning of time
+	FeedGap         Mutant = "FeedGap"         // the leader's in-memory list of recent writes is assumed to include all older writes
 	FeedParts       Mutant = "FeedParts"       // a page ends in the middle of a transaction
-	FeedMergedEarly Mutant = "FeedMergedEarly" // a client does not wait for all partitions
+	FeedMergedEarly Mutant = "FeedMergedEarly" // a client delivers merged changes without waiting for all partitions
 )
 
 // Mutants of splits (rules X).
@@ -277,10 +279,10 @@ const (
 	NextKeyspace   Mutant = "NextKeyspace"   // a reverse scan that lacks its last partition looks up the next keyspace
 	SplitTwice     Mutant = "SplitTwice"     // after a split, a client retries with a new ID although an attempt's response was lost
 	SplitLockStays Mutant = "SplitLockStays" // an outcome query does not follow the anchor key to its new partition
-	SplitWideCopy  Mutant = "SplitWideCopy"  // a replica snapshot is accepted although its span is from the other side of a split
+	SplitWideCopy  Mutant = "SplitWideCopy"  // a replica snapshot is accepted although its span does not match the replica's after a split
 	SplitKeepsRows Mutant = "SplitKeepsRows" // a replica snapshot keeps the old replica's rows outside its span
-	SplitForgotten Mutant = "SplitForgotten" // the core treats the replicas of a reserved partition ID as orphans
-	SplitReborn    Mutant = "SplitReborn"    // a replica starts from scratch under an ID that has already responded
+	SplitForgotten Mutant = "SplitForgotten" // the core deletes replicas as orphans although their ID is reserved for a split
+	SplitReborn    Mutant = "SplitReborn"    // a replica created by a split restarts empty although it may already have voted
 	SplitStillborn Mutant = "SplitStillborn" // a replica whose creation by a split was interrupted by a crash counts as damaged
 )
 

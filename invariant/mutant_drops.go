@@ -5,7 +5,7 @@ const (
 	SealVolatile  Mutant = "SealVolatile"  // a new leader does not know that its partition is sealed
 	DrainedEarly  Mutant = "DrainedEarly"  // a sealed partition counts as drained while a record remains
 	SealingIsGone Mutant = "SealingIsGone" // a keyspace counts as deleted while its partitions are still draining
-	GoneAwaited   Mutant = "GoneAwaited"   // a record keeps waiting for a deleted participant
+	GoneAwaited   Mutant = "GoneAwaited"   // a transaction record keeps waiting for a deleted participant
 	LostUnsaved   Mutant = "LostUnsaved"   // a lock whose outcome is lost is removed without saving its value
-	StagingLost   Mutant = "StagingLost"   // a recovery treats a participant that was deleted undrained as a refusal
+	StagingLost   Mutant = "StagingLost"   // recovery aborts a parallel commit whose participant was force-dropped (rule Q7)
 )

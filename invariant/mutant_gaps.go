@@ -2,7 +2,7 @@ package invariant
 
 // Mutants of revision jumps, gaps and fencing (rules R28 to R34).
 const (
-	JumpFixed        Mutant = "JumpFixed"        // a jump advances by at least a fixed increment, so two jumps can collide
+	JumpFixed        Mutant = "JumpFixed"        // a restore skips at least a fixed number of revisions, so two restores can collide
 	GapUnrecorded    Mutant = "GapUnrecorded"    // an import jumps without recording the gap
 	GapForgotten     Mutant = "GapForgotten"     // a new leader does not load the gaps
 	GapReadLocally   Mutant = "GapReadLocally"   // a serializable read is served at a revision in a gap

@@ -3,13 +3,13 @@ package invariant
 // Mutants of node health and adaptive timeouts (rules L83 to L87).
 const (
 	YieldToAnyone    Mutant = "YieldToAnyone"    // a leader transfers leadership after a fixed stall, regardless of its peers' health
-	StallsForgotten  Mutant = "StallsForgotten"  // a leader compares itself only with its peers' in-flight writes
+	StallsForgotten  Mutant = "StallsForgotten"  // a leader compares its disk with its peers' current writes, not their recent worst
 	SlowLeads        Mutant = "SlowLeads"        // a leader transfers leadership only if its disk stalls, not if it is merely slow
 	FollowersKept    Mutant = "FollowersKept"    // an unhealthy leader steps down without releasing its followers
-	RestIgnored      Mutant = "RestIgnored"      // placement moves leaders to a node that is resting
+	RestIgnored      Mutant = "RestIgnored"      // placement moves leaders to a node that recently gave some up for health reasons
 	NoBackoff        Mutant = "NoBackoff"        // a slow leader transfers leadership to nodes that have just given it up
 	NoDiskSlack      Mutant = "NoDiskSlack"      // election timeouts do not allow for slow disks
 	NoGrace          Mutant = "NoGrace"          // election timeouts do not allow for recently delayed heartbeats
 	FreezeCounts     Mutant = "FreezeCounts"     // missed heartbeats from a frozen node lengthen the grace period
-	ResetEndsPromise Mutant = "ResetEndsPromise" // a broken connection ends a support promise, not only the grace period
+	ResetEndsPromise Mutant = "ResetEndsPromise" // a broken connection ends a node's promise not to vote, not just the extra wait for its leader
 )

@@ -8,7 +8,7 @@ const (
 	JumpFollowed     Mutant = "JumpFollowed"     // cluster time follows a jump of the wall clocks immediately
 	StepEndsTTL      Mutant = "StepEndsTTL"      // a step of cluster time counts toward TTLs
 	StepEndsHolds    Mutant = "StepEndsHolds"    // a step of cluster time expires GC holds
-	DoubtUnrecorded  Mutant = "DoubtUnrecorded"  // unverified periods are not recorded
+	DoubtUnrecorded  Mutant = "DoubtUnrecorded"  // periods in which cluster time was unverified are not recorded (rule T7)
 	LeadAccumulates  Mutant = "LeadAccumulates"  // a new leader uses the stored timestamp bound as its clock
-	WindowInherited  Mutant = "WindowInherited"  // a new leader issues timestamps immediately, however far ahead the bound is
+	WindowInherited  Mutant = "WindowInherited"  // a new leader issues timestamps at once, however far the stored bound is ahead of its clock
 )

@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// claims tracks the claims that have been granted, oldest first. A claim remains in the queue until
-// its timeout, even if it ends earlier.
+// claims tracks the granted claims (reservations of keys by transactions that will write them),
+// oldest first. A claim remains in the queue until its timeout, even if it ends earlier.
 type claims struct {
 	*services
 	reads *reads
@@ -32,7 +32,7 @@ type claim struct {
 	intent
 	age    kv.Age
 	read   *read      // read that waits for the keys
-	at     kv.Instant // time at which the read was released
+	at     kv.Instant // time at which the read was allowed to proceed
 	phase  claimPhase
 	ticket lead.Ticket
 }
@@ -41,7 +41,7 @@ type claimPhase uint8
 
 const (
 	claimWaits claimPhase = iota
-	claimEarly            // read released; a committed transaction still locks the keys
+	claimEarly            // read started; a committed transaction still locks the keys
 	claimHeld
 	claimOver
 )
@@ -64,7 +64,7 @@ func (ks *claims) add(r *read, id RequestID, age kv.Age) {
 		return
 	}
 	if ks.begun.Len() >= ks.opts.RequestsMax || !ks.table.Acquire(&k.guard) {
-		ks.claimed(r, id) // at a limit: read without a claim
+		ks.claimed(r, id) // too many claims or waiters: read without a claim
 		return
 	}
 	ks.requests.Add(&k.ticket, id, k)
@@ -78,7 +78,8 @@ func (k *claim) transaction() (kv.TxID, kv.Age) { return kv.TxID{}, kv.Age{} }
 
 func (k *claim) headerBytes() (int, bool) { return 0, false }
 
-// ready locks the keys and starts the read, unless it has started early.
+// ready is called once the claim holds its latches. It locks the keys and starts the read, unless
+// beginEarly has already started it.
 func (k *claim) ready() {
 	k.in.table.Lock(&k.guard)
 	was := k.phase
@@ -135,7 +136,8 @@ func (ks *claims) claimed(r *read, id RequestID) {
 	ks.reads.requestTimestamp(r, id)
 }
 
-// awaited does nothing, because resolveConflict handles intents that encounter a claim.
+// awaited does nothing when another request waits for the claimed keys, because resolveConflict
+// handles that case.
 func (k *claim) awaited(*intent) {}
 
 // refuse responds with err. It is not expected to run, because a claim has nothing to evaluate.

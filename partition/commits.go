@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// commits manages the running commits.
+// commits takes a leader's commit requests from admission until they are applied or aborted.
 type commits struct {
 	*services
 	outcomes *outcomes
@@ -22,14 +22,14 @@ type phase uint8
 const (
 	phasePreparing phase = iota // waiting for latches, the engine or participants
 	phaseDrawing                // waiting for its timestamp
-	phaseQueued                 // a pending version, not yet handed to the log
+	phaseQueued                 // has its timestamp; its command waits to be put into a log entry
 	phaseProposed               // in this term's log, which alone decides the outcome
 	phaseCommitted              // response sent; not yet applied
 	phaseOver
 )
 
-// commit is the state of a running commit, from its entry into the seen set until it is applied or
-// aborted.
+// commit is the state of a running commit, from the time its ID is recorded for duplicate detection
+// until it is applied or aborted.
 type commit struct {
 	intent
 	in             *commits
@@ -47,7 +47,8 @@ type commit struct {
 // after the commit ends, to respond to duplicates.
 type results struct {
 	sums []int64 // results of the WriteAdds, in order
-	// unwritten is true if the commit wrote nothing. Every response to it then requires the lease.
+	// unwritten is true if the commit wrote nothing. No log entry then proves leadership, so every
+	// response to it requires the leader lease.
 	unwritten bool
 	timing    *kv.Timing // nil unless timing was requested
 }
@@ -59,8 +60,8 @@ func newCommit(in *commits, q *kv.Commit) *commit {
 }
 
 // admit handles an arriving commit, which may be a duplicate (rule C1). If the commit belongs to
-// this term and is inside the window, the seen set alone decides (rule I8). Otherwise its outcome
-// is looked up before it can be rejected.
+// this term and is recent enough for the set of seen IDs to cover it, that set alone decides (rule
+// I8). Otherwise its outcome is looked up before it can be rejected.
 func (cs *commits) admit(id RequestID, req *kv.Request) {
 	q := req.Commit
 	if err := cs.limits().CheckCommit(q); err != nil {
@@ -131,8 +132,9 @@ func (cs *commits) enter(c *commit, id RequestID) {
 	c.tickets = &c.first
 }
 
-// wanted reports whether the ID is still marked as running. Checking for an abort mark would not be
-// enough, because that mark may have left the window (rule I7).
+// wanted reports whether the commit's ID is still marked as running in the set of seen IDs.
+// Checking for an abort mark would not be enough, because that mark may have been evicted (rule
+// I7).
 func (c *commit) wanted() bool {
 	if c.in.running(c) {
 		return true
@@ -165,8 +167,9 @@ func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 	}
 }
 
-// awaited aborts the commit if it is still preparing and the waiter is older (wound-wait). If the
-// commit is already committed, awaited asks the node to apply it immediately.
+// awaited is called when waiter starts waiting for the commit's locks. It aborts the commit if it
+// is still preparing and the waiter is older (wound-wait). If the commit is already committed, it
+// asks the node to apply it immediately.
 func (c *commit) awaited(waiter *intent) {
 	id, age := waiter.owner.transaction()
 	if age.OlderThan(c.req.Age) && c.phase == phasePreparing {
@@ -352,8 +355,8 @@ func (cs *commits) over(c *commit) {
 	cs.admitted -= c.declared.bytes
 }
 
-// await makes a ticket wait for the outcome of a running commit. If more than Options.CopiesMax
-// tickets wait, the oldest fails as ambiguous.
+// await makes request id wait for the outcome of a running commit. If more than Options.CopiesMax
+// requests wait, the oldest fails as ambiguous.
 func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
 	cs.requests.Add(t, id, c)
 	copies := 1

@@ -89,7 +89,7 @@ func (ds *distributed) len() int {
 }
 
 func (ds *distributed) anchoredIn(s kv.Span) string {
-	var first string // smallest description, to be independent of map order
+	var first string // the description that sorts first, so that map order has no effect
 	note := func(a *kv.Attempt, participants []mvcc.Participant, acks *txn.AckSet) {
 		if !s.Contains(a.Anchor) {
 			return

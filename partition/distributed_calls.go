@@ -34,9 +34,9 @@ const (
 	callBytesPerTimeout = 16 << 20
 )
 
-// ask sends a request to the leader of another partition. by may be nil if the response does not
-// matter. The response may never arrive, and it is ignored if it arrives after the term has ended
-// (rule A5).
+// ask sends a request to the leader of another partition, and passes the response to by.answered
+// with index i. by may be nil if the response does not matter. The response may never arrive, and
+// it is ignored if it arrives after the term has ended (rule A5).
 func (ca *remoteRequests) ask(req *kv.Request, by remoteCaller, i int) {
 	token := ca.partition.callTokens
 	ca.partition.callTokens++
@@ -76,7 +76,7 @@ func (ca *remoteRequests) tick() {
 	}
 }
 
-// retrier retries a failed operation.
+// retrier repeats its call number i to another partition, after that call has failed.
 type retrier interface{ retry(i int) }
 
 type retry struct {

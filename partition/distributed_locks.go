@@ -16,8 +16,9 @@ type anchorQuery struct {
 	ask     kv.AskKind
 	pending bool
 	at      kv.Instant // time of the latest query, initially the arrival time
-	// saved is the number of leading latches that no longer need to be saved in the core if the
-	// anchor's keyspace is deleted (rule Q6).
+	// saved counts the transaction's latches, from the first, that are either shared or whose
+	// writes the core has saved. It is used when the anchor's keyspace was deleted together with
+	// the outcome (rule Q6).
 	saved int
 }
 
@@ -108,8 +109,8 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 			pa.claims.beginEarly(&p.guard)
 		}
 	case inMemory:
-		// An unstaged part cannot have committed, so it is a late duplicate or was aborted (rule
-		// P12).
+		// A part that is locked only in memory cannot have committed, so it is a late duplicate or
+		// was aborted (rule P12).
 		p.refuse(pa.aborted(p.ID))
 	}
 }
@@ -197,9 +198,9 @@ func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
 	return kv.AskQuery
 }
 
-// queryAnchor sends a query to the transaction's anchor, unless an equivalent one is in flight. It
-// skips unclaimed locks, because the anchor may not have received the transaction yet and would
-// abort it.
+// queryAnchor sends an outcome query to the transaction's anchor, unless an equivalent one is in
+// flight. It skips locks that only the client has requested so far (unclaimed), because the anchor
+// may not have received the transaction yet and would abort it.
 func (pa *participant) queryAnchor(p *prepared, ask kv.AskKind) {
 	if p.arrived.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
 		return
@@ -265,8 +266,9 @@ func (p *prepared) retry(_ int) {
 // it.
 const lockQueryInterval = 5 * time.Second
 
-// tick drops expired unclaimed locks and queries the anchors of old locks, so that a failed
-// coordinator cannot leave a lock behind (rule H9).
+// tick drops client-requested locks whose coordinator's Prepare has not arrived in time. It also
+// queries the anchors of old locks, so that a failed coordinator cannot leave a lock behind (rule
+// H9).
 func (pa *participant) tick() {
 	pa.dropUnclaimed()
 	old := pa.sink.Now().Add(-lockQueryInterval)

@@ -26,7 +26,8 @@ type staging struct {
 	logged bool
 }
 
-// stageAll stages the anchor's own part and asks every participant to stage its part.
+// stageAll starts the second round of a parallel commit. It proposes the anchor's own locks with
+// the commit timestamp, and asks every participant to log its locks likewise.
 func (co *coordinator) stageAll(c *commit) {
 	co.undecided[c.req.ID] = c.timestamp
 	distributedOf(c).staging.begun = co.sink.Now()
@@ -63,13 +64,14 @@ func (e *stageEntry) Committed() bool {
 		e.c.timer.End(distributedOf(e.c).in.sink.Now(), view.Agreeing)
 	}
 	distributedOf(e.c).in.commitIfAllStaged(e.c)
-	// Waiters depend on the decision entry, so this entry need not be applied immediately.
+	// Waiting requests need only the later commit or abort decision, so this entry need not be
+	// applied immediately.
 	return false
 }
 
 func (e *stageEntry) Applied() {}
 
-// stagePart asks a participant to stage its part.
+// stagePart sends the Stage requests of a parallel commit and handles their responses.
 type stagePart struct{ c *commit }
 
 func (s stagePart) retry(i int) {
@@ -84,8 +86,8 @@ func stageRequest(a *kv.Attempt, c kv.Timestamp, to mvcc.Participant, recover bo
 	return &kv.Request{Partition: to.Partition, Stage: &kv.Stage{ID: a.ID, AsOf: a.AsOf, Commit: c, Term: to.Term, Recover: recover}}
 }
 
-// answered handles a participant's response to a Stage. Success means that its part is durable, and
-// "never" (kv.Aborted) aborts the transaction (rules P5, P8).
+// answered handles a participant's response to a Stage. Success means that its part is durable.
+// kv.Aborted means that it will never be, which aborts the transaction (rules P5, P8).
 func (s stagePart) answered(i int, resp *kv.Response, err *kv.Error) {
 	o := distributedOf(s.c).staging
 	switch {
@@ -130,8 +132,8 @@ func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool)
 	}
 }
 
-// unstage aborts a transaction that may be staged by proposing a decision to the anchor's log. The
-// abort is not reported until that entry is applied (rule P8).
+// unstage aborts a parallel commit whose parts may already be in the logs, by proposing an abort
+// decision to the anchor's log. The abort is not reported until that entry is applied (rule P8).
 func (co *coordinator) unstage(c *commit) {
 	distributedOf(c).staging.decided = true
 	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, guard: &c.guard})

@@ -23,7 +23,7 @@ type participant struct {
 
 	byID         map[kv.TxID]*prepared // never iterated
 	first, last  *prepared             // list in arrival order
-	newestCommit kv.Timestamp          // newest commit timestamp of an outcome learned in this term
+	newestCommit kv.Timestamp          // highest commit timestamp that anchors reported in this term
 }
 
 // preparedPhase is the progress of a transaction's part at a participant. It only increases.
@@ -46,8 +46,9 @@ type prepared struct {
 	kv.Attempt
 	in    *participant
 	phase preparedPhase
-	// oldest is the timestamp that must not be below the GC threshold. It is the transaction's read
-	// timestamp or, if the transaction read nothing, its as-of timestamp (rule H3).
+	// oldest is the oldest timestamp that the transaction depends on, which the GC threshold must
+	// not pass. It is the read timestamp or, if the transaction read nothing, its AsOf timestamp
+	// (rule H3).
 	oldest       kv.Timestamp
 	tickets      *lead.Ticket // Prepare and Stage requests awaiting a response
 	resolves     *lead.Ticket // Resolve requests waiting for the removal to commit
@@ -238,7 +239,7 @@ func (b *barrier) Committed() bool { return true }
 func (b *barrier) Applied() {
 	for t := b.tickets; t != nil; t = t.Copy {
 		switch {
-		case !b.in.requests.Has(t): // already timed out
+		case !b.in.requests.Has(t): // the request has already timed out
 		case b.err != nil:
 			b.in.requests.Answer(t, nil, b.err)
 		default:
@@ -285,7 +286,8 @@ func (p *prepared) Committed() bool {
 	if p.finalOutcome.known {
 		p.in.resolve(p)
 	} else if p.staged.inMemory {
-		// Query the anchor for waiters that arrived while the entry was in flight.
+		// Query the anchor for the outcome if other requests began waiting for the locks while the
+		// entry was in flight.
 		p.retry(0)
 	}
 	return false

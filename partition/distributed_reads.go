@@ -23,7 +23,7 @@ type lockedReads struct {
 type conflicts struct {
 	locks []lockConflict // in key order
 	asked map[*prepared]int
-	left  int // outstanding queries or unapplied locks
+	left  int // number of outcome queries and unapplied locks that the read waits for
 }
 
 type lockConflict struct {
@@ -64,7 +64,8 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // noteLock adds a lock to the read's conflicts if the read may have to see its value. It skips the
 // locks of local coordinators, which the read has already waited for if necessary (rule D3). It
 // also skips locks that can only commit above the read's timestamp: those acknowledged after that
-// timestamp was allocated, those staged above it, and unclaimed ones.
+// timestamp was allocated, those logged with a higher commit timestamp, and those that the
+// coordinator has not requested yet (unclaimed).
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
 	if !remote || p.arrived.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
@@ -106,7 +107,7 @@ func (q lockQuery) waits() bool { return q.in.requests.Has(&q.r.ticket) }
 
 func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
 	if !q.waits() {
-		return // canceled
+		return // the read was canceled
 	}
 	if q.p.staged.inMemory {
 		if !q.answeredStaged(i, resp, err) {
@@ -125,7 +126,7 @@ func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
 // read after the last one.
 func (lr *lockedReads) lockAnswered(r *read) {
 	if !lr.requests.Has(&r.ticket) {
-		return // canceled
+		return // the read was canceled
 	}
 	conflictsOf(r).left--
 	if conflictsOf(r).left == 0 {

@@ -32,8 +32,8 @@ type recovery struct {
 	tickets      *lead.Ticket // requests waiting for the decision
 }
 
-// recover asks every participant whether its part is staged. A participant that has not staged its
-// part by then never will.
+// recover asks every participant of an undecided parallel commit whether its locks are in its log
+// (staged). A participant that has not staged them by then never will.
 func (rc *recoverer) recover(k *mvcc.Record) {
 	r := &recovery{in: rc, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))}
 	rc.recoveries[k.ID], rc.coordinator.undecided[k.ID] = r, k.Timestamp
@@ -103,8 +103,8 @@ func (r *recovery) decided(committed bool) {
 	}
 }
 
-// outcome handles an outcome query. It waits for the decision, unless it comes from a read below
-// the commit timestamp.
+// outcome handles a query for the outcome of the transaction being recovered. The query waits for
+// the decision, unless it comes from a read below the commit timestamp.
 func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 	t := &lead.Ticket{ID: id, Outcome: true}
 	if q.Ask == kv.AskRead && q.At != 0 && q.At < r.timestamp {
@@ -114,7 +114,7 @@ func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 	r.join(t)
 }
 
-// join makes a ticket wait for the decision.
+// join makes a request wait until the recovery has committed or aborted the transaction.
 func (r *recovery) join(t *lead.Ticket) {
 	t.Copy, r.tickets = r.tickets, t
 	r.in.requests.Add(t, t.ID, r)

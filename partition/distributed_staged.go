@@ -21,7 +21,7 @@ type staged struct {
 	// transaction is then committed, but its locks must not be resolved until the decision is in
 	// the anchor's log (rule P6).
 	durable       bool
-	closingNumber uint64 // timestamp closing that waits or waited for this part, or 0
+	closingNumber uint64 // closing.number of the closed-timestamp update waiting for this part, or 0
 }
 
 // hold locks a validated part in memory and acknowledges it (rule P1). The locks do not outlive
@@ -33,8 +33,8 @@ func (pa *participant) hold(p *prepared) {
 }
 
 // promisedNever reports whether the transaction must not be locked in memory, because this leader
-// has promised never to stage it (rule P7). It also returns true if the transaction is older than
-// the window, where such a promise would have been evicted.
+// has promised never to stage it (rule P7). It also returns true if the transaction is so old that
+// such a promise would have been evicted from the set of seen IDs.
 func (pa *participant) promisedNever(q *kv.Prepare) bool {
 	return pa.seen.Look(q.ID).Status == txn.Aborted || q.AsOf <= pa.seen.Window()
 }
@@ -46,7 +46,7 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 	switch {
 	case q.ID.IsZero() || q.Commit == 0 || q.Term == 0:
 		pa.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a Stage request needs a transaction ID, a timestamp and a term"))
-	case q.Term > pa.term: // only a later leader can respond
+	case q.Term > pa.term: // only the leader of a later term can respond
 		pa.sink.Reply(id, nil, pa.partition.notLeader(0, q.Term))
 	case p != nil && p.staged.at == q.Commit && p.phase >= locked:
 		pa.sink.Reply(id, p.acknowledgement(), nil)
@@ -89,8 +89,8 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 	pa.requests.Add(t, id, p)
 }
 
-// refuseStage responds "never": it promises that the transaction will not be staged here in the
-// given term. The recipient may abort the transaction while a deposed coordinator is still
+// refuseStage rejects a Stage request with a promise that the transaction will never be staged here
+// in the given term. The recipient may abort the transaction while a deposed coordinator is still
 // collecting acknowledgments, so the promise must hold for the rest of the term (rule P7).
 func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 	if q.Term == pa.term {
@@ -155,8 +155,8 @@ func appendStageTail(dst []byte, x *intent) []byte {
 	return dst
 }
 
-// releaseClosing stops the pending timestamp closing from waiting for p, whose in-memory locks are
-// being staged or dropped.
+// releaseClosing stops the pending advance of the closed timestamp from waiting for p, whose
+// in-memory locks are being logged or dropped.
 func (pa *participant) releaseClosing(p *prepared) {
 	if c := &pa.timestamps.closing; p.staged.closingNumber == c.number && c.inMemoryLocks > 0 {
 		c.inMemoryLocks--

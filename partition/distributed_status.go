@@ -42,7 +42,8 @@ func (p *Partition) Transactions(max int) (list []kv.TransactionStatus, more int
 	return list, more
 }
 
-// listed is one transaction in one of its roles.
+// listed is an item for Partition.Transactions: a transaction as coordinated, resolved or
+// participated in by this leader.
 type listed struct {
 	attempt *kv.Attempt
 	guard   *txn.Guard // nil if it holds no locks
@@ -78,7 +79,7 @@ func (ds *distributed) listed() (all []listed) {
 		all = append(all, listed{attempt: &r.attempt, status: r.status})
 	}
 	for _, r := range ds.resolver.records { // the caller sorts the result
-		if !coordinated[r.attempt.ID] { // listed as a coordinator until it is applied
+		if !coordinated[r.attempt.ID] { // a commit that is not applied yet is already listed
 			all = append(all, listed{attempt: &r.attempt, status: r.status})
 		}
 	}

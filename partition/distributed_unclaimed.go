@@ -23,8 +23,8 @@ func (pa *participant) claim(p *prepared) bool {
 		// The commit timestamp is requested after this acknowledgment, not after the one sent to
 		// the client.
 		p.since = pa.sinceNow()
-		// Query the anchor for existing waiters, which was not allowed while the locks were
-		// unclaimed.
+		// Query the anchor for the outcome if requests already wait for the locks. That was not
+		// allowed before the coordinator's Prepare arrived.
 		p.retry(0)
 	}
 	return true

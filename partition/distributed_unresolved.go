@@ -20,7 +20,7 @@ const unresolvedAfter = time.Second
 // core must save them before their locks are removed (rule Q6).
 type lostWrites struct {
 	reading bool           // whether a read of lock values is in flight
-	unsent  []kv.LostWrite // writes to include in the next report
+	unsent  []kv.LostWrite // writes to include in the next report to the core
 }
 
 func (x *lostWrites) evaluated(_ *view.Task, r *view.Result) {
@@ -161,8 +161,9 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 	return unsaved
 }
 
-// settleRecords responds on behalf of participants whose keyspaces were deleted. Some recoveries
-// must be reported to the core first; settleRecords returns up to one page of them.
+// settleRecords gives this anchor's transactions the responses that participants in deleted
+// keyspaces can no longer send. A recovering parallel commit whose part may have been lost must be
+// reported to the core first; settleRecords returns up to one page of such reports.
 func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) {
 	room := kv.LostWritesPageBytes
 	for _, a := range ds.anchoredFor(unresolvedAfter) {

@@ -19,7 +19,7 @@ type feeds struct {
 	reads   *reads
 	recent  recentWrites
 	waiting []*waitingFeed // in arrival order
-	on      bool           // whether recent is being maintained
+	on      bool           // whether applied writes are being recorded in recent
 	asked   kv.Instant     // arrival time of the latest request
 }
 
@@ -56,8 +56,8 @@ func (fs *feeds) admit(id RequestID, req *kv.Request) {
 	fs.waiting = append(fs.waiting, w)
 }
 
-// drawn sets the timestamp above which recent is complete. It was requested after tracking began,
-// so every untracked version in the engine is below it.
+// drawn receives the timestamp that was requested when write tracking began. Every untracked
+// version in the engine is below it, so fs.recent is complete above it.
 func (fs *feeds) drawn(t kv.Timestamp) { fs.recent.from(t) }
 
 // read starts the read for a feed request. Unless the request specifies a timestamp, any already
@@ -104,7 +104,8 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 	})
 }
 
-// applied adds a transaction's writes to recent.
+// applied records a transaction's applied writes in fs.recent, and resumes the feed requests that
+// wait for them.
 func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
 	if !fs.on || at == 0 {
 		return

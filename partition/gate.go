@@ -21,7 +21,7 @@ type gatePhase uint8
 
 const (
 	gateOpen     gatePhase = iota
-	gateDraining           // no new writes or locks on the keys; running ones finish
+	gateDraining           // no new writes or locks on the moving keys; running ones finish
 	// In gateShut, no request for the keys is served, because the split entry may be committed and
 	// another leader may own them.
 	gateShut
@@ -36,9 +36,9 @@ func (p *Partition) Drain(from kv.Key) {
 	}
 }
 
-// Shut also blocks reads of the keys being split off, once no work on them is in flight. It then
-// returns "", and the split entry may be proposed (rules X2, X3). Otherwise it expedites the
-// remaining work and returns a description of part of it.
+// Shut continues a split after Drain. If no work on the keys being split off is in flight, it
+// blocks reads of them too and returns "", and the split entry may be proposed (rules X2, X3).
+// Otherwise it expedites the remaining work and describes one unfinished operation.
 func (p *Partition) Shut() (left string) {
 	l := p.lead
 	if l.gate.seal != unsealed {
@@ -84,8 +84,8 @@ func (l *leader) describeInFlight(s kv.Span) string {
 	return "a transaction's claim on a key"
 }
 
-// mustPark reports whether a request has to wait for the split. While the gate is draining,
-// requests that help running work finish are let through.
+// mustPark reports whether a request has to wait until a split has ended. Until Shut succeeds, only
+// new commits and reads that claim keys wait, so that running work can finish.
 func (l *leader) mustPark(q *kv.Request) bool {
 	switch {
 	case l.gate.phase == gateOpen || !touches(q, l.gate.keys):

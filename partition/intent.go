@@ -14,21 +14,22 @@ import (
 // intent is the part of a transaction that lies in this partition. It is latched, validated and
 // evaluated as a unit.
 type intent struct {
-	in       *intents // set when a task is created
+	in       *intents // set when the intent starts a view.Task
 	owner    intentOwner
 	req      *kv.Commit // only Start, Reads, Spans and Writes are used
 	guard    txn.Guard
 	declared declared
-	task     *view.Task  // in-flight reader task, or nil
+	task     *view.Task  // in-flight evaluation or encoding task, or nil
 	timer    *view.Timer // nil unless the request is timed
 	locks    bool        // whether the latches will become locks
-	encoded  []byte      // pre-encoded writes after room reserved bytes, or nil
+	encoded  []byte      // writes encoded in advance, starting at offset room; or nil
 	room     int
 	latch    [1]txn.Latch
 }
 
-// intentOwner receives the result of evaluating an intent. After wanted returns true, one of ready,
-// refuse and refuseOnValue follows, unless the guard is dropped first.
+// intentOwner is the commit, Prepare or claim that an intent belongs to, and receives the result of
+// its evaluation. After wanted returns true, one of ready, refuse and refuseOnValue is called,
+// unless the intent's latches are dropped first.
 type intentOwner interface {
 	// wanted reports whether the intent should proceed. It returns false if the intent has already
 	// ended, for example by an abort (rule I7).
@@ -65,9 +66,10 @@ func isBlindWrite(w *kv.Write) bool {
 	return w.Kind != kv.WriteAdd && w.Expect.Kind == kv.ExpectNothing
 }
 
-// declare builds the guard, with one latch per key in key order: exclusive for writes and shared
-// for reads. A write of at least ahead bytes is pre-encoded before it is proposed. It never gets a
-// Blind latch, so that other blind writes cannot overtake it during the encoding.
+// declare builds the intent's latches, one per key in key order: exclusive for writes and shared
+// for reads. The parameter ahead is the size in bytes from which writes are encoded outside the
+// event loop. Such a write never gets a Blind latch, so that other blind writes cannot overtake it
+// during the encoding.
 func (x *intent) declare(ahead int) *kv.Error {
 	x.guard.Owner = x
 	x.declared.blind = len(x.req.Reads) == 0 && len(x.req.Spans) == 0

@@ -43,7 +43,8 @@ func (in *intents) granted(x *intent) {
 	in.evaluate(x)
 }
 
-// evaluator receives the result of an internal task, that is, one with Serve unset.
+// evaluator receives the result of a view.Task that the leader started for its own use, as opposed
+// to one whose result the node sends to a client.
 type evaluator interface {
 	evaluated(t *view.Task, r *view.Result)
 }

@@ -22,13 +22,15 @@ type distributedLayer interface {
 	cancelRead(r *read)
 	// outcome handles an outcome query. It returns false if the transaction has no record here.
 	outcome(id RequestID, q *kv.OutcomeOf) bool
-	// join makes t wait for a transaction's recovery. It returns false if none is in progress.
+	// join makes request t wait for the outcome of a parallel commit that an earlier leader left
+	// undecided. It returns false if transaction id is not being recovered.
 	join(id kv.TxID, t *lead.Ticket) bool
-	// anchoredIn describes a transaction whose record is in the span, or returns "".
+	// anchoredIn returns a description of one transaction whose record is in the span, or "" if
+	// there is none.
 	anchoredIn(s kv.Span) string
 	lockedBelow(g kv.Timestamp) bool
-	// markInMemoryLocks makes a timestamp closing wait for the transactions that are locked in
-	// memory, and returns their number.
+	// markInMemoryLocks makes the given advance of the closed timestamp wait for the transactions
+	// whose locks exist only in memory, and returns their number.
 	markInMemoryLocks(closing uint64) int
 	len() int
 }

@@ -57,10 +57,10 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 	}
 }
 
-// notFound responds for a transaction ID that no version carries. horizon is the outcome horizon of
-// the state that was searched. Such a commit can never succeed if it belongs to an older term (rule
-// E6), or if it belongs to this term, is not in the seen set and is older than the window (rule
-// I6).
+// notFound responds when the engine has no version written by the transaction. horizon is the
+// outcome horizon of the state that was searched. Such a commit can never succeed if it belongs to
+// an older term (rule E6), or if it belongs to this term, is not in the set of seen IDs and is too
+// old to enter it (rule I6).
 func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	switch {
 	case horizon != 0 && k.asOf <= horizon:

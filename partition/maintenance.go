@@ -13,7 +13,7 @@ func (p *Partition) ProposeGC(g kv.Timestamp) bool {
 	if l == nil || l.restoring || g <= l.retained.gcProposed || g > l.retained.horizonProposed || l.timestamps.below(g) || l.distributed.lockedBelow(g) {
 		return false
 	}
-	l.retained.gcProposed = g // effective immediately (rule C3)
+	l.retained.gcProposed = g // validation uses the new threshold before it is applied (rule C3)
 	l.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindGC, Timestamp: g}})
 	return true
 }

@@ -37,8 +37,8 @@ type Options struct {
 	// CopiesMax limits the number of duplicates of one commit that wait for the same response.
 	// Beyond it, the oldest fails as ambiguous and its sender must query the outcome.
 	CopiesMax int
-	// SeenIDsMax limits the number of transaction IDs kept for duplicate detection. Beyond it, the
-	// window shrinks (rule I6).
+	// SeenIDsMax limits the number of transaction IDs kept for duplicate detection. Beyond it, IDs
+	// are kept for less than SeenWindow (rule I6).
 	SeenIDsMax int
 	// PreparedMax limits the number of transactions anchored elsewhere that hold or wait for locks
 	// here.

@@ -15,9 +15,9 @@ type outcomes struct {
 	reads   *reads
 }
 
-// admit handles an outcome query (rules E1 to E6, I1). To make the response final, a wound or a
-// client's query aborts a commit that is not proposed yet. An unknown ID is marked as aborted
-// before the abort is reported.
+// admit handles a query for a commit's outcome (rules E1 to E6, I1). A query from a client or from
+// an older, blocked transaction aborts a commit that is not proposed yet, so that the response is
+// final. An unknown ID is marked as aborted before the abort is reported.
 func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 	if err := o.limits().CheckOutcome(q); err != nil {
 		o.sink.Reply(id, nil, err)
@@ -42,7 +42,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 			o.lookUpOutcome(id, q)
 			return
 		}
-		if full { // an abort mark takes as much space as a commit
+		if full { // marking the ID as aborted needs room in the set of seen IDs
 			o.sink.Reply(id, nil, o.overloaded("recent transaction IDs", o.opts.SeenIDsMax))
 			return
 		}
@@ -66,11 +66,11 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 	switch {
 	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.asked(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
-		o.answerUndecided(t) // valid only for this read
+		o.answerUndecided(t) // the commit is above this read's timestamp, whatever its outcome
 	case c.phase == phaseCommitted:
 		o.answerCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
-		o.commits.await(c, t, t.ID) // only the log can decide now
+		o.commits.await(c, t, t.ID) // already proposed, so it can no longer be aborted; wait for it
 	case c.phase >= phaseQueued, c.phase == phaseDrawing && nonAborting:
 		o.requests.Add(t, t.ID, c)
 		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t

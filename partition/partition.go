@@ -71,8 +71,9 @@ func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 	l.requests.Depose(leader, term)
 }
 
-// Request admits a request. The response is delivered either by one Sink.Reply or by a serving
-// task. The partition does not modify req, and the caller must not modify it before the response.
+// Request admits a request. The response is delivered either by one Sink.Reply, or by the node
+// after it runs a view.Task with Serve set. The partition does not modify req, and the caller must
+// not modify it before the response.
 func (p *Partition) Request(id RequestID, req *kv.Request) {
 	l := p.lead
 	if l == nil {
@@ -106,7 +107,8 @@ func (p *Partition) Drawn(token uint64, ts kv.Timestamp) {
 	if l == nil {
 		return
 	}
-	// An abandoned request counts too, since its timestamp was allocated in this term.
+	// Set this even if the request was abandoned, since its timestamp was still allocated in this
+	// term.
 	l.timestamps.answered = true
 	if d := l.timestamps.take(token); d != nil {
 		d.drawn(ts)
@@ -178,8 +180,8 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	}
 }
 
-// Tick advances the window of seen transaction IDs (rule I6), handles timeouts and retries, and
-// flushes deferred commands. The node calls it about every 100 ms.
+// Tick evicts old transaction IDs from duplicate detection (rule I6), handles timeouts and retries,
+// and proposes deferred commands. The node calls it about every 100 ms.
 func (p *Partition) Tick() {
 	l := p.lead
 	if l == nil {

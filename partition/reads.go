@@ -115,8 +115,9 @@ func (rs *reads) unproven(ts kv.Timestamp) bool {
 
 // requestTimestamp requests a timestamp from the oracle for a read. A read of several keys needs
 // one because versions are applied in log order, not timestamp order, so the newest versions of
-// different keys need not form a consistent state (rule B5). A read with an unproven timestamp
-// needs one as a check: its timestamp is in the past if the new one is higher.
+// different keys need not form a consistent state (rule B5). A read at a timestamp above all that
+// this node has observed needs one as a check: its timestamp is in the past if the new one is
+// higher.
 func (rs *reads) requestTimestamp(r *read, id RequestID) {
 	rs.requests.Add(&r.ticket, id, r)
 	r.drawing = true
@@ -185,8 +186,8 @@ func (rs *reads) serve(r *read, id RequestID) {
 	rs.sink.Read(&r.task)
 }
 
-// serveKnown responds to a ticket with a result that is already known but is valid only under the
-// lease.
+// serveKnown responds to a request with a precomputed result, which the node sends only if it still
+// holds the leader lease.
 func (rs *reads) serveKnown(t *lead.Ticket, res *view.Result) {
 	rs.requests.Remove(t)
 	rs.sink.Read(&view.Task{Request: t.ID, Partition: rs.id, Term: rs.term, Serve: true, Known: res})

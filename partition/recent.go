@@ -23,9 +23,9 @@ type recentWrites struct {
 
 const (
 	recentWritesMax = 1 << 15
-	recentBytesMax  = 4 << 20  // total size of the keys
+	recentBytesMax  = 4 << 20  // limit on the total size of the tracked keys
 	recentRoomBytes = 16 << 10 // allocation unit of the key buffer
-	recentPageMax   = 1 << 12  // writes per response, unless one transaction has more
+	recentPageMax   = 1 << 12  // limit on writes per feed response, unless one transaction has more
 )
 
 // from records that every version above t has been tracked.

@@ -45,8 +45,8 @@ func newServices(p *Partition, term kv.Term, desc *kv.Descriptor) *services {
 // retained holds the GC threshold and the outcome horizon, which limit how far back the partition
 // can serve reads and outcome queries.
 type retained struct {
-	gc, horizon                 kv.Timestamp // applied values
-	gcProposed, horizonProposed kv.Timestamp // never below the applied ones
+	gc, horizon                 kv.Timestamp // GC threshold and outcome horizon as applied
+	gcProposed, horizonProposed kv.Timestamp // including proposed increases
 }
 
 func (r *retained) applied(gc, horizon kv.Timestamp) {

@@ -24,7 +24,7 @@ type Sink interface {
 	// passes the result to ReadDone.
 	Read(t *view.Task)
 	// Reply responds to a request. It is called once for every request that is neither canceled nor
-	// handed to the node as a serving task.
+	// passed to Read in a task with Serve set.
 	Reply(id RequestID, resp *kv.Response, err *kv.Error)
 	// Call sends a request to the leader of another partition. The node delivers the response later
 	// by calling Answered(token, resp, err), at most once and possibly never.

@@ -61,20 +61,20 @@ func (s *timestamps) below(ts kv.Timestamp) bool {
 	return s.queue.Len() > 0 && s.queue.At(0).heard < ts
 }
 
-// closing tracks the closing of timestamps in a term. Every write that commits at or below newest
-// is already applied, in the log, or queued for the log.
+// closing tracks the advances of a term's closed timestamp, newest. Every write that commits at or
+// below newest is already applied, in the log, or queued for the log.
 type closing struct {
 	newest        kv.Timestamp
 	next          kv.Timestamp // timestamp waiting to be closed, or 0
 	pending       uint64       // timestamp requests with lower tokens must finish first
-	number        uint64       // sequence number of the latest closing
-	inMemoryLocks int          // transactions locked in memory before this closing began
-	until         kv.Instant   // deadline for waiting for those transactions
+	number        uint64       // sequence number of the latest call of Close
+	inMemoryLocks int          // transactions locked in memory before Close, still awaited
+	until         kv.Instant   // deadline for waiting for inMemoryLocks to reach 0
 }
 
-// closingWaitMax limits how long a closing waits for in-memory locks. Their transaction may already
-// have its commit timestamp, and closing that timestamp would prevent it from being staged (rule
-// P4). The resulting abort would be correct but wasteful.
+// closingWaitMax limits how long Close waits for parallel commits whose locks are only in memory.
+// Such a transaction may already have its commit timestamp, and closing that timestamp would
+// prevent it from being staged (rule P4). The resulting abort would be correct but wasteful.
 const closingWaitMax = 200 * time.Millisecond
 
 // Close starts closing timestamp t, which the node has just obtained for this purpose (rule G1).
@@ -99,7 +99,8 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	return true
 }
 
-// closed completes the pending closing and notifies the node, if there is nothing left to wait for.
+// closed advances the closed timestamp to the one passed to Close and notifies the node, if there
+// is nothing left to wait for.
 func (s *timestamps) closed() {
 	c := &s.closing
 	if c.next == 0 || s.first < c.pending || c.inMemoryLocks > 0 && s.partition.sink.Now() < c.until {

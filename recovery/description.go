@@ -54,8 +54,8 @@ type Position struct {
 // Tentative reports whether the replica was created by a split that may not be committed.
 func (r *Replica) Tentative() bool { return r.End.Partition != r.Descriptor.Partition }
 
-// Content returns a hash of the state that a plan depends on. The hash does not change if the node
-// runs but cannot make progress.
+// Content returns a hash of the store's state that a recovery plan depends on. The hash stays the
+// same if the node is started but cannot make progress.
 func (d *Description) Content() uint64 {
 	var b []byte
 	for i := range d.Replicas {

@@ -17,12 +17,12 @@ const (
 	nodeJump      = 100
 	keyspaceJump  = 10_000
 	partitionJump = core.PartitionsMax
-	groupJump     = 1_000_000 // terms, generations and replica IDs
+	groupJump     = 1_000_000 // added to terms, generations and replica IDs
 	revisionJump  = 1_000_000_000
 )
 
-// ClockMarginDefault is the default clock margin. It exceeds the time range that the timestamp
-// oracle reserves ahead of its clock.
+// ClockMarginDefault is the default allowance for how far the lost nodes' clocks may have been
+// ahead. It exceeds the time range that the timestamp oracle reserves ahead of its clock.
 const ClockMarginDefault = 10 * time.Second
 
 // replicasDefault is the replication factor of a new cluster.
@@ -137,7 +137,7 @@ func (p *planner) adoptKeyspaces() {
 	slices.SortFunc(c.Keyspaces, func(a, b kv.Keyspace) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// serial returns a keyspace ID without the bit that encodes the scheme.
+// serial returns a keyspace ID without the bit that encodes its partitioning scheme.
 func serial(id kv.KeyspaceID) kv.KeyspaceID { return id &^ kv.KeyspaceID(0).For(kv.SchemeRevisioned) }
 
 // advanceCounters moves every counter beyond the values that the lost nodes may have issued.

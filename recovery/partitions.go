@@ -37,7 +37,7 @@ func (p *planner) partitions() {
 		switch s := x.source; {
 		case x.id != 0:
 		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start):
-			x.id = s.Descriptor.Partition // the tentative split is now considered committed
+			x.id = s.Descriptor.Partition // a split that may not have committed is now treated as committed
 		default:
 			x.id = p.plan.Core.NextPartition
 			p.plan.Core.NextPartition++
@@ -55,7 +55,7 @@ func (p *planner) partitions() {
 			action = Empty
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
-		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the core's state is always rewritten
+		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the system partition is never kept, because its state is rewritten
 			action = Keep
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))

@@ -14,7 +14,7 @@ type Plan struct {
 	Cluster     uint64 // the old cluster ID; Core has the new one
 	Survivors   []Survivor
 	Lost        []kv.NodeInfo
-	Core        core.Records    // excluding the partition descriptors
+	Core        core.Records    // the core's new records, excluding the partition descriptors
 	Unnamed     []kv.KeyspaceID // keyspaces with data but no surviving record in the core
 	Partitions  []Partition     // in key order, starting with the system partition
 	Term        kv.Term         // initial term of new Raft groups
@@ -72,9 +72,9 @@ func (p *Plan) Records(now kv.Timestamp) *core.Records {
 	return &r
 }
 
-// JumpTarget returns kv.JumpTarget for a revisioned partition at the start time of the recovered
-// cluster. That time includes the clock margin, because a restore may have advanced the revision
-// based on a lost node's clock.
+// JumpTarget returns the revision that a revisioned partition skips ahead to, which kv.JumpTarget
+// derives from the start time of the recovered cluster. That time includes the clock margin,
+// because a restore may have advanced the revision based on a lost node's clock.
 func (p *Plan) JumpTarget(x *Partition) (to kv.Revision, byClock bool) {
 	return kv.JumpTarget(p.Core.Bound+kv.MakeTimestamp(p.ClockMargin.Milliseconds(), 0), kv.Revision(x.Newest))
 }

@@ -12,7 +12,7 @@ import (
 // has fewer of them, and therefore keeps more history, never less.
 type autoCompaction struct {
 	samples   txn.FIFO[sample] // oldest first
-	aged      sample           // the newest sample that has reached the age
+	aged      sample           // the newest sample that is old enough to compact
 	term      kv.Term
 	heldUntil kv.Instant
 }
@@ -24,7 +24,8 @@ type sample struct {
 }
 
 const (
-	// samplesPerAge bounds both the number of samples and the history kept beyond the age.
+	// samplesPerAge is the number of samples taken per configured retention age. It bounds both
+	// their memory and the history kept beyond that age.
 	samplesPerAge = 10
 	// revisionsAge is the minimum age of compacted history when only a revision count is
 	// configured. Under load that count may cover just a few milliseconds, and every paginated
@@ -39,7 +40,7 @@ func (p *Partition) AutoCompact(keep kv.AutoCompaction) {
 	if l == nil || l.restoring || l.imports.inProgress || keep.Off() {
 		return
 	}
-	if a.term != l.term { // the previous leader may have granted a compaction hold
+	if a.term != l.term { // a client may have asked the previous leader to hold off compaction
 		a.term = l.term
 		a.hold(now)
 	}

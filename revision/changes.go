@@ -12,9 +12,9 @@ import (
 // page is a single response to a request for changes.
 type page struct {
 	changes []kv.Change
-	upTo    kv.Revision // changes are complete up to here, except as omitted and resume say
+	upTo    kv.Revision // changes are complete up to this revision, unless omitted or resume is set
 	omitted *kv.Span    // if set, revision upTo is left out, and its keys lie in this span
-	resume  kv.Key      // for a piece of a revision, the first key of the next piece
+	resume  kv.Key      // if one revision is returned in several pages, the first key of the next
 	unknown bool        // previous values must still be read from the engine
 }
 
@@ -24,8 +24,8 @@ func (p *page) answer(compacted kv.Revision) *kv.RevisedAnswer {
 	return &kv.RevisedAnswer{Revision: p.upTo, Compacted: compacted, Changes: p.changes, Omitted: p.omitted, Result: kv.Result{Resume: p.resume}}
 }
 
-// omit returns a page that replaces the changes of one oversized revision by the span of their keys
-// (rule R35).
+// omit returns a page that reports only the span of a revision's changed keys, because its changes
+// are too large for one response (rule R35).
 func omit(changes []kv.Change) page {
 	span := spanOf(len(changes), func(i int) kv.Key { return changes[i].Key })
 	return page{upTo: changes[0].ModRevision, omitted: &span}
@@ -87,10 +87,10 @@ type changesLook struct {
 	upTo, compacted kv.Revision
 }
 
-// Length implements view.Look.
+// Length makes the search for changes a scan that yields to other reads.
 func (x *changesLook) Length() view.Length { return view.Scan }
 
-// Execute implements view.Look.
+// Execute reads one page of changes, with their previous values if requested.
 func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err := checkStored(r, t.Partition, x.q.After+1); err != nil {
 		return view.Failed(err)
@@ -114,7 +114,8 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
 }
 
-// find returns the stored versions for one page, and the page with every field but changes set.
+// find returns the stored versions for one page of changes. It also returns that page, complete
+// except for its changes field.
 func (x *changesLook) find(r *mvcc.Reader) ([]mvcc.Changed, page, error) {
 	q, span := x.q, x.q.Span()
 	after, upTo := kv.Timestamp(q.After), kv.Timestamp(x.upTo)
@@ -136,7 +137,7 @@ func (x *changesLook) find(r *mvcc.Reader) ([]mvcc.Changed, page, error) {
 	return found, page{upTo: kv.Revision(complete)}, err
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because the version cache holds no history.
 func (x *changesLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
 func changeOf(c *mvcc.Changed) (kv.Change, error) {
@@ -147,17 +148,18 @@ func changeOf(c *mvcc.Changed) (kv.Change, error) {
 	return kv.Change{KeyValue: x}, err
 }
 
-// previousLook adds the previous values to a page, and truncates the page if they do not fit.
+// previousLook adds to each change in a page the key's previous value, and truncates the page if
+// that exceeds the request's byte limit.
 type previousLook struct {
 	q         *kv.Changes
 	page      page
 	compacted kv.Revision
 }
 
-// Length implements view.Look.
+// Length classifies the read of previous values as long-running.
 func (x *previousLook) Length() view.Length { return view.Long }
 
-// Execute implements view.Look.
+// Execute reads the previous values and returns the page as the response.
 func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	gc, _ := r.GCThreshold(t.Partition)
 	p, left := x.page, pageBytes(x.q)
@@ -198,5 +200,5 @@ func readPrevious(r *mvcc.Reader, c *kv.Change, gc kv.Timestamp) error {
 	return err
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because previous values are always read from the engine.
 func (x *previousLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

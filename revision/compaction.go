@@ -15,8 +15,8 @@ import (
 func thresholdOf(compacted kv.Revision) kv.Timestamp { return kv.Timestamp(max(compacted, 1) - 1) }
 
 // compact proposes a compaction. Once it is committed, reads below the revision are rejected (rule
-// R9). A revision inside a gap is moved to the end of the gap, so that the compacted revision is
-// always readable.
+// R9). If the revision lies in a range that a restore skipped (a gap), it is moved to the end of
+// that range, so that the compacted revision is always readable.
 func (l *leader) compact(id RequestID, write kv.WriteID, at kv.Revision) {
 	h := &l.history
 	at = h.gaps.Skip(at)
@@ -47,15 +47,17 @@ func (l *leader) compaction(at kv.Revision) *entry {
 // holdsBack reports whether the GC threshold lags behind the newest compaction.
 func (h *history) holdsBack() bool { return h.threshold < thresholdOf(h.compacting) }
 
-// raiseThreshold advances the GC threshold as close to the compaction as the pins allow. It returns
-// the new threshold, which the caller must propose, or 0 if the threshold is unchanged.
+// raiseThreshold advances the GC threshold toward the compacted revision, but not past revisions
+// that are pinned for rebuilding responses. It returns the new threshold, which the caller must
+// propose, or 0 if the threshold is unchanged.
 func (l *leader) raiseThreshold() kv.Timestamp {
 	h, p := &l.history, l.partition
 	if !h.holdsBack() {
 		return 0
 	}
 	t := p.pins.limit(thresholdOf(h.compacting), p.sink.Now())
-	// A read overtaken by the compaction moves up to t + 1, which must not lie in a gap.
+	// A read whose revision was compacted meanwhile is served at t + 1 instead, so that must not be
+	// a skipped revision.
 	if g, ok := h.gaps.Around(kv.Revision(t) + 1); ok {
 		t = thresholdOf(g.After)
 	}
@@ -66,7 +68,7 @@ func (l *leader) raiseThreshold() kv.Timestamp {
 	return t
 }
 
-// release advances the GC threshold toward the compaction after pins have expired.
+// release proposes a higher GC threshold if revisions below the compacted one are no longer pinned.
 func (l *leader) release() {
 	if t := l.raiseThreshold(); t != 0 {
 		l.sequencer.propose(&entry{leader: l, gc: t})
@@ -78,7 +80,7 @@ func (l *leader) release() {
 // leader changes would postpone garbage collection indefinitely.
 type pins struct {
 	queue   txn.FIFO[pin] // ordered by expiry
-	covered kv.Revision   // stored receipts up to this revision have already been pinned
+	covered kv.Revision   // receipts loaded from disk have been pinned up to this revision
 }
 
 type pin struct {
@@ -86,11 +88,11 @@ type pin struct {
 	expires  kv.Instant
 }
 
-// pinSteps bounds the number of pins. The receipt window is divided into this many intervals, and
-// pins created in the same interval are merged.
+// pinSteps bounds the number of pinned revisions. Options.ReceiptWindow is divided into this many
+// intervals, and pins created in the same interval are merged.
 const pinSteps = 64
 
-// pin keeps a revision readable for at least one receipt window from now.
+// pin protects revision r from garbage collection for at least Options.ReceiptWindow from now.
 func (p *Partition) pin(r kv.Revision) {
 	now, step, q := p.sink.Now(), kv.Instant(p.opts.ReceiptWindow/pinSteps+1), &p.pins.queue
 	expires := (now - now%step + step).Add(p.opts.ReceiptWindow)

@@ -53,9 +53,9 @@ func (d *direct) unleased(s kv.Span) bool {
 	return d.out != nil && (d.out.leasedKeys == nil || !d.out.leasedKeys.Overlaps(s))
 }
 
-// eachKey calls fn for each stored key in the span that is not erased, with only Key set. It avoids
-// reading values, which may be in blob files. The lease is stored with the value, so it is not
-// reported either.
+// eachKey calls fn, with only Key set, for each stored key in the span that the transaction has not
+// deleted as part of a range. It avoids reading values, which may be in blob files. The lease is
+// stored with the value, so it is not reported either.
 func (d *direct) eachKey(s kv.Span, fn func(kv.KeyValue) error) error {
 	for {
 		rows, resume, _, err := d.reader.Scan(mvcc.ScanArgs{Span: s, Timestamp: d.timestamp(0), KeysOnly: true})
@@ -87,7 +87,7 @@ func (e *evaluation) oneDirect(k kv.Key, at kv.Revision) (*kv.KeyValue, error) {
 	}
 }
 
-// eachDirect implements each for a direct evaluation.
+// eachDirect is like evaluation.each, but reads the engine instead of rows that were read ahead.
 func (e *evaluation) eachDirect(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyValue) error) error {
 	d := e.direct
 	if len(k.End) == 0 {
@@ -127,7 +127,8 @@ func (e *evaluation) canCountInEngine(q *kv.Range) bool {
 	return q.Revision != 0 || len(e.newer(s, 0)) == 0 && !slices.ContainsFunc(e.direct.erased, s.Overlaps)
 }
 
-// readCounted reads a range for which canCountInEngine is true.
+// readCounted lets the engine count the keys of a range, and reads only the rows up to the range's
+// limit. canCountInEngine must be true.
 func (e *evaluation) readCounted(q *kv.Range) (r kv.Result, err error) {
 	d := e.direct
 	if r.Count, err = d.reader.CountAt(q.Span(), d.timestamp(q.Revision)); err != nil || q.CountOnly {

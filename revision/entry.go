@@ -8,10 +8,11 @@ import (
 	"github.com/kvd-db/kvd/partition/lead"
 )
 
-// entry is a decided command. It tracks the command from its proposal until it is applied.
+// entry is a log command whose effects the leader has computed. It tracks the command from its
+// proposal until it is applied.
 type entry struct {
 	leader    *leader
-	id        kv.WriteID   // zero if no receipt is recorded
+	id        kv.WriteID   // ID under which the write's outcome is stored; zero if it is not
 	oldest    kv.Revision  // for a transaction, the oldest revision that it may have read
 	revision  kv.Revision  // 0 if the entry consumes no revision
 	gc        kv.Timestamp // the new GC threshold; 0 if unchanged
@@ -19,8 +20,8 @@ type entry struct {
 	changes   []change
 	versions  []command.Version
 	rows      []command.Row
-	attached  kv.Key      // replaces changes: prefix of the lease rows that list the keys to delete
-	large     *largeWrite // replaces changes: holds them already encoded
+	attached  kv.Key      // instead of changes: prefix of the rows that list a revoked lease's keys
+	large     *largeWrite // instead of changes: a large write with its changes already encoded
 	unlisted  *kv.Span    // covers the changed keys if attached or large is set
 	admitted  int         // bytes counted in sequencer.admitted
 
@@ -51,7 +52,7 @@ func (c *change) bytesWritten() int {
 	return n
 }
 
-// EncodedLen implements lead.Proposal.
+// EncodedLen returns the size in bytes of the entry's command.
 func (e *entry) EncodedLen() int {
 	if e.attached != nil {
 		return len(e.Append(nil))
@@ -62,7 +63,7 @@ func (e *entry) EncodedLen() int {
 	return command.ReviseLen(e.versions, e.rows)
 }
 
-// Append implements lead.Proposal.
+// Append encodes the entry as a revise command, or as a revoke command if attached is set.
 func (e *entry) Append(dst []byte) []byte {
 	if e.attached != nil {
 		return command.AppendRevoke(dst, e.revision, e.attached, e.rows)
@@ -73,14 +74,15 @@ func (e *entry) Append(dst []byte) []byte {
 	return command.AppendRevise(dst, e.revision, e.gc, e.versions, e.rows)
 }
 
-// Taken implements lead.Proposal.
+// Taken frees the versions and rows once they have been copied into a log entry.
 func (e *entry) Taken() {
 	if e.versions, e.rows = nil, nil; e.large != nil {
 		e.large.encoded = nil
 	}
 }
 
-// Committed implements lead.Proposal.
+// Committed advances the committed revision, passes the changes to the feed and responds to the
+// client. It reports whether the entry should be applied immediately.
 func (e *entry) Committed() (waits bool) {
 	l := e.leader
 	l.sequencer.settled++
@@ -97,8 +99,8 @@ func (e *entry) Committed() (waits bool) {
 	return len(l.reads.waiting) > 0 || e.attached != nil || l.sequencer.large != nil
 }
 
-// response builds the client's response. The time before the decision is reported as storage time,
-// because a write spends it waiting for its own engine reads and those of earlier writes.
+// response builds the client's response. The time from arrival to proposal is reported as storage
+// time, because a write spends it waiting for its own engine reads and those of earlier writes.
 func (e *entry) response() *kv.Response {
 	r, p := e.leader.response(e.answer), e.leader.partition
 	if p.opts.TimeAll {
@@ -109,7 +111,7 @@ func (e *entry) response() *kv.Response {
 	return r
 }
 
-// Applied implements lead.Proposal.
+// Applied advances the applied revision and stops counting the entry's bytes as in flight.
 func (e *entry) Applied() {
 	if e.revision != 0 {
 		e.leader.history.applied = e.revision

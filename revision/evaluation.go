@@ -9,21 +9,21 @@ import (
 )
 
 // evaluation computes the result and the changes of one transaction. On the event loop it uses the
-// rows of a gather, overlaid with the newer changes in the history. Off the event loop it reads the
-// engine directly. In both modes it observes the transaction's own earlier operations, and it does
-// not modify the leader's state.
+// rows that were read ahead (gather), overlaid with the newer changes in the history. Off the event
+// loop it reads the engine directly. In both modes it observes the transaction's own earlier
+// operations, and it does not modify the leader's state.
 type evaluation struct {
-	direct   *direct // nil if the evaluation uses gathered
+	direct   *direct // set if the evaluation reads the engine, nil if it uses gathered
 	gathered *gather
 	next     int      // index of the lookup for the next comparison or operation
-	history  *history // nil if direct
+	history  *history // nil if the evaluation reads the engine directly
 	readable readable
-	leases   *leases // nil if direct
+	leases   *leases // nil if the evaluation reads the engine directly
 	scope    *kv.LeaseScope
 	revision kv.Revision
 	oldest   kv.Revision // the oldest revision read so far
 	changes  []change
-	byKey    map[string]int // index into changes; nil while there are few
+	byKey    map[string]int // index into changes by key; nil below manyChanges
 	bytes    int            // size of the changes in the log
 	returned int            // size of the rows in the response, in bytes
 }
@@ -275,7 +275,8 @@ func (e *evaluation) write(c *change) error {
 	if e.bytes > entryBytesMax {
 		return kv.LimitError("bytes written by one transaction", entryBytesMax, int64(e.bytes), "split the writes or deletions into several transactions")
 	}
-	// The entry counts double, because it is copied twice as often as a response.
+	// The log entry counts double against the memory budget, because it is copied twice as often as
+	// a response.
 	return e.direct.engine().Keep(e.returned + 2*e.bytes)
 }
 
@@ -283,7 +284,8 @@ func writtenTwice(k kv.Key) *kv.Error {
 	return kv.Errorf(kv.Invalid, "key %q is written twice in one transaction", []byte(k[kv.KeyspacePrefixBytes:]))
 }
 
-// change calls write, and makes the change visible to the transaction's later operations.
+// change checks and counts a change with write, and makes it visible to the transaction's later
+// operations.
 func (e *evaluation) change(c change) error {
 	if err := e.write(&c); err != nil {
 		return err
@@ -332,7 +334,8 @@ func (e *evaluation) one(k kv.Key) (*kv.KeyValue, error) {
 }
 
 // each calls fn, in key order, for the keys of the current comparison or operation as of a
-// revision. Revision 0 means the current state. If heads is set, the values may be truncated.
+// revision. Revision 0 means the current state. If heads is set, only metadata is needed and the
+// values may be truncated.
 func (e *evaluation) each(k kv.Keys, at kv.Revision, heads bool, fn func(kv.KeyValue) error) error {
 	switch {
 	case e.direct != nil:

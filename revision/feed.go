@@ -34,12 +34,12 @@ type ringEntry struct {
 	bytes    int
 }
 
-// ringBytesPerChange limits the number of changes that the ring keeps for one revision to
+// ringBytesPerChange limits the number of changes that the feed keeps in memory for one revision to
 // RecentBytesMax / ringBytesPerChange, which is 4,096 by default. The event loop searches them for
 // every request.
 const ringBytesPerChange = 8 << 10
 
-// feedIdleTimeout is how long the ring is kept after the last request.
+// feedIdleTimeout is how long recent changes are kept in memory after the last request.
 const feedIdleTimeout = kv.Instant(30 * time.Second)
 
 // poll is a long-polling request that waits for a change.
@@ -60,7 +60,7 @@ func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 		f.from = r
 		return
 	}
-	if len(changes) == 0 && unlisted == nil { // a revision jump; restart the ring, which must be consecutive
+	if len(changes) == 0 && unlisted == nil { // revisions were skipped; empty the ring, whose revisions must be consecutive
 		f.ring, f.from, f.bytes = txn.FIFO[ringEntry]{}, r, 0
 		return
 	}
@@ -104,7 +104,7 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 		f.leader.replyUnderLease(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.from || q.Before != 0 || q.Piece { // all committed gaps lie before the ring
+	if q.After < f.from || q.Before != 0 || q.Piece { // skipped revisions are all older than the ring, so check them only here
 		if err := checkWatchStart(h.gaps.Between(0, h.committed), q.After); err != nil {
 			f.leader.replyUnderLease(id, nil, err)
 			return
@@ -212,7 +212,7 @@ func (f *feed) waits(p *poll) bool {
 		return false
 	case p.seen >= committed:
 		return true
-	case p.seen < f.from: // dropped from the ring; the next request reads the engine
+	case p.seen < f.from: // no longer in memory; the client's next request reads the engine
 		f.leader.requests.Remove(&p.ticket)
 		f.reply(p.ticket.ID, page{upTo: p.seen})
 		return false
@@ -245,16 +245,16 @@ func (f *feed) tick() {
 	}
 }
 
-// Canceled implements lead.Work.
+// Canceled marks the poll as finished, so that the feed drops it.
 func (p *poll) Canceled(*lead.Ticket) { p.finished = true }
 
-// Expired implements lead.Work.
+// Expired responds to a timed-out poll with an empty page instead of an error.
 func (p *poll) Expired(t *lead.Ticket) {
 	p.finished = true
 	p.in.reply(t.ID, page{upTo: p.seen})
 }
 
-// Deposed implements lead.Work.
+// Deposed returns the NotLeader error for a poll that is waiting when leadership ends.
 func (p *poll) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	return p.in.leader.partition.notLeader(leader, term)
 }

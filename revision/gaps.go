@@ -9,15 +9,16 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// revisionMax bounds the target of a jump. It leaves headroom below the largest revision that
-// etcd's API can represent.
+// revisionMax is the highest revision that a keyspace may skip ahead to. It leaves headroom below
+// the largest revision that etcd's API can represent.
 const revisionMax kv.Revision = 1 << 62
 
 // jump advances the revision of a live keyspace, and records the skipped revisions as a gap (rule
 // R31).
 func (l *leader) jump(id RequestID, to kv.Revision) {
 	h := &l.history
-	// A gap must be kept until the GC threshold has passed it (see raiseThreshold).
+	// The record of skipped revisions must be kept until the GC threshold has passed them (see
+	// raiseThreshold).
 	gaps := h.gaps.Between(kv.Revision(h.threshold), h.proposed)
 	switch {
 	case to <= h.proposed:
@@ -37,8 +38,8 @@ func tooManyGaps(n int) *kv.Error {
 	return kv.LimitError("revision gaps in one keyspace", kv.RevisionGapsMax, int64(n), "compact the keyspace")
 }
 
-// skipped returns the error for a revision inside a gap. Clients handle it like a compaction, and
-// read the keys again.
+// skipped returns the error for a revision that the keyspace skipped, for example in a restore.
+// Clients handle it like a compaction, and read the keys again.
 func skipped(at kv.Revision, g kv.RevisionGap) *kv.Error {
 	e := kv.Errorf(kv.TooOld, "revision %d was skipped by a restore, which jumped from revision %d to %d; read the keys again", at, g.After, g.To)
 	e.Oldest = kv.Timestamp(g.To)

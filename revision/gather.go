@@ -26,7 +26,7 @@ type lookup struct {
 	at      kv.Revision // 0 means the newest revision
 	heads   bool        // only the metadata is needed, not the values
 	cut     bool        // for a single key, the row was returned without its value
-	skipped bool        // the rows were not read
+	skipped bool        // the rows were not read, because they exceed the gatherBudget
 	same    int         // 1 + the index of an earlier lookup of the same key; 0 if none
 }
 
@@ -121,7 +121,7 @@ var errNotGathered = kv.Errorf(kv.Internal, "a transaction needs rows that were 
 
 func (g *gather) skipped(i int) bool { return g.lookups[g.first(i)].skipped }
 
-// Length implements view.Look.
+// Length returns Long if any lookup is a range, and Short otherwise.
 func (g *gather) Length() view.Length {
 	for i := range g.lookups {
 		if len(g.lookups[i].End) != 0 {
@@ -131,7 +131,7 @@ func (g *gather) Length() view.Length {
 	return view.Short
 }
 
-// Execute implements view.Look.
+// Execute reads the rows of all lookups from the engine, and returns g in Result.Found.
 func (g *gather) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 	if err := g.read(r); err != nil {
 		return view.Failed(err)
@@ -198,7 +198,7 @@ func (g *gather) scan(r *mvcc.Reader, i int, left *gatherBudget) error {
 		g.found[i] = append(g.found[i], x)
 		return r.Keep(gatherBytesMax - left.bytes)
 	})
-	if err == errEnough { // the key budget is not refunded, which bounds later scans
+	if err == errEnough { // over budget: skip this lookup, but still count its keys, which bounds later scans
 		w.skipped, g.found[i], left.bytes = true, nil, before
 		return nil
 	}
@@ -232,7 +232,8 @@ func pages(r *mvcc.Reader, args mvcc.ScanArgs, fn func(kv.KeyValue) error) error
 	}
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand reads the rows from the version cache. It returns false if there is a range, too
+// many lookups or a cache miss.
 func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool) {
 	if len(g.lookups) > view.AtHandKeysMax || g.Length() != view.Short {
 		return nil, false

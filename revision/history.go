@@ -24,7 +24,8 @@ type history struct {
 	// must not learn it earlier, because a leader change may lose the proposal.
 	compacting kv.Revision
 	threshold  kv.Timestamp // the GC threshold, including proposed changes to it
-	// gaps includes proposed gaps. Reads share the slice, so it is replaced and never modified.
+	// gaps lists the ranges of skipped revisions, including proposed ones. Reads share the slice,
+	// so it is replaced and never modified.
 	gaps kv.RevisionGaps
 
 	byKey *btree.BTreeG[*recent]
@@ -32,7 +33,7 @@ type history struct {
 	probe recent // reusable search key for byKey
 }
 
-// recent is a change in the history.
+// recent is a change that the leader keeps in memory because the engine may not contain it yet.
 type recent struct {
 	change
 	older, newer *recent // adjacent changes to the same key
@@ -61,7 +62,7 @@ func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
 	h.compacted, h.compacting = compacted, compacted
 }
 
-// add records a decided change. Changes to one key must be added in revision order.
+// add records a proposed change. Changes to one key must be added in revision order.
 func (h *history) add(c change) {
 	r := &recent{change: c}
 	if older, ok := h.byKey.ReplaceOrInsert(r); ok {

@@ -104,21 +104,21 @@ type importEntry struct {
 	rows     []command.Row
 }
 
-// EncodedLen implements lead.Proposal.
+// EncodedLen returns the size in bytes of the page's import command.
 func (x *importEntry) EncodedLen() int { return command.ImportLen(x.versions, x.rows) }
 
-// Append implements lead.Proposal.
+// Append encodes the page as an import command.
 func (x *importEntry) Append(dst []byte) []byte {
 	return command.AppendImport(dst, x.newest, x.gc, x.versions, x.rows)
 }
 
-// Taken implements lead.Proposal.
+// Taken frees the page's data once it has been copied into a log entry.
 func (x *importEntry) Taken() { x.versions, x.rows = nil, nil }
 
-// Committed implements lead.Proposal.
+// Committed asks for the entry to be applied immediately, because the response waits for that.
 func (x *importEntry) Committed() (waits bool) { return true }
 
-// Applied implements lead.Proposal. After the last page, the leader reloads its state from the
+// Applied responds to the importer. After the last page, the leader reloads its state from the
 // engine.
 func (x *importEntry) Applied() {
 	l := x.in.leader
@@ -131,15 +131,15 @@ func (x *importEntry) Applied() {
 	}
 }
 
-// Canceled implements lead.Work.
+// Canceled does nothing, because the page is already proposed.
 func (x *importEntry) Canceled(*lead.Ticket) {}
 
-// Expired implements lead.Work.
+// Expired fails a timed-out request as ambiguous, because its page may still be committed.
 func (x *importEntry) Expired(t *lead.Ticket) {
 	x.in.leader.partition.sink.Reply(t.ID, nil, x.in.leader.unknown())
 }
 
-// Deposed implements lead.Work.
+// Deposed returns an Ambiguous error when leadership ends, because the page may still be committed.
 func (x *importEntry) Deposed(*lead.Ticket, kv.NodeID, kv.Term) *kv.Error {
 	return x.in.leader.unknown()
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// largeWrite is a transaction that needs more rows than a gather can hold (rule R5a). It is
+// largeWrite is a transaction that needs more rows than may be read ahead (rule R5a). It is
 // evaluated and encoded off the event loop, after all earlier revisions have been applied. Other
-// writes wait in the meantime. Its changes never enter the history.
+// writes wait in the meantime. Its changes never enter the leader's in-memory history.
 //
 // While Execute runs, it owns all fields declared after moved.
 type largeWrite struct {
@@ -28,7 +28,7 @@ type largeWrite struct {
 	encoded  *command.ReviseBuilder
 	written  []kv.Span         // spans that cover all changes
 	leased   []*kv.RevisionPut // puts whose leases must be validated on the event loop
-	moves    []leaseMove       // not yet reflected in the leader's leases
+	moves    []leaseMove       // changes of keys' leases that the leader's memory does not reflect yet
 }
 
 type largePhase uint8
@@ -36,7 +36,7 @@ type largePhase uint8
 const (
 	largeWaiting   largePhase = iota // waiting for earlier revisions to be applied
 	largeRunning                     // being evaluated off the event loop
-	largeEvaluated                   // evaluated, and waiting to be decided
+	largeEvaluated                   // evaluated, and waiting to be proposed or rejected
 	largeProposed
 	largeApplied
 )
@@ -47,17 +47,18 @@ type leaseMove struct {
 	from, to kv.LeaseID
 }
 
-// writtenSpansMax bounds largeWrite.written, which every request is checked against. Beyond the
-// limit, the whole keyspace counts as written.
+// writtenSpansMax bounds the number of spans in largeWrite.written, which every request is checked
+// against. Beyond the limit, the whole keyspace counts as written.
 const writtenSpansMax = 128
 
-// Length implements view.Look.
+// Length classifies the evaluation as long-running, with other requests waiting for it.
 func (w *largeWrite) Length() view.Length { return view.Long }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because a large write never runs on the event loop.
 func (w *largeWrite) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
-// Execute implements view.Look.
+// Execute evaluates the transaction against the engine, and stores its result and encoded changes
+// in w.
 func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if _, ok := r.GCThreshold(t.Partition); !ok {
 		return view.Failed(replicaRemoved(t.Partition))
@@ -124,7 +125,7 @@ func (s *sequencer) advanceLarge() bool {
 	if w == nil {
 		return true
 	}
-	// Evaluate again if a jump or a compaction has invalidated the result.
+	// Evaluate again if the revision has advanced, or a revision that was read has been compacted.
 	if w.phase == largeEvaluated && w.of.err == nil && (w.readable.newest != h.proposed || w.oldest < h.compacting) {
 		w.phase = largeWaiting
 	}
@@ -143,7 +144,8 @@ func (s *sequencer) advanceLarge() bool {
 	if w.phase >= largeProposed {
 		s.moveKeys(w)
 	}
-	// Run expiries and parked requests now, so that consecutive large writes cannot starve them.
+	// Expire leases and admit waiting requests now, so that consecutive large writes cannot starve
+	// them.
 	if s.large == nil {
 		l.leases.tick()
 		l.unpark()
@@ -169,9 +171,10 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 	}
 }
 
-// moveKeys applies a bounded number of lease moves per event-loop iteration. It finishes the large
-// write once no moves remain and its entry is applied. Progress is guaranteed, because the
-// partition receives ticks as long as it has leases.
+// moveKeys updates the leader's in-memory leases for the keys that a large write attached or
+// detached, a bounded number per event-loop iteration. It finishes the large write once none remain
+// and its entry is applied. Progress is guaranteed, because the partition receives ticks as long as
+// it has leases.
 func (s *sequencer) moveKeys(w *largeWrite) {
 	n := min(len(w.moves), 4*s.leader.partition.opts.RangeKeysMax)
 	now := s.leader.partition.sink.Now()

@@ -83,7 +83,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	if err == nil {
 		err = l.imports.validate(q)
 	}
-	if err == nil && q.Transaction == nil { // a transaction's write ID is validated when it is decided
+	if err == nil && q.Transaction == nil { // a transaction's write ID is validated later, when it is evaluated
 		err = l.receipts.validate(q.ID)
 	}
 	if err != nil {
@@ -159,15 +159,15 @@ func (l *leader) waitedTooLong() *kv.Error {
 	return e
 }
 
-// Canceled implements lead.Work.
+// Canceled does nothing, because a parked request has no state besides its ticket.
 func (w *parked) Canceled(*lead.Ticket) {}
 
-// Expired implements lead.Work.
+// Expired fails a request that has been parked longer than Options.WaitMax.
 func (w *parked) Expired(t *lead.Ticket) {
 	w.leader.partition.sink.Reply(t.ID, nil, w.leader.waitedTooLong())
 }
 
-// Deposed implements lead.Work.
+// Deposed returns the NotLeader error for a request that is parked when leadership ends.
 func (w *parked) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	return w.leader.partition.notLeader(leader, term)
 }

@@ -106,15 +106,15 @@ type leaseKeysLook struct {
 	state    kv.LeaseState
 }
 
-// Length implements view.Look.
+// Length makes the listing of a lease's keys a scan that yields to other reads.
 func (x *leaseKeysLook) Length() view.Length { return view.Scan }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because a lease's keys are not in the version cache.
 func (x *leaseKeysLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) {
 	return nil, false
 }
 
-// Execute implements view.Look.
+// Execute reads the lease's keys from the engine and builds the response.
 func (x *leaseKeysLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	newest, err := appliedRevision(r, x.keyspace)
 	if err != nil {
@@ -196,15 +196,17 @@ func (s *leases) renew(id RequestID, ids []kv.LeaseID) {
 	s.leader.replyUnderLease(id, &kv.RevisedAnswer{Revision: s.leader.history.committed, Leases: list}, nil)
 }
 
-// Canceled implements lead.Work.
+// Canceled does nothing. An entry that the request has proposed still takes effect.
 func (w *leaseRequest) Canceled(*lead.Ticket) {}
 
-// Expired implements lead.Work.
+// Expired fails a request that has waited longer than Options.WaitMax, as ambiguous if it has
+// proposed an entry.
 func (w *leaseRequest) Expired(t *lead.Ticket) {
 	w.in.partition.sink.Reply(t.ID, nil, w.failure(w.in.waitedTooLong()))
 }
 
-// Deposed implements lead.Work.
+// Deposed returns the error for a request that is waiting when leadership ends: Ambiguous if it has
+// proposed an entry, and NotLeader otherwise.
 func (w *leaseRequest) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	return w.failure(w.in.partition.notLeader(leader, term))
 }

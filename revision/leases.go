@@ -25,11 +25,11 @@ type leases struct {
 	time   time.Duration // the lease clock: running time in this term, excluding pauses
 	ticked kv.Instant
 
-	listed int // bytes of keys listed for deletion since the last tick
+	listed int // bytes of ended leases' keys put into log entries since the last tick
 	// The entry of an unlisted revision names only the lease that ends, not the keys that it
 	// deletes. Those deletions never enter the history (rule R14a).
 	unapplied []*lease    // leases whose unlisted revision is not yet applied, in order
-	unlisted  kv.Revision // the newest applied unlisted revision
+	unlisted  kv.Revision // newest applied revision whose changes bypassed the history
 }
 
 // lease is the state of one lease, including proposed changes.
@@ -170,7 +170,7 @@ func (s *leases) tick() {
 		case x.end > s.time:
 			x.due = x.end
 			heap.Fix(&s.ends, 0)
-		case s.tooManyToList(x) && (s.listed > 0 || len(s.unapplied) > 0): // defer it to a later tick
+		case s.tooManyToList(x) && (s.listed > 0 || len(s.unapplied) > 0): // too many keys to delete in this tick
 			return
 		default:
 			s.revoke(x, &entry{leader: s.leader})

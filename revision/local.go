@@ -29,7 +29,7 @@ type localLook struct {
 	descriptor *kv.Descriptor
 }
 
-// Length implements view.Look.
+// Length returns the scheduling class of the range read, or Scan for a digest.
 func (x *localLook) Length() view.Length {
 	if x.q.Range != nil {
 		return (&rangeLook{q: x.q.Range}).Length()
@@ -37,10 +37,11 @@ func (x *localLook) Length() view.Length {
 	return view.Scan
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because the applied revision must be read from the engine.
 func (x *localLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
-// Execute implements view.Look.
+// Execute checks that the requested revision is readable, and then reads the range or computes the
+// digest.
 func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	newest, err := appliedRevision(r, x.descriptor.Keyspace)
 	if err != nil {

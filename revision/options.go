@@ -16,13 +16,14 @@ type Options struct {
 	CommitBytesMax int
 	// RecentBytesMax bounds the size of the recent changes that are kept in memory for watchers.
 	RecentBytesMax int
-	// RangeKeysMax bounds the number of range keys that the event loop processes for one
+	// RangeKeysMax bounds the number of keys in ranges that the event loop processes for one
 	// transaction. A transaction that needs more is evaluated off the event loop, while other
 	// writes wait.
 	RangeKeysMax int
 	// WaitMax is the longest time that a request may wait in the partition.
 	WaitMax time.Duration
-	// ReceiptWindow is how long receipts, and the versions needed to rebuild responses, are kept.
+	// ReceiptWindow is how long the outcomes of writes (receipts), and the versions needed to
+	// rebuild their responses, are kept for senders that lost the response.
 	ReceiptWindow time.Duration
 	// Node is the ID of this node.
 	Node kv.NodeID

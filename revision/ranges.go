@@ -18,7 +18,8 @@ type rangeLook struct {
 // with pagination, as Kubernetes does, wait for each page in turn.
 const pageKeysMax = 1000
 
-// Length implements view.Look.
+// Length returns the range's scheduling class, based on its limit and on whether it needs counting,
+// sorting or filtering.
 func (x *rangeLook) Length() view.Length {
 	switch n := x.q.Limit; {
 	case len(x.q.End) == 0, n > 0 && n <= view.ShortScanKeysMax && plain(x.q) && x.q.Uncounted:
@@ -29,7 +30,7 @@ func (x *rangeLook) Length() view.Length {
 	return view.Scan
 }
 
-// Execute implements view.Look.
+// Execute reads the range from the engine and builds the response.
 func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	oldest, refused := oldestStored(r, t.Partition)
 	if refused != nil {
@@ -39,7 +40,7 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		if x.q.Revision != 0 {
 			return view.Failed(compacted(x.at, oldest))
 		}
-		x.at, x.newest = oldest, max(x.newest, oldest) // overtaken by a compaction; read the oldest revision left
+		x.at, x.newest = oldest, max(x.newest, oldest) // compacted since the request arrived; read the oldest revision left
 	}
 	result, err := x.read(r)
 	if err != nil {
@@ -52,7 +53,8 @@ func (x *rangeLook) answer(t *view.Task, result kv.Result) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: &kv.RevisedAnswer{Revision: x.newest, Result: result}}}
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand reads a single key from the version cache. It returns false for a range or on a
+// cache miss.
 func (x *rangeLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, bool) {
 	if len(x.q.End) != 0 {
 		return nil, false
@@ -91,7 +93,7 @@ func oldestStored(r *mvcc.Reader, p kv.PartitionID) (kv.Revision, *kv.Error) {
 	case gc == 0:
 		return 0, nil
 	}
-	return kv.Revision(gc) + 1, nil // see thresholdOf
+	return kv.Revision(gc) + 1, nil // the GC threshold is one below the compacted revision; see thresholdOf
 }
 
 func replicaRemoved(p kv.PartitionID) *kv.Error {

@@ -71,7 +71,7 @@ func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	if at == 0 {
 		return h.committed, nil
 	}
-	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the jump is not committed and may still be lost
+	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the entry that skips this revision is not committed and may be lost
 		return at, readable{newest: h.committed}.check(at)
 	}
 	return at, h.readable().check(at)
@@ -119,16 +119,16 @@ func (s *reads) run() {
 	s.waiting = left
 }
 
-// Canceled implements lead.Work.
+// Canceled marks the read as finished, so that it is dropped from the waiting list.
 func (r *read) Canceled(*lead.Ticket) { r.finished = true }
 
-// Expired implements lead.Work.
+// Expired fails a read that has waited longer than Options.WaitMax.
 func (r *read) Expired(t *lead.Ticket) {
 	r.finished = true
 	r.in.leader.partition.sink.Reply(t.ID, nil, r.in.leader.waitedTooLong())
 }
 
-// Deposed implements lead.Work.
+// Deposed returns the NotLeader error for a read that is waiting when leadership ends.
 func (r *read) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	return r.in.leader.partition.notLeader(leader, term)
 }
@@ -138,19 +138,19 @@ type transactionLook struct {
 	t        *kv.Transaction
 	length   view.Length
 	at       kv.Revision
-	readable readable // as of the request's arrival
+	readable readable // the revisions that were readable when the request arrived
 }
 
-// Length implements view.Look.
+// Length returns the scheduling class that was determined when the transaction was admitted.
 func (x *transactionLook) Length() view.Length { return x.length }
 
-// Execute implements view.Look.
+// Execute evaluates the transaction against the engine and builds the response.
 func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	oldest, err := oldestStored(r, t.Partition)
 	if err != nil {
 		return view.Failed(err)
 	}
-	at := max(x.at, oldest) // overtaken by a compaction; read the oldest revision left
+	at := max(x.at, oldest) // if compacted since the request arrived, read the oldest revision left
 	e := evaluation{direct: &direct{reader: r, at: at}, readable: readable{oldest: max(x.readable.oldest, oldest), newest: at, gaps: x.readable.gaps}}
 	done, err := e.transaction(x.t)
 	if err != nil {
@@ -160,7 +160,7 @@ func (x *transactionLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because read-only transactions always read the engine.
 func (x *transactionLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) {
 	return nil, false
 }
@@ -171,10 +171,10 @@ type digestLook struct {
 	at, newest kv.Revision
 }
 
-// Length implements view.Look.
+// Length makes the digest a scan that yields to other reads.
 func (x *digestLook) Length() view.Length { return view.Scan }
 
-// Execute implements view.Look.
+// Execute hashes the keyspace's versions from the applied compaction up to the requested revision.
 func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err := checkStored(r, t.Partition, x.at); err != nil {
 		return view.Failed(err)
@@ -199,5 +199,5 @@ func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because a digest scans the engine.
 func (x *digestLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

@@ -19,7 +19,7 @@ func (l *leader) admitQuery(id RequestID, q *kv.ReceiptQuery) {
 	case len(r.outline) > 0:
 		t, _ := decodeOutline(r.outline) // validated when the receipt was loaded
 		a.Succeeded, a.Results = t.Succeeded, t.Results
-	case w.Transaction != nil: // once its revision is applied, the receipt is committed as well
+	case w.Transaction != nil: // the wait for its revision also ensures that the receipt is committed
 		l.reads.await(id, r.revision, &rebuild{t: w.Transaction, revision: r.revision})
 		return
 	case w.Compact != nil:
@@ -38,10 +38,11 @@ type rebuild struct {
 	revision kv.Revision
 }
 
-// Length implements view.Look.
+// Length returns the scheduling class of the transaction's reads.
 func (x *rebuild) Length() view.Length { return lengthOf(x.t) }
 
-// Execute implements view.Look.
+// Execute evaluates the transaction again and returns its response. The outcome is reported as
+// unknown if the state that it read has been compacted.
 func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	gc, ok := r.GCThreshold(t.Partition)
 	if !ok {
@@ -63,5 +64,5 @@ func (x *rebuild) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: a}}
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because a rebuild needs old versions from the engine.
 func (x *rebuild) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }

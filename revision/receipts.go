@@ -25,7 +25,7 @@ type receipts struct {
 type writer struct {
 	slots     map[uint16]*slot
 	discarded uint64     // the receipts up to this sequence number were deleted
-	closed    uint64     // like slot.closed, but for all slots
+	closed    uint64     // no slot may execute sequence numbers up to this one
 	used      kv.Instant // time of the node's latest write or query
 }
 
@@ -40,13 +40,15 @@ type receipt struct {
 	seq      uint64 // 0 if there is no receipt
 	revision kv.Revision
 	lease    kv.LeaseID // the granted lease, if any
-	// For a transaction, either outline or oldest is set.
+	// outline is a transaction's whole response, if that is short and contains no keys. Otherwise
+	// oldest is set instead.
 	outline []byte
 	oldest  kv.Revision // the oldest revision needed to rebuild the response
 }
 
-// begin installs the stored receipts. When the state is reloaded after an import, the in-memory
-// receipts are kept instead, because they include the IDs that were closed in this term.
+// begin installs the receipts loaded from the engine. When the state is reloaded after an import,
+// the in-memory receipts are kept instead, because they also record the IDs that this term has
+// promised never to execute.
 func (s *receipts) begin(stored map[kv.NodeID]*writer) {
 	if s.writers != nil {
 		return
@@ -89,7 +91,8 @@ func (s *receipts) use(id kv.WriteID) (*writer, *slot) {
 }
 
 // validate returns an error if the write must not be executed. It must be called when the write is
-// decided, because a query can close the ID while the write waits for the engine.
+// evaluated, not on arrival, because an outcome query can forbid the ID while the write waits for
+// the engine.
 func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	if id.Seq == 0 {
 		return nil
@@ -100,7 +103,7 @@ func (s *receipts) validate(id kv.WriteID) *kv.Error {
 	w, x := s.use(id)
 	if closed := max(w.closed, x.closed); id.Seq <= closed {
 		e := notExecuted(id)
-		e.Got = int64(closed) // lets a sender whose clock went back continue above it
+		e.Got = int64(closed) // lets a sender whose clock went back choose higher sequence numbers
 		return e
 	}
 	return nil
@@ -144,8 +147,8 @@ func (s *receipts) closeID(id kv.WriteID) (receipt, *kv.Error) {
 	return receipt{}, notExecuted(id)
 }
 
-// sweep deletes the receipts of nodes that have sent nothing for a whole receipt window. Otherwise
-// the slots of removed nodes would be kept forever.
+// sweep deletes the receipts of nodes that have sent nothing for Options.ReceiptWindow. Otherwise
+// the receipts of removed nodes would be kept forever.
 func (s *receipts) sweep() {
 	p := s.leader.partition
 	before := p.sink.Now().Add(-p.opts.ReceiptWindow)

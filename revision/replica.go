@@ -33,7 +33,7 @@ type replicaLook struct {
 	keyspace kv.KeyspaceID
 }
 
-// Length implements view.Look.
+// Length returns the scheduling class for the kind of request.
 func (x *replicaLook) Length() view.Length {
 	switch {
 	case x.q.Transaction != nil:
@@ -44,10 +44,11 @@ func (x *replicaLook) Length() view.Length {
 	return view.Scan
 }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because the applied revision must be read from the engine.
 func (x *replicaLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
-// Execute implements view.Look.
+// Execute serves the transaction, state query, lease list or request for changes from one engine
+// snapshot.
 func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	a := &kv.RevisedAnswer{}
 	var err error
@@ -91,7 +92,7 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 }
 
 func (x *replicaLook) state(t *view.Task, r *mvcc.Reader, a *kv.RevisedAnswer, gaps kv.RevisionGaps) *view.Result {
-	replica, _, err := r.ReplicaState(t.Partition) // stateLook reports a missing replica
+	replica, _, err := r.ReplicaState(t.Partition) // if the replica is missing, stateLook.Execute fails below
 	if err != nil {
 		return view.Failed(err)
 	}

@@ -14,12 +14,12 @@ import (
 // microseconds per key, so for many keys the entry names only the lease, and each replica finds the
 // keys in the lease's rows (rule R14a). Such a revision is called unlisted.
 
-// listedBytesMax bounds the size of the keys that are listed for deletion between two ticks. It
-// allows a few thousand keys.
+// listedBytesMax bounds the total size of ended leases' keys that the leader lists individually in
+// log entries between two ticks. It allows a few thousand keys.
 const listedBytesMax = 256 << 10
 
 // versioned is an optional interface of Sink that returns the cluster version. If the Sink does not
-// implement it, all deletions are listed.
+// implement it, the log entry that ends a lease always lists its keys.
 type versioned interface{ Version() kv.Version }
 
 // listedMax returns listedBytesMax, or less if Options.RecentBytesMax is small.
@@ -39,14 +39,16 @@ func (x *lease) widen(key string) {
 	}
 }
 
-// tooManyToList reports whether the keys of a lease exceed the rest of this tick's allowance.
+// tooManyToList reports whether listing a lease's keys in a log entry would exceed what remains of
+// listedMax in this tick.
 func (s *leases) tooManyToList(x *lease) bool {
 	return x.size > 0 && s.listed+x.size > s.listedMax()
 }
 
-// endsUnlisted reports whether a lease that ends now gets an unlisted revision. One transaction can
-// grow a lease beyond leaseBytesMax by up to entryBytesMax. Still larger leases come only from
-// imports and older releases, and their keys are listed.
+// endsUnlisted reports whether the entry that ends a lease now should name only the lease, instead
+// of listing its keys. One transaction can grow a lease beyond leaseBytesMax by up to
+// entryBytesMax. Still larger leases come only from imports and older releases, and their keys are
+// listed.
 func (s *leases) endsUnlisted(x *lease) bool {
 	v, ok := s.leader.partition.sink.(versioned)
 	return s.tooManyToList(x) && x.size <= leaseBytesMax+entryBytesMax && ok && v.Version() >= kv.VersionRevoke
@@ -69,8 +71,8 @@ func (s *leases) revoke(x *lease, e *entry) {
 	heap.Remove(&s.ends, x.at)
 }
 
-// list adds the deletions of a lease's keys to an entry. If they do not all fit, the excess is
-// proposed first, in entries with their own revisions.
+// list adds the deletions of a lease's keys to an entry. If they exceed entryBytesMax, the excess
+// is proposed first, in entries with their own revisions.
 func (s *leases) list(x *lease, e *entry) {
 	s.listed += x.size
 	keys := slices.Sorted(maps.Keys(x.keys))
@@ -80,7 +82,8 @@ func (s *leases) list(x *lease, e *entry) {
 	}
 }
 
-// deleteSome adds deletions of a lease's keys to an entry, and returns the keys that do not fit.
+// deleteSome adds deletions of a lease's keys to an entry, and returns the keys that would exceed
+// entryBytesMax.
 func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 	if len(keys) > 0 {
 		e.revision = s.leader.history.proposed + 1
@@ -100,20 +103,22 @@ func (s *leases) deleteSome(x *lease, e *entry, keys []string) []string {
 	return nil
 }
 
-// applied records that the oldest pending unlisted revocation has been applied.
+// applied records that the oldest pending revoke command, which names a lease without listing its
+// keys, has been applied.
 func (s *leases) applied(revision kv.Revision) {
 	s.unapplied = slices.Delete(s.unapplied, 0, 1)
 	s.appliedUnlisted(revision)
 }
 
-// appliedUnlisted records that an unlisted revision, or that of a large write, has been applied.
+// appliedUnlisted records that a revision whose changes bypassed the in-memory history has been
+// applied: a revoke command or a large write.
 func (s *leases) appliedUnlisted(revision kv.Revision) {
 	s.unlisted = revision
 	s.leader.history.trim(revision) // older changes may contain keys that this revision deleted
 }
 
 // hides reports whether any of the keys may have a change that is neither in the history nor in the
-// engine, because it belongs to an unlisted revision or a large write.
+// engine, because it belongs to an unapplied revoke command or large write.
 func (s *leases) hides(k kv.Keys) bool {
 	for _, x := range s.unapplied {
 		if _, attached := x.keys[string(k.Key)]; attached || len(k.End) != 0 {
@@ -123,7 +128,8 @@ func (s *leases) hides(k kv.Keys) bool {
 	return s.leader.sequencer.large.hides(k)
 }
 
-// hidesFrom reports whether hides is true for any keys that a transaction refers to.
+// hidesFrom reports whether a transaction refers to keys that may have a change in neither the
+// history nor the engine (see hides).
 func (s *leases) hidesFrom(t *kv.Transaction) bool {
 	hidden := func(o kv.Operation) bool {
 		return o.Range != nil && s.hides(o.Range.Keys) || o.Put != nil && s.hides(kv.Keys{Key: o.Put.Key}) ||
@@ -133,9 +139,9 @@ func (s *leases) hidesFrom(t *kv.Transaction) bool {
 		slices.ContainsFunc(t.Then, hidden) || slices.ContainsFunc(t.Else, hidden)
 }
 
-// outdated reports whether the next transaction must wait, because it may have read keys that an
-// unlisted revision changes. Once that revision is applied, outdated repeats the read-ahead of
-// every queued transaction that was read before it.
+// outdated reports whether the next transaction must wait, because its read-ahead may have missed
+// the changes of a revoke command or large write, which bypass the history. Once that revision is
+// applied, outdated repeats the read-ahead of every queued transaction that was read before it.
 func (s *sequencer) outdated() bool {
 	leases, next := &s.leader.leases, *s.queue.At(0)
 	if next.state != ready {

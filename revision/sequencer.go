@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// sequencer decides the transactions that may write, one at a time and in arrival order. Their
-// engine reads are issued ahead, concurrently for many transactions.
+// sequencer decides (evaluates and proposes) the transactions that may write, one at a time and in
+// arrival order. Their engine reads are issued ahead, concurrently for many transactions.
 type sequencer struct {
 	leader   *leader
 	queue    txn.FIFO[*transaction]
@@ -17,11 +17,11 @@ type sequencer struct {
 	admitted int         // bytes of admitted writes that are not yet applied
 
 	decided  uint64                  // number of commands proposed in this term
-	settled  uint64                  // number of those commands that are committed
+	settled  uint64                  // number of commands committed in this term
 	deferred txn.FIFO[deferredReply] // replies that wait for earlier commands to commit
 
-	observed    kv.Timestamp // the observed timestamp last written to the log
-	pausedUntil kv.Instant   // no transaction is decided before this time; 0 if not paused
+	observed    kv.Timestamp // the node's newest observed timestamp, as last written to the log
+	pausedUntil kv.Instant   // a backup has paused writes until this time; 0 if not paused
 }
 
 // transaction is a request that may write. It waits first in the sequencer's queue, and then for
@@ -43,7 +43,7 @@ type transactionState uint8
 
 const (
 	reading   transactionState = iota
-	ready                      // read ahead, and waiting to be decided
+	ready                      // read-ahead finished; waiting to be evaluated
 	proposed                   // proposed; may take effect even if the request fails
 	unchanged                  // changed nothing; its reply is deferred
 	forgotten                  // abandoned before it had any effect
@@ -136,7 +136,7 @@ func (s *sequencer) run() {
 }
 
 // decide evaluates a transaction and proposes its changes. It returns false, and has no effect, if
-// the transaction needs more rows than were gathered.
+// the transaction needs more rows than were read ahead.
 func (s *sequencer) decide(x *transaction) bool {
 	if s.refuse(x) {
 		return true
@@ -167,8 +167,8 @@ func (s *sequencer) refuse(x *transaction) bool {
 // readable returns the revisions that a transaction may read if it is decided now.
 func (s *sequencer) readable() readable {
 	h := &s.leader.history
-	// A proposed compaction already counts, because no pin can hold back its GC threshold any more.
-	// The reply waits until the compaction is committed.
+	// A compaction counts as soon as it is proposed, because it is then too late to hold back its
+	// GC threshold for this transaction. The reply waits until the compaction is committed.
 	return readable{oldest: h.compacting, newest: h.proposed, gaps: h.gaps}
 }
 
@@ -221,10 +221,10 @@ func version(c *change) command.Version {
 	return command.Version{Key: c.Key, Head: appendHead(nil, &c.KeyValue), Value: c.Value}
 }
 
-// Canceled implements lead.Work. A transaction that is not yet proposed will never be executed.
+// Canceled abandons the transaction. If it is not yet proposed, it will never be executed.
 func (x *transaction) Canceled(*lead.Ticket) { x.forget() }
 
-// forget abandons a transaction that is not yet decided. Its read-ahead may still complete.
+// forget abandons a transaction that is not yet evaluated. Its read-ahead may still complete.
 func (x *transaction) forget() {
 	if x.state == reading || x.state == ready {
 		x.state = forgotten
@@ -232,7 +232,8 @@ func (x *transaction) forget() {
 	}
 }
 
-// Expired implements lead.Work.
+// Expired fails a transaction that has waited longer than Options.WaitMax, as ambiguous if it is
+// already proposed.
 func (x *transaction) Expired(t *lead.Ticket) {
 	err := x.in.leader.waitedTooLong()
 	if x.state == proposed {
@@ -242,7 +243,8 @@ func (x *transaction) Expired(t *lead.Ticket) {
 	x.in.leader.partition.sink.Reply(t.ID, nil, err)
 }
 
-// Deposed implements lead.Work.
+// Deposed returns the error for a transaction that is waiting when leadership ends: Ambiguous if it
+// is already proposed, and NotLeader otherwise.
 func (x *transaction) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
 	if x.state == proposed {
 		return x.in.leader.unknown()

@@ -38,13 +38,13 @@ func LeaseRows(k kv.KeyspaceID) kv.Span {
 // firstRevision is the revision of an empty keyspace.
 const firstRevision kv.Revision = 1
 
-// Length implements view.Look.
+// Length classifies the load as long-running, with other requests waiting for it.
 func (x *restore) Length() view.Length { return view.Long }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because metadata rows are not in the version cache.
 func (x *restore) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
-// Execute implements view.Look.
+// Execute decodes all metadata rows of the keyspace, and returns a *restored in Result.Found.
 func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	found := &restored{newest: firstRevision, writers: map[kv.NodeID]*writer{}}
 	found.threshold, _ = r.GCThreshold(t.Partition)
@@ -67,7 +67,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		case rowLease:
 			l := &lease{id: kv.LeaseID(id.Uint64()), ttl: time.Duration(value.Uvarint()) * time.Millisecond}
 			l.imported = bytes.Equal(value.Rest(), []byte{leaseImported})
-			l.keys = keys[l.id] // key rows sort before lease rows
+			l.keys = keys[l.id] // already loaded: the rows of attached keys sort before lease rows
 			found.leases = append(found.leases, l)
 		case rowLeaseKey:
 			l := kv.LeaseID(id.Uint64())
@@ -139,13 +139,13 @@ func (l *leader) state() *kv.RevisedAnswer {
 // stateLook adds the replica's key count and sizes to a state response.
 type stateLook struct{ answer *kv.RevisedAnswer }
 
-// Length implements view.Look.
+// Length returns Short, because only the replica's state record is read.
 func (x *stateLook) Length() view.Length { return view.Short }
 
-// ExecuteAtHand implements view.Look.
+// ExecuteAtHand returns false, because the counters are read from the engine.
 func (x *stateLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
 
-// Execute implements view.Look.
+// Execute reads the replica's counters and returns the completed response.
 func (x *stateLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	s, ok, err := r.ReplicaState(t.Partition)
 	switch {

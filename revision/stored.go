@@ -50,14 +50,14 @@ func decodeVersion(k kv.Key, v *mvcc.Version) (*kv.KeyValue, error) {
 // The kinds of a keyspace's metadata rows. The kind is the byte after the keyspace prefix. This is
 // a stored format, and the numbers below are sizes in bytes.
 const (
-	rowCompacted byte = 'c' // [revision 8]
-	rowLease     byte = 'l' // [id 8] -> TTL in milliseconds, uvarint
-	rowLeaseKey  byte = 'k' // [id 8][key without the keyspace prefix] -> empty
-	rowEndpoint  byte = 'm' // [node 8] -> URL
-	rowGaps      byte = 'g' // for each gap: [after 8][to 8]
-	rowImport    byte = 'i' // present during an import -> [import ID 8]
-	rowReceipt   byte = 'w' // [node 8][slot, uvarint] -> [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
-	rowDiscarded byte = 'x' // [node 8] -> [highest sequence number of its deleted receipts 8]
+	rowCompacted byte = 'c' // value: [compacted revision 8]
+	rowLease     byte = 'l' // key: [lease ID 8]; value: TTL in milliseconds, uvarint
+	rowLeaseKey  byte = 'k' // key: [lease ID 8][attached key without the keyspace prefix]; no value
+	rowEndpoint  byte = 'm' // key: [node 8]; value: URL of its etcd port
+	rowGaps      byte = 'g' // value: [after 8][to 8] for each range of skipped revisions
+	rowImport    byte = 'i' // present during an import; value: [import ID 8]
+	rowReceipt   byte = 'w' // key: [node 8][slot, uvarint]; value: [sequence number 8][revision, uvarint][lease, uvarint][oldest, uvarint][outline]
+	rowDiscarded byte = 'x' // key: [node 8]; value: [highest sequence number of its deleted receipts 8]
 )
 
 func rowKey(k kv.KeyspaceID, kind byte) kv.Key { return append(kv.MakeKey(k, nil), kind) }

@@ -69,7 +69,7 @@ func (t *Table) NextReady() *Await {
 		if !ok {
 			return nil
 		}
-		if !a.done { // otherwise Forget was called
+		if !a.done { // skip reads that Forget has canceled
 			a.done = true
 			return a
 		}
@@ -84,7 +84,8 @@ func (t *Table) NextReady() *Await {
 func (t *Table) awaitKey(a *Await, k *keyState, last *Latch) *Latch {
 	l := k.undecided()
 	if l != nil {
-		// This also covers earlier writes: if l is dropped, the read is reassigned to them.
+		// Waiting for l also covers earlier writes: if l is dropped, the read is reassigned to
+		// them.
 		attach(a, l)
 		return last
 	}

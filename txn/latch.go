@@ -37,7 +37,7 @@ type Latch struct {
 	// blocks counts the conflicting latches that must be released before this one is granted, in
 	// addition to those ahead of it in its key's queue. Each such conflict involves a span latch.
 	blocks     int
-	dependents []dependent // latches that count this one in their blocks
+	dependents []dependent // waiting latches whose blocks field counts this latch
 	awaits     *awaitNode
 }
 
@@ -160,10 +160,10 @@ type Guard struct {
 
 	state   state
 	waits   int32  // latches not yet held; int32 because every commit embeds a Guard
-	order   uint64 // table sequence number of the latest queuing or of the proposal
-	arrival uint64 // sequence number from Acquire; unchanged by waits for locks
+	order   uint64 // Table.sequence when the guard was last queued or proposed
+	arrival uint64 // Table.sequence at Acquire; unchanged by waits for locks
 	locks   *locks // nil if the guard holds no locks
-	holder  *Guard // lock holder that a parked guard waits for
+	holder  *Guard // while this guard waits for a lock, the guard that holds it
 }
 
 // Held reports whether the guard holds all its latches and is not proposed yet. It returns false

@@ -9,8 +9,8 @@ import (
 
 // locks is the additional state of a guard whose latches have been converted into locks.
 type locks struct {
-	order   uint64   // table sequence number at which the locks were taken
-	waiters []*Guard // parked guards, in arrival order
+	order   uint64   // Table.sequence when the locks were taken
+	waiters []*Guard // guards that wait for these locks, in arrival order
 }
 
 func lessLocked(a, b *Latch) bool {

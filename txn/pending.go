@@ -42,8 +42,8 @@ func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 		}
 	}
 	t.sequence++
-	// The span tree is ordered by this field, so it changes only after the spans have left the
-	// tree.
+	// The tree of span latches is sorted by g.order, so it may change only after the guard's spans
+	// have left the tree.
 	g.order = t.sequence
 	for i := range g.Latches {
 		if l := &g.Latches[i]; !l.Wide && l.Mode != Shared {

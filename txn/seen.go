@@ -9,7 +9,7 @@ import (
 // Status is the state of a transaction ID in the Seen set.
 type Status uint8
 
-// The statuses. An ID that is not in the set is Unknown.
+// The states of a transaction ID. An ID that is not in the set is Unknown.
 const (
 	Unknown   Status = 0
 	Running   Status = 1 // from admission until applied or aborted (rule C6)
@@ -55,7 +55,7 @@ func NewSeen(idsMax int) *Seen {
 // Len returns the number of IDs in the set.
 func (s *Seen) Len() int { return len(s.ids) }
 
-// Window returns the lower edge of the window.
+// Window returns the as-of timestamp at or below which finished IDs may have been evicted.
 func (s *Seen) Window() kv.Timestamp { return s.window }
 
 // Look returns the entry for id. Its Status is Unknown if id is not in the set.
@@ -86,7 +86,8 @@ func (s *Seen) put(id kv.TxID, e Entry) {
 		e.AsOf = old.AsOf
 	}
 	if e.AsOf <= s.window && e.Status != Running {
-		// Its bucket was evicted, or will skip the missing ID.
+		// The ID is too old to keep. Its bucket was already evicted, or its eviction will skip the
+		// missing ID.
 		delete(s.ids, id)
 		return
 	}
@@ -109,7 +110,8 @@ func (s *Seen) bucketOf(number uint64) *bucket {
 	return &s.buckets[i-1]
 }
 
-// Slide advances the window's lower edge to the last bucket boundary at or below w.
+// Slide evicts the finished IDs whose as-of timestamps are at or below w, in whole buckets, and
+// advances Window to match.
 func (s *Seen) Slide(w kv.Timestamp) {
 	number := (uint64(w) + 1) >> bucketBits // first bucket to keep
 	for len(s.buckets) > 0 && s.buckets[0].number < number {
@@ -135,9 +137,9 @@ func (s *Seen) dropBucket() {
 	s.buckets = slices.Delete(s.buckets, 0, 1)
 }
 
-// Full reports whether the set has no capacity for another ID. It first shrinks the window to free
-// capacity, but never beyond the timestamp newest, because commits above it were first sent only
-// moments ago.
+// Full reports whether the set has no capacity for another ID. It first evicts the oldest IDs to
+// free capacity, but none with an as-of timestamp above newest, because those commits were first
+// sent only moments ago.
 func (s *Seen) Full(newest kv.Timestamp) bool {
 	for len(s.ids) >= s.idsMax && len(s.buckets) > 0 && bucketEnd(s.buckets[0].number) < newest {
 		s.dropBucket()

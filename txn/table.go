@@ -19,7 +19,7 @@ const keyStatesKeptMax = 1024
 // Its methods put the guards and reads that they unblock into two queues. After each call, the
 // caller must drain these queues with NextGranted and NextReady.
 type Table struct {
-	waitersMax int // per key
+	waitersMax int // limit on held and waiting latches per key
 
 	keys        *btree.BTreeG[*keyState]
 	spans       *btree.BTreeG[*Latch] // held and waiting span latches, by start key
@@ -257,7 +257,7 @@ func (t *Table) unqueue(l *Latch) {
 	l.held = false
 }
 
-// release unblocks the latches that count l in their blocks.
+// release unblocks the latches that wait for l because of a conflict that involves a span latch.
 func (t *Table) release(l *Latch) {
 	ds := l.dependents
 	l.dependents = nil

@@ -42,8 +42,8 @@ func earlierBlocker(b *Guard, l, o *Latch) *Guard {
 	return o.guard
 }
 
-// blockerInside checks the key locks inside the span latch l. It returns the earliest blocker among
-// their holders and b.
+// blockerInside checks the conflicting key locks inside the span latch l. Of their holders and b,
+// it returns the one that locked first.
 func (t *Table) blockerInside(l *Latch, b *Guard) *Guard {
 	t.eachKey(l.Span, func(k *keyState) bool {
 		b = k.blocker(l, b)
@@ -52,8 +52,8 @@ func (t *Table) blockerInside(l *Latch, b *Guard) *Guard {
 	return b
 }
 
-// blockerAround checks the span locks that overlap l. It returns the earliest blocker among their
-// holders and b.
+// blockerAround checks the conflicting span locks that overlap l. Of their holders and b, it
+// returns the one that locked first.
 func (t *Table) blockerAround(l *Latch, b *Guard) *Guard {
 	t.lockedSpans.Ascend(func(w *Latch) bool {
 		if l.endsBefore(w.Span.Start) {
@@ -75,8 +75,9 @@ func (l *Latch) endsBefore(key kv.Key) bool {
 	return bytes.Compare(l.Span.Start, key) < 0
 }
 
-// blocker checks the locks on one key and returns the earliest blocker among their holders and b.
-// Shared locks are sorted by age, so only the first one of another guard matters.
+// blocker checks the locks on one key that conflict with l. Of their holders and b, it returns the
+// one that locked first. Shared locks are listed in the order taken, so only the first one of
+// another guard matters.
 func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 	b = earlierBlocker(b, l, k.lock)
 	first := k.shared.head

@@ -15,7 +15,7 @@ const endedMax = 10_000
 // Ended is a set of leases that have ended. The zero value is empty.
 type Ended struct {
 	leases map[kv.LeaseID]bool
-	all    bool // some were missed, so every lease in the index must be checked
+	all    bool // some ended leases were missed, so every lease in the index must be checked
 }
 
 // Add adds a lease to the set.
@@ -87,7 +87,7 @@ func (f *Follower) Follow(c Cluster) (ended Ended) {
 	marks := kv.Keys{Key: index.FullKey(start), End: index.FullKey(end)}
 	for f.upTo != 0 {
 		a, err := c.Revised(index, &kv.Revised{Changes: &kv.Changes{Keys: marks, After: f.upTo}})
-		// These changes cannot be retrieved, so restart from the current revision.
+		// The changes were compacted or are too large, so restart from the current revision.
 		if err != nil && (err.Kind == kv.TooOld || err.Kind == kv.Limit) {
 			f.upTo = 0
 			break

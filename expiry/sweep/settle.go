@@ -12,12 +12,13 @@ const (
 	commitsMax = 16
 	// commitTimeout limits the duration of a set of commits.
 	commitTimeout = 5 * time.Second
-	// misfiledMin is how early an entry must have come due to be moved to its correct position in
-	// the index, where sweeps skip it until then.
+	// misfiledMin is the threshold for moving an index entry that came due too early. If its key
+	// has more than this time left to live, the entry is rewritten with the correct due time, so
+	// that sweeps skip it until then.
 	misfiledMin = time.Second
-	// clockMargin is added to every TTL. It covers the drift that cluster time follows without
-	// recording a step, and the staleness of the clock reading behind the key's timestamp (rule
-	// T6).
+	// clockMargin is added to every TTL so that no key expires early. It covers small corrections
+	// of cluster time, which are not recorded as clock steps, and the age of the clock reading from
+	// which the key's timestamp was derived (rule T6).
 	clockMargin = kv.ClockDriftMax + 100*time.Millisecond
 )
 

@@ -23,7 +23,8 @@ type Shard struct {
 	No       uint8
 	ended    Ended     // ended leases that may still have keys
 	rechecks []recheck // in time order
-	// low is the due time before which all entries have been processed, except for misfiled ones.
+	// low is the due time before which all index entries have been processed, except those that a
+	// client wrote with a due time that had already been swept.
 	low     kv.Timestamp
 	whole   kv.Instant // time of the last full scan
 	scanned bool       // whether a full scan has completed
@@ -64,7 +65,7 @@ type sweep struct {
 	*Shard
 	cluster Cluster
 	index   kv.Keyspace
-	low     kv.Timestamp           // earliest Due among the remaining entries
+	low     kv.Timestamp           // earliest due time among the entries left for a later sweep
 	failed  map[location]bool      // partitions whose keys cannot be deleted now
 	known   map[kv.KeyspaceID]bool // all existing keyspaces; nil until loaded
 }

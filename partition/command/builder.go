@@ -15,7 +15,7 @@ type encodedList struct {
 	full  [][]byte
 	last  []byte
 	count int
-	bytes int // total size of the chunks in full
+	bytes int // total size in bytes of the completed chunks
 }
 
 const chunkBytes = 256 << 10
@@ -42,13 +42,13 @@ func (l *encodedList) append(dst []byte, more int) []byte {
 	return append(dst, l.last...)
 }
 
-// AddVersion adds the next version.
+// AddVersion encodes a key version and appends it to the command.
 func (b *ReviseBuilder) AddVersion(v Version) {
 	b.versions.last = v.append(b.versions.last)
 	b.versions.added()
 }
 
-// AddRow adds the next row.
+// AddRow encodes an update of an unversioned row and appends it to the command.
 func (b *ReviseBuilder) AddRow(r Row) {
 	b.rows.last = r.append(b.rows.last)
 	b.rows.added()

@@ -66,8 +66,8 @@ const (
 	KindDecide  Kind = 13
 	KindRevise  Kind = 14
 	KindImport  Kind = 15
-	KindSeal    Kind = 16 // since version 9
-	KindRevoke  Kind = 17 // since version 9
+	KindSeal    Kind = 16 // since cluster version 9
+	KindRevoke  Kind = 17 // since cluster version 9
 )
 
 // Version is a key version that a command writes.
@@ -90,21 +90,21 @@ type Command struct {
 	// Timestamp is the commit timestamp, the GC threshold of a setGC or revise, or the outcome
 	// horizon of a setHorizon.
 	Timestamp kv.Timestamp
-	// Versions are the versions that the command writes. In a write or a record, the first one is
-	// stored with the transaction ID and serves as the outcome (rule I9).
+	// Versions are the versions that the command writes. In a write or record command, the first
+	// one is stored with the transaction ID, as proof that the transaction committed (rule I9).
 	Versions     []Version
-	Locks        []mvcc.Lock        // prepare, stage; resolve and decide set only keys and strengths
-	Participants []mvcc.Participant // record, stage, decide
+	Locks        []mvcc.Lock        // set in prepare and stage; resolve and decide set only keys and strengths
+	Participants []mvcc.Participant // set in record, stage and decide commands
 	First        bool               // resolve: the keys have no versions at the commit timestamp yet
 
-	Digest     uint64         // ID of a digest marker
-	Descriptor *kv.Descriptor // new descriptor, which replaces that of Generation
+	Digest     uint64         // in a digest command, the ID of the replica consistency check
+	Descriptor *kv.Descriptor // new descriptor; applies only if the current one has Generation
 	Generation kv.Generation
 
 	// In a revise, Revision is the revision of the versions, or 0 if the command uses none. In an
 	// import, it is the keyspace's new revision, or 0 if more pages follow.
 	Revision kv.Revision
-	Rows     []Row // revise, import, revoke
+	Rows     []Row // set in revise, import and revoke commands
 	// Attached is set in a revoke. It is the prefix of the rows that list the keys to delete: the
 	// rest of each such row's key is a user key. The rows are deleted too.
 	Attached kv.Key

@@ -13,7 +13,7 @@ type Row struct {
 	Value []byte
 }
 
-// Encoded operations on a row.
+// The bytes that say whether an encoded row is deleted or set.
 const (
 	rowRemoved byte = 0
 	rowSet     byte = 1
@@ -37,10 +37,10 @@ func RevisedID(observed kv.Timestamp, position int) (id kv.TxID) {
 	return id
 }
 
-// ObservedOf returns the timestamp in a RevisedID.
+// ObservedOf returns the leader's observed timestamp from an ID built by RevisedID.
 func ObservedOf(id kv.TxID) kv.Timestamp { return kv.Timestamp(binary.BigEndian.Uint64(id[:])) }
 
-// PositionOf returns the position in a RevisedID.
+// PositionOf returns a version's position within its revision, from an ID built by RevisedID.
 func PositionOf(id kv.TxID) int { return int(binary.BigEndian.Uint64(id[8:])) }
 
 func (v *Version) len() int {

@@ -40,7 +40,7 @@ type Proposals struct {
 	deferred  Deferred[queued] // queued as soon as another command is proposed
 	proposed  txn.FIFO[entry]
 	committed txn.FIFO[entry]
-	commands  int // total across the four lists above
+	commands  int // number of commands that were added but not applied
 	bytes     int
 	woken     bool // whether wake was called since the last Take
 	spare     [][]Proposal

@@ -27,7 +27,7 @@ type Result struct {
 	GC         kv.Timestamp   // GC threshold after the entry
 	Horizon    kv.Timestamp   // outcome horizon after the entry
 	Descriptor *kv.Descriptor // new descriptor, or nil if unchanged
-	Digests    []uint64       // IDs of digest markers, which refer to the state at Index
+	Digests    []uint64       // IDs of requests to compute a digest of the state at Index
 }
 
 // New returns a Machine that starts from the applied state st.
@@ -106,8 +106,8 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 			m.changed = true
 		}
 	case command.KindGC:
-		// Outcomes are stored as versions and must be kept above the outcome horizon (rule I9), so
-		// the GC threshold never passes the horizon.
+		// A commit's outcome is looked up in the versions that it wrote, which must be kept above
+		// the outcome horizon (rule I9). The GC threshold therefore never passes the horizon.
 		if g := min(c.Timestamp, m.state.Horizon); g > m.state.GC {
 			m.state.GC = g
 			m.changed = true

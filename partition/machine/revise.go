@@ -14,7 +14,7 @@ type revisions struct {
 	newest  kv.Revision // 0 until loaded
 	changed bool        // whether newest needs to be written to the batch
 
-	observed kv.Timestamp // see command.ObservedRow
+	observed kv.Timestamp // newest timestamp that a leader had observed; see command.ObservedRow
 	raised   bool         // whether observed needs to be written to the batch
 }
 
@@ -93,7 +93,7 @@ func (m *Machine) revise(c *command.Command, b *mvcc.Batch, res *Result) error {
 
 func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	ts := kv.Timestamp(c.Revision)
-	// A revise without versions may skip revisions (rule R31).
+	// A revise command without versions may skip revision numbers (rule R31).
 	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest
 	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
 		return kv.Errorf(kv.Corruption, "revision %d cannot follow revision %d with GC threshold %d; replace this replica", c.Revision, m.revisions.newest, m.state.GC)

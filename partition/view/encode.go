@@ -10,7 +10,7 @@ type Ahead struct {
 	Writes []kv.Write
 	Values []command.Value // evaluated values; nil if the request's values apply
 	Locks  bool            // encode the writes as locks instead of versions
-	Room   int             // bytes to reserve before the writes
+	Room   int             // bytes to reserve before the writes, for the command's header
 	Size   int             // buffer capacity, including any bytes that follow the writes
 }
 

@@ -94,7 +94,7 @@ func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complet
 				return nil, err
 			}
 			if !there || k.ID != c.ID {
-				continue // it was a shared lock
+				continue // the transaction only read the key, under a shared lock
 			}
 			v = mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}
 			if bytes.Equal(k.Anchor, k.Key) {

@@ -14,7 +14,7 @@ type Follow struct {
 	// timestamp is closed. The snapshot must belong to the same replica and be at least as recent.
 	replica   kv.ReplicaID
 	applied   kv.LogIndex
-	locks     []followerLock // locks found in the first snapshot, in key order
+	locks     []followerLock // locks that the read's first attempt found, in key order
 	asked     []kv.Attempt
 	responses []anchorResponse
 	left      int
@@ -23,7 +23,7 @@ type Follow struct {
 // followerLock is a lock that a follower read encountered.
 type followerLock struct {
 	key     kv.Key
-	attempt int // index into Follow.asked
+	attempt int // index of the lock's transaction in Follow.asked
 }
 
 // anchorResponse is an anchor's response to a follower read's outcome query.

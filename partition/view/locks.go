@@ -63,7 +63,7 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 			return nil, err
 		}
 		if !there || k.ID != c.ID || ok && found.Timestamp >= c.Timestamp {
-			return nil, nil // already resolved, or a late duplicate below newer versions
+			return nil, nil // the lock is gone, or is a late duplicate below newer versions
 		}
 		return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
 	}

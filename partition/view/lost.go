@@ -5,18 +5,19 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// LockValues is a Look that fills in the values of lost writes from their locks, because the leader
-// keeps only the keys in memory. Result.Found is a LockValues with the first page of completed
-// writes.
+// LockValues is a Look that reads the values of lost writes, whose outcome was deleted with their
+// anchor's keyspace, from their locks. The leader keeps only the keys in memory. Result.Found is a
+// LockValues with the first page of the writes, including their values.
 type LockValues []kv.LostWrite
 
-// Length implements Look.
+// Length classifies the read of lock values as Long.
 func (LockValues) Length() Length { return Long }
 
-// ExecuteAtHand implements Look.
+// ExecuteAtHand returns false, because locks are not in the version cache.
 func (LockValues) ExecuteAtHand(*Task, mvcc.Newest) (*Result, bool) { return nil, false }
 
-// Execute implements Look. It omits locks that have been resolved in the meantime.
+// Execute reads the values of one page of locks. It omits locks that have been resolved in the
+// meantime.
 func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
 	var page LockValues
 	for i, bytes := 0, 0; i < len(x) && bytes < kv.LostWritesPageBytes; i++ {

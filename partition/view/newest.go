@@ -35,7 +35,8 @@ func (t *Task) executeUnchanged(r *mvcc.Reader) *Result {
 			until = min(until, c-1)
 		}
 	}
-	// Each candidate is a write to one of the keys, whether or not its lock still exists.
+	// Each candidate (a committed transaction's lock) is a write to one of the keys, whether or not
+	// the lock still exists.
 	for i := range t.Candidates {
 		if c := t.Candidates[i].Timestamp; c > before {
 			until = min(until, c-1)

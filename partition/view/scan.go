@@ -15,7 +15,7 @@ type scanPage struct {
 	rows   []kv.Row
 	resume kv.Key
 	count  int64
-	keys   int // remaining capacity in keys
+	keys   int // number of keys that the page can still take
 	bytes  int
 }
 
@@ -129,7 +129,8 @@ func (p *scanPage) add(k *committedLock) {
 	p.rows = append(p.rows, row)
 }
 
-// committedLocks returns the candidates that supersede the engine's versions, in scan order.
+// committedLocks returns the locks of committed transactions (t.Candidates) whose values supersede
+// the engine's versions, in scan order.
 func (t *Task) committedLocks(r *mvcc.Reader) (locks []committedLock, err error) {
 	for i := range t.Candidates {
 		key := t.Candidates[i].Key

@@ -44,9 +44,9 @@ type Task struct {
 	// order.
 	Candidates []Candidate
 
-	Ahead  *Ahead // large writes to encode; the task reads nothing
+	Ahead  *Ahead // large writes to encode for the log; the task reads nothing
 	Heard  kv.Timestamp
-	Until  kv.Timestamp // with Newest: the node's observed timestamp at arrival
+	Until  kv.Timestamp // for a Newest read: the node's observed timestamp when it arrived
 	Owner  any          // recipient of the result in ReadDone
 	Follow *Follow      // set for a follower read
 	Timer  *Timer       // nil unless the request is timed
@@ -67,7 +67,7 @@ type Lookup struct {
 	Anchor kv.Key
 	ID     kv.TxID
 	AsOf   kv.Timestamp
-	Sums   []kv.Key // keys of WriteAdds whose results must be returned again
+	Sums   []kv.Key // keys of WriteAdds whose sums a duplicate commit must return
 }
 
 // Result is the result of a task.
@@ -87,7 +87,7 @@ type Result struct {
 	Sums      []int64
 	Took      time.Duration // duration of Execute, if the task is Timed
 	Restored  *Restored
-	Encoded   []byte      // Ahead: the encoded writes
+	Encoded   []byte      // result of an Ahead task: the encoded writes
 	Locks     []mvcc.Lock // locks that a follower read encountered, in key order
 	Found     any         // result of a Look with Serve unset
 }
@@ -114,7 +114,7 @@ type Look interface {
 // Length classifies a task by its expected duration and priority.
 type Length uint8
 
-// The task classes.
+// The task classes, by which the node schedules reads.
 const (
 	Short Length = iota
 	Long         // long-running, and other requests wait for it
@@ -180,7 +180,7 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	var res *Result
 	switch e := t.Evaluation; {
 	case t.Timer != nil || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0:
-		// These tasks need more than the newest versions.
+		// These tasks are timed, or need more than the cached newest versions.
 		return nil, false
 	case t.Known != nil:
 		return t.Known, true
@@ -386,9 +386,9 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 			return Failed(err)
 		}
 		if (!ok || v.Timestamp != c) && c <= gc {
-			// The sum was overwritten and garbage-collected, although the anchor's version remains.
-			// Respond as if both were collected: since asOf < c <= GC threshold <= outcome horizon,
-			// the client receives "expired".
+			// The WriteAdd's result was overwritten and garbage-collected, although the version
+			// that proves the commit remains. Respond as if both were collected: since asOf < c <=
+			// GC threshold <= outcome horizon, the client receives "expired".
 			return &Result{Horizon: horizon}
 		}
 		sum, bad := strconv.ParseInt(string(v.Value), 10, 64)

@@ -12,7 +12,7 @@ type Timer struct {
 	Admitted kv.Instant
 	since    kv.Instant // start of the current wait
 	Spent    kv.Timing
-	Unasked  bool // not requested by the client; kept in case the request is slow
+	Unasked  bool // the client did not request timing; measured in case the request is slow
 }
 
 // stage is a category of waiting time.
