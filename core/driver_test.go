@@ -274,6 +274,27 @@ func TestOperatorStandsStill(t *testing.T) {
 	}
 }
 
+// An operator whose new replica is damaged before it has caught up does not wait for OperatorMax.
+func TestDamagedLearnerIsRemoved(t *testing.T) {
+	f := newFakeCluster(t, Options{Self: 1})
+	f.found(4, 3, func(int) string { return "" })
+	f.run(4 * time.Second)
+	f.lossy = 1
+	id := f.admin(&kv.AdminRequest{ChangeReplicas: &kv.ChangeReplicas{Partition: 2, Add: 4}})
+	p := f.parts[2]
+	f.change(p.leader, &ReplicaChange{Partition: 2, Generation: p.desc.Generation, Add: 4})
+	learner, _ := p.desc.ReplicaOn(4)
+	f.nodes[4].damaged[ReplicaRef{2, learner.ID}] = true
+	f.lossy = 0
+	f.run(5 * time.Second)
+	if r := f.replies[id]; r.err == nil || !strings.Contains(r.err.Message, "is damaged") {
+		t.Errorf("answered %v", r.err)
+	}
+	if f.run(30 * time.Second); p.desc.NodeOf(learner.ID) != 0 {
+		t.Errorf("the damaged learner is still a member: %v", p.desc)
+	}
+}
+
 // An operator whose leader says that a copy goes on has more time, however long the copy takes.
 func TestOperatorCopies(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, OperatorMax: 20 * time.Second})

@@ -347,7 +347,7 @@ func (f *fakeCluster) change(id kv.NodeID, c *ReplicaChange) {
 		return
 	case c.Add != 0 && r.Role == kv.RoleLearner:
 		n := f.nodes[c.Add]
-		if n == nil || !n.alive || !n.held[ReplicaRef{c.Partition, r.ID}] {
+		if ref := (ReplicaRef{c.Partition, r.ID}); n == nil || !n.alive || !n.held[ref] || n.damaged[ref] {
 			return // it has not caught up
 		}
 		for i := range d.Replicas {

@@ -150,6 +150,7 @@ func (ops *operators) drive(o *operator) {
 	if d.Generation != o.generation {
 		o.generation, o.progressAt, o.sent.to = d.Generation, ops.env.now, 0
 	}
+	added, _ := d.ReplicaOn(o.add)
 	switch {
 	case o.moveTo != 0 && ops.members.liveness(o.moveTo) != kv.NodeLive:
 		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, is not responding", o.moveTo, o.partition))
@@ -160,6 +161,8 @@ func (ops *operators) drive(o *operator) {
 		ops.fail(o, fmt.Sprintf("node %d did not take over leadership", o.moveTo))
 	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
 		ops.fail(o, fmt.Sprintf("node %d, the target for the new replica, is dead", o.add))
+	case o.add != 0 && slices.Contains(ps.damaged, added.ID):
+		ops.fail(o, fmt.Sprintf("the new replica on node %d is damaged", o.add))
 	case o.split != nil && !ops.splits.prepare(o, d):
 	case ps.leader != 0 && (o.sent.to != ps.leader || ops.env.now-o.sent.at >= operatorRetry):
 		o.sent = sentOrder{ps.leader, ops.env.now, ps.term}
