@@ -91,7 +91,11 @@ func TestMaintenance(t *testing.T) {
 // TestHTTP: what probes ask, on the port of gRPC.
 func TestHTTP(t *testing.T) {
 	m := newModel()
-	s, _ := serve(t, m)
+	m.leases[10] = time.Minute
+	s, conn := serve(t, m)
+	if _, err := lock(t, t.Context(), conn, 10); err != nil {
+		t.Fatal(err)
+	}
 	ask := func(path string) string {
 		r, err := http.Get(s.options.URL + path)
 		if err != nil {
@@ -110,7 +114,7 @@ func TestHTTP(t *testing.T) {
 			t.Errorf("%s: %q, want %q", path, got, want)
 		}
 	}
-	for _, want := range []string{"etcd_server_has_leader 1\n", "etcd_mvcc_db_total_size_in_bytes 2000\n", "process_resident_memory_bytes ", "etcd_debugging_mvcc_watcher_total 0\n"} {
+	for _, want := range []string{`grpc_server_started_total{grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"} 1`, "etcd_server_has_leader 1\n", "etcd_mvcc_db_total_size_in_bytes 2000\n", "process_resident_memory_bytes ", "etcd_debugging_mvcc_watcher_total 0\n"} {
 		if got := ask("/metrics"); !strings.Contains(got, want) {
 			t.Errorf("/metrics lacks %q: %s", want, got)
 		}

@@ -37,7 +37,8 @@ var waitingMethods = map[string]bool{
 
 // admissionPort returns the configuration for charging this server's calls to the memory budget.
 func admissionPort(b *memory.Budget) *admission.Port {
-	// A RangeStream holds the page just read, the page being encoded and the page in the transport.
+	// A RangeStream holds the page just read, its response message, its encoding and the page in
+	// the transport.
 	const pages = 4 * streamPageBytes
 	return &admission.Port{
 		Budget: b, MessageBytes: messageBytesMax, WindowBytes: windowBytes, Status: status,

@@ -70,8 +70,10 @@ func (s *Server) call(ctx context.Context, handle func(context.Context) error) e
 }
 
 // unary is the interceptor for unary calls.
-func (s *Server) unary(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
-	err = s.calls.count(info.FullMethod, func() error {
+func (s *Server) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (response any, err error) {
+	// The info has recipespb's names for Lock and Election calls, not those that clients use.
+	method, _ := grpc.Method(ctx)
+	err = s.calls.count(method, func() error {
 		return s.call(ctx, func(ctx context.Context) (err error) {
 			response, err = handle(ctx, request)
 			return err

@@ -57,9 +57,6 @@ func (c *calls) register(g *grpc.Server) {
 // count runs a call and counts it.
 func (c *calls) count(name string, run func() error) error {
 	m := c.methods[name]
-	if m == nil { // unary Lock and Election calls arrive under recipespb's unregistered names
-		return run()
-	}
 	m.started.Inc()
 	err := run()
 	if err == nil {

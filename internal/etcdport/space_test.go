@@ -2,7 +2,10 @@ package etcdport
 
 import (
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -61,6 +64,18 @@ func TestEtcdPortReportsHistoryAndQuota(t *testing.T) {
 	admin, err := client.Open(ctx, address)
 	noError(t, err)
 	defer admin.Close()
+	defer func() { // the gauge counts the history too
+		r, err := http.Get("http://" + strings.TrimPrefix(conn.Target(), "passthrough:///") + "/metrics")
+		noError(t, err)
+		defer r.Body.Close()
+		text, err := io.ReadAll(r.Body)
+		noError(t, err)
+		var bytes float64
+		_, line, _ := strings.Cut(string(text), "\netcd_mvcc_db_total_size_in_use_in_bytes ")
+		if _, err := fmt.Sscan(line, &bytes); err != nil || bytes < versions*valueBytes {
+			t.Errorf("the size in use is %v: %v", bytes, err)
+		}
+	}()
 	awaitAlarms := func(quota int64, want int) {
 		noError(t, admin.Admin().SetQuota(ctx, "etcd", quota))
 		for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
