@@ -1,6 +1,8 @@
 package host
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
@@ -25,10 +27,19 @@ func (d *disk) classify(w diskWork) (overtake.Kind, kv.PartitionID) {
 		return overtake.Ordered, 0
 	case w.append == nil:
 		return overtake.Small, 0
-	case d.log.WorthStaging(&w.append.Log):
+	case d.log.WorthStaging(&w.append.Log) && d.syncsAreCheap(w.bytes()):
 		return overtake.Large, w.append.Partition()
 	}
 	return overtake.Small, w.append.Partition()
+}
+
+// stagingSyncs is how many more syncs the writer needs for a staged append than for an ordinary one.
+const stagingSyncs = 4
+
+// syncsAreCheap reports whether the extra syncs of staging would block the writer for less time
+// than writing that many bytes itself.
+func (d *disk) syncsAreCheap(bytes int64) bool {
+	return stagingSyncs*d.health.times().Median < time.Duration(bytes)*time.Second/bytesPerSecond
 }
 
 // advance completes the large append once its background write has finished, writes the work that

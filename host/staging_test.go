@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -55,5 +57,23 @@ func TestLargeAppendIsOvertaken(t *testing.T) {
 	defer log.Close()
 	if len(found.Damage) > 0 || found.Find(1).View.LastIndex() != 3 || found.Find(2).View.LastIndex() != 3 {
 		t.Errorf("after reopening: damage %v, groups %v", found.Damage, found.Groups)
+	}
+}
+
+// On a disk with slow syncs, staging would delay the other partitions more than an ordinary write.
+func TestSlowSyncsAreNotStaged(t *testing.T) {
+	d := newTestDisk(t)
+	for sync, want := range map[time.Duration]overtake.Kind{time.Millisecond: overtake.Large, time.Second: overtake.Small} {
+		idle := &disk{log: d.log}
+		idle.health.started = time.Now()
+		for i := range 20 {
+			began := kv.Instant(time.Duration(i-20) * time.Second)
+			idle.health.meter.Begin(began, 0)
+			idle.health.meter.End(began.Add(sync), true)
+		}
+		a := &replication.Append{Log: wal.Append{Group: 1, Entries: []wal.Entry{{Data: make([]byte, 8<<20)}}}}
+		if got, _ := idle.classify(diskWork{append: a}); got != want {
+			t.Errorf("with syncs of %v the append is of kind %d, want %d", sync, got, want)
+		}
 	}
 }
