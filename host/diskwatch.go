@@ -43,6 +43,7 @@ type diskHealth struct {
 	fullAt   atomic.Int64            // when a write last found the disk full, as a time.Duration
 	retry    time.Duration           // interval between attempts to recreate the reserve file
 	pace     float64                 // recent throughput in bytes per second; writer only
+	syncTime time.Duration           // moving average of small synced writes; owned by the writer
 	large    int64                   // size of the latest large write; writer only
 	largeAt  time.Duration           // when the latest large write completed
 	stalled  bool                    // still writing the backlog of a stall; writer only
@@ -111,6 +112,9 @@ func (h *diskHealth) end(w *writing, synced bool) (took time.Duration) {
 		return took
 	}
 	h.lastSync.Store(int64(now))
+	if w.bytes < paceBytesMin {
+		h.syncTime += (took - h.syncTime) / 4
+	}
 	if w.bytes >= paceBytesMin && !h.stalled {
 		const weight = 0.25 // weight of the newest sample
 		h.pace += weight * (min(bytesPerSecondHi, float64(w.bytes)/max(took, time.Microsecond).Seconds()) - h.pace)

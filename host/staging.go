@@ -39,7 +39,7 @@ const stagingSyncs = 4
 // syncsAreCheap reports whether the extra syncs of staging would block the writer for less time
 // than writing that many bytes itself.
 func (d *disk) syncsAreCheap(bytes int64) bool {
-	return stagingSyncs*d.health.times().Median < time.Duration(bytes)*time.Second/bytesPerSecond
+	return stagingSyncs*d.health.syncTime < time.Duration(bytes)*time.Second/bytesPerSecond
 }
 
 // advance completes the large append once its background write has finished, writes the work that

@@ -66,12 +66,12 @@ func TestSlowSyncsAreNotStaged(t *testing.T) {
 	for sync, want := range map[time.Duration]overtake.Kind{time.Millisecond: overtake.Large, time.Second: overtake.Small} {
 		idle := &disk{log: d.log}
 		idle.health.started = time.Now()
-		for i := range 20 {
-			began := kv.Instant(time.Duration(i-20) * time.Second)
-			idle.health.meter.Begin(began, 0)
-			idle.health.meter.End(began.Add(sync), true)
+		for range 8 {
+			w := idle.health.begin(100)
+			w.since -= sync
+			idle.health.end(w, true)
 		}
-		a := &replication.Append{Log: wal.Append{Group: 1, Entries: []wal.Entry{{Data: make([]byte, 8<<20)}}}}
+		a := &replication.Append{Log: wal.Append{Group: 1, Entries: []wal.Entry{{Data: make([]byte, 64<<20)}}}}
 		if got, _ := idle.classify(diskWork{append: a}); got != want {
 			t.Errorf("with syncs of %v the append is of kind %d, want %d", sync, got, want)
 		}

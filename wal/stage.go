@@ -165,6 +165,7 @@ func (l *Log) WriteStaged(s *Staged) ([][]Position, error) {
 		return nil, err
 	}
 	l.end.off = f.end()
+	l.files.wrote(int(f.bodyBytes))
 	if t.apply(&s.append) {
 		t.stateSegment = s.segment
 	}
