@@ -37,6 +37,9 @@ type File interface {
 	Close() error
 }
 
+// writeBacker is a File that can hand its dirty pages to the device without the cost of a sync.
+type writeBacker interface{ WriteBack() error }
+
 // writeError converts the error of a write that left the log unchanged into a kv.Error.
 func writeError(what string, err error) error {
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {

@@ -171,17 +171,21 @@ func (s *segments) publish(file File, temporary string, number uint64, size int6
 }
 
 // zeroFile creates and syncs a zero-filled file, so that Write does not have to allocate blocks. It
-// syncs periodically, because one long sync would delay the log's own syncs on the same disk.
+// flushes periodically, because one long sync would delay the log's own syncs on the same disk.
 func (s *segments) zeroFile(name string, size int64) (File, error) {
 	path := s.path(name)
 	file, err := s.fs.Create(path)
 	if err != nil {
 		return nil, writeError("creating "+path, err)
 	}
+	flush := file.Sync
+	if f, ok := file.(writeBacker); ok {
+		flush = f.WriteBack // a Write may wait for this file, and on some disks each sync takes seconds
+	}
 	zeros := make([]byte, min(size, fillBytes))
 	for off := s.allocate(file, size); off < size; off += int64(len(zeros)) {
 		if off > 0 && off%fillSyncBytes == 0 {
-			if err = file.Sync(); err != nil {
+			if err = flush(); err != nil {
 				break
 			}
 		}

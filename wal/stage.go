@@ -214,7 +214,7 @@ func (w *stepWriter) write(b []byte) {
 		}
 		_, err := w.file.WriteAt(step, w.off)
 		w.off, w.crc, w.failed = w.off+int64(len(step)), checksum(w.crc, step), err != nil
-		if f, ok := w.file.(interface{ WriteBack() error }); ok && w.off-w.flushed >= fillBytes {
+		if f, ok := w.file.(writeBacker); ok && w.off-w.flushed >= fillBytes {
 			w.flushed = w.off
 			w.sync(f.WriteBack)
 		}
