@@ -52,8 +52,8 @@ const (
 	// clocks. It exceeds windowMin by more than the usual difference between the clocks of two
 	// leaders. The remainder of kv.TimeErrorMax covers the error in measuring the wall clocks.
 	leadMax = 900
-	// extendEvery is the interval between extensions of the bound. The rest of the window is the
-	// time that an extension has to commit.
+	// extendEvery is the interval, in milliseconds, at which the oracle logs a higher limit for its
+	// timestamps. Each entry must commit before the timestamps reach the previous limit.
 	extendEvery = 500
 	// latencyFree is the commit latency up to which the bound is kept only windowMin ahead of the
 	// clock.

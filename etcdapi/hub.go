@@ -441,9 +441,9 @@ func (h *hub) isReady() bool {
 }
 
 // catchUp advances a watcher that is behind, using the events in h.recent. It returns the watcher's
-// next events, which the claim covers, and the revision up to which they are complete. A watcher
-// that has caught up becomes live, and any other is queued for the fetcher again. ok is false if
-// the next events must be read from the store.
+// next events, whose memory c has reserved, and the revision up to which they are complete. A
+// watcher that has caught up becomes live, and any other is queued for the fetcher again. ok is
+// false if the next events must be read from the store.
 func (h *hub) catchUp(w *watcher, c *claim) (events []*event, upTo kv.Revision, ok bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

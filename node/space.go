@@ -14,7 +14,7 @@ import (
 // quorum with full disks could not even commit a deletion to free space.
 //
 // Every node includes its room in its health report. Room is the number of free bytes beyond the
-// reserved headroom. A node that reports no room, because it runs an older release or has no
+// reserved headroom. A node that omits the figure, because it runs an older release or has no
 // headroom configured, counts as having unlimited room.
 type space struct {
 	loop      *loop

@@ -55,7 +55,7 @@ func (p *planner) partitions() {
 			action = Empty
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
-		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the system partition is never kept, because its state is rewritten
+		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the system partition is always rebuilt, because its state is rewritten
 			action = Keep
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))

@@ -71,7 +71,7 @@ func (l *Log) openReserve(names []string) error {
 			return nil
 		}
 		if err := l.files.fs.Remove(l.files.path(reserveName)); err != nil {
-			return kv.Errorf(kv.Internal, "removing the log's reserve: %v", err)
+			return kv.Errorf(kv.Internal, "removing the file that reserves disk space for the log: %v", err)
 		}
 	}
 	if err := l.RestoreReserve(); err != nil && kv.KindOf(err) != kv.DiskFull {

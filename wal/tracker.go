@@ -94,7 +94,7 @@ func (t *tracker) checkMark(a *Append) error {
 			return kv.Errorf(kv.Invalid, "group %d: only an existing group without a current replica can be forgotten (current replica %d)", a.Group, t.state.replica)
 		}
 	default:
-		return kv.Errorf(kv.Invalid, "group %d: unknown mark %d", a.Group, m.Kind)
+		return kv.Errorf(kv.Invalid, "group %d: log record has the unknown marker type %d", a.Group, m.Kind)
 	}
 	return nil
 }

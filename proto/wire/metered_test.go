@@ -13,7 +13,7 @@ import (
 // oddMeter admits frames of odd length.
 type oddMeter struct{}
 
-func (oddMeter) Admit(bytes int) bool            { return bytes%2 == 1 }
+func (oddMeter) Admit(bytes int) bool                  { return bytes%2 == 1 }
 func (oddMeter) Received(int, int, time.Duration) bool { return true }
 
 // readerConn is a connection that only reads.
