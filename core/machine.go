@@ -59,7 +59,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 	return out, nil
 }
 
-// commandApplied notifies the leader's parts of an applied command.
+// commandApplied passes a command that was just applied to the components that run on the leader.
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
 	if changed {
 		m.stateChanged(res)

@@ -57,8 +57,8 @@ type DropKeyspace struct {
 	// Force names an already dropped keyspace, which is then deleted without waiting any longer for
 	// its transactions. It never affects a live keyspace, even one with the same name.
 	Force string
-	// DismissThrough deletes the saved LostWrite records, which forced drops leave behind, up to
-	// and including this Seq.
+	// DismissThrough deletes the saved LostWrite records, which forced keyspace drops leave
+	// behind, up to and including this Seq.
 	DismissThrough uint64
 }
 
