@@ -88,7 +88,7 @@ func (id *identity) checkIssuer(s tls.ConnectionState) error {
 	}
 	return &tls.CertificateVerificationError{
 		UnverifiedCertificates: s.PeerCertificates,
-		Err:                    fmt.Errorf("a CA in %s cannot issue certificates for nodes or for the user %s", ClientCAFile, kv.UserAdmin),
+		Err:                    fmt.Errorf("a CA in %s cannot issue certificates for nodes or for the user %s: use a certificate issued by the cluster's own CA", ClientCAFile, kv.UserAdmin),
 	}
 }
 

@@ -315,7 +315,7 @@ func (c *incomingSnapshots) begin(h *bulkHeader) (arrived func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if from, ok := c.from[to]; ok {
-		return nil, kv.Errorf(kv.Unavailable, "replica %d of partition %d is already receiving a snapshot from node %d; another may not be needed", to.replica, to.partition, from)
+		return nil, kv.Errorf(kv.Unavailable, "replica %d of partition %d is already receiving a snapshot from node %d, and accepts only one at a time", to.replica, to.partition, from)
 	}
 	if c.from == nil {
 		c.from = map[replicaKey]kv.NodeID{}

@@ -85,7 +85,7 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 	// proceeds if it is rejected. If it named a nonexistent anchor, the partition that decides the
 	// outcome, its locks could never be resolved.
 	if q.Prepare != nil && !s.router.KnowsAnchor(&q.Prepare.Attempt) {
-		return p, kv.Errorf(kv.Unavailable, "this node cannot confirm that partition %d holds the anchor key and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
+		return p, kv.Errorf(kv.Unavailable, "the Prepare was rejected: this node cannot confirm that partition %d holds the anchor key (the first key written) and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}
 	return p, nil
 }

@@ -32,7 +32,7 @@ func (svc *kvService) Add(ctx context.Context, m *kvpb.AddRequest) (*kvpb.Commit
 func (svc *kvService) CompareAndSet(ctx context.Context, m *kvpb.CompareAndSetRequest) (*kvpb.CommitResponse, error) {
 	e, err := expectOf(m.GetExpect())
 	if err == nil && e.Kind == kv.ExpectNothing {
-		err = kv.Errorf(kv.Invalid, "a compare-and-set must specify an expectation")
+		err = kv.Errorf(kv.Invalid, "a compare-and-set must specify an expectation: set expect to absent, a version or a value")
 	}
 	if err != nil {
 		return nil, wire.Status(err)
@@ -53,7 +53,7 @@ func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
 	case *kvpb.Expectation_Value:
 		return kv.Expect{Kind: kv.ExpectValue, Value: is.Value}, nil
 	}
-	return kv.Expect{}, kv.Errorf(kv.Invalid, "the field absent of an expectation must be true if it is set")
+	return kv.Expect{}, kv.Errorf(kv.Invalid, "expect.absent must be true if it is set: to require that the key exists, expect a version or a value")
 }
 
 // commitOne commits a single write.
@@ -90,7 +90,7 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 	case len(c.Writes) > 0:
 		anchor = c.Writes[0].Key
 	case len(c.Parts) > 0:
-		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must have at least one write outside the parts: the first key written is its anchor"))
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "a commit with parts must have at least one write outside the parts: the partition of that write decides the outcome"))
 	case len(c.Reads)+len(c.Spans) > 0:
 		anchor = firstRead(c)
 	default:
@@ -124,7 +124,7 @@ func (svc *kvService) body(ctx context.Context, m bodyMessage, reads *[]kv.ReadM
 // ageOf parses a transaction's age. An empty age counts as the youngest.
 func ageOf(b []byte, age *kv.Age) *kv.Error {
 	if len(b) != 0 && len(b) != len(age) {
-		return kv.Errorf(kv.Invalid, "the age of a commit must have %d bytes, got %d", len(age), len(b))
+		return kv.Errorf(kv.Invalid, "the age of a commit (its priority in conflicts) must have %d bytes, got %d", len(age), len(b))
 	}
 	copy(age[:], b)
 	return nil

@@ -102,7 +102,7 @@ func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return kv.Errorf(kv.Timeout, "this node has not received policy %d from the core", wanted)
+			return kv.Errorf(kv.Timeout, "this node has not received policy %d from the core in time, so its users, grants and quotas may be out of date", wanted)
 		}
 	}
 }

@@ -209,7 +209,7 @@ func checkCommit(c *kv.Commit) *kv.Error {
 		return err
 	}
 	if len(c.Parts) > 0 && len(c.Writes) == 0 {
-		return kv.Errorf(kv.Invalid, "a commit with parts must write something in its own partition: the first key written is its anchor")
+		return kv.Errorf(kv.Invalid, "a commit with parts must write something in its own partition, which decides the outcome for the other partitions")
 	}
 	for i := range c.Parts {
 		p := &c.Parts[i]

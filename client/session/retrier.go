@@ -434,5 +434,5 @@ func (c *Retrier) Refreshed(err *kv.Error) Action {
 }
 
 func (c *Retrier) misused(event string) Action {
-	return c.fail(kv.Errorf(kv.Internal, "session: %s in state %d", event, c.state))
+	return c.fail(kv.Errorf(kv.Internal, "session: unexpected call of Retrier.%s in state %d; please report this bug", event, c.state))
 }

@@ -126,7 +126,7 @@ func (w *dutyWait) poll(ctx context.Context, s store.Store) (progress, error) {
 	case w.once:
 		return progress{done: true}, nil
 	case n.Duty < w.duty:
-		return progress{}, kv.Errorf(kv.Exists, "node %d is now %v: another client changed its duty; kvcli events shows when", id, n.Duty)
+		return progress{}, kv.Errorf(kv.Exists, "node %d is now %v: another client undid its drain or decommission; kvcli events shows when", id, n.Duty)
 	case len(n.Left) == 0 && (w.duty == kv.DutyDrained || n.Duty == kv.DutyRemoved):
 		return progress{done: true}, nil
 	}

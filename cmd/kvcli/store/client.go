@@ -195,7 +195,7 @@ func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, 
 	case kv.ExpectValue:
 		e = client.ValueIs(want.Value)
 	default:
-		return Commit{}, kv.Errorf(kv.Invalid, "no expectation was given for the key: use put to write unconditionally")
+		return Commit{}, kv.Errorf(kv.Invalid, "no expectation (absent, a value or a version) was given for the key: use put to write unconditionally")
 	}
 	d, err := c.client.CompareAndSet(ctx, key, e, value)
 	return commitOf(d), translate(key, err)

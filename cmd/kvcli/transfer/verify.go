@@ -77,7 +77,7 @@ func (s *suspects) add(index int, d *Difference) error {
 		s.bytes += suspectBytes + 2*len(d.Key)
 	}
 	if s.bytes > suspectsBytesMax {
-		return fmt.Errorf("%w; %d earlier keys also differ, which is too many to track in case later rows repeat them", d, len(s.all))
+		return fmt.Errorf("%w; %d earlier keys also differ, so verification stopped without checking whether later rows replace their values", d, len(s.all))
 	}
 	s.all[string(d.Key)] = suspect{index, d}
 	return nil
