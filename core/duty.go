@@ -197,7 +197,7 @@ func (s *state) wantedVoters(d *kv.Descriptor) int {
 func (s *state) verifyDuties() error {
 	for _, id := range sortedKeys(s.duties) {
 		if n, ok := s.node(id); !ok || n.Replaced != (s.duties[id] == kv.DutyRemoved) {
-			return kv.Errorf(kv.Corruption, "node %d is %v, which contradicts its registry entry", id, s.duties[id])
+			return kv.Errorf(kv.Corruption, "node %d has the duty %v, but its registry entry is missing or disagrees about whether it was removed", id, s.duties[id])
 		}
 	}
 	return nil

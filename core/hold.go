@@ -132,7 +132,7 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must specify the timestamp to keep readable"))
 		return
 	case r.Timestamp > h.state.bound:
-		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted", r.Timestamp))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted by the timestamp oracle; use a timestamp that the cluster has issued", r.Timestamp))
 		return
 	}
 	if len(h.waiting) >= AdminWaitingMax { // only canceled requests can make the list this long

@@ -231,7 +231,7 @@ func (s *state) verify() error {
 		if k.ID >= s.ids.Keyspace.For(k.Scheme) {
 			err = kv.Errorf(kv.Corruption, "keyspace %d exists, but the next ID is %d", k.ID, s.ids.Keyspace)
 		} else if k.ID.Revisioned() != (k.Scheme == kv.SchemeRevisioned) {
-			err = kv.Errorf(kv.Corruption, "keyspace %d has scheme %s, which does not match its ID", k.ID, k.Scheme)
+			err = kv.Errorf(kv.Corruption, "keyspace %d has scheme %s, which does not match its ID: revisioned keyspaces, and no others, have IDs in a separate range", k.ID, k.Scheme)
 		}
 		return err == nil
 	})

@@ -141,7 +141,7 @@ func (s *state) verifySplits() error {
 		id := s.splits.next[p]
 		_, known := s.partition(p)
 		if _, taken := s.partition(id); !known || taken || id == 0 || id >= s.ids.Partition {
-			return kv.Errorf(kv.Corruption, "partition %d has reserved ID %d for a split, which contradicts the partition records", p, id)
+			return kv.Errorf(kv.Corruption, "partition %d has reserved ID %d for a split, but the partition does not exist, or the ID is in use or was never allocated", p, id)
 		}
 	}
 	for _, p := range sortedKeys(s.splits.newborn) {

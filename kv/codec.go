@@ -118,7 +118,7 @@ func (d *Descriptor) Validate() error {
 		case i > 0 && d.Replicas[i-1].ID >= r.ID:
 			return Errorf(Invalid, "the replicas of partition %d are not sorted by ID", d.Partition)
 		case r.ID >= d.NextReplica:
-			return Errorf(Invalid, "replica %d of partition %d is not below the next replica ID %d", r.ID, d.Partition, d.NextReplica)
+			return Errorf(Invalid, "replica %d of partition %d has an ID that was never allocated: it is not below the next replica ID %d", r.ID, d.Partition, d.NextReplica)
 		case r.Role != RoleVoter && r.Role != RoleLearner:
 			return Errorf(Invalid, "replica %d of partition %d has the unknown role %d", r.ID, d.Partition, r.Role)
 		case slices.Contains(nodes, r.Node):

@@ -111,7 +111,7 @@ func validateKey(k []byte) error {
 	case n == len(k): // the key consists of a suffix only
 		return nil
 	case n > len(k) || k[len(k)-n-1] != sentinel:
-		return fmt.Errorf("engine key %x has no sentinel before its suffix of %d bytes", k, n)
+		return fmt.Errorf("engine key %x is malformed: it has no sentinel byte before its suffix of %d bytes", k, n)
 	}
 	return nil
 }

@@ -94,7 +94,7 @@ func (x *creations) claimed(a *Apply) {
 	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
 		Partition: p, Replica: c.replica,
-		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, whose key range overlaps", x.loop.id.Node, holder).Message,
+		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, whose key range overlaps that of the new replica", x.loop.id.Node, holder).Message,
 	}})
 }
 

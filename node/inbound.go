@@ -78,7 +78,7 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 	}
 	switch to := b.locator.leader(); {
 	case ok:
-		e = kv.Errorf(kv.WrongPartition, "the core knows the replicas of partition %d; send the request to one of them", p)
+		e = kv.Errorf(kv.WrongPartition, "this node did not serve the request for partition %d; send it to one of the replicas in the attached descriptor", p)
 		e.Descriptors = []*kv.Descriptor{d}
 	case to == 0:
 		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again", b.loop.id.Node, p)

@@ -49,7 +49,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	if r := d.loop.replicas[p]; r != nil {
-		d.stop(r.group, kv.Errorf(kv.Corruption, "replica %d had replaced this replica on this node: the node's disks were restored from an older image", id))
+		d.stop(r.group, kv.Errorf(kv.Corruption, "the leader expects replica %d on this node, but the node has only an earlier replica: the node's disks were restored from an older image", id))
 		return
 	}
 	delete(d.missing, p)

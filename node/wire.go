@@ -355,7 +355,7 @@ func decodeRemoteRequest(b []byte) (Message, error) {
 	}
 	c := &RemoteRequest{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2]), Find: kv.PartitionID(ws[3])}
 	if ws[1] >= kv.LoopsMax || c.Find == 0 && len(b) == 0 {
-		return Message{}, kv.Errorf(kv.Corruption, "remote request is empty or has an invalid loop (loop %d)", ws[1])
+		return Message{}, kv.Errorf(kv.Corruption, "remote request is empty or has an invalid event loop number (loop %d)", ws[1])
 	}
 	if c.Find == 0 {
 		q, bad := wire.DecodeCall(bytes.Clone(b))

@@ -106,7 +106,7 @@ func (p *Plan) validate() error {
 			}
 			d := &rest[0].Descriptor
 			if seen[d.Partition] || !p.feasible(&rest[0]) {
-				return kv.Errorf(kv.Invalid, "the action for partition %d cannot be applied", d.Partition)
+				return kv.Errorf(kv.Invalid, "the action for partition %d cannot be applied: the partition is listed twice, or the action is unknown or does not fit the partition and the surviving nodes", d.Partition)
 			}
 			seen[d.Partition], left.Start = true, d.Span.End
 		}

@@ -15,7 +15,7 @@ import (
 func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	node := g.nodeOf(to)
 	if g.last.role != Leader {
-		return kv.Errorf(kv.NotLeader, "partition %d is not led here", g.id)
+		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d, so it cannot transfer the leadership", g.id)
 	}
 	if to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) || node == 0 {
 		return kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that can become its leader", g.id, node)

@@ -14,13 +14,13 @@ func check(q *kv.Revised, keyspace kv.Span) *kv.Error {
 		return kv.Errorf(kv.Invalid, "only a write can have a write ID, and its sequence number must not be 0")
 	case q.Receipt != nil:
 		if w := q.Receipt.Write; q.Receipt.ID.Seq == 0 || w == nil || !w.TakesID() || w.UsesID() {
-			return kv.Errorf(kv.Invalid, "a receipt query must contain a write ID and the original write")
+			return kv.Errorf(kv.Invalid, "a receipt query, which asks for the outcome of an earlier write, must contain a write ID and the original write")
 		}
 		return check(q.Receipt.Write, keyspace)
 	case q.Range != nil:
 		return checkKeys(q.Range.Keys, keyspace)
 	case q.Changes != nil && q.Changes.Before != 0 && (q.Changes.Bounded || q.Changes.Piece):
-		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp returns whole revisions; it cannot set Bounded or Piece")
+		return kv.Errorf(kv.Invalid, "a request for changes before a timestamp returns whole revisions; it cannot also ask for a strict size limit (Bounded) or for part of a revision (Piece)")
 	case q.Changes != nil:
 		return checkKeys(q.Changes.Keys, keyspace)
 	case q.Transaction != nil:

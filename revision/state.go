@@ -52,7 +52,7 @@ func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	keys := map[kv.LeaseID]map[string]struct{}{}
 	err := r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
 		if len(k) == kv.KeyspacePrefixBytes {
-			return kv.Errorf(kv.Corruption, "a row of keyspace %d has no kind; replace this replica", x.keyspace)
+			return kv.Errorf(kv.Corruption, "a row of keyspace %d is damaged: its key ends before the byte that gives its kind; replace this replica", x.keyspace)
 		}
 		id := codec.NewReader(k[kv.KeyspacePrefixBytes+1:])
 		value := codec.NewReader(v)

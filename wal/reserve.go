@@ -24,7 +24,7 @@ func (l *Log) ReleaseReserve() (bool, error) {
 		return false, nil
 	}
 	if err := l.files.fs.Remove(l.files.path(reserveName)); err != nil {
-		return false, kv.Errorf(kv.Internal, "releasing the log's reserve %s: %v", l.files.path(reserveName), err)
+		return false, kv.Errorf(kv.Internal, "removing %s, the file that reserves disk space for the log: %v", l.files.path(reserveName), err)
 	}
 	r.held = false
 	return true, nil
@@ -45,7 +45,7 @@ func (l *Log) RestoreReserve() error {
 	}
 	r.held = true
 	if err = f.Close(); err != nil {
-		return kv.Errorf(kv.Internal, "closing the log's reserve: %v", err)
+		return kv.Errorf(kv.Internal, "closing the file that reserves disk space for the log: %v", err)
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (l *Log) openReserve(names []string) error {
 	if slices.Contains(names, reserveName) {
 		f, err := l.files.fs.Open(l.files.path(reserveName))
 		if err != nil {
-			return kv.Errorf(kv.Internal, "opening the log's reserve: %v", err)
+			return kv.Errorf(kv.Internal, "opening the file that reserves disk space for the log: %v", err)
 		}
 		size, err := f.Size()
 		_ = f.Close()

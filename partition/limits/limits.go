@@ -123,7 +123,7 @@ func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
 	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition || len(q.Anchor) == 0 || n == 0:
-		return kv.Errorf(kv.Invalid, "the Prepare of transaction %v needs an ID, an anchor in another partition and at least one key or span to lock", q.ID)
+		return kv.Errorf(kv.Invalid, "the Prepare of transaction %v needs an ID, an anchor (the commit's first written key) in another partition and at least one key or span to lock", q.ID)
 	case n > kv.CommitKeysMax:
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n), "split the transaction")
 	case n > len(q.Writes) && q.Start == 0:
@@ -255,7 +255,7 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0 || !q.Claim.IsZero() || q.Unchanged != 0) {
-		return kv.Errorf(kv.Invalid, "a read of the newest versions cannot have a timestamp, a staleness bound or a claim")
+		return kv.Errorf(kv.Invalid, "a read of the newest versions cannot have a timestamp, a staleness bound, a claim (a declared intent to write the keys) or a check for unchanged keys")
 	}
 	if q.Unchanged != 0 {
 		return l.checkUnchanged(q)
@@ -266,7 +266,7 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 // checkUnchanged validates a query for how long keys have remained unchanged (rule D12).
 func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
 	if q.Follower || q.NotBefore != 0 || !q.Claim.IsZero() {
-		return kv.Errorf(kv.Invalid, "only the leader can check whether keys are unchanged; remove the staleness bound, the claim and the follower option")
+		return kv.Errorf(kv.Invalid, "only the leader can check whether keys are unchanged; remove the staleness bound, the claim (the declared intent to write the keys) and the follower option")
 	}
 	if q.Timestamp != 0 && q.Timestamp < q.Unchanged {
 		return kv.Errorf(kv.Invalid, "the keys were read at %v, which is later than %v, the timestamp up to which they are to be checked", q.Unchanged, q.Timestamp)

@@ -197,7 +197,7 @@ func NewAssembly(length int) *Assembly { return &Assembly{body: make([]byte, 0, 
 // DecodeResponse.
 func (a *Assembly) Add(p Part) ([]byte, *kv.Error) {
 	if missing := cap(a.body) - len(a.body); p.Left != missing {
-		return nil, invalid("response part claims that %d bytes remain, but %d are missing", p.Left, missing)
+		return nil, invalid("response part claims that %d bytes remain, but the response still needs %d", p.Left, missing)
 	}
 	if a.body = kv.AppendInSteps(a.body, p.Bytes); !p.Last() {
 		return nil, nil

@@ -259,7 +259,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	op.Request.Trace = part&partTraced != 0
 	part &^= partTraced
 	if part > parts && (parts != lastSharedPart || part < partAhead || part > lastClientOnlyPart) {
-		return invalid("unsupported request part %d: expected 1 to %d", part, parts)
+		return invalid("unsupported request part (operation code) %d: expected 1 to %d", part, parts)
 	}
 	switch part {
 	case partRead, partReadStamped:
@@ -304,7 +304,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	case partResolve:
 		op.Request.Resolve = &kv.Resolve{ID: r.id(), Commit: r.timestamp()}
 	default:
-		return invalid("the request has no operation: expected part 1 to %d", parts)
+		return invalid("the request has no operation: expected part (operation code) 1 to %d", parts)
 	}
 	if !r.Done() {
 		return invalid("malformed request: its contents are invalid or do not match its length")
