@@ -56,14 +56,32 @@ func (d *disk) advance(drain bool) bool {
 			return true
 		}
 		<-s.filled
+		throughput := d.health.pace
 		positions, err := d.write(1, s.work.bytes(), true, func() ([][]wal.Position, error) { return d.log.WriteStaged(s.staged) })
+		d.health.pace = throughput // only the headers were timed
 		if !d.written([]*replication.Append{s.work.append}, positions, err) {
 			return false
 		}
 		*s = staging{}
-		if !d.do(d.line.Finish()) {
+		if !d.doInBatches(d.line.Finish()) {
 			return false
 		}
+	}
+	return true
+}
+
+// doInBatches writes work that has accumulated in the line, in batches no larger than those that
+// the queue hands out.
+func (d *disk) doInBatches(work []diskWork) bool {
+	for len(work) > 0 {
+		n, bytes := 1, work[0].bytes()
+		for ; n < len(work) && bytes+work[n].bytes() <= d.work.max; n++ {
+			bytes += work[n].bytes()
+		}
+		if !d.do(work[:n]) {
+			return false
+		}
+		work = work[n:]
 	}
 	return true
 }

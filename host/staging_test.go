@@ -77,3 +77,18 @@ func TestSlowSyncsAreNotStaged(t *testing.T) {
 		}
 	}
 }
+
+// The work that waited behind a large append is not written as one batch of unlimited size.
+func TestHeldWorkIsWrittenInBatches(t *testing.T) {
+	d := newTestDisk(t)
+	d.work.close() // the test takes the place of the writer
+	d.work.mu.Lock()
+	d.work.max = 2 * create(1).bytes()
+	d.work.mu.Unlock()
+	if !d.doInBatches([]diskWork{create(1), create(2), create(3)}) {
+		t.Fatal(<-d.failed)
+	}
+	if first, second := <-d.stored, <-d.stored; len(first.appends) != 2 || len(second.appends) != 1 {
+		t.Errorf("the batches have %d and %d appends, want 2 and 1", len(first.appends), len(second.appends))
+	}
+}

@@ -141,6 +141,8 @@ type runner struct {
 	flush   bool
 	wait    func(error) bool
 	pause   func()
+	// unapplied is the size of the current apply's remaining entries, for which a new batch is sized.
+	unapplied int64
 }
 
 func (r *runner) all() error {
@@ -199,8 +201,8 @@ func (r *runner) open() *mvcc.Batch {
 		return r.batch
 	}
 	const large = 64 << 10
-	if n := r.applies[r.at].Bytes(); n > large {
-		r.batch = r.engine.NewBatchOf(int(n))
+	if r.unapplied > large {
+		r.batch = r.engine.NewBatchOf(int(r.unapplied))
 	} else {
 		r.batch = r.engine.NewBatch()
 	}
@@ -263,8 +265,9 @@ func (r *runner) entries(a *Apply) error {
 		a.deferred = false
 		return nil
 	}
-	m := a.rep.machine
+	m, left := a.rep.machine, a.Bytes()
 	for i, e := range a.entries {
+		r.unapplied, left = left, left-int64(len(e.GetData()))
 		index := kv.LogIndex(e.GetIndex())
 		if index <= m.State().Applied {
 			continue // already applied before a restart (rule 49)
@@ -297,6 +300,7 @@ func (r *runner) entries(a *Apply) error {
 			}
 		}
 	}
+	r.unapplied = 0
 	m.SetCounters(a.summary.Counters)
 	if err := m.Finish(r.open()); err != nil {
 		return err
