@@ -21,7 +21,7 @@ type intent struct {
 	declared declared
 	task     *view.Task  // in-flight evaluation or encoding task, or nil
 	timer    *view.Timer // nil unless the request is timed
-	locks    bool        // whether the latches will become locks
+	locks    bool        // the keys stay locked after evaluation, until the outcome is known
 	encoded  []byte      // writes encoded in advance, starting at offset room; or nil
 	room     int
 	latch    [1]txn.Latch
