@@ -84,12 +84,8 @@ func (s *store) fill(c *clientv3.Client) {
 	}
 	s.ok(c.Compact(s.ctx, 3))
 	for range 2 { // the second write stores the commit index of the first, for a restart
-		r, err := c.Put(s.ctx, "last", "")
-		s.ok(r, err)
-		s.Eventually(s.t, "read from the replica", func() error {
-			_, err := c.Get(s.ctx, "last", clientv3.WithSerializable(), clientv3.WithRev(r.Header.Revision))
-			return err
-		})
+		s.ok(c.Put(s.ctx, "last", ""))
+		s.Check(s.t) // a serializable read proves nothing, because it can fall back to the leader
 	}
 }
 
