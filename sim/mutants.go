@@ -16,6 +16,7 @@ type MutantCase struct {
 	Seeds     int           // budget: after so many it counts as missed
 	Duration  time.Duration // of each seed; 0: the scenario's
 	Harmless  string        // not "": nothing must be found, and why
+	SkipSeeds uint64        // added to the first seed
 }
 
 // Mutants is the table of all planted bugs.
@@ -159,7 +160,8 @@ func storageMutants() []MutantCase {
 		{Mutant: invariant.RecycledAccepted, Scenarios: disks, Seeds: 10},
 		{Mutant: invariant.PebbleAheadAccepted, Scenarios: []string{"goesback"}, Seeds: 20},
 		{Mutant: invariant.ShortLogAccepted, Scenarios: []string{"shortened"}, Seeds: 20},
-		{Mutant: invariant.LostLogIgnored, Scenarios: []string{"older"}, Seeds: 20},
+		// In some seeds this bug makes a leader resend entries forever, which takes very long to simulate.
+		{Mutant: invariant.LostLogIgnored, Scenarios: []string{"older"}, Seeds: 20, SkipSeeds: 2},
 		{Mutant: invariant.LongestWaits, Scenarios: []string{"forgetful"}, Seeds: 20},
 		{Mutant: invariant.VanishedIgnored, Scenarios: []string{"ancient"}, Seeds: 20},
 		{Mutant: invariant.FaultyRejoins, Scenarios: []string{"rejoin"}, Seeds: 40},
@@ -254,7 +256,7 @@ func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 	invariant.Plant(c.Mutant)
 	defer invariant.Plant("")
 	v := Verdict{Case: c}
-	for ; v.Seeds < c.Seeds; seed++ {
+	for seed += c.SkipSeeds; v.Seeds < c.Seeds; seed++ {
 		name := c.Scenarios[v.Seeds%len(c.Scenarios)]
 		v.Seeds++
 		r, err := Run(Config{Seed: seed, Scenario: Find(name), Duration: c.Duration})
