@@ -20,7 +20,7 @@ import (
 // because failures of other nodes are no reason to send clients away from this one. A node that
 // loses contact with the core starts over.
 type readiness struct {
-	waits atomic.Pointer[string] // what the node is waiting for; empty if it is ready
+	waits atomic.Pointer[string] // the reason why the node is not ready; empty if it is
 }
 
 const (

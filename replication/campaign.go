@@ -18,7 +18,7 @@ type election struct {
 	listed bool       // the group is in the Set's campaign list
 	wanted bool       // a request is waiting for a leader, so this campaign has priority
 	eager  uint8      // remaining campaigns to retry at the short eagerRetry interval
-	after  string     // what happened to the previous leader, for the operator log
+	after  string     // the cause of this election, for the node's log
 	led    kv.Term    // latest term in which this replica stepped down as leader
 
 	silent   silentLeader  // unresponsive leader that caused the campaign; may be given extra time (L87)
