@@ -18,6 +18,9 @@ import (
 //     comes from another node, or if a client slot has become free by then.
 //   - An anonymous connection uses TLS but has no certificate of a known user or node. It must
 //     present a token within its first AnonymousBytesMax bytes.
+//
+// A connection of a Public protocol with Replay is provisional too, but has no time limit. An HTTP
+// client may start with a health probe, and then use the same connection for its calls.
 type conn struct {
 	net.Conn // socket, or a TLS connection over it
 	socket   net.Conn
@@ -52,7 +55,7 @@ func (c encryptedConn) WritePair(head, body []byte) error { return c.tls.WritePa
 
 // served returns the net.Conn to pass to the connection's handler.
 func (c *conn) served() net.Conn {
-	if c.protocol != Calls && !c.anonymous {
+	if c.first == nil && !c.anonymous {
 		return c.Conn // a wrapper would disable writev
 	}
 	if t, ok := c.Conn.(*certs.Conn); ok {
@@ -105,6 +108,13 @@ func Admit(from net.Addr, ofNode bool) bool {
 		return true
 	}
 	c := a.conn
+	if c.ending == nil { // a Public connection
+		ok := c.listener.conns.setKind(c, HTTP)
+		if c.provisional.Store(!ok); !ok {
+			c.report(HTTP, ReasonTooMany, TooMany)
+		}
+		return ok
+	}
 	if ofNode && !c.anonymous || c.listener.conns.setKind(c, c.protocol) {
 		c.ending.stop()
 		c.provisional.Store(false)

@@ -21,9 +21,10 @@ type connTable struct {
 }
 
 type bound struct {
-	max     int
-	clients bool       // this kind counts toward clientsMax
-	byAge   *list.List // each *conn, oldest first; only for kinds that evict their oldest
+	max      int
+	reserved int        // connections that clientsMax does not refuse
+	clients  bool       // this kind counts toward clientsMax
+	byAge    *list.List // each *conn, oldest first; only for kinds that evict their oldest
 }
 
 type entry struct {
@@ -83,8 +84,15 @@ func (t *connTable) setAnonymous(c *conn) (closed *conn, ok bool) {
 func (t *connTable) setKind(c *conn, kind string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	b := t.bounds[kind]
-	if t.shut || t.conns[c] == nil || t.count[kind] >= b.max || b.clients && t.clientsMax > 0 && t.clients >= t.clientsMax {
+	b, e := t.bounds[kind], t.conns[c]
+	if t.shut || e == nil || t.count[kind] >= b.max {
+		return false
+	}
+	others := t.clients
+	if t.bounds[e.kind].clients {
+		others--
+	}
+	if b.clients && t.clientsMax > 0 && others >= t.clientsMax && t.count[kind] >= b.reserved {
 		return false
 	}
 	t.put(c, kind)

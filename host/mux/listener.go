@@ -50,6 +50,12 @@ type Protocol struct {
 	NodesOnly bool           // TLS connections need a node certificate
 	Public    bool           // needs no authentication, so connections are never Anonymous
 	Refuse    Refusal
+	// Replay makes Serve read the magic again, from a connection whose addresses work with Admit
+	// and Disconnect. It is implied for HTTP. If the protocol is also Public, Admit moves the
+	// connection to the kind HTTP.
+	Replay bool
+	// Reserved is the number of connections that are served even if Options.ClientsMax is reached.
+	Reserved int
 }
 
 // Options sets the limits and the TLS configuration of a Listener. A zero value in any field
@@ -140,7 +146,7 @@ func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 		Spare:     {max: cmp.Or(o.SpareMax, spareMaxDefault)},
 	}
 	for magic, p := range protocols {
-		bounds[magic] = bound{max: p.ConnsMax, clients: p.Clients}
+		bounds[magic] = bound{max: p.ConnsMax, clients: p.Clients, reserved: p.Reserved}
 	}
 	m := &Listener{
 		Listener: l, options: o, protocols: maps.Clone(protocols), accepted: make(chan net.Conn), end: make(chan struct{}), stopped: make(chan struct{}),
@@ -242,10 +248,13 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 		c.refuse(ReasonNoCerts, noCerts, RefuseHTTP(http.StatusBadRequest)) // any non-TLS response tells the client that TLS is off
 		return false
 	}
-	c.protocol = string(first)
-	p, ok := l.protocols[c.protocol]
-	if !ok {
-		c.protocol, c.first, p.Refuse = Calls, first, l.options.Refuse
+	kind, p := l.protocols.find(string(first))
+	if c.protocol = kind; kind == Calls {
+		p.Replay, p.Refuse = true, l.options.Refuse
+	}
+	if p.Replay {
+		c.first = first
+		c.provisional.Store(p.Public)
 	}
 	switch {
 	case l.options.EncryptedOnly && !c.peer.Encrypted:

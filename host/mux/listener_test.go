@@ -1,9 +1,11 @@
 package mux
 
 import (
+	"bufio"
 	"errors"
 	"io"
 	"net"
+	"net/http"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -183,4 +185,33 @@ func TestListenerKeepsPlacesForNodes(t *testing.T) {
 	if _, err := io.ReadAll(last); err == nil {
 		t.Error("the connection of a refused client does not end")
 	}
+}
+
+// TestHTTP checks that HTTP connections share a limit whatever their method, that a probe is served
+// when the clients' slots are taken, and that Admit then refuses to make it a client.
+func TestHTTP(t *testing.T) {
+	s := NewHTTPServer(&http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/call" && !Admit(ConnOf(r).RemoteAddr(), false) {
+			w.WriteHeader(http.StatusTooManyRequests)
+		}
+	})})
+	l, dial := local(t, Protocols{
+		HTTP:   {Serve: s.ServeConn, ConnsMax: 9, Clients: true, Refuse: RefuseHTTP(http.StatusServiceUnavailable)},
+		"GET ": {Serve: s.ServeConn, ConnsMax: 9, Clients: true, Public: true, Replay: true, Reserved: 1},
+	}, Options{ClientsMax: 2})
+	ask := func(c net.Conn, request string, want int) net.Conn {
+		t.Helper()
+		_, _ = io.WriteString(c, request+" HTTP/1.1\r\nHost: node\r\n\r\n")
+		if r, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil || r.StatusCode != want {
+			t.Fatalf("%s: got %v, %v, want status %d", request, r, err, want)
+		}
+		return c
+	}
+	ask(dial(""), "DELETE /call", http.StatusOK)
+	ask(ask(dial(""), "GET /probe", http.StatusOK), "POST /call", http.StatusOK)
+	if all, _ := l.Counts(); all[HTTP] != 2 || all["GET "] != 0 {
+		t.Errorf("connections by kind: %v", all)
+	}
+	ask(dial(""), "PUT /call", http.StatusServiceUnavailable)
+	ask(ask(dial(""), "GET /probe", http.StatusOK), "POST /call", http.StatusTooManyRequests)
 }

@@ -23,6 +23,7 @@ var floors = []struct {
 	{0, "internal/durable", nil, false},
 	{0, "internal/hostname", nil, false},
 	{0, "internal/job", nil, false},
+	{0, "internal/origin", []string{"kv"}, false},
 	{0, "certs", []string{"internal/durable", "kv"}, false},
 	{0, "internal/memory", []string{"kv"}, false},
 	{0, "internal/hold", []string{"kv"}, false},
