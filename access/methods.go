@@ -51,6 +51,7 @@ var rules = map[string]rule{
 	"/kvd.v1.Admin/MoveLeader":        {who: admins, changes: true},
 	"/kvd.v1.Admin/ChangeReplicas":    {who: admins, changes: true},
 	"/kvd.v1.Admin/Split":             {who: admins, changes: true},
+	"/kvd.v1.Admin/ReportBackup":      {who: admins}, // not audited: a follower reports every few seconds
 	"/kvd.v1.Admin/SetDuty":           {who: admins, changes: true},
 	"/kvd.v1.Admin/Policy":            {who: admins},
 	"/kvd.v1.Admin/Status":            {who: admins},

@@ -17,6 +17,13 @@ type health struct {
 	Problems []problemRow `json:"problems"`
 	Survived []string     `json:"survived"` // failures that the cluster survives; see kv.Status.Survival
 	Fatal    []string     `json:"fatal"`
+	Backup   *backupRow   `json:"backup"` // nil if no backup has been reported
+}
+
+// backupRow describes the newest restorable point. It omits the destination, which only
+// administrators need.
+type backupRow struct {
+	Age float64 `json:"age"` // in ms
 }
 
 type problemRow struct {
@@ -57,6 +64,9 @@ func (s *survey) health(partitions []partitionRow) health {
 	}
 	if s.status != nil {
 		h.Survived, h.Fatal = s.status.Survival()
+		if b := s.status.Backup; b != nil {
+			h.Backup = &backupRow{Age: millis(b.Age)}
+		}
 		for _, p := range s.status.Problems {
 			h.Problems = append(h.Problems, problemRow(p))
 		}

@@ -82,6 +82,8 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.lead.splits.request(id, req.Split)
 	case req.SetDuty != nil:
 		m.lead.admin.setDuty(id, req.SetDuty)
+	case req.Backup != nil:
+		m.lead.admin.reportBackup(id, req.Backup)
 	case req.Policy != nil:
 		m.lead.admin.policy(id, req.Policy)
 	case req.Events != nil:

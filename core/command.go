@@ -39,6 +39,7 @@ const (
 	kindSaveLost       kind = 23
 	kindDismissLost    kind = 24
 	kindSetCompaction  kind = 25
+	kindRecordBackup   kind = 26
 )
 
 // command is a replicated change to the applied state.
@@ -125,6 +126,8 @@ func newCommand(k kind) command {
 		return &setQuota{}
 	case kindSetCompaction:
 		return &setCompaction{}
+	case kindRecordBackup:
+		return &recordBackup{}
 	case kindRecordTime:
 		return &recordTime{}
 	case kindSealKeyspace:

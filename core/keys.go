@@ -127,6 +127,9 @@ func (s *state) load(key string, value []byte) error {
 	case keyBound:
 		d.Format(valueFormat)
 		s.bound = kv.Timestamp(d.Uvarint(maxUint64))
+	case keyBackup:
+		d.Format(valueFormat)
+		s.backup.decodeBody(d)
 	case keyTime:
 		s.time = decodeTimeRecord(d)
 	default:

@@ -24,12 +24,18 @@ type state struct {
 	revision kv.Revision
 	version  kv.Version // cluster version
 	splits   splitRecords
-	events   []kv.Event // most recent events, sorted by Seq
 	drops    dropRecords
 	departures
 	policyRecords
+	journal
 
 	out []Write // writes of the entry being applied
+}
+
+// journal holds the records that inform operators, and on which no decision depends.
+type journal struct {
+	events []kv.Event // most recent events, sorted by Seq
+	backup recordBackup
 }
 
 // descriptors holds the records of all partitions, and indexes on them.

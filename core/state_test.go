@@ -17,7 +17,9 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(29) {
+	switch rng.IntN(30) {
+	case 29:
+		return &recordBackup{Destination: "d", Restorable: kv.Timestamp(rng.IntN(9)), Continuous: rng.IntN(2) == 0}
 	case 28:
 		return &setCompaction{Keyspace: keyspace, Keep: kv.AutoCompaction{Revisions: rng.Int64N(3)}}
 	case 24:
@@ -160,6 +162,9 @@ func dump(s *state) map[string]string {
 	keys[keyCluster] = string(appendCluster(nil, s.cluster))
 	keys[keyIDs] = string(appendIDs(nil, s.ids))
 	keys[keyRevision] = string(appendNumber(nil, uint64(s.revision)))
+	if s.backup.Restorable != 0 {
+		keys[keyBackup] = string(s.backup.appendBody([]byte{valueFormat}))
+	}
 	if s.time.exists {
 		keys[keyTime] = string(appendTimeRecord(nil, &s.time))
 	}
@@ -268,6 +273,7 @@ func sampleCommands() []command {
 		&sealKeyspace{dropKeyspace{Keyspace: 300}}, &endSealing{Keyspaces: []kv.KeyspaceID{2, 300}, Drained: true}, &dismissLost{Through: 300},
 		&saveLost{Writes: []kv.LostWrite{{ID: kv.TxID{1}, AsOf: 5, Dropped: 3, Key: kv.Key("key"), Kind: kv.WritePut, Value: []byte("v")}}},
 		&setCompaction{Keyspace: 1, Keep: kv.AutoCompaction{Age: 1 << 40, Revisions: 7}},
+		&recordBackup{Destination: "s3://b/p", Restorable: 1 << 50, Continuous: true},
 	}
 }
 
@@ -304,6 +310,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x15\x13\xac\x02", "\x16\x14\x02\x02\xac\x02\x01", "\x18\x15\xac\x02",
 		"\x17\x16\x01\x01" + strings.Repeat("\x00", 15) + "\x05\x03\x03key\x01\x01v",
 		"\x19\x17\x01\x80\x80\x80\x80\x80\x20\x07",
+		"\x1a\x18\x08s3://b/p\x80\x80\x80\x80\x80\x80\x80\x02\x01",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

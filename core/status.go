@@ -75,6 +75,7 @@ func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 func (m *Machine) status() *kv.Status {
 	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.lead.versions.upgradeStatus()}
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
+	s.Backup = m.backupStatus()
 	problems := &problemList{status: s}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.nodeStatus(s, n, problems)

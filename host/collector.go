@@ -140,6 +140,14 @@ func (c collector) cluster(r *running, out scrape) {
 	if t := a.Status.Time; t != nil {
 		out.gauge("kvd_cluster_time_offset_seconds", "How far cluster time is ahead of the majority of the wall clocks; negative if it is behind. Reported only by the core's leader.", t.Offset.Seconds())
 	}
+	if b := a.Status.Backup; b != nil {
+		out.gauge("kvd_backup_age_seconds", "Age of the newest point to which a backup can restore the cluster. Reported only by the core's leader, after the first backup.", b.Age.Seconds())
+		continuous := 0.0
+		if b.Continuous {
+			continuous = 1
+		}
+		out.gauge("kvd_backup_continuous", "1 if that point comes from a continuous backup, otherwise 0.", continuous)
+	}
 	for state, n := range nodes {
 		out.gauge("kvd_nodes", "Nodes in the cluster, by state. Reported only by the core's leader.", float64(n), "state", state.String())
 	}

@@ -98,6 +98,9 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 		s := *r.status
 		s.Stale, s.Age, s.CoreLeader = true, ageOf(r.at), 0
 		s.Problems, s.Losses = nil, nil
+		if b := s.Backup; b != nil {
+			s.Backup = &kv.BackupStatus{BackupReport: b.BackupReport, Age: b.Age + s.Age}
+		}
 		s.Unhealthy = append([]string{"this status is stale: it does not come from the core's leader"}, s.Unhealthy...)
 		return &kv.AdminResponse{Status: &s}, nil
 	case q.Topology != nil && q.Topology.Local:

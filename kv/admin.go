@@ -22,6 +22,7 @@ type AdminRequest struct {
 	SetDuty        *SetDuty
 	Events         *EventsQuery
 	Policy         *PolicyRequest
+	Backup         *BackupReport
 }
 
 // CreateKeyspace creates a keyspace. A name consists of letters, digits, dots, underscores and
@@ -222,7 +223,8 @@ type Status struct {
 	// empty if the status is stale or comes from a node before version 9.
 	Problems []ProblemCount
 	Losses   []Losses
-	Time     *ClusterTime // nil if the core's leader runs an older release
+	Time     *ClusterTime  // nil if the core's leader runs an older release
+	Backup   *BackupStatus // nil if no backup has been reported
 }
 
 // NodeReport describes one node in a Status.

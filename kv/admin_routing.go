@@ -23,7 +23,7 @@ func (q *AdminRequest) Idempotent() bool {
 	switch {
 	case q.Topology != nil, q.Status != nil, q.NodeStatus != nil, q.Check != nil, q.Transactions != nil, q.Events != nil:
 		return true
-	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil, q.Join != nil, q.Hold != nil, q.Split != nil, q.SetDuty != nil:
+	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil, q.Join != nil, q.Hold != nil, q.Split != nil, q.SetDuty != nil, q.Backup != nil:
 		return true
 	case q.MoveLeader != nil:
 		// Without a target, a second attempt would move the leadership again.

@@ -63,6 +63,9 @@ const VersionRevoke = 9
 // entries of the expiry index count against quotas, and all nodes learn the core's voters.
 const VersionUpkeep = 9
 
+// VersionBackupReports is the first version in which the core records the newest restorable point.
+const VersionBackupReports = 9
+
 // VersionPieces is the first version in which a large revision can be read in pieces.
 const VersionPieces = 9
 

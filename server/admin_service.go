@@ -130,6 +130,11 @@ func (svc *adminService) SetDuty(ctx context.Context, m *kvpb.SetDutyRequest) (*
 	return callAdmin(ctx, svc, q, pickEmpty[kvpb.SetDutyResponse])
 }
 
+// ReportBackup implements kvpb.AdminServer.
+func (svc *adminService) ReportBackup(ctx context.Context, m *kvpb.BackupReport) (*kvpb.ReportBackupResponse, error) {
+	return callAdmin(ctx, svc, &kv.AdminRequest{Backup: wire.BackupReportOf(m)}, pickEmpty[kvpb.ReportBackupResponse])
+}
+
 // Operators implements kvpb.AdminServer.
 func (svc *adminService) Operators(ctx context.Context, _ *kvpb.OperatorsRequest) (*kvpb.OperatorsResponse, error) {
 	q := &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}

@@ -57,6 +57,10 @@ func statusRecord(st *kv.Status) output.Record {
 	}
 	p := st.Partitions
 	survived, fatal := st.Survival()
+	backupAge, backupDestination := (*time.Duration)(nil), ""
+	if b := st.Backup; b != nil {
+		backupAge, backupDestination = &b.Age, b.Destination
+	}
 	return append(output.Record{
 		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // a string, as it may overflow a JSON number
 		{Name: "healthy", Value: len(st.Unhealthy) == 0 && !st.Stale},
@@ -81,6 +85,8 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "advice", Value: adviceOn(st)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
+		{Name: "backup_age", Value: backupAge}, // of the newest restorable point
+		{Name: "backup_destination", Value: backupDestination},
 	}, staleFields(st.Stale, st.Age)...)
 }
 

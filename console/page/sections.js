@@ -22,7 +22,7 @@ function missingNodes(overview) {
 
 export function health(overview, unfolded) {
   const { nodes } = overview;
-  const { problems, survived, fatal } = overview.health;
+  const { problems, survived, fatal, backup } = overview.health;
   const losses = (verb, list) => list && `${verb} the loss of: ${list.join("; ")}. `;
   const details = overview.health.details ?? [];
   const figure = (title, value) => el("div", el("dt", title), el("dd", value));
@@ -37,7 +37,8 @@ export function health(overview, unfolded) {
       figure("Writes/s", number(sum(nodes.map((n) => n.writes)))),
       figure("Partitions", overview.partitions.total ? number(overview.partitions.total) : unknown),
       figure("Keys", stored("keys", number)),
-      figure("Data", stored("bytes", bytes))),
+      figure("Data", stored("bytes", bytes)),
+      figure("Backup age", fromLeader(overview, () => (backup ? duration(backup.age) : "none"))())),
     (survived || fatal) && note([losses("Survives", survived), losses("Does not survive", fatal)]),
   ];
 }

@@ -80,6 +80,17 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "Requests to {{ $labels.job }} are waiting for memory or are being rejected. See kvcli status."}
+      - alert: KvdBackupBehind
+        expr: max by (job, namespace) (kvd_backup_age_seconds and kvd_backup_continuous == 1) > 120
+        for: 3m
+        labels: {severity: critical}
+        annotations: {summary: "The continuous backup of {{ $labels.job }} is {{ $value | humanizeDuration }} behind. See the log of kvcli backup --follow."}
+      - alert: KvdBackupOld
+        # This allows for a daily backup that takes two hours.
+        expr: max by (job, namespace) (kvd_backup_age_seconds) > 26 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The newest backup of {{ $labels.job }} is {{ $value | humanizeDuration }} old."}
       - alert: KvdUnhealthy
         expr: max by (job, namespace) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
         for: 30m

@@ -3327,6 +3327,7 @@ type StatusResponse struct {
 	Problems      []*ProblemCount `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
 	Losses        []*Losses       `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
 	Time          *ClusterTime    `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
+	Backup        *BackupStatus   `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"` // absent if no backup has been reported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3459,6 +3460,162 @@ func (x *StatusResponse) GetTime() *ClusterTime {
 	return nil
 }
 
+func (x *StatusResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// The newest point to which a destination can restore the cluster.
+type BackupReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Destination   string                 `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"` // the directory or URL, without credentials
+	Restorable    uint64                 `protobuf:"varint,2,opt,name=restorable,proto3" json:"restorable,omitempty"`  // a timestamp
+	Continuous    bool                   `protobuf:"varint,3,opt,name=continuous,proto3" json:"continuous,omitempty"`  // the sender follows the cluster, and reports again within seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupReport) Reset() {
+	*x = BackupReport{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupReport) ProtoMessage() {}
+
+func (x *BackupReport) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
+func (*BackupReport) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *BackupReport) GetDestination() string {
+	if x != nil {
+		return x.Destination
+	}
+	return ""
+}
+
+func (x *BackupReport) GetRestorable() uint64 {
+	if x != nil {
+		return x.Restorable
+	}
+	return 0
+}
+
+func (x *BackupReport) GetContinuous() bool {
+	if x != nil {
+		return x.Continuous
+	}
+	return false
+}
+
+type ReportBackupResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReportBackupResponse) Reset() {
+	*x = ReportBackupResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReportBackupResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReportBackupResponse) ProtoMessage() {}
+
+func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
+func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+}
+
+type BackupStatus struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Report        *BackupReport          `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	AgeNanos      int64                  `protobuf:"varint,2,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"` // from the restorable point to the present
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *BackupStatus) GetReport() *BackupReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetAgeNanos() int64 {
+	if x != nil {
+		return x.AgeNanos
+	}
+	return 0
+}
+
 // The number of problems in one category (sort), such as "stalled feeds".
 type ProblemCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3470,7 +3627,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3482,7 +3639,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3495,7 +3652,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -3525,7 +3682,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3537,7 +3694,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3550,7 +3707,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Losses) GetTier() string {
@@ -3594,7 +3751,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3606,7 +3763,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3619,7 +3776,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -3712,7 +3869,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3724,7 +3881,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3737,7 +3894,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -3777,7 +3934,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3946,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3959,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -3827,7 +3984,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +3996,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +4009,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -3924,7 +4081,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3936,7 +4093,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3949,7 +4106,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -4039,7 +4196,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4208,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4221,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -4101,7 +4258,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4270,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4283,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -4216,7 +4373,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4385,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4398,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -4266,7 +4423,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4278,7 +4435,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4291,7 +4448,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 type CheckRequest struct {
@@ -4303,7 +4460,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4315,7 +4472,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4328,7 +4485,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -4350,7 +4507,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4362,7 +4519,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4532,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -4420,7 +4577,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4432,7 +4589,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4445,7 +4602,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -4494,7 +4651,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4506,7 +4663,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4519,7 +4676,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -4551,7 +4708,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4720,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4733,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -4593,7 +4750,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4605,7 +4762,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4618,7 +4775,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -4655,7 +4812,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4667,7 +4824,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4680,7 +4837,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -4738,7 +4895,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4750,7 +4907,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4763,7 +4920,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -4835,7 +4992,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +5004,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +5017,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -4953,7 +5110,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4965,7 +5122,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4978,7 +5135,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -5019,7 +5176,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5031,7 +5188,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5044,7 +5201,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -5071,7 +5228,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5083,7 +5240,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5096,7 +5253,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -5121,7 +5278,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5133,7 +5290,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5146,7 +5303,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 type OperatorsRequest struct {
@@ -5157,7 +5314,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5326,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5339,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 type OperatorsResponse struct {
@@ -5194,7 +5351,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5363,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5376,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -5245,7 +5402,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5257,7 +5414,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5270,7 +5427,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -5334,7 +5491,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5503,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5516,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -5385,7 +5542,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5397,7 +5554,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5410,7 +5567,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5435,7 +5592,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5447,7 +5604,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5460,7 +5617,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -5517,7 +5674,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5529,7 +5686,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5542,7 +5699,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -5576,7 +5733,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5588,7 +5745,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5601,7 +5758,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -5663,7 +5820,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5675,7 +5832,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5688,7 +5845,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5718,7 +5875,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5730,7 +5887,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5743,7 +5900,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -5779,7 +5936,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5791,7 +5948,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5804,7 +5961,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -5844,7 +6001,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5856,7 +6013,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5869,7 +6026,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -5925,7 +6082,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5937,7 +6094,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5950,7 +6107,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *User) GetName() string {
@@ -5986,7 +6143,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5998,7 +6155,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6011,7 +6168,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -6048,7 +6205,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6217,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6230,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -6368,7 +6525,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xee\x03\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\x9c\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -6389,7 +6546,20 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\tage_nanos\x18\v \x01(\x03R\bageNanos\x120\n" +
 	"\bproblems\x18\f \x03(\v2\x14.kvd.v1.ProblemCountR\bproblems\x12&\n" +
 	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\x12'\n" +
-	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\"8\n" +
+	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12,\n" +
+	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\"p\n" +
+	"\fBackupReport\x12 \n" +
+	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1e\n" +
+	"\n" +
+	"restorable\x18\x02 \x01(\x04R\n" +
+	"restorable\x12\x1e\n" +
+	"\n" +
+	"continuous\x18\x03 \x01(\bR\n" +
+	"continuous\"\x16\n" +
+	"\x14ReportBackupResponse\"Y\n" +
+	"\fBackupStatus\x12,\n" +
+	"\x06report\x18\x01 \x01(\v2\x14.kvd.v1.BackupReportR\x06report\x12\x1b\n" +
+	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\"8\n" +
 	"\fProblemCount\x12\x12\n" +
 	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\"N\n" +
@@ -6607,7 +6777,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\x9b\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xdf\n" +
 	"\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
@@ -6625,7 +6795,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\fTransactions\x12\x1b.kvd.v1.TransactionsRequest\x1a\x1c.kvd.v1.TransactionsResponse\x121\n" +
 	"\x04Hold\x12\x13.kvd.v1.HoldRequest\x1a\x14.kvd.v1.HoldResponse\x127\n" +
 	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
-	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12@\n" +
+	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12B\n" +
+	"\fReportBackup\x12\x14.kvd.v1.BackupReport\x1a\x1c.kvd.v1.ReportBackupResponse\x12@\n" +
 	"\tOperators\x12\x18.kvd.v1.OperatorsRequest\x1a\x19.kvd.v1.OperatorsResponse\x127\n" +
 	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponse\x127\n" +
 	"\x06Policy\x12\x15.kvd.v1.PolicyRequest\x1a\x16.kvd.v1.PolicyResponse\x12?\n" +
@@ -6647,7 +6818,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 86)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),     // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                  // 1: kvd.v1.OpBatch
@@ -6697,45 +6868,48 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*JoinResponse)(nil),             // 45: kvd.v1.JoinResponse
 	(*StatusRequest)(nil),            // 46: kvd.v1.StatusRequest
 	(*StatusResponse)(nil),           // 47: kvd.v1.StatusResponse
-	(*ProblemCount)(nil),             // 48: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 49: kvd.v1.Losses
-	(*NodeReport)(nil),               // 50: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 51: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 52: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 53: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),              // 54: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 55: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 56: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 57: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 58: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 59: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 60: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 61: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 62: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 63: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 64: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 65: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 66: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 67: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 68: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 69: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 70: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 71: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),         // 72: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 73: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 74: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 75: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 76: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 77: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 78: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 79: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),          // 80: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 81: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 82: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 83: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 84: kvd.v1.User
-	(*Grant)(nil),                    // 85: kvd.v1.Grant
-	(*Quota)(nil),                    // 86: kvd.v1.Quota
+	(*BackupReport)(nil),             // 48: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 49: kvd.v1.ReportBackupResponse
+	(*BackupStatus)(nil),             // 50: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 51: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 52: kvd.v1.Losses
+	(*NodeReport)(nil),               // 53: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 54: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 55: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 56: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 57: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 58: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 59: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 60: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 61: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 62: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 63: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 64: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 65: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 66: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 67: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 68: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 69: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 70: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 71: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 72: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 73: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 74: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),         // 75: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 76: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 77: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 78: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 79: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 80: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 81: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 82: kvd.v1.ChangeUserRequest
+	(*SetQuotaRequest)(nil),          // 83: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 84: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 85: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 86: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 87: kvd.v1.User
+	(*Grant)(nil),                    // 88: kvd.v1.Grant
+	(*Quota)(nil),                    // 89: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6768,94 +6942,98 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	26, // 27: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
 	42, // 28: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
 	43, // 29: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	50, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	51, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	48, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	49, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	53, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	54, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	51, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	52, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
 	37, // 34: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	43, // 35: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	43, // 36: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	56, // 37: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	55, // 38: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	54, // 39: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	61, // 40: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	67, // 41: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	66, // 42: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	68, // 43: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	74, // 44: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	77, // 45: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	84, // 46: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	40, // 47: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	86, // 48: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	82, // 49: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	85, // 50: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 51: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 52: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 53: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 54: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 55: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 56: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 57: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 58: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 59: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 60: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 61: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 62: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 63: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 64: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 65: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	44, // 66: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	46, // 67: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	52, // 68: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	57, // 69: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	59, // 70: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	62, // 71: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	64, // 72: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 73: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	69, // 74: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	70, // 75: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	72, // 76: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	75, // 77: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	78, // 78: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	79, // 79: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	80, // 80: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	81, // 81: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	5,  // 82: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 83: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 84: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 85: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 86: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 87: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 88: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 89: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 90: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 91: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 92: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 93: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 94: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 95: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 96: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 97: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 98: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	53, // 99: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	58, // 100: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	60, // 101: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	63, // 102: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	65, // 103: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 104: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 105: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	71, // 106: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	73, // 107: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	76, // 108: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	83, // 109: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	83, // 110: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	83, // 111: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	83, // 112: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	82, // [82:113] is the sub-list for method output_type
-	51, // [51:82] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	50, // 35: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	48, // 36: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	43, // 37: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	43, // 38: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	59, // 39: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	58, // 40: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	57, // 41: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	64, // 42: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	70, // 43: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	69, // 44: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	71, // 45: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	77, // 46: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	80, // 47: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	87, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	40, // 49: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	89, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	85, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	88, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	4,  // 53: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	6,  // 54: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	8,  // 55: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	11, // 56: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	12, // 57: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	13, // 58: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	14, // 59: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	19, // 60: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	21, // 61: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	22, // 62: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	1,  // 63: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	27, // 64: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	29, // 65: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	31, // 66: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35, // 67: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	44, // 68: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	46, // 69: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	55, // 70: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	60, // 71: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	62, // 72: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	65, // 73: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	67, // 74: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	33, // 75: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	72, // 76: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	73, // 77: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	48, // 78: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	75, // 79: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	78, // 80: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	81, // 81: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	82, // 82: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	83, // 83: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	84, // 84: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	5,  // 85: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 86: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 87: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 88: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 89: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 90: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 91: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 92: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 93: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 94: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 95: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 96: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 97: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 98: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 99: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 100: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 101: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	56, // 102: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	61, // 103: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	63, // 104: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	66, // 105: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	68, // 106: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 107: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 108: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	74, // 109: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	49, // 110: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	76, // 111: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	79, // 112: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	86, // 113: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	86, // 114: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	86, // 115: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	86, // 116: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	85, // [85:117] is the sub-list for method output_type
+	53, // [53:85] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -6879,7 +7057,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   86,
+			NumMessages:   89,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -569,6 +569,7 @@ const (
 	Admin_Hold_FullMethodName              = "/kvd.v1.Admin/Hold"
 	Admin_Split_FullMethodName             = "/kvd.v1.Admin/Split"
 	Admin_SetDuty_FullMethodName           = "/kvd.v1.Admin/SetDuty"
+	Admin_ReportBackup_FullMethodName      = "/kvd.v1.Admin/ReportBackup"
 	Admin_Operators_FullMethodName         = "/kvd.v1.Admin/Operators"
 	Admin_Events_FullMethodName            = "/kvd.v1.Admin/Events"
 	Admin_Policy_FullMethodName            = "/kvd.v1.Admin/Policy"
@@ -616,6 +617,8 @@ type AdminClient interface {
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
 	// reports the work that remains.
 	SetDuty(ctx context.Context, in *SetDutyRequest, opts ...grpc.CallOption) (*SetDutyResponse, error)
+	// ReportBackup records a restorable point. Status shows the newest one.
+	ReportBackup(ctx context.Context, in *BackupReport, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error)
 	// Events returns the history of the core's decisions and observations.
@@ -781,6 +784,16 @@ func (c *adminClient) SetDuty(ctx context.Context, in *SetDutyRequest, opts ...g
 	return out, nil
 }
 
+func (c *adminClient) ReportBackup(ctx context.Context, in *BackupReport, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportBackupResponse)
+	err := c.cc.Invoke(ctx, Admin_ReportBackup_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OperatorsResponse)
@@ -880,6 +893,8 @@ type AdminServer interface {
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
 	// reports the work that remains.
 	SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error)
+	// ReportBackup records a restorable point. Status shows the newest one.
+	ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error)
 	// Events returns the history of the core's decisions and observations.
@@ -946,6 +961,9 @@ func (UnimplementedAdminServer) Split(context.Context, *SplitRequest) (*Topology
 }
 func (UnimplementedAdminServer) SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetDuty not implemented")
+}
+func (UnimplementedAdminServer) ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
 }
 func (UnimplementedAdminServer) Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Operators not implemented")
@@ -1238,6 +1256,24 @@ func _Admin_SetDuty_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BackupReport)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ReportBackup(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ReportBackup_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ReportBackup(ctx, req.(*BackupReport))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Operators_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OperatorsRequest)
 	if err := dec(in); err != nil {
@@ -1408,6 +1444,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetDuty",
 			Handler:    _Admin_SetDuty_Handler,
+		},
+		{
+			MethodName: "ReportBackup",
+			Handler:    _Admin_ReportBackup_Handler,
 		},
 		{
 			MethodName: "Operators",

@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // served is the text of /metrics of all nodes that run.
@@ -59,6 +61,14 @@ func TestMonitoring(t *testing.T) {
 	}
 	for _, series := range []string{`kvd_request_duration_seconds_count{request="transaction"}`, "kvd_leader_changes_total", `kvd_disk_free_bytes{directory="log"}`} {
 		awaitAbove0(t, c, series, func() {})
+	}
+	app := c.Client(t)
+	written, err := app.Put(t.Context(), []byte("k"), nil)
+	if err == nil {
+		err = app.Admin().ReportBackup(t.Context(), kv.BackupReport{Destination: "s3://b/p", Restorable: written.Timestamp, Continuous: true})
+	}
+	if status := c.MustCLI(t, "status"); err != nil || !regexp.MustCompile(`"backup_age\w*":\d.*"backup_destination":"s3://b/p"`).MatchString(status) {
+		t.Errorf("after a backup report (%v): %s", err, status)
 	}
 	c.Eventually(t, "all names are served", func() error { return unserved(t, served(t, c)) })
 	awaitAbove0(t, c, "kvd_requests_refused_total", func() { c.CLI(t, "bench", "run", "--workers", "128", "--keys", "10", "--duration", "200ms") })

@@ -103,3 +103,20 @@ tests:
           - {labels: '{alertname="KvdDiskFull",job="disk space"}', value: 1}
           - {labels: '{alertname="KvdMemoryShort",job="memory"}', value: 1}
           - {labels: '{alertname="KvdUnhealthy",job="nodes"}', value: 1}
+  - name: backups
+    interval: 1m
+    input_series:
+      - {series: 'kvd_backup_age_seconds{job="following"}', values: '2x40'}
+      - {series: 'kvd_backup_continuous{job="following"}', values: '1x40'}
+      - {series: 'kvd_backup_age_seconds{job="stopped"}', values: '0+60x40'}
+      - {series: 'kvd_backup_continuous{job="stopped"}', values: '1x40'}
+      - {series: 'kvd_backup_age_seconds{job="daily"}', values: '80000+60x40'}
+      - {series: 'kvd_backup_continuous{job="daily"}', values: '0x40'}
+      - {series: 'kvd_backup_age_seconds{job="missed"}', values: '93000+60x40'}
+      - {series: 'kvd_backup_continuous{job="missed"}', values: '0x40'}
+    promql_expr_test:
+      - expr: 'count by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="KvdBackupBehind",job="stopped"}', value: 1}
+          - {labels: '{alertname="KvdBackupOld",job="missed"}', value: 1}
