@@ -107,6 +107,9 @@ func TestEveryMethodHasRule(t *testing.T) {
 	for service, info := range g.server.grpc.GetServiceInfo() {
 		for _, m := range info.Methods {
 			name := "/" + service + "/" + m.Name
+			if isHealthMethod(name) {
+				continue
+			}
 			if _, err := call[emptypb.Empty](t, g.ctx, stranger, name, &emptypb.Empty{}); grpcstatus.Code(err) != codes.PermissionDenied {
 				t.Errorf("%s for an unknown user: %v", name, err)
 			}

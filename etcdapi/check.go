@@ -10,8 +10,8 @@ import (
 
 // etcd's default limits.
 const (
-	requestBytesMax = 3 << 19 // 1.5 MiB
-	txnOpsMax       = 128     // comparisons or operations per branch, including nested ones
+	requestBytesMaxDefault = 3 << 19 // 1.5 MiB
+	txnOpsMaxDefault       = 128     // comparisons or operations per branch, including nested ones
 )
 
 // This file performs etcd's checks in etcd's order, so that a request with two faults gets the same
@@ -109,9 +109,9 @@ func checkOperation(op *pb.RequestOp, opsMax int) error {
 	return rpctypes.ErrGRPCKeyNotFound // etcd's error for an empty operation
 }
 
-// checkSize rejects a write that exceeds etcd's request size limit.
-func checkSize(r proto.Message) error {
-	if proto.Size(r) > requestBytesMax {
+// checkSize rejects a write that exceeds the request size limit.
+func checkSize(r proto.Message, bytesMax int) error {
+	if proto.Size(r) > bytesMax {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
 	return nil

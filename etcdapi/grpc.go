@@ -11,13 +11,19 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
-	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// messageBytesMax is the maximum size of a client's message, and of one fragment of a watch
-// response.
-const messageBytesMax = requestBytesMax + 512<<10
+// overheadBytes is etcd's allowance for the parts of a message other than the request.
+const overheadBytes = 512 << 10
+
+// messageBytesMax returns the maximum size of a client's message.
+func (o *Options) messageBytesMax() int { return o.RequestBytesMax + overheadBytes }
+
+// fragmentBytesMax returns the maximum size of one fragment of a watch response.
+func (o *Options) fragmentBytesMax() int {
+	return min(o.RequestBytesMax, requestBytesMaxDefault) + overheadBytes
+}
 
 // workers is the number of goroutines that are reused across calls. A new goroutine must grow its
 // stack, which costs a tenth of the CPU time of a put. A watch stream occupies its worker until it
@@ -36,12 +42,12 @@ var waitingMethods = map[string]bool{
 }
 
 // admissionPort returns the configuration for charging this server's calls to the memory budget.
-func admissionPort(b *memory.Budget) *admission.Port {
+func (o *Options) admissionPort() *admission.Port {
 	// A RangeStream holds the page just read, its response message, its encoding and the page in
 	// the transport.
 	const pages = 4 * streamPageBytes
 	return &admission.Port{
-		Budget: b, MessageBytes: messageBytesMax, WindowBytes: windowBytes, Status: status,
+		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
 		Exempt: waitingMethods,
 		Pages:  map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
@@ -49,17 +55,17 @@ func admissionPort(b *memory.Budget) *admission.Port {
 
 // grpcOptions returns the options of the gRPC server. The keepalive policy is permissive, because
 // etcd's clients ping every few seconds even when idle.
-func grpcOptions() []grpc.ServerOption {
+func (o *Options) grpcOptions() []grpc.ServerOption {
 	const writeBytes = 256 << 10 // large, since each write wakes the client; connections share the buffers
 	return append(wire.ServerOptions(),
 		grpc.Creds(certs.ServerCredentials()),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.MaxHeaderListSize(64<<10),
-		grpc.MaxRecvMsgSize(messageBytesMax),
+		grpc.MaxRecvMsgSize(o.messageBytesMax()),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 20 * time.Second, Timeout: mux.ClientSilenceMax, MaxConnectionIdle: 5 * time.Minute}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: o.KeepaliveMinTime, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepaliveInterval, Timeout: o.KeepaliveTimeout, MaxConnectionIdle: 5 * time.Minute}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4<<20),
 		grpc.WriteBufferSize(writeBytes),
 		grpc.WaitForHandlers(true),

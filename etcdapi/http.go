@@ -1,28 +1,34 @@
 package etcdapi
 
 import (
-	"context"
 	"encoding/json"
-	"io"
 	"net"
 	"net/http"
-	"strings"
-	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/kvd-db/kvd/host/mux"
-	"github.com/kvd-db/kvd/kv"
 )
 
-// httpMagic is the prefix by which HTTP connections are recognized. Only GET requests are served.
-const httpMagic = "GET "
+// The etcd version that kvd reports. Clients enable features by it, so it is raised by hand, and
+// not by an update of etcd's module. Patroni cannot parse a version with a suffix.
+const (
+	Version        = "3.7.3"
+	clusterVersion = "3.7.0"
+)
 
-// httpConnsMax is the maximum number of HTTP connections, which come from health probes and metrics
-// scrapers.
-const httpConnsMax = 256
+const (
+	// probeConnsMax is the maximum number of connections that start with one of probeMagics and
+	// have made no call through the gateway. They come from health probes and metrics scrapers.
+	probeConnsMax = 256
+	// probeConnsReserved of them are served even if clients have taken all other connections.
+	probeConnsReserved = 8
+	// gatewayConnsMax is the maximum number of connections to the gateway. It equals that of gRPC.
+	gatewayConnsMax = 16 << 10
+)
+
+var probeMagics = []string{"GET ", "HEAD", "OPTI"}
 
 // Protocols returns the protocols other than gRPC that an etcd port serves.
 func (s *Server) Protocols() mux.Protocols {
@@ -34,100 +40,49 @@ func (s *Server) Protocols() mux.Protocols {
 func ProtocolsOf(server func() *Server) mux.Protocols {
 	serve := func(c net.Conn) {
 		if s := server(); s != nil {
-			s.serveHTTP(c)
+			s.http.ServeConn(c)
 		}
 	}
-	return mux.Protocols{httpMagic: {Serve: serve, ConnsMax: httpConnsMax, Clients: true, Public: true}}
+	all := mux.Protocols{mux.HTTP: {Serve: serve, ConnsMax: gatewayConnsMax, Clients: true, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable)}}
+	for _, magic := range probeMagics {
+		all[magic] = mux.Protocol{Serve: serve, ConnsMax: probeConnsMax, Reserved: probeConnsReserved, Clients: true, Public: true, Replay: true}
+	}
+	return all
 }
 
-func (s *Server) newHTTP() *http.Server {
+// httpTimeout bounds the reading of a request and the writing of a probe's response.
+const httpTimeout = 30 * time.Second
+
+func (s *Server) newHTTP() *mux.HTTPServer {
 	m := http.NewServeMux()
-	m.HandleFunc("GET /version", s.serveVersion)
-	m.HandleFunc("GET /health", s.serveHealth)
-	m.HandleFunc("GET /livez", s.check("serializable_read"))
-	m.HandleFunc("GET /readyz", s.check("serializable_read", "linearizable_read"))
+	m.Handle("/", s.Monitoring())
+	m.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
+		writeJSON(w, http.StatusOK, version.Versions{Server: Version, Cluster: clusterVersion, Storage: clusterVersion})
+	})
+	return mux.NewHTTPServer(&http.Server{
+		Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: httpTimeout, WriteTimeout: httpTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+	})
+}
+
+// Monitoring returns a handler that serves only the metrics and the health checks. They need no
+// authentication.
+func (s *Server) Monitoring() http.Handler {
+	m := http.NewServeMux()
 	m.Handle("GET /metrics", s.metrics())
-	return &http.Server{Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10}
-}
-
-// serveHTTP serves one connection until it closes. The caller has already consumed httpMagic.
-func (s *Server) serveHTTP(c net.Conn) {
-	one := &singleConn{Conn: c, from: io.MultiReader(strings.NewReader(httpMagic), c), closed: make(chan struct{})}
-	l := &singleConnListener{conn: one, closed: make(chan struct{})}
-	_ = s.http.Serve(l) // returns when the connection closes or the server shuts down
-	if l.accepted {
-		<-one.closed // a request may be in flight
+	m.HandleFunc("GET /health", s.serveHealth)
+	for path, checks := range s.healthChecks() {
+		m.Handle("GET "+path, checks)
+		for i, c := range checks {
+			m.Handle("GET "+path+"/"+c.name, checks[i:i+1])
+		}
 	}
-}
-
-// singleConn is the connection of a singleConnListener. It replays the bytes that were already
-// consumed, and signals when it is closed.
-type singleConn struct {
-	net.Conn
-	from    io.Reader
-	closed  chan struct{}
-	closing sync.Once
-}
-
-func (c *singleConn) Read(b []byte) (int, error) { return c.from.Read(b) }
-
-// Close implements net.Conn.
-func (c *singleConn) Close() error {
-	c.closing.Do(func() { close(c.closed) })
-	return c.Conn.Close()
-}
-
-// singleConnListener is a net.Listener that returns one connection, and fails once that is closed.
-type singleConnListener struct {
-	conn     *singleConn
-	accepted bool
-	closed   chan struct{}
-}
-
-// Accept implements net.Listener.
-func (l *singleConnListener) Accept() (net.Conn, error) {
-	if !l.accepted {
-		l.accepted = true
-		return l.conn, nil
-	}
-	select {
-	case <-l.conn.closed:
-	case <-l.closed:
-	}
-	return nil, net.ErrClosed
-}
-
-// Close implements net.Listener. net/http calls it once.
-func (l *singleConnListener) Close() error {
-	close(l.closed)
-	return nil
-}
-
-// Addr implements net.Listener.
-func (l *singleConnListener) Addr() net.Addr { return l.conn.LocalAddr() }
-
-// clusterVersion returns the etcd cluster version that kvd reports.
-func clusterVersion() string {
-	minor := version.Version[:strings.LastIndexByte(version.Version, '.')]
-	return minor + ".0"
-}
-
-func (s *Server) serveVersion(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, http.StatusOK, version.Versions{Server: version.Version, Cluster: clusterVersion(), Storage: clusterVersion()})
-}
-
-// health is the response body of /health.
-type health struct {
-	Health string `json:"health"`
-	Reason string `json:"reason"`
-}
-
-func (s *Server) serveHealth(w http.ResponseWriter, r *http.Request) {
-	if err := s.tryRead(r.Context(), r.URL.Query().Get("serializable") == "true"); err != nil {
-		writeJSON(w, http.StatusServiceUnavailable, health{"false", "RANGE ERROR:" + err.Message})
-		return
-	}
-	writeJSON(w, http.StatusOK, health{Health: "true"})
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodOptions { // HAProxy's default check, which etcd accepts on every path
+			w.Header().Set("Allow", "GET, HEAD, OPTIONS")
+			return
+		}
+		m.ServeHTTP(w, r)
+	})
 }
 
 func writeJSON(w http.ResponseWriter, code int, v any) {
@@ -139,45 +94,4 @@ func writeJSON(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	_, _ = w.Write(b) // fails only if the client has disconnected
-}
-
-// tryRead reads a key as a health check. If local is set, it reads this node's replica. Otherwise
-// the read is linearizable and needs a quorum.
-func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
-	const timeout = 5 * time.Second
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	q := &kv.Revised{Range: &kv.Range{}, Local: local}
-	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte("health"), KeysOnly: true})
-	ask := s.options.Store.Ask
-	if local {
-		ask = s.replicaFirst
-	}
-	_, err := ask(ctx, q)
-	return err
-}
-
-// check returns the handler of a health probe. The response has one line per check if any check
-// failed or the request has the verbose parameter.
-func (s *Server) check(checks ...string) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		var report strings.Builder
-		code := http.StatusOK
-		for _, name := range checks {
-			if err := s.tryRead(r.Context(), name == "serializable_read"); err != nil {
-				report.WriteString("[-]" + name + " failed: " + err.Message + "\n")
-				code = http.StatusServiceUnavailable
-			} else {
-				report.WriteString("[+]" + name + " ok\n")
-			}
-		}
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		w.WriteHeader(code)
-		if code != http.StatusOK || r.URL.Query().Has("verbose") {
-			_, _ = io.WriteString(w, report.String())
-		}
-		if code == http.StatusOK {
-			_, _ = io.WriteString(w, "ok\n")
-		}
-	}
 }

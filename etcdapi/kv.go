@@ -126,8 +126,8 @@ func (s *kvService) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse,
 	if err := checkPut(r); err != nil {
 		return nil, err
 	}
-	if len(r.Value) > requestBytesMax/2 {
-		if err := checkSize(r); err != nil {
+	if bytesMax := s.server.options.RequestBytesMax; len(r.Key)+len(r.Value) > bytesMax/2 {
+		if err := checkSize(r, bytesMax); err != nil {
 			return nil, err
 		}
 	}
@@ -156,13 +156,13 @@ func (s *kvService) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (
 
 // Txn implements pb.KVServer.
 func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
-	if err := checkTxn(r, txnOpsMax); err != nil {
+	if err := checkTxn(r, s.server.options.TxnOpsMax); err != nil {
 		return nil, err
 	}
 	if err := checkDuplicateKeys(r); err != nil {
 		return nil, err
 	}
-	if err := checkSize(r); err != nil {
+	if err := checkSize(r, s.server.options.RequestBytesMax); err != nil {
 		return nil, err
 	}
 	if err := checkDepth(r); err != nil {

@@ -7,7 +7,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"go.etcd.io/etcd/api/v3/version"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -27,7 +26,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	}
 	h := s.server.header(a)
 	r := &pb.StatusResponse{
-		Header: h, Version: version.Version, StorageVersion: clusterVersion(),
+		Header: h, Version: Version, StorageVersion: clusterVersion,
 		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(state.Index), RaftAppliedIndex: uint64(state.Index),
 		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by DbSize
 		DowngradeInfo: &pb.DowngradeInfo{},

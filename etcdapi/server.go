@@ -1,15 +1,17 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"net"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
@@ -56,6 +58,33 @@ type Options struct {
 	Storage Storage
 	// Memory is the node's memory budget. If it is nil, memory is not accounted for.
 	Memory *memory.Budget
+
+	// Origins lists the web origins, such as https://example.com, whose pages may call the JSON
+	// gateway. The entry "*" allows all. By default, no page may.
+	Origins []string
+	// Hosts lists the names by which plaintext clients may address the JSON gateway, in addition
+	// to IP addresses and localhost. If it is empty or contains "*", all names are accepted.
+	Hosts []string
+	// TxnOpsMax limits the comparisons or the operations of one branch of a transaction, and
+	// RequestBytesMax the size of a write. Zero selects etcd's defaults, 128 and 1.5 MiB. Values
+	// above kv.CommitKeysMax and kv.CommitBytesMax are lowered to those.
+	TxnOpsMax, RequestBytesMax int
+	// The server pings a gRPC connection that was silent for KeepaliveInterval, and closes it if
+	// there is no response within KeepaliveTimeout. It also closes the connection of a client that
+	// pings more often than every KeepaliveMinTime. Zero selects etcd's defaults: 2 h, 20 s and 5 s.
+	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
+	// AlarmsFailHealth makes /health fail during an alarm, as in etcd, unless the request excludes
+	// that alarm.
+	AlarmsFailHealth bool
+}
+
+func (o *Options) setDefaults() {
+	o.ProgressEvery = cmp.Or(o.ProgressEvery, ProgressEveryDefault)
+	o.TxnOpsMax = min(cmp.Or(o.TxnOpsMax, txnOpsMaxDefault), kv.CommitKeysMax)
+	o.RequestBytesMax = min(cmp.Or(o.RequestBytesMax, requestBytesMaxDefault), kv.CommitBytesMax)
+	o.KeepaliveInterval = cmp.Or(o.KeepaliveInterval, 2*time.Hour)
+	o.KeepaliveTimeout = cmp.Or(o.KeepaliveTimeout, mux.ClientSilenceMax)
+	o.KeepaliveMinTime = cmp.Or(o.KeepaliveMinTime, 5*time.Second)
 }
 
 // Server serves etcd's API for one keyspace.
@@ -65,7 +94,8 @@ type Server struct {
 	newest  newest
 	calls   *calls
 	grpc    *grpc.Server
-	http    *http.Server
+	http    *mux.HTTPServer
+	health  *health.Server
 	hub     *hub
 	opening throttle
 	leader  *leaderMonitor
@@ -83,18 +113,16 @@ type Server struct {
 func New(o Options) *Server { return newServer(o, lostAfter) }
 
 func newServer(o Options, lostAfter time.Duration) *Server {
+	o.setDefaults()
 	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
-	s.grpc = grpc.NewServer(append(grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
-	if s.options.ProgressEvery == 0 {
-		s.options.ProgressEvery = ProgressEveryDefault
-	}
+	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
 	s.newest.revision.Store(1) // the revision of an empty keyspace
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel, s.http, s.hub = cancel, s.newHTTP(), newHub(s, ctx)
 	s.draining, s.beginDrain = context.WithCancel(ctx)
-	services := admissionPort(o.Memory).Registrar(s.grpc)
+	services := s.options.admissionPort().Registrar(s.grpc)
 	pb.RegisterKVServer(services, &kvService{server: s})
 	pb.RegisterClusterServer(services, &clusterService{server: s})
 	pb.RegisterMaintenanceServer(services, &maintenanceService{server: s, snapshots: newSnapshots(s)})
@@ -102,6 +130,8 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	registerRecipes(services, s)
 	pb.RegisterLeaseServer(services, &leaseService{server: s, renewals: renewals{server: s, stop: ctx}})
 	pb.RegisterWatchServer(services, &watchService{server: s})
+	s.health = health.NewServer()
+	healthpb.RegisterHealthServer(services, s.health)
 	s.calls.register(s.grpc)
 	s.group.Go(func() { s.announce(ctx) })
 	s.group.Go(func() { s.leader.run(ctx, &s.options) })
@@ -124,6 +154,7 @@ func (s *Server) Serve(l net.Listener) {
 // flight have finished or ctx is done. Watches, keep-alive streams and waits for a lock fail with
 // an error that clients retry. The caller must still call Close.
 func (s *Server) Drain(ctx context.Context) {
+	s.health.Shutdown()
 	stopped := make(chan struct{})
 	s.group.Go(func() {
 		defer close(stopped)
@@ -142,12 +173,16 @@ func (s *Server) Close() {
 	s.cancel()
 	s.grpc.Stop()
 	_ = s.http.Close() // aborts HTTP requests in flight
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, l := range s.ports {
+	for _, l := range s.listeners() {
 		_ = l.Close() // may already be closed
 	}
 	s.group.Wait()
+}
+
+func (s *Server) listeners() []net.Listener {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ports
 }
 
 // newest holds the highest revision, term and compacted revision of the keyspace that this node has

@@ -38,6 +38,9 @@ func (t *throttle) spend(cost time.Duration) {
 // throttles new long-lived calls, such as watches, on a connection that already exceeds its memory
 // allowance, and then authorizes the call.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if isHealthMethod(info.FullMethodName) {
+		return ctx, nil
+	}
 	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
 		s.opening.spend(callCost)
 	}

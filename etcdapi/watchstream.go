@@ -274,12 +274,13 @@ func (s *watchStream) sendSplit(n *notice) error {
 	if err := s.authorizeEvents(n.events); err != nil {
 		return err
 	}
-	if len(n.events) < 2 || n.EncodedLen() < min(noticeEventsBytesMax, messageBytesMax) {
+	fragmentBytes := s.server.options.fragmentBytesMax()
+	if len(n.events) < 2 || n.EncodedLen() < min(noticeEventsBytesMax, fragmentBytes) {
 		return s.sendNotice(n)
 	}
 	var parts []*notice
 	if n.watcher.fragment {
-		parts = n.parts(messageBytesMax)
+		parts = n.parts(fragmentBytes)
 	} else {
 		parts = n.byRevisions(noticeEventsBytesMax)
 	}

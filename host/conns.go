@@ -76,6 +76,9 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
 	o := h.clientPortOptions(divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports))
 	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC clients only the second
+	// A paused client acknowledges no data once its socket is full. The port's server decides how
+	// long to wait for it, and TCP keepalive still detects a vanished machine.
+	o.SilenceMax = 0
 	return h.open(name, l, protocols, o)
 }
 

@@ -35,6 +35,12 @@ type Options struct {
 	ProgressInterval time.Duration
 	// ScratchDir is the directory for temporary snapshot files.
 	ScratchDir string
+
+	// The following fields are those of etcdapi.Options.
+	Origins, Hosts                                        []string
+	TxnOpsMax, RequestBytesMax                            int
+	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
+	AlarmsFailHealth                                      bool
 }
 
 // Node holds the parts of a started node that a Port uses.
@@ -186,6 +192,9 @@ func (p *Port) serveKeyspace(n Node, m *kv.Topology, store routedStore, ports []
 		},
 		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Version: n.Host.Version,
 		Memory: n.Host.Port().Budget,
+
+		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
+		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
 	})
 	p.server.Store(s)
 	for _, l := range ports {
