@@ -236,7 +236,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	case !isTransient(a.err):
 		return a.err
 	}
-	f.router.log.Info("change feed is waiting for a partition", "key", a.place.Span.Start, "err", a.err, "error", a.err)
+	f.router.log.Debug("change feed is waiting for a partition", "key", a.place.Span.Start, "err", a.err, "error", a.err)
 	if f.query.OnWait != nil {
 		f.query.OnWait(a.err)
 	}

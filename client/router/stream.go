@@ -68,7 +68,7 @@ func (l *link) serve() {
 	heartbeat.Stop()
 	<-sender
 	if l.router.stop.Err() == nil {
-		l.router.log.Info("a stream ended; retrying the requests that were in flight", "node", l.address, "err", why, "error", why)
+		l.router.log.Debug("a stream ended; retrying the requests that were in flight", "node", l.address, "err", why, "error", why)
 	}
 	l.fail(why)
 }
