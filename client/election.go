@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"net/url"
 	"time"
@@ -28,7 +27,7 @@ type Leadership struct {
 // If the member is already the leader, Elect returns the existing Leadership.
 func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	if m.group.name != g.name || m.group.shared != g.shared {
-		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q", m.member.Name, m.group.name, g.name))
+		return nil, typed(kv.Errorf(kv.Invalid, "member %q has joined group %q, not group %q", m.Member().Name, m.group.name, g.name))
 	}
 	select {
 	case m.electing <- struct{}{}:
@@ -42,7 +41,7 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 		return l, nil
 	}
 	name := leaseName(m.lease.id) + "-" + g.shared.router.NewID().String()
-	t, err := takeTurn(ctx, m.lease, g.elections(), name, []byte(m.member.Name))
+	t, err := takeTurn(ctx, m.lease, g.elections(), name, []byte(m.Member().Name))
 	if err != nil {
 		return nil, err
 	}
@@ -66,30 +65,6 @@ func (l *Leadership) Resign(ctx context.Context) error {
 		l.turn.release()
 	}
 	return typed(err)
-}
-
-// Leader returns the current leader, or nil if there is none. The Epoch of the result is the Token
-// of its leadership. The leader may have changed by the time the call returns.
-func (g *Group) Leader(ctx context.Context) (*Member, error) {
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	if err := g.check(); err != nil {
-		return nil, typed(err)
-	}
-	a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
-		return &kv.Revised{Range: &kv.Range{Keys: withPrefix(ks, g.elections()), Sort: kv.SortCreateRevision, Limit: 1, Uncounted: true}}
-	})
-	if err != nil || len(a.Result.Rows) == 0 {
-		return nil, typed(err)
-	}
-	first := &a.Result.Rows[0]
-	leader := &Member{Name: string(first.Value), Epoch: uint64(first.CreateRevision)}
-	members, err := g.read(ctx)
-	if err != nil {
-		return nil, typed(err)
-	}
-	leader.Data = bytes.Clone(members.rows[url.PathEscape(leader.Name)].Data)
-	return leader, nil
 }
 
 // Lock is a held distributed lock. Each group has one lock, which one process holds at a time.
@@ -118,6 +93,30 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	}
 	t.held = lease.ctx
 	return &Lock{Token: uint64(t.created), turn: t}, nil
+}
+
+// TryLock is like Lock, but returns ErrLocked instead of waiting if the lock is held. It never joins
+// the queue of waiters, so of several concurrent calls for a free lock, exactly one succeeds.
+func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	if err := g.check(); err != nil {
+		return nil, typed(err)
+	}
+	lease, err := g.shared.grant(ctx, ttl)
+	if err != nil {
+		return nil, typed(err)
+	}
+	t := &turn{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease, held: lease.ctx}
+	if err = t.createFirst(ctx); err == nil && t.created != 0 {
+		return &Lock{Token: uint64(t.created), turn: t}, nil
+	}
+	if err != nil {
+		lease.release()
+		return nil, typed(err)
+	}
+	_ = lease.Revoke(ctx) // on failure, Revoke keeps trying in the background
+	return nil, ErrLocked
 }
 
 // Context returns a context that is canceled when another process may hold the lock (see

@@ -31,6 +31,7 @@ const (
 	ErrNotSent     = sentinel("kv: batch not sent")
 	ErrLeaseLost   = sentinel("kv: lease lost")
 	ErrFenced      = sentinel("kv: a newer token was seen")
+	ErrLocked      = sentinel("kv: the lock is held by another process")
 
 	ErrKeyspaceExists = sentinel("kv: keyspace exists")
 	ErrInvalid        = sentinel("kv: invalid request")

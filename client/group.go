@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -48,6 +49,7 @@ func (g *Group) check() *kv.Error {
 
 // Membership represents this process's membership in a group.
 type Membership struct {
+	mu     sync.Mutex // guards member.Data
 	member Member
 	group  *Group
 	lease  *Lease
@@ -107,7 +109,54 @@ func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision
 }
 
 // Member returns the member as other processes see it, including its Epoch.
-func (m *Membership) Member() Member { return m.member }
+func (m *Membership) Member() Member {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.member
+}
+
+// Update replaces the member's Data. Its Epoch and its leadership stay as they are. Update fails
+// with ErrLeaseLost if the membership has ended. Calls must not overlap.
+func (m *Membership) Update(ctx context.Context, data []byte) error {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	data = slices.Clone(data)
+	if err := m.group.update(ctx, m.Member(), m.lease.id, data); err != nil {
+		return typed(err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.member.Data = data
+	return nil
+}
+
+// update sets the data of a member. The write is conditional on the revision that it replaces, so
+// that a delayed duplicate cannot undo a later update.
+func (g *Group) update(ctx context.Context, m Member, lease LeaseID, data []byte) *kv.Error {
+	for replaces := kv.Revision(m.Epoch); ; {
+		a, err := g.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+			k := ks.FullKey([]byte(g.members() + url.PathEscape(m.Name)))
+			put := kv.Operation{Put: &kv.RevisionPut{Key: k, Value: data, Lease: lease}}
+			q := ifCreatedAt(k, replaces, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}, KeysOnly: true}}})
+			q.Transaction.Compares[0].Target = kv.CompareModRevision
+			return q
+		})
+		switch {
+		case err != nil:
+			return err
+		case a.Succeeded:
+			g.shared.compact(a.Revision)
+			return nil
+		case len(a.Results) != 1 || len(a.Results[0].Rows) != 1 || uint64(a.Results[0].Rows[0].CreateRevision) != m.Epoch:
+			return kv.Errorf(kv.NoLease, "member %q has left group %q, or was replaced: join again", m.Name, g.name)
+		}
+		replaces = a.Results[0].Rows[0].ModRevision
+	}
+}
+
+// Lease returns the lease to which the membership is bound. Keys that are written with
+// WithLease(m.Lease()) are deleted when the membership ends.
+func (m *Membership) Lease() *Lease { return m.lease }
 
 // Context returns a context that is canceled when the membership ends (see Lease.Context).
 func (m *Membership) Context() context.Context { return m.lease.Context() }

@@ -37,9 +37,9 @@ type Hooks struct {
 
 // CallInfo describes one call of a method of Client, Tx or Snapshot.
 type CallInfo struct {
-	// Method is get, get_many, scan, count, put, delete, compare_and_set, add, batch, view or
-	// transaction. Within a transaction, it is also attempt for each run of Update's function, or
-	// commit for Tx.Commit.
+	// Method is get, get_many, scan, count, list, history, expires_at, put, delete,
+	// compare_and_set, add, renew, batch, view or transaction. Within a transaction, it is also
+	// attempt for each run of Update's function, or commit for Tx.Commit.
 	Method   string
 	Keyspace string
 	Key      string // the key of a single-key call, or the start of a range

@@ -72,7 +72,7 @@ func WithHooks(h Hooks) Option { return func(s *settings) { s.hooks = h } }
 // first read has returned. It never includes this client's own later commits.
 func WithLazySnapshots() Option { return func(s *settings) { s.lazy = true } }
 
-// ScanOption is an option for Scan and Count.
+// ScanOption is an option for Scan, Count, List and History.
 type ScanOption interface{ scan(*scanSettings) }
 
 // ReadOption is an option for Get and GetMany. Every ReadOption is also a ScanOption.
@@ -86,6 +86,18 @@ type scanSettings struct {
 	limit    int
 	reverse  bool
 	keysOnly bool
+	after    []byte // for List only
+}
+
+// check rejects settings that no scan accepts.
+func (s *scanSettings) check() *kv.Error {
+	switch {
+	case s.limit < 0:
+		return kv.Errorf(kv.Invalid, "scan limit must not be negative, got %d", s.limit)
+	case len(s.after) > 0:
+		return kv.Errorf(kv.Invalid, "StartAfter applies only to List: set the bounds of the range instead")
+	}
+	return nil
 }
 
 type scanOption func(*scanSettings)

@@ -254,12 +254,9 @@ func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int6
 }
 
 func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (router.ScanQuery, *kv.Error) {
-	var s scanSettings
-	for _, o := range opts {
-		o.scan(&s)
-	}
-	if s.limit < 0 {
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "scan limit must not be negative, got %d", s.limit)
+	s := scanSettingsOf(opts)
+	if err := s.check(); err != nil {
+		return router.ScanQuery{}, err
 	}
 	from, err := c.from(ctx, s.bound)
 	if err != nil {

@@ -95,6 +95,21 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 
+// snapshotFor opens a snapshot for a call that takes several reads, and removes the bound from its
+// settings. A bound on staleness becomes the newest timestamp that the client has observed.
+func (c *Client) snapshotFor(ctx context.Context, s *scanSettings) (*Snapshot, *kv.Error) {
+	from, err := c.from(ctx, s.bound)
+	if err != nil {
+		return nil, err
+	}
+	if from.Stale.NotBefore != 0 {
+		observed, _ := c.router.Observed()
+		from.At = max(from.Stale.NotBefore, observed)
+	}
+	s.bound = anyBound{}
+	return c.snapshot(ctx, []SnapshotOption{WithSnapshotBound(FixedBound{at: from.At})})
+}
+
 // In returns a handle to the same snapshot for another keyspace.
 func (s *Snapshot) In(keyspace string) *Snapshot {
 	return &Snapshot{snapshotState: s.snapshotState, keyspace: keyspace}

@@ -50,6 +50,26 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	return nil, typed(err)
 }
 
+// createFirst creates the key only if the queue is empty. t.created stays 0 if it is not.
+func (t *turn) createFirst(ctx context.Context) *kv.Error {
+	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
+		k := ks.FullKey([]byte(t.key))
+		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Lease: t.lease.id}}
+		q := ifCreatedAt(k, 0, []kv.Operation{put}, []kv.Operation{{Range: &kv.Range{Keys: kv.Keys{Key: k}}}})
+		q.Transaction.Compares[0].Keys = withPrefix(ks, t.prefix)
+		return q
+	})
+	switch {
+	case err != nil:
+	case a.Succeeded:
+		t.created = a.Revision
+		t.shared.compact(a.Revision)
+	case len(a.Results) == 1 && len(a.Results[0].Rows) == 1: // an earlier attempt created the key
+		t.created = a.Results[0].Rows[0].CreateRevision
+	}
+	return err
+}
+
 // lost returns the error for an operation whose lease has ended.
 func lost(l *Lease) error {
 	if cause := context.Cause(l.ctx); cause != context.Canceled {

@@ -24,6 +24,7 @@ const Buffered = ^Timestamp(0)
 type Tx struct {
 	*attempt
 	space *space
+	peeks bool // reads are not added to the read set (Peek)
 }
 
 // attempt is the state shared by the Tx handles of one attempt in all keyspaces.
@@ -328,8 +329,8 @@ func (t *Tx) fetch(ctx context.Context, keys [][]byte, claim kv.Age) ([]seen, *k
 		return nil, err
 	}
 	found, err := t.view.getMany(ctx, ks, keys, claim)
-	if err != nil {
-		return nil, err
+	if err != nil || t.peeks {
+		return found, err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -101,6 +101,8 @@ func (m *merge) close() {
 	m.store.close()
 	read := m.whole
 	switch {
+	case m.t.peeks:
+		return
 	case m.finished:
 	case m.last == nil:
 		return

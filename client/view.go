@@ -309,10 +309,10 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 
 // queryOf builds the query for a scan in a transaction or snapshot, which supplies the timestamp.
 func queryOf(ks kv.Keyspace, r Range, s *scanSettings) (router.ScanQuery, *kv.Error) {
-	switch {
-	case s.limit < 0:
-		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "scan limit must not be negative, got %d", s.limit)
-	case s.bound != anyBound{}:
+	if err := s.check(); err != nil {
+		return router.ScanQuery{}, err
+	}
+	if s.bound != (anyBound{}) {
 		return router.ScanQuery{}, kv.Errorf(kv.Invalid, "WithBound cannot be used for a scan in a transaction or snapshot, which has its own timestamp")
 	}
 	return router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit}, nil

@@ -105,11 +105,18 @@ func (p *revisedPart) find(q *kv.Range) (r kv.Result) {
 	return r
 }
 
-// transaction knows comparisons of create revisions only.
+// transaction knows only whether a revision of the first key in a range equals a number.
 func (p *revisedPart) transaction(q *kv.Transaction) (*kv.RevisedAnswer, *kv.Error) {
 	a := &kv.RevisedAnswer{Succeeded: true}
 	for _, c := range q.Compares {
-		a.Succeeded = a.Succeeded && p.rows[string(c.Key)].CreateRevision == kv.Revision(c.Number)
+		var row kv.KeyValue
+		if rows := p.find(&kv.Range{Keys: c.Keys}).Rows; len(rows) > 0 {
+			row = rows[0]
+		}
+		if c.Target == kv.CompareModRevision {
+			row.CreateRevision = row.ModRevision
+		}
+		a.Succeeded = a.Succeeded && row.CreateRevision == kv.Revision(c.Number)
 	}
 	operations := q.Else
 	if a.Succeeded {

@@ -1,0 +1,166 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"iter"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Entry is one element of a listing: a key, or a prefix that stands for all the keys below it.
+type Entry struct {
+	Pair
+	// IsPrefix is set if Key is a prefix, which ends with the delimiter. Value and Version are then
+	// zero.
+	IsPrefix bool
+}
+
+// StartAfter makes List continue after the entry with the given Key, which is the last one of the
+// previous page. Other calls reject it, because they take a Range.
+func StartAfter(key []byte) ScanOption { return scanOption(func(s *scanSettings) { s.after = key }) }
+
+// List iterates over one level of a key hierarchy, in key order and at a single timestamp. Keys
+// that contain delimiter after prefix are combined into one Entry for each distinct part up to and
+// including the delimiter, like the directories of a file system. List skips the keys below such an
+// entry, so it costs at most about one request for each, however many keys it stands for.
+//
+// The options Limit, Reverse, KeysOnly, StartAfter and WithBound apply. An error is yielded as the
+// last element.
+func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		settings := scanSettingsOf(opts)
+		s, err := c.snapshotFor(ctx, &settings)
+		if err != nil {
+			yield(Entry{}, typed(err))
+			return
+		}
+		defer s.end()
+		s.list(ctx, &listing{prefix: prefix, delimiter: delimiter, settings: settings, yield: yield})
+	}
+}
+
+// List is like Client.List, at the snapshot's timestamp.
+func (s *Snapshot) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		s.list(ctx, &listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield})
+	}
+}
+
+func (s *Snapshot) list(ctx context.Context, l *listing) {
+	var failure error
+	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: s.keyspace}, l.prefix)
+	defer call.end(&failure)
+	if failure = ErrTxDone; !s.closed.Load() {
+		failure = typed(l.run(ctx, s))
+	}
+	if failure != nil {
+		l.yield(Entry{}, failure)
+	}
+}
+
+// A listing reads pages of rows, and starts each page after the last entry. The rows of a page that
+// lie below a prefix are wasted, so the next page has only a few rows for each entry that was found.
+// Small directories then share a request, and large ones are skipped.
+const (
+	listRowsPerEntry = 8
+	listRowsMax      = 4096
+	listWasteMax     = 64 << 10 // bytes below one prefix after which a page is abandoned
+)
+
+// listing is one call of List.
+type listing struct {
+	prefix, delimiter []byte
+	settings          scanSettings
+	yield             func(Entry, error) bool
+
+	rest    Range // the keys that no entry has covered yet
+	yielded int
+	done    bool
+}
+
+func (l *listing) run(ctx context.Context, s *Snapshot) *kv.Error {
+	after := l.settings.after
+	l.rest, l.settings.after = Prefix(l.prefix), nil
+	switch {
+	case len(l.delimiter) == 0:
+		return kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix")
+	case len(after) == 0:
+	case !bytes.HasPrefix(after, l.prefix):
+		return kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries", l.prefix, after)
+	default:
+		l.pass(l.entryOf(after))
+	}
+	for found := 1; !l.done && !l.rest.empty(); {
+		q, err := s.query(ctx, l.rest, &l.settings)
+		if err != nil {
+			return err
+		}
+		if q.Limit > 0 {
+			found = min(found, q.Limit-l.yielded)
+		}
+		q.Limit = min(found*listRowsPerEntry, listRowsMax)
+		page, err := s.view.scan(ctx, q)
+		if err != nil {
+			return err
+		}
+		before := l.yielded
+		if err := l.page(page, q.Keyspace, q.Limit); err != nil {
+			return err
+		}
+		found = l.yielded - before
+	}
+	return nil
+}
+
+// page yields the entries of a scan that was limited to limit rows, and closes it.
+func (l *listing) page(r *rows, ks kv.Keyspace, limit int) *kv.Error {
+	defer r.close()
+	var copies arena
+	for waste := 0; r.more; limit-- {
+		key := ks.UserKey(r.next.Key)
+		if !rangesContain([]Range{l.rest}, key) {
+			waste += len(key) + len(r.next.Value)
+		} else {
+			name, isPrefix := l.entryOf(key)
+			e := Entry{Pair: copies.pair(name, nil, 0), IsPrefix: true}
+			if waste = len(r.next.Value); !isPrefix {
+				e, waste = Entry{Pair: copies.pair(key, r.next.Value, r.next.Version)}, 0
+			}
+			l.pass(name, isPrefix)
+			l.yielded++
+			l.done = !l.yield(e, nil) || l.done || l.yielded == l.settings.limit
+		}
+		if l.done || waste > listWasteMax {
+			return nil
+		}
+		if err := r.advance(); err != nil {
+			return err
+		}
+	}
+	l.done = limit > 0
+	return nil
+}
+
+// entryOf returns the Key of the entry that covers key.
+func (l *listing) entryOf(key []byte) (name []byte, isPrefix bool) {
+	i := bytes.Index(key[len(l.prefix):], l.delimiter)
+	if i < 0 {
+		return key, false
+	}
+	return key[:len(l.prefix)+i+len(l.delimiter)], true
+}
+
+// pass removes an entry's keys, and all that precede them in the listing, from l.rest.
+func (l *listing) pass(name []byte, isPrefix bool) {
+	switch {
+	case l.settings.reverse:
+		l.rest.End = slices.Clone(name)
+	case isPrefix:
+		l.rest.Start = kv.PrefixEnd(name)
+		l.done = l.rest.Start == nil // the prefix consists of 0xff bytes, so no key follows
+	default:
+		l.rest.Start = kv.Key(name).Next()
+	}
+}
