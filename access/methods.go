@@ -47,6 +47,7 @@ var rules = map[string]rule{
 	"/kvd.v1.Admin/SetKeyspace":       {who: admins, changes: true},
 	"/kvd.v1.Admin/SetQuota":          {who: admins, changes: true},
 	"/kvd.v1.Admin/SetAutoCompaction": {who: admins, changes: true},
+	"/kvd.v1.Admin/ChangeEtcdAuth":    {who: admins, changes: true},
 	"/kvd.v1.Admin/ChangeUser":        {who: admins, changes: true},
 	"/kvd.v1.Admin/MoveLeader":        {who: admins, changes: true},
 	"/kvd.v1.Admin/ChangeReplicas":    {who: admins, changes: true},

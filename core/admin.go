@@ -43,10 +43,14 @@ type pendingRequest struct {
 
 // Admin handles an admin request. It replies through Sink.Reply exactly once, either immediately or
 // later. A machine that is not the leader replies NotLeader to every request except a Topology
-// query with Local set.
+// or Policy query with Local set.
 func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	if t := req.Topology; t != nil && (t.Local || m.lead != nil) {
 		m.answerTopology(id, t)
+		return
+	}
+	if p := req.Policy; p != nil && p.Local {
+		m.sink.Reply(id, &kv.AdminResponse{Policy: &kv.PolicyAnswer{Policy: m.state.policy()}}, nil)
 		return
 	}
 	if m.lead == nil {

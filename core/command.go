@@ -40,6 +40,7 @@ const (
 	kindDismissLost    kind = 24
 	kindSetCompaction  kind = 25
 	kindRecordBackup   kind = 26
+	kindChangeEtcdAuth kind = 27
 )
 
 // command is a replicated change to the applied state.
@@ -128,6 +129,8 @@ func newCommand(k kind) command {
 		return &setCompaction{}
 	case kindRecordBackup:
 		return &recordBackup{}
+	case kindChangeEtcdAuth:
+		return &changeEtcdAuth{}
 	case kindRecordTime:
 		return &recordTime{}
 	case kindSealKeyspace:

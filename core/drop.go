@@ -36,8 +36,8 @@ func (*sealKeyspace) kind() kind { return kindSealKeyspace }
 
 func (c *sealKeyspace) apply(s *state) result { return s.drop(c.Keyspace, true) }
 
-// drop hides a keyspace from users, and removes its grants, quota and compaction setting. With
-// seal, the deletion of its replicas waits for an endSealing command.
+// drop hides a keyspace from users, and removes its grants, etcd users, quota and compaction
+// setting. With seal, the deletion of its replicas waits for an endSealing command.
 func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	k, ok := s.keyspace(id)
 	if !ok || k.dropped() {
@@ -50,6 +50,7 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	s.dropGrants(k.ID)
 	s.putQuota(k.ID, 0)
 	s.putCompaction(k.ID, kv.AutoCompaction{})
+	s.dropEtcdAuth(k.ID)
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }
 

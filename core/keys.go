@@ -32,13 +32,14 @@ const (
 	prefixDuty       = "duty/"
 	prefixQuota      = "quota/"
 	prefixCompaction = "compaction/"
+	prefixEtcdAuth   = "etcdauth/"
 	prefixLost       = "lost/"
 	prefixUser       = "user/" // followed by the user's name
 	idDigits         = 20
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixLost}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -205,6 +206,11 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		s.quotas[kv.KeyspaceID(id)] = int64(d.Uvarint(math.MaxInt64))
 	case prefixCompaction:
 		s.compactions[kv.KeyspaceID(id)] = d.AutoCompaction()
+	case prefixEtcdAuth:
+		k := d.KeyspaceEtcdAuth()
+		if s.etcdAuth[k.Keyspace] = k; uint64(k.Keyspace) != id {
+			d.Fail("the record belongs to keyspace %d", k.Keyspace)
+		}
 	case prefixLost:
 		w := d.LostWrite()
 		w.Seq = id

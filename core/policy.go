@@ -12,10 +12,14 @@ type policyRecords struct {
 	users       map[string]kv.User      // their slices are replaced, never modified in place
 	quotas      map[kv.KeyspaceID]int64 // in bytes
 	compactions map[kv.KeyspaceID]kv.AutoCompaction
+	etcdAuth    map[kv.KeyspaceID]kv.KeyspaceEtcdAuth // likewise never modified in place
 }
 
 func newPolicyRecords() policyRecords {
-	return policyRecords{users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{}}
+	return policyRecords{
+		users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{},
+		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{},
+	}
 }
 
 // policies serves users, grants and quota usage to the nodes, which enforce them.
@@ -45,6 +49,8 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		c, err = ar.state.planQuota(r.Quota)
 	case r.Compaction != nil:
 		c, err = ar.planCompaction(r.Compaction)
+	case r.EtcdAuth != nil:
+		c, err = ar.planEtcdAuth(r.EtcdAuth)
 	default:
 		ar.env.sink.Reply(id, ar.policies.response(r.Known), nil)
 		return
@@ -73,7 +79,7 @@ func (pol *policies) response(known uint64) *kv.AdminResponse {
 // policy returns the current users and keyspaces. Its serial is the core's revision, which orders
 // the policies of all leaders.
 func (s *state) policy() *kv.Policy {
-	p := &kv.Policy{Serial: uint64(s.revision)}
+	p := &kv.Policy{Serial: uint64(s.revision), Etcd: s.etcdAuthList()}
 	names := append(sortedKeys(s.users), kv.UserAdmin)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -95,6 +101,8 @@ func (s *state) policy() *kv.Policy {
 func (pol *policies) commandApplied(c command) {
 	switch c := c.(type) {
 	case *changeUser:
+		pol.events.add(kv.Event{Kind: "user", Text: c.describe(pol.state)})
+	case *changeEtcdAuth:
 		pol.events.add(kv.Event{Kind: "user", Text: c.describe(pol.state)})
 	case *setQuota:
 		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})

@@ -30,11 +30,12 @@ type Records struct {
 }
 
 // History holds what a recovery must keep besides the records: the forward steps of cluster time,
-// the saved lost writes, and the automatic compaction settings of the keyspaces.
+// the saved lost writes, and the automatic compaction settings and etcd users of the keyspaces.
 type History struct {
 	TimeSteps   []kv.TimeStep                       `json:",omitempty"`
 	LostWrites  []kv.LostWrite                      `json:",omitempty"`
 	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
+	EtcdAuth    []kv.KeyspaceEtcdAuth               `json:",omitempty"`
 }
 
 // Records exports the applied state. It returns nil if the cluster is not initialized.
@@ -58,6 +59,7 @@ func (m *Machine) Records() *Records {
 	for _, name := range sortedKeys(s.users) {
 		r.Users = append(r.Users, s.users[name])
 	}
+	r.EtcdAuth = s.etcdAuthList()
 	if len(s.compactions) > 0 {
 		r.Compactions = maps.Clone(s.compactions)
 	}
@@ -110,6 +112,9 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for _, u := range r.Users {
 		s.putUser(u)
+	}
+	for _, k := range r.EtcdAuth {
+		s.putEtcdAuth(k)
 	}
 	for i := range r.Partitions {
 		s.putPartition(&r.Partitions[i])

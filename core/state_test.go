@@ -17,7 +17,12 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(30) {
+	switch rng.IntN(33) {
+	case 30, 31, 32:
+		return &changeEtcdAuth{
+			Keyspace: keyspace, Action: kv.EtcdAuthAction(1 + rng.IntN(12)), ByAdmin: true, User: kv.EtcdRoot, Role: kv.EtcdRoot,
+			Permission: kv.EtcdPermission{Key: []byte("k")},
+		}
 	case 29:
 		return &recordBackup{Destination: "d", Restorable: kv.Timestamp(rng.IntN(9)), Continuous: rng.IntN(2) == 0}
 	case 28:
@@ -193,6 +198,9 @@ func dump(s *state) map[string]string {
 	for k, keep := range s.compactions {
 		keys[idKey(prefixCompaction, k)] = string(kv.AppendAutoCompaction([]byte{valueFormat}, keep))
 	}
+	for k, record := range s.etcdAuth {
+		keys[idKey(prefixEtcdAuth, k)] = string(kv.AppendKeyspaceEtcdAuth([]byte{valueFormat}, &record))
+	}
 	for k, bytesMax := range s.quotas {
 		keys[idKey(prefixQuota, k)] = string(appendNumber(nil, uint64(bytesMax)))
 	}
@@ -274,6 +282,14 @@ func sampleCommands() []command {
 		&saveLost{Writes: []kv.LostWrite{{ID: kv.TxID{1}, AsOf: 5, Dropped: 3, Key: kv.Key("key"), Kind: kv.WritePut, Value: []byte("v")}}},
 		&setCompaction{Keyspace: 1, Keep: kv.AutoCompaction{Age: 1 << 40, Revisions: 7}},
 		&recordBackup{Destination: "s3://b/p", Restorable: 1 << 50, Continuous: true},
+		&changeEtcdAuth{
+			Keyspace: 300, Action: kv.EtcdReplace, ByAdmin: true, Actor: "a", User: "u", Role: "r", PasswordHash: []byte("h"), NoPassword: true,
+			Permission: kv.EtcdPermission{Access: kv.EtcdWrite, Key: []byte("k"), End: []byte("l")}, TokenKey: kv.EtcdTokenKey{1},
+			Auth: kv.EtcdAuth{
+				Enabled: true, Revision: 300, Users: []kv.EtcdUser{{Name: "u", PasswordHash: []byte("h"), Roles: []string{"r"}}},
+				Roles: []kv.EtcdRole{{Name: "r", Permissions: []kv.EtcdPermission{{Key: []byte("k")}}}},
+			},
+		},
 	}
 }
 
@@ -311,6 +327,8 @@ func TestCommandGolden(t *testing.T) {
 		"\x17\x16\x01\x01" + strings.Repeat("\x00", 15) + "\x05\x03\x03key\x01\x01v",
 		"\x19\x17\x01\x80\x80\x80\x80\x80\x20\x07",
 		"\x1a\x18\x08s3://b/p\x80\x80\x80\x80\x80\x80\x80\x02\x01",
+		"\x1b\x19\x01\x01\x01a\x01u\x01r\x01h\x01\x01\x01k\x01l\xac\x02\x01" + string(make([]byte, 31)) +
+			"\x01\xac\x02\x01\x01u\x01h\x00\x01\x01r\x01\x01r\x01\x00\x01k\x00",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

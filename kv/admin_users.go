@@ -13,18 +13,22 @@ const (
 // Retrying at another node does not help.
 const QuotaLimit = "bytes of the keyspace"
 
-// PolicyRequest requests the access policy and the quotas. If User, Quota or Compaction is set,
-// that change is applied first.
+// PolicyRequest requests the access policy and the quotas. If User, Quota, Compaction or EtcdAuth
+// is set, that change is applied first.
 type PolicyRequest struct {
 	User       *UserChange
 	Quota      *SetQuota
 	Compaction *SetAutoCompaction
+	EtcdAuth   *EtcdAuthChange
 	// Known is the serial number of the caller's copy of the policy. If the policy has not changed
 	// since, the response omits it.
 	Known uint64
 	// Enforce, if set, addresses the request to the receiving node instead of the core. The node
 	// sends an empty response once it enforces a policy with at least this serial number.
 	Enforce uint64
+	// Local requests the possibly outdated policy of this node's replica of the core, and nothing
+	// else. Only the node itself can set it.
+	Local bool
 }
 
 // UserAction selects the operation of a UserChange. The numbers are stored and must not change.

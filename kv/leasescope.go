@@ -21,13 +21,22 @@ type LeaseScope struct {
 	Writable []Span
 	// Marks allows the caller to also write the marker keys (see ExpiryMark) of its own leases.
 	Marks bool
+	// Shared selects etcd's rule instead: leases have no owner, and the caller may use any lease
+	// whose keys are all within Writable. To list the leases, Writable holds the keys that the
+	// caller may read, and must cover the keys of every lease.
+	Shared bool
 }
 
 // Owns reports whether lease l belongs to the caller.
-func (s *LeaseScope) Owns(l LeaseID) bool { return l>>32 == s.Owner>>32 }
+func (s *LeaseScope) Owns(l LeaseID) bool { return !s.Shared && l>>32 == s.Owner>>32 }
 
 // Covers reports whether the caller may write a user key that is attached to lease l.
 func (s *LeaseScope) Covers(l LeaseID, key []byte) bool {
-	after := sort.Search(len(s.Writable), func(i int) bool { return bytes.Compare(s.Writable[i].Start, key) > 0 })
-	return after > 0 && s.Writable[after-1].Contains(key) || s.Marks && s.Owns(l) && bytes.Equal(key, ExpiryMark(l))
+	return s.CoversBetween(key, key) || s.Marks && s.Owns(l) && bytes.Equal(key, ExpiryMark(l))
+}
+
+// CoversBetween reports whether Writable contains all user keys from first to last, inclusive.
+func (s *LeaseScope) CoversBetween(first, last []byte) bool {
+	after := sort.Search(len(s.Writable), func(i int) bool { return bytes.Compare(s.Writable[i].Start, first) > 0 })
+	return after > 0 && s.Writable[after-1].Contains(last)
 }

@@ -83,6 +83,8 @@ type Policy struct {
 	Serial    uint64     // increases with each change
 	Users     []User     // sorted by name; includes UserAdmin
 	Keyspaces []Keyspace // all keyspaces, sorted by ID
+	// Etcd holds the etcd users and roles of the keyspaces that have any, sorted by keyspace.
+	Etcd []KeyspaceEtcdAuth
 }
 
 // User returns the user with the given name, and whether it exists.

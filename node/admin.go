@@ -47,6 +47,8 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		a.withLeader(id, req, req.Partition(), a.transactions)
 	case req.Topology != nil && req.Topology.Local && a.locator.isMember() && a.core.topology(req.Topology.Keyspace) != nil:
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)
+	case req.Policy != nil && req.Policy.Local && a.locator.isMember():
+		a.core.admin(id, req)
 	default:
 		a.withLeader(id, req, kv.SystemPartition, func(_ *replica, id RequestID, req *kv.AdminRequest) {
 			a.core.admin(id, req)

@@ -53,6 +53,13 @@ func (s *leases) validateRequest(scope *kv.LeaseScope, q *kv.LeaseRequest) *kv.E
 		return s.validate(scope, q.Revoke, true)
 	case q.Look != nil:
 		return s.validate(scope, q.Look.ID, false)
+	case q.List && scope != nil && scope.Shared:
+		var err *kv.Error
+		s.byID.Ascend(func(x *lease) bool {
+			err = s.validate(scope, x.id, false)
+			return err == nil
+		})
+		return err
 	}
 	for _, l := range q.Renew {
 		if err := s.validate(scope, l, false); err != nil {

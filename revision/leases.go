@@ -121,8 +121,11 @@ func (s *leases) validate(scope *kv.LeaseScope, id kv.LeaseID, revoke bool) *kv.
 	if x == nil {
 		return nil
 	}
-	if !x.imported && !scope.Owns(id) {
+	if !x.imported && !scope.Shared && !scope.Owns(id) {
 		return kv.Errorf(kv.Denied, "the user may not use lease %d: using another user's lease, or a lease with a chosen ID, requires a grant without a prefix", id)
+	}
+	if len(x.keys) == 0 || scope.CoversBetween([]byte(x.first[kv.KeyspacePrefixBytes:]), []byte(x.last[kv.KeyspacePrefixBytes:])) {
+		return nil
 	}
 	for k := range x.keys {
 		if !scope.Covers(id, []byte(k[kv.KeyspacePrefixBytes:])) {

@@ -82,6 +82,14 @@ func (f *policyFollower) fetch(ctx context.Context, s *Server, to enforcer) erro
 	return nil
 }
 
+// refresh makes the follower fetch the policy now.
+func (f *policyFollower) refresh() {
+	select {
+	case f.wake <- struct{}{}:
+	default:
+	}
+}
+
 func (f *policyFollower) current() (serial uint64, changed <-chan struct{}) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -95,10 +103,7 @@ func (f *policyFollower) await(ctx context.Context, wanted uint64) *kv.Error {
 		if serial >= wanted {
 			return nil
 		}
-		select {
-		case f.wake <- struct{}{}:
-		default:
-		}
+		f.refresh()
 		select {
 		case <-changed:
 		case <-ctx.Done():

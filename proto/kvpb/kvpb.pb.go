@@ -5810,6 +5810,50 @@ func (x *ChangeUserRequest) GetTokenId() string {
 	return ""
 }
 
+type ChangeEtcdAuthRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Change        []byte                 `protobuf:"bytes,1,opt,name=change,proto3" json:"change,omitempty"` // the body of the core's command ChangeEtcdAuth in docs/format.md
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeEtcdAuthRequest) Reset() {
+	*x = ChangeEtcdAuthRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeEtcdAuthRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeEtcdAuthRequest) ProtoMessage() {}
+
+func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
+func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+}
+
+func (x *ChangeEtcdAuthRequest) GetChange() []byte {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
 type SetQuotaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -5820,7 +5864,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +5876,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +5889,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5875,7 +5919,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5887,7 +5931,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5900,7 +5944,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -5936,7 +5980,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5948,7 +5992,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5961,7 +6005,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -5989,19 +6033,21 @@ type PolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The serial number of the policy. 0 means that the caller's policy is current, and that users
 	// and keyspaces are omitted.
-	Serial        uint64            `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`
-	Users         []*User           `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`         // sorted by name
-	Keyspaces     []*Keyspace       `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // sorted by ID
-	Quotas        []*Quota          `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
-	Behind        []uint64          `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change, the nodes that have not confirmed it
-	Compactions   []*AutoCompaction `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
+	Serial      uint64            `protobuf:"varint,1,opt,name=serial,proto3" json:"serial,omitempty"`
+	Users       []*User           `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`         // sorted by name
+	Keyspaces   []*Keyspace       `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // sorted by ID
+	Quotas      []*Quota          `protobuf:"bytes,4,rep,name=quotas,proto3" json:"quotas,omitempty"`
+	Behind      []uint64          `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change, the nodes that have not confirmed it
+	Compactions []*AutoCompaction `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
+	// The etcd users and roles of each keyspace that has any, as an etcd auth record of docs/format.md.
+	EtcdAuth      [][]byte `protobuf:"bytes,7,rep,name=etcd_auth,json=etcdAuth,proto3" json:"etcd_auth,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6013,7 +6059,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6026,7 +6072,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -6071,6 +6117,13 @@ func (x *PolicyResponse) GetCompactions() []*AutoCompaction {
 	return nil
 }
 
+func (x *PolicyResponse) GetEtcdAuth() [][]byte {
+	if x != nil {
+		return x.EtcdAuth
+	}
+	return nil
+}
+
 type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -6082,7 +6135,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6147,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6160,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *User) GetName() string {
@@ -6143,7 +6196,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6208,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6221,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -6205,7 +6258,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6217,7 +6270,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6230,7 +6283,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -6733,7 +6786,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06prefix\x18\x05 \x01(\fR\x06prefix\x12\x1d\n" +
 	"\n" +
 	"token_hash\x18\x06 \x01(\fR\ttokenHash\x12\x19\n" +
-	"\btoken_id\x18\a \x01(\tR\atokenId\"J\n" +
+	"\btoken_id\x18\a \x01(\tR\atokenId\"/\n" +
+	"\x15ChangeEtcdAuthRequest\x12\x16\n" +
+	"\x06change\x18\x01 \x01(\fR\x06change\"J\n" +
 	"\x0fSetQuotaRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1b\n" +
 	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\"q\n" +
@@ -6744,14 +6799,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0eAutoCompaction\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
 	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\x12\x1c\n" +
-	"\trevisions\x18\x03 \x01(\x03R\trevisions\"\xf5\x01\n" +
+	"\trevisions\x18\x03 \x01(\x03R\trevisions\"\x92\x02\n" +
 	"\x0ePolicyResponse\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\"\n" +
 	"\x05users\x18\x02 \x03(\v2\f.kvd.v1.UserR\x05users\x12.\n" +
 	"\tkeyspaces\x18\x03 \x03(\v2\x10.kvd.v1.KeyspaceR\tkeyspaces\x12%\n" +
 	"\x06quotas\x18\x04 \x03(\v2\r.kvd.v1.QuotaR\x06quotas\x12\x16\n" +
 	"\x06behind\x18\x05 \x03(\x04R\x06behind\x128\n" +
-	"\vcompactions\x18\x06 \x03(\v2\x16.kvd.v1.AutoCompactionR\vcompactions\"d\n" +
+	"\vcompactions\x18\x06 \x03(\v2\x16.kvd.v1.AutoCompactionR\vcompactions\x12\x1b\n" +
+	"\tetcd_auth\x18\a \x03(\fR\betcdAuth\"d\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x06grants\x18\x02 \x03(\v2\r.kvd.v1.GrantR\x06grants\x12!\n" +
@@ -6777,8 +6833,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xdf\n" +
-	"\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xa8\v\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -6803,7 +6858,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"ChangeUser\x12\x19.kvd.v1.ChangeUserRequest\x1a\x16.kvd.v1.PolicyResponse\x12;\n" +
 	"\bSetQuota\x12\x17.kvd.v1.SetQuotaRequest\x1a\x16.kvd.v1.PolicyResponse\x12M\n" +
-	"\x11SetAutoCompaction\x12 .kvd.v1.SetAutoCompactionRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
+	"\x11SetAutoCompaction\x12 .kvd.v1.SetAutoCompactionRequest\x1a\x16.kvd.v1.PolicyResponse\x12G\n" +
+	"\x0eChangeEtcdAuth\x12\x1d.kvd.v1.ChangeEtcdAuthRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
 
 var (
 	file_proto_kvpb_kvpb_proto_rawDescOnce sync.Once
@@ -6818,7 +6874,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 89)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),     // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                  // 1: kvd.v1.OpBatch
@@ -6903,13 +6959,14 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*Event)(nil),                    // 80: kvd.v1.Event
 	(*PolicyRequest)(nil),            // 81: kvd.v1.PolicyRequest
 	(*ChangeUserRequest)(nil),        // 82: kvd.v1.ChangeUserRequest
-	(*SetQuotaRequest)(nil),          // 83: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 84: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 85: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 86: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 87: kvd.v1.User
-	(*Grant)(nil),                    // 88: kvd.v1.Grant
-	(*Quota)(nil),                    // 89: kvd.v1.Quota
+	(*ChangeEtcdAuthRequest)(nil),    // 83: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 84: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 85: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 86: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 87: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 88: kvd.v1.User
+	(*Grant)(nil),                    // 89: kvd.v1.Grant
+	(*Quota)(nil),                    // 90: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6960,11 +7017,11 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	71, // 45: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
 	77, // 46: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
 	80, // 47: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	87, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	88, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
 	40, // 49: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	89, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	85, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	88, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	90, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	86, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	89, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
 	4,  // 53: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
 	6,  // 54: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
 	8,  // 55: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
@@ -6995,42 +7052,44 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	78, // 80: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
 	81, // 81: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
 	82, // 82: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	83, // 83: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	84, // 84: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	5,  // 85: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 86: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 87: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 88: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 89: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 90: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 91: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 92: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 93: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 94: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 95: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 96: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 97: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 98: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 99: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 100: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 101: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	56, // 102: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	61, // 103: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	63, // 104: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	66, // 105: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	68, // 106: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 107: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 108: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	74, // 109: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	49, // 110: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	76, // 111: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	79, // 112: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	86, // 113: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	86, // 114: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	86, // 115: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	86, // 116: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	85, // [85:117] is the sub-list for method output_type
-	53, // [53:85] is the sub-list for method input_type
+	84, // 83: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	85, // 84: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	83, // 85: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	5,  // 86: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 87: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 88: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 89: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 90: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 91: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 92: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 93: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 94: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 95: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 96: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 97: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 98: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 99: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 100: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 101: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 102: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	56, // 103: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	61, // 104: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	63, // 105: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	66, // 106: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	68, // 107: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 108: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 109: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	74, // 110: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	49, // 111: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	76, // 112: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	79, // 113: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	87, // 114: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	87, // 115: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	87, // 116: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	87, // 117: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	87, // 118: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	86, // [86:119] is the sub-list for method output_type
+	53, // [53:86] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
 	53, // [53:53] is the sub-list for extension extendee
 	0,  // [0:53] is the sub-list for field type_name
@@ -7057,7 +7116,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   89,
+			NumMessages:   90,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

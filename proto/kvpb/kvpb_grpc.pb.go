@@ -576,6 +576,7 @@ const (
 	Admin_ChangeUser_FullMethodName        = "/kvd.v1.Admin/ChangeUser"
 	Admin_SetQuota_FullMethodName          = "/kvd.v1.Admin/SetQuota"
 	Admin_SetAutoCompaction_FullMethodName = "/kvd.v1.Admin/SetAutoCompaction"
+	Admin_ChangeEtcdAuth_FullMethodName    = "/kvd.v1.Admin/ChangeEtcdAuth"
 )
 
 // AdminClient is the client API for Admin service.
@@ -634,6 +635,9 @@ type AdminClient interface {
 	// SetAutoCompaction configures the automatic compaction of a revisioned keyspace. The change
 	// takes effect within a few seconds.
 	SetAutoCompaction(ctx context.Context, in *SetAutoCompactionRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
+	// ChangeEtcdAuth changes the users and roles of etcd's Auth API in a revisioned keyspace. It
+	// returns once every reachable node enforces the change.
+	ChangeEtcdAuth(ctx context.Context, in *ChangeEtcdAuthRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
 }
 
 type adminClient struct {
@@ -854,6 +858,16 @@ func (c *adminClient) SetAutoCompaction(ctx context.Context, in *SetAutoCompacti
 	return out, nil
 }
 
+func (c *adminClient) ChangeEtcdAuth(ctx context.Context, in *ChangeEtcdAuthRequest, opts ...grpc.CallOption) (*PolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PolicyResponse)
+	err := c.cc.Invoke(ctx, Admin_ChangeEtcdAuth_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -910,6 +924,9 @@ type AdminServer interface {
 	// SetAutoCompaction configures the automatic compaction of a revisioned keyspace. The change
 	// takes effect within a few seconds.
 	SetAutoCompaction(context.Context, *SetAutoCompactionRequest) (*PolicyResponse, error)
+	// ChangeEtcdAuth changes the users and roles of etcd's Auth API in a revisioned keyspace. It
+	// returns once every reachable node enforces the change.
+	ChangeEtcdAuth(context.Context, *ChangeEtcdAuthRequest) (*PolicyResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -982,6 +999,9 @@ func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*Po
 }
 func (UnimplementedAdminServer) SetAutoCompaction(context.Context, *SetAutoCompactionRequest) (*PolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetAutoCompaction not implemented")
+}
+func (UnimplementedAdminServer) ChangeEtcdAuth(context.Context, *ChangeEtcdAuthRequest) (*PolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeEtcdAuth not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1382,6 +1402,24 @@ func _Admin_SetAutoCompaction_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ChangeEtcdAuth_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeEtcdAuthRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ChangeEtcdAuth(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ChangeEtcdAuth_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ChangeEtcdAuth(ctx, req.(*ChangeEtcdAuthRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1472,6 +1510,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetAutoCompaction",
 			Handler:    _Admin_SetAutoCompaction_Handler,
+		},
+		{
+			MethodName: "ChangeEtcdAuth",
+			Handler:    _Admin_ChangeEtcdAuth_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

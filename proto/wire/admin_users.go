@@ -20,6 +20,8 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 		return c.ChangeUser(ctx, UserChangeMessage(q.User), opts...)
 	case q.Quota != nil:
 		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
+	case q.EtcdAuth != nil:
+		return c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
 	case q.Compaction != nil:
 		x := q.Compaction
 		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)
@@ -60,6 +62,9 @@ func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 		for _, u := range p.Users {
 			m.Users = append(m.Users, userMessage(u))
 		}
+		for i := range p.Etcd {
+			m.EtcdAuth = append(m.EtcdAuth, kv.AppendKeyspaceEtcdAuth(nil, &p.Etcd[i]))
+		}
 	}
 	for _, q := range a.Quotas {
 		m.Quotas = append(m.Quotas, &kvpb.Quota{Keyspace: uint32(q.Keyspace), BytesMax: q.BytesMax, Bytes: q.Bytes, Partition: uint64(q.Partition)})
@@ -81,6 +86,9 @@ func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
 		for _, u := range m.GetUsers() {
 			a.Policy.Users = append(a.Policy.Users, userOf(u))
 		}
+		for _, record := range m.GetEtcdAuth() {
+			a.Policy.Etcd = append(a.Policy.Etcd, etcdAuthOf(record))
+		}
 	}
 	for _, q := range m.GetQuotas() {
 		a.Quotas = append(a.Quotas, kv.Quota{Keyspace: kv.KeyspaceID(q.GetKeyspace()), BytesMax: q.GetBytesMax(), Bytes: q.GetBytes(), Partition: kv.PartitionID(q.GetPartition())})
@@ -93,6 +101,16 @@ func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
 		a.Behind = append(a.Behind, kv.NodeID(n))
 	}
 	return a
+}
+
+// etcdAuthOf decodes a record. A malformed one admits nobody, so that it cannot open its keyspace.
+func etcdAuthOf(record []byte) kv.KeyspaceEtcdAuth {
+	d := kv.NewDecoder("etcd auth record", record)
+	k := d.KeyspaceEtcdAuth()
+	if d.Finish() != nil {
+		k.Auth = kv.EtcdAuth{Enabled: true}
+	}
+	return k
 }
 
 func userMessage(u kv.User) *kvpb.User {

@@ -7,7 +7,7 @@ import (
 )
 
 func appendLeaseScope(b []byte, s *kv.LeaseScope) []byte {
-	b = binary.AppendUvarint(append(b, flag(s.Marks, 1)), uint64(s.Owner))
+	b = binary.AppendUvarint(append(b, flag(s.Marks, 1)|flag(s.Shared, 2)), uint64(s.Owner))
 	b = binary.AppendUvarint(b, uint64(len(s.Writable)))
 	for _, w := range s.Writable {
 		b = appendKeys(b, kv.Keys{Key: w.Start, End: w.End})
@@ -17,7 +17,8 @@ func appendLeaseScope(b []byte, s *kv.LeaseScope) []byte {
 
 // decodeScoped reads a lease scope and the request that it restricts.
 func decodeScoped(r *reader, local bool) *kv.Revised {
-	s := &kv.LeaseScope{Marks: r.flags(1) != 0, Owner: r.lease()}
+	flags := r.flags(1 | 2)
+	s := &kv.LeaseScope{Marks: flags&1 != 0, Shared: flags&2 != 0, Owner: r.lease()}
 	for n := r.count(); n > 0 && !r.Failed(); n-- {
 		k := r.keys()
 		s.Writable = append(s.Writable, kv.Span{Start: k.Key, End: k.End})

@@ -103,7 +103,7 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 	}
 	if (q.Transaction != nil || q.Lease != nil) && rng.IntN(2) == 0 {
 		span := func() kv.Span { return kv.Span{Start: randomBytes(rng, 9), End: randomBytes(rng, 9)} }
-		q.Scope = &kv.LeaseScope{Owner: kv.LeaseID(rng.Int64()), Writable: list(rng, 3, span), Marks: rng.IntN(2) == 0}
+		q.Scope = &kv.LeaseScope{Owner: kv.LeaseID(rng.Int64()), Writable: list(rng, 3, span), Marks: rng.IntN(2) == 0, Shared: rng.IntN(2) == 0}
 	}
 	if !q.TakesID() || rng.IntN(3) == 0 {
 		return q

@@ -343,6 +343,7 @@ func TestAdminMessages(t *testing.T) {
 		a.Quotas, a.Behind, a.Compactions = clean(a.Quotas), clean(a.Behind), clean(a.Compactions)
 		if p := a.Policy; p != nil {
 			p.Users, p.Keyspaces = clean(p.Users), []kv.Keyspace{{ID: 1, Name: "default"}}
+			p.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: 2, TokenKey: kv.EtcdTokenKey{3}, Auth: kv.EtcdAuth{Revision: 4, Users: []kv.EtcdUser{{Name: "u"}}}}}
 			for i, u := range p.Users {
 				p.Users[i].Grants, p.Users[i].Tokens = clean(u.Grants), clean(u.Tokens)
 			}
