@@ -67,6 +67,7 @@ var floors = []struct {
 	{6, "expiry", []string{"kv", "client/router", "client/session", "expiry/sweep"}, false},
 	{6, "console", []string{"internal/hostname", "access", "certs", "host/heat", "kv", "proto/consolepb", "proto/kvpb", "proto/wire"}, false},
 	{0, "etcdfile", []string{"kv"}, false},
+	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"internal/pace", "internal/admission", "internal/hold", "internal/memory", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
 	{6, "internal/etcdport", []string{"client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                  // optional: only cmd/kvd/etcd.go imports it
