@@ -3,8 +3,10 @@ package bench
 import (
 	"fmt"
 	"html/template"
+	"iter"
 	"math"
 	"os"
+	"strconv"
 	"strings"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -100,7 +102,7 @@ func (res *Result) latencyChart() template.HTML {
 // spectrumChart shows how long the slowest part of all operations took: each step to the
 // right is ten times fewer of them.
 func spectrumChart(h *hdrhistogram.Histogram) template.HTML {
-	c := chart{title: "latency by percentile, ms (0, 90, 99, 99.9, ...)", logY: true, series: []line{{name: "latency"}}}
+	c := chart{title: "latency by percentile, ms", logY: true, percentiles: true, series: []line{{name: "latency"}}}
 	decades := math.Log10(float64(max(10, h.TotalCount())))
 	const steps = 200
 	for i := range steps + 1 {
@@ -113,10 +115,12 @@ func spectrumChart(h *hdrhistogram.Histogram) template.HTML {
 
 // chart is lines in one frame.
 type chart struct {
-	title  string
-	logY   bool
-	marks  []float64 // vertical lines
-	series []line
+	title string
+	logY  bool
+	// percentiles means that x is the number of nines of a percentile. Otherwise x is in seconds.
+	percentiles bool
+	marks       []float64 // vertical lines
+	series      []line
 }
 
 type line struct {
@@ -136,6 +140,7 @@ func (c *chart) mark(x float64) {
 const (
 	chartWidth, chartHeight = 860, 240
 	chartLeft, chartBottom  = 70, 24
+	chartRight              = 36 // room for half of the last label
 )
 
 var lineColors = []string{"#2563eb", "#d97706", "#dc2626"}
@@ -170,17 +175,16 @@ func (c *chart) bounds() (xMax, low, high float64) {
 
 func (c *chart) svg() template.HTML {
 	xMax, low, high := c.bounds()
-	x := func(v float64) float64 { return chartLeft + (chartWidth-chartLeft-10)*v/xMax }
+	x := func(v float64) float64 { return chartLeft + (chartWidth-chartLeft-chartRight)*v/xMax }
 	y := func(v float64) float64 { return 20 + (chartHeight-20-chartBottom)*(1-c.scaleY(v, low, high)) }
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg viewBox="0 0 %d %d" role="img" aria-label="%s">`, chartWidth, chartHeight, template.HTMLEscapeString(c.title))
 	fmt.Fprintf(&b, `<text x="%d" y="13" class="t">%s</text>`, chartLeft, template.HTMLEscapeString(c.title))
 	for _, tick := range c.ticks(low, high) {
-		fmt.Fprintf(&b, `<path d="M%d %.1fH%d" class="g"/><text x="%d" y="%.1f" class="y">%s</text>`, chartLeft, y(tick), chartWidth-10, chartLeft-6, y(tick)+4, figure(tick))
+		fmt.Fprintf(&b, `<path d="M%d %.1fH%d" class="g"/><text x="%d" y="%.1f" class="y">%s</text>`, chartLeft, y(tick), chartWidth-chartRight, chartLeft-6, y(tick)+4, tickText(tick))
 	}
-	for i := range 6 {
-		v := xMax * float64(i) / 5
-		fmt.Fprintf(&b, `<text x="%.1f" y="%d" class="x">%s</text>`, x(v), chartHeight-6, figure(math.Round(v*10)/10))
+	for v, label := range c.labels(xMax) {
+		fmt.Fprintf(&b, `<text x="%.1f" y="%d" class="x">%s</text>`, x(v), chartHeight-6, label)
 	}
 	for _, m := range c.marks {
 		fmt.Fprintf(&b, `<path d="M%.1f 20V%d" class="m"/>`, x(m), chartHeight-chartBottom)
@@ -197,15 +201,42 @@ func (c *chart) svg() template.HTML {
 	return template.HTML(b.String())
 }
 
+// labels yields the positions and texts of the labels on the x axis.
+func (c *chart) labels(xMax float64) iter.Seq2[float64, string] {
+	return func(yield func(float64, string) bool) {
+		if c.percentiles {
+			for nines := 0; float64(nines) <= xMax; nines++ {
+				if !yield(float64(nines), fmt.Sprintf("p%.*f", max(nines-2, 0), 100-100*math.Pow10(-nines))) {
+					return
+				}
+			}
+			return
+		}
+		for _, v := range evenTicks(xMax) {
+			if !yield(v, tickText(v)+" s") {
+				return
+			}
+		}
+	}
+}
+
+// tickText formats a round number without trailing zeros or rounding errors.
+func tickText(v float64) string { return strconv.FormatFloat(math.Round(v*1e9)/1e9, 'f', -1, 64) }
+
 // ticks are the heights of the horizontal lines.
 func (c *chart) ticks(low, high float64) []float64 {
-	var ts []float64
-	if c.logY {
-		for t := low; t <= high*1.0001; t *= 10 {
-			ts = append(ts, t)
-		}
-		return ts
+	if !c.logY {
+		return evenTicks(high)
 	}
+	var ts []float64
+	for t := low; t <= high*1.0001; t *= 10 {
+		ts = append(ts, t)
+	}
+	return ts
+}
+
+// evenTicks returns a few round numbers from 0 to high.
+func evenTicks(high float64) (ts []float64) {
 	step := math.Pow(10, math.Floor(math.Log10(high/2)))
 	for high/step > 6 {
 		step *= 2
@@ -218,19 +249,20 @@ func (c *chart) ticks(low, high float64) []float64 {
 
 var reportTemplate = template.Must(template.New("report").Parse(`{{define "row"}}<tr><td>{{.Kind}}<td>{{.Ops}}<td>{{printf "%.0f" .OpsPerSecond}}<td>{{.Errors}}<td>{{.Retries}}<td>{{.Aborts}}<td>{{if .Attempts}}{{printf "%.2f" .AttemptsPerTx}}{{else}}-{{end}}{{with .Latency}}<td>{{printf "%.3f" .MeanMS}}<td>{{printf "%.3f" .P50MS}}<td>{{printf "%.3f" .P95MS}}<td>{{printf "%.3f" .P99MS}}<td>{{printf "%.3f" .P999MS}}<td>{{printf "%.3f" .MaxMS}}{{end}}</tr>
 {{end}}<!DOCTYPE html>
-<html lang="en"><head><meta charset="utf-8"><title>{{.Title}}</title><style>
-body{font:14px system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em;color:#1f2937;background:#fff}
-table{border-collapse:collapse;margin:1em 0}td,th{padding:.2em .8em;text-align:right;border-bottom:1px solid #e5e7eb}
-td:first-child,th:first-child,.facts td{text-align:left}svg{width:100%;margin:.5em 0;font:11px system-ui,sans-serif}
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><title>{{.Title}}</title><style>
+body{font:14px system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em;overflow-wrap:anywhere;color:#1f2937;background:#fff}
+table{border-collapse:collapse;margin:1em 0}td,th{padding:.2em .5em;text-align:right;border-bottom:1px solid #e5e7eb}
+td:first-child,th:first-child,.facts td{text-align:left}svg{width:100%;min-width:640px;margin:.5em 0;font:11px system-ui,sans-serif}
+.wide{overflow-x:auto;white-space:nowrap}.wide table{width:100%}.facts td:first-child{min-width:6em}
 .g{stroke:#e5e7eb}.m{stroke:#9ca3af;stroke-dasharray:4}.y{text-anchor:end;fill:#6b7280}.x{text-anchor:middle;fill:#6b7280}.t{font-weight:600;fill:currentColor}
 .warn{background:#fef3c7;padding:.5em 1em;margin:.3em 0}.INVALID{color:#dc2626}.OK{color:#15803d}
 @media(prefers-color-scheme:dark){body{color:#e5e7eb;background:#111827}td,th{border-color:#374151}.g{stroke:#374151}.warn{background:#78350f}}
 </style></head><body>
 <h1>{{.Title}}: {{printf "%.0f" .Total.OpsPerSecond}} op/s <span class="{{.Verdict}}">{{.Verdict}}</span></h1>
 {{range .Warnings}}<p class="warn">{{.}}</p>{{end}}{{range .ViolationExamples}}<p class="warn">{{.}}</p>{{end}}
-<table><tr><th>operation<th>ops<th>op/s<th>errors<th>retries<th>aborts<th>attempts/tx<th>mean ms<th>p50<th>p95<th>p99<th>p99.9<th>max</tr>
-{{range .Operations}}{{template "row" .}}{{end}}{{range .Beside}}{{template "row" .}}{{end}}</table>
-{{range .Charts}}{{.}}{{end}}
+<div class="wide"><table><tr><th>operation<th>ops<th>op/s<th>errors<th>retries<th>aborts<th>attempts/tx<th>mean ms<th>p50<th>p95<th>p99<th>p99.9<th>max</tr>
+{{range .Operations}}{{template "row" .}}{{end}}{{range .Beside}}{{template "row" .}}{{end}}</table></div>
+{{range .Charts}}<div class="wide">{{.}}</div>{{end}}
 {{if .Errors}}<h2>Errors</h2><table>{{range .Errors}}<tr><td>{{.Operation}}<td>{{.Kind}}<td>{{.Count}}</tr>{{end}}</table>{{end}}
 <h2>How it was made</h2><table class="facts">{{range .Facts}}<tr><td>{{index . 0}}<td>{{index . 1}}</tr>{{end}}</table>
 </body></html>

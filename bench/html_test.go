@@ -43,6 +43,11 @@ func TestHTML(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, label := range []string{">p0<", ">p90<", ">p99<", ">p99.9<", ">2 s<"} {
+		if !strings.Contains(string(b), label) {
+			t.Errorf("no axis has the label %s", label)
+		}
+	}
 	if page := string(b); strings.Count(page, "<svg") != 3 || strings.Count(page, "<polyline") != 5 || !strings.Contains(page, "&lt;script&gt;") {
 		t.Errorf("%d charts with %d lines, want 3 with 5", strings.Count(page, "<svg"), strings.Count(page, "<polyline"))
 	}

@@ -29,8 +29,8 @@ func ReadWorkload(r io.Reader) (o Options, unused []string, err error) {
 	if err != nil {
 		return o, nil, err
 	}
-	if class := p.text("workload", "CoreWorkload"); !strings.HasSuffix(class, "CoreWorkload") {
-		return o, nil, kv.Errorf(kv.Invalid, "workload=%q: only CoreWorkload is supported", class)
+	if class := p.text("workload", "CoreWorkload"); !strings.HasSuffix(class, "CoreWorkload") && class != "core" {
+		return o, nil, kv.Errorf(kv.Invalid, "workload=%q: only CoreWorkload is supported, which go-ycsb calls core", class)
 	}
 	o = Options{
 		Workload: WorkloadCustom, Mix: p.mix(), Ordered: p.choice("insertorder", "hashed", "ordered") == "ordered",

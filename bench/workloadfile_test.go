@@ -27,6 +27,9 @@ func TestWorkloadFile(t *testing.T) {
 			t.Errorf("%s, %d of kind %s, %+v", r.Verdict, r.Operations[0].Ops, r.Operations[0].Kind, r.Total)
 		}
 	})
+	if _, _, err := ReadWorkload(strings.NewReader("workload=core\nrecordcount=1000\n")); err != nil {
+		t.Errorf("go-ycsb's name of the workload: %v", err)
+	}
 	for text, want := range map[string]string{
 		"readproportion=0,5": "readproportion", "recordcount=1e3": "recordcount", "\n{}": "line 2", "": "not a workload file",
 		"workload=x.TimeSeriesWorkload": "only CoreWorkload", "requestdistribution=normal": "uniform or", "fieldlengthdistribution=zipfian": "constant",
