@@ -1,6 +1,12 @@
 package router
 
 import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -8,13 +14,28 @@ import (
 // A node whose TLS settings do not match the client's is treated as unavailable, because other
 // nodes may still work. If most nodes mismatch and none responds, however, the client or the whole
 // cluster is misconfigured. The call then fails immediately, since waiting for the deadline would
-// hide the cause.
+// hide the cause. The same holds for an address that serves etcd's API instead of kvd's.
 
 // mismatchMark is the What field of the error for a node with mismatched TLS settings.
 const mismatchMark = "tls"
 
 func mismatchError(message string) *kv.Error {
 	return &kv.Error{Kind: kv.Unavailable, What: mismatchMark, Message: message}
+}
+
+// etcdPortMark is the What field of the error for an address that serves etcd's API.
+const etcdPortMark = "etcd port"
+
+func etcdPortError(address string) *kv.Error {
+	return &kv.Error{Kind: kv.Unavailable, What: etcdPortMark, Message: address + " is an etcd port: use etcdctl or an etcd client there, " +
+		"or connect to the address in the node's --listen, which is " + kv.AddressDefault + " by default"}
+}
+
+// servesEtcd reports whether the address implements a harmless method of etcd's API. A denial
+// counts, because it shows that the method exists.
+func (l *link) servesEtcd(ctx context.Context) bool {
+	err := l.conn.Invoke(ctx, "/etcdserverpb.Cluster/MemberList", &emptypb.Empty{}, &emptypb.Empty{})
+	return status.Code(err) != codes.Unimplemented && status.Code(err) != codes.Unavailable && ctx.Err() == nil
 }
 
 // whyNotConnected returns the error for a link whose gRPC connection is not ready.
@@ -34,14 +55,14 @@ func markEncryptedOnly(address string, e *kv.Error) *kv.Error {
 	return e
 }
 
-// mismatches counts the TLS mismatches in one pass over all nodes.
+// mismatches counts the TLS mismatches and etcd ports in one pass over all nodes.
 type mismatches struct {
 	asked, found int
 	last         *kv.Error
 }
 
 func (m *mismatches) note(e *kv.Error) {
-	if m.asked++; e.What == mismatchMark {
+	if m.asked++; e.What == mismatchMark || e.What == etcdPortMark {
 		m.found++
 		m.last = e
 	}
@@ -51,6 +72,9 @@ func (m *mismatches) note(e *kv.Error) {
 func (m *mismatches) final() *kv.Error {
 	if 2*m.found <= m.asked {
 		return nil
+	}
+	if m.last.What == etcdPortMark {
+		return kv.Errorf(kv.Invalid, "%s", m.last.Message)
 	}
 	return kv.Errorf(kv.Denied, "%s", m.last.Message)
 }

@@ -7,7 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -179,6 +181,9 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 	a, err := wire.CallAdmin(ctx, l.admin, q)
 	if err == nil {
 		return a, nil
+	}
+	if q.Topology != nil && status.Code(err) == codes.Unimplemented && l.servesEtcd(ctx) {
+		return nil, etcdPortError(address)
 	}
 	e := wire.FromStatus(err)
 	if e.Kind == kv.Unavailable && !wire.Answered(err) {
