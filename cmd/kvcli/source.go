@@ -31,9 +31,9 @@ type sourceFlags struct {
 }
 
 // csvFlags lists the flags that apply only to --csv.
-var csvFlags = []string{"separator", "key-column", "value-column", "header", "no-header", "skip-lines", "cells"}
+var csvFlags = []string{"separator", "key-column", "value-column", "whole-row", "header", "no-header", "skip-lines", "cells"}
 
-var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd}
+var dialects = []string{transfer.DialectPlain, transfer.DialectConsul, transfer.DialectEtcd, transfer.DialectMap}
 
 var separators = map[string]byte{"": 0, "comma": ',', ",": ',', "semicolon": ';', ";": ';', "tab": '\t', "\t": '\t', `\t`: '\t', "bar": '|', "|": '|'}
 
@@ -41,13 +41,16 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&s.dir, "from-dir", "", "`DIR` read all files under this directory; each file's relative path is a key and its contents are the value")
 	f.StringVar(&s.jsonl, "jsonl", "", "`FILE` read JSON lines of the form {\"key\": ..., \"value\": ...}, as written by export, from this file (- for standard input)")
-	f.StringVar(&s.json, "json", "", "`FILE` read a JSON array of key-value objects, as printed by scan -o json, from this file")
-	f.StringVar(&s.objects.Dialect, "dialect", "", "JSON dialect: plain, consul (base64 values) or etcd (base64 keys and values) (default: detected from the fields)")
+	f.StringVar(&s.json, "json", "", "`FILE` read JSON from this file: an array of key-value objects or of records, or one object that maps keys to values")
+	f.StringVar(&s.objects.Dialect, "dialect", "", "JSON dialect: plain, consul (base64 values), etcd (base64 keys and values) or map (field names are keys) (default: detected from the fields)")
+	f.StringVar(&s.objects.KeyField, "key-field", "", "`NAME` read JSON records whose key is in this field, such as id or user.email; the whole record is the value")
+	f.StringVar(&s.objects.ValueField, "value-field", "", "`NAME` with --key-field, store only this field of each record")
 	f.StringVar(&s.csv, "csv", "", "`FILE` read a CSV table, such as one saved by a spreadsheet, from this file")
 	f.StringVar(&s.encoding, "encoding", "", "`NAME` text encoding of a file that has no byte order mark, such as utf-16le, latin-1 or windows-1252 (default utf-8)")
 	f.StringVar(&s.separator, "separator", "", "CSV separator: comma, semicolon, tab or bar (default: detected from the first rows)")
 	f.StringVar(&s.table.Key, "key-column", "", "`COLUMN` CSV column of the keys, by name or by number starting at 1 (default: the column named key, or the first of two)")
 	f.StringVar(&s.table.Value, "value-column", "", "`COLUMN` CSV column of the values, by name or by number starting at 1 (default: the column named value, or the second of two)")
+	f.BoolVar(&s.table.WholeRow, "whole-row", false, "store each CSV row as a JSON object whose fields are named by the header")
 	f.BoolVar(&s.table.Header, "header", false, "treat the first CSV row as column names")
 	f.BoolVar(&s.table.NoHeader, "no-header", false, "treat the first CSV row as data")
 	f.IntVar(&s.table.SkipLines, "skip-lines", 0, "`N` number of lines to skip at the start of the CSV file")
@@ -81,7 +84,13 @@ func (s *sourceFlags) check(f *pflag.FlagSet) error {
 	case s.objects.Dialect != "" && s.json+s.jsonl == "":
 		return usage("--dialect requires --json or --jsonl")
 	case s.objects.Dialect != "" && !slices.Contains(dialects, s.objects.Dialect):
-		return usage("--dialect %q: must be plain, consul or etcd", s.objects.Dialect)
+		return usage("--dialect %q: must be plain, consul, etcd or map", s.objects.Dialect)
+	case s.objects.KeyField != "" && (s.json+s.jsonl == "" || s.objects.Dialect != ""):
+		return usage("--key-field requires --json or --jsonl, and no --dialect; for CSV, use --key-column")
+	case s.objects.ValueField != "" && s.objects.KeyField == "":
+		return usage("--value-field requires --key-field")
+	case s.table.WholeRow && (s.table.Value != "" || s.table.Cells == transfer.CellsWords):
+		return usage("--whole-row stores all cells as text: omit --value-column and --cells words")
 	case !known:
 		return usage("--separator %q: must be comma, semicolon, tab or bar", s.separator)
 	case s.table.Header && s.table.NoHeader:
@@ -118,6 +127,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 		return nil, nil, err
 	}
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
+	s.objects.KeyField, s.objects.ValueField = c.text(s.objects.KeyField), c.text(s.objects.ValueField)
 	read := func() items { return s.read(in, encoding, prefix) }
 	if s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
 		if err := validateInput(cmd.Context(), in, read); err != nil {

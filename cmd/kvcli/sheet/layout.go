@@ -16,6 +16,9 @@ type Options struct {
 	Key, Value       string
 	Header, NoHeader bool // whether the first row does or does not name the columns
 	SkipLines        int
+	// WholeRow makes the value a JSON object with all cells of the row, named by the header. With
+	// NoHeader, it is an array.
+	WholeRow bool
 }
 
 // layout describes where a file's keys and values are.
@@ -25,11 +28,17 @@ type layout struct {
 	key, value int
 	width      int // cells beyond this width must be empty
 	notes      []string
+	wholeRow   bool     // value is the last column, and the whole row is stored
+	fields     []string // the JSON names of the columns if wholeRow is set and there is a header
 }
 
 // names returns the column names that identify the header row.
 func (o Options) names() (all []string) {
-	for _, c := range []string{cmp.Or(o.Key, "key"), cmp.Or(o.Value, "value")} {
+	columns := []string{cmp.Or(o.Key, "key"), cmp.Or(o.Value, "value")}
+	if o.WholeRow {
+		columns = columns[:1]
+	}
+	for _, c := range columns {
 		if _, err := strconv.Atoi(c); err != nil {
 			all = append(all, c)
 		}
@@ -57,7 +66,7 @@ func (o Options) find(h head) (layout, error) {
 	switch {
 	case err != nil || len(s.rows) == 0:
 		return layout{dialect: s.dialect, value: 1, width: 2}, err
-	case o.Header:
+	case o.Header, o.WholeRow && !o.NoHeader:
 		return o.withHeader(s, s.first())
 	}
 	return o.withoutHeader(s)
@@ -118,7 +127,7 @@ func (o Options) withHeader(s sample, at int) (layout, error) {
 func (o Options) withoutHeader(s sample) (layout, error) {
 	first := s.rows[0]
 	l := layout{dialect: s.dialect, width: 2}
-	if o.Key != "" || o.Value != "" {
+	if o.Key != "" || o.Value != "" || o.WholeRow {
 		l.width = len(first.cells)
 	}
 	if err := o.columns(&l, s.rows[s.first()]); err != nil || o.NoHeader {
@@ -136,13 +145,16 @@ func (o Options) columns(l *layout, first row) (err error) {
 	if l.key, err = l.column("key", o.Key, first); err != nil {
 		return err
 	}
+	if o.WholeRow {
+		return l.selectWholeRow(first)
+	}
 	if l.value, err = l.column("value", o.Value, first); err != nil {
 		return err
 	}
 	switch {
 	case l.key >= 0 && l.value >= 0:
 	case max(first.width, l.key+1, l.value+1) > 2:
-		return refuse(first.line, "there are %d columns (%s): select two by name or number with --key-column and --value-column", first.width, first)
+		return refuse(first.line, "there are %d columns (%s): select two by name or number with --key-column and --value-column, or store all with --key-column and --whole-row", first.width, first)
 	case l.key == 1 || l.value == 0:
 		l.key, l.value = 1, 0
 	default:

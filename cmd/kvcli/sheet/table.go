@@ -72,7 +72,9 @@ func (t *Table) Next() (p Pair, err error) {
 		return p, refuse(r.line, "the row (%s) has no column %d: a cell with a line break must be quoted; use --skip-lines to skip a title", r, max(t.key, t.value)+1)
 	}
 	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool { return strings.TrimPrefix(a, "\ufeff") == b })
-	if p.Key, err = t.data(t.key); err == nil {
+	if p.Key, err = t.data(t.key); err == nil && t.wholeRow {
+		p.Value, err = t.rowAsJSON()
+	} else if err == nil {
 		p.Value, err = t.data(t.value)
 	}
 	if err != nil {

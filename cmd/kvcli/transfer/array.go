@@ -17,11 +17,42 @@ func Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 }
 
 // Objects returns the same kind of pairs as Lines, but ignores line breaks. The objects may be in
-// arrays, follow one another, or be in the "kvs" field of an etcd response.
+// arrays, follow one another, or be in the "kvs" field of an etcd response. A single object
+// without a field named key or value is read as a map.
 func (o JSONOptions) Objects(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		s := objectSplitter{in: in, line: 1}
-		o.items(prefix, s.next, yield)
+		if o.Dialect == DialectMap {
+			o.items(prefix, (&memberSplitter{objectSplitter: s}).next, yield)
+			return
+		}
+		object, line, err := s.next()
+		if err == nil && o.Dialect+o.KeyField == "" && !s.inArray && s.atEnd() && isMap(object) {
+			if o.Note != nil {
+				o.Note("the file is one object, so its field names are the keys (--key-field reads it as a record)")
+			}
+			JSONOptions{Dialect: DialectMap}.items(prefix, membersOf(object, line).next, yield)
+			return
+		}
+		first := true
+		o.items(prefix, func() ([]byte, int, error) {
+			if first {
+				first = false
+				return object, line, err
+			}
+			return s.next()
+		}, yield)
+	}
+}
+
+// atEnd skips white space, and reports whether the input ends there.
+func (s *objectSplitter) atEnd() bool {
+	for {
+		b, err := s.in.Peek(1) // the next read repeats any error
+		if err != nil || strings.IndexByte(" \t\r\n", b[0]) < 0 {
+			return err == io.EOF
+		}
+		_, _ = s.readByte()
 	}
 }
 
@@ -75,7 +106,7 @@ func (s *objectSplitter) seek() error {
 
 // read reads the rest of an object. It stops early at the start of the keys in an etcd response.
 func (s *objectSplitter) read() (complete bool, err error) {
-	inString, escaped := false, false
+	var text stringTracker
 	for depth := 1; depth > 0; {
 		b, err := s.readByte()
 		switch {
@@ -84,13 +115,8 @@ func (s *objectSplitter) read() (complete bool, err error) {
 		case err != nil:
 			return false, err
 		case len(s.object) >= LineBytesMax:
-			return false, errLongLine
-		case escaped:
-			escaped = false
-		case b == '"':
-			inString = !inString
-		case inString:
-			escaped = b == '\\'
+			return false, fmt.Errorf("%w: if it is a map whose field names are the keys, pass --dialect map", errLongLine)
+		case text.contains(b):
 		case b == '[' && depth == 1 && !s.inArray && s.enterResponse():
 			return false, nil
 		case b == '{':

@@ -65,6 +65,8 @@ func (o *CSVOptions) item(t *sheet.Table, p sheet.Pair, prefix []byte) (_ Item, 
 	case len(p.Key) == 0:
 		// Skip the row even if prefix would make its key non-empty.
 		return Item{Key: p.Key, Skip: fmt.Sprintf("line %d has no key", p.Line)}, nil
+	case o.WholeRow:
+		return pairItem(prefix, p.Key, p.Value, time.Time{}), nil
 	case o.Cells == CellsWords:
 		if p.Key, err = literal.Parse(string(p.Key)); err == nil {
 			p.Value, err = literal.Parse(string(p.Value))

@@ -15,10 +15,16 @@ const (
 	DialectEtcd   = "etcd"   // etcdctl get -w json: keys and values are base64
 )
 
+// DialectMap is an object whose field names are the keys: {"KEY": VALUE, ...}.
+const DialectMap = "map"
+
 // JSONOptions configures how JSON is read.
 type JSONOptions struct {
 	Dialect string            // if empty, detected from each object's fields
 	Note    func(note string) // called once per assumption or loss of data; may be nil
+	// KeyField, if set, makes each object a record that has its key in this field. The value is
+	// ValueField, or else the whole record. Both may be paths such as address.city.
+	KeyField, ValueField string
 }
 
 // fields is a JSON object. It is a map so that names match exactly; a struct would accept "Value"
@@ -105,7 +111,18 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(text, &f); err != nil {
-		return nil, errNoPair(err)
+		if d.KeyField == "" && d.Dialect != DialectMap {
+			err = errNoPair(err)
+		}
+		return nil, err
+	}
+	switch {
+	case d.KeyField != "":
+		item, err := d.recordItem(f, text)
+		return []Item{item}, err
+	case d.Dialect == DialectMap:
+		item, err := d.memberItem(f)
+		return []Item{item}, err
 	}
 	// The keys of this etcd response were already returned one by one, or it has none.
 	if f.isEtcdResponse() && f["kvs"] == nil {

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
-	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -95,14 +94,16 @@ func readFile(path string) ([]byte, error) {
 const LineBytesMax = 6*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
 // plainItem converts an object in DialectPlain to an item.
-func (f fields) plainItem(prefix []byte) (_ Item, err error) {
-	var key, value *output.Bytes
-	var expires time.Time
-	if f["key"] != nil {
-		err = json.Unmarshal(f["key"], &key)
+func (f fields) plainItem(prefix []byte) (Item, error) {
+	if f.at("key") == nil || f.at("value") == nil {
+		return Item{}, fmt.Errorf(`a pair must have both "key" and "value", but this object has the fields %v: `+
+			`pass --key-field NAME if it is a record, or --dialect map if its field names are the keys`, f)
 	}
-	if err == nil && f["value"] != nil {
-		err = json.Unmarshal(f["value"], &value)
+	var value []byte
+	var expires time.Time
+	key, err := keyOf(f["key"])
+	if err == nil {
+		value, err = valueOf(f["value"])
 	}
 	if err == nil && f[expiresField] != nil {
 		err = json.Unmarshal(f[expiresField], &expires)
@@ -110,10 +111,7 @@ func (f fields) plainItem(prefix []byte) (_ Item, err error) {
 	if err != nil {
 		return Item{}, errNoPair(err)
 	}
-	if key == nil || value == nil {
-		return Item{}, errors.New(`a line must have both "key" and "value"`)
-	}
-	return pairItem(prefix, *key, *value, expires), nil
+	return pairItem(prefix, key, value, expires), nil
 }
 
 func errNoPair(cause error) error {
@@ -127,11 +125,11 @@ func Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 
 // Lines returns the items in JSON lines of the form {"key": ..., "value": ...}, with bytes encoded
 // as in package output. It ignores other fields, so it can read the output of scan and export.
-// Input that begins as an array or an etcd response is passed to Objects.
+// Input that begins as an array or an etcd response, and a map, are passed to Objects.
 func (o JSONOptions) Lines(in *bufio.Reader, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		const etcdStart = `{"header":{`
-		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart { // the next read repeats any error
+		if first, _ := in.Peek(len(etcdStart)); bytes.HasPrefix(first, []byte("[")) || string(first) == etcdStart || o.Dialect == DialectMap { // the next read repeats any error
 			o.Objects(in, prefix)(yield)
 			return
 		}

@@ -314,7 +314,7 @@ func TestLines(t *testing.T) {
 	for bad, want := range map[string]string{
 		`{"key":"a"}`: "line 1",
 		"{\"key\":\"a\",\"value\":\"\"}\nrubbish": "line 2",
-		`{"key":1,"value":"x"}`:                   "must be a string",
+		`{"key":[],"value":"x"}`:                  "must be a string",
 		`{"key":{"b64":"!"},"value":"x"}`:         "must be a string",
 	} {
 		var failed error
