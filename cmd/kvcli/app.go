@@ -163,7 +163,7 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	var e *kv.Error
 	switch known := errors.As(err, &e); {
 	case !known && !c.started:
-		return usage("%v; run kvcli --help to list the commands", err)
+		return explainUsage(ran.Root(), err)
 	case known && e.Kind == kv.Invalid && !c.started && !ran.HasParent(): // omit the root command's name, as the caller adds "kvcli:"
 		return usage("%s; usage: %s", e.Message, ran.UseLine())
 	case known && e.Kind == kv.Invalid && !c.started:

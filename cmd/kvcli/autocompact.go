@@ -3,10 +3,10 @@ package main
 import (
 	"context"
 	"strconv"
-	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,7 +18,7 @@ func parseAutoCompaction(s string) (keep kv.AutoCompaction, _ error) {
 	}
 	if n, err := strconv.ParseInt(s, 10, 64); err == nil {
 		keep.Revisions = n
-	} else if d, err := time.ParseDuration(s); err == nil {
+	} else if d, err := units.ParseDuration(s); err == nil {
 		keep.Age = d
 	}
 	if keep.Off() || keep.Check() != nil {

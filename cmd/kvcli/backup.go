@@ -132,7 +132,7 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 			{Name: "keyspaces", Value: s.Keyspaces},
 			{Name: "files", Value: s.Files},
 			{Name: "keys", Value: s.Keys},
-			{Name: "bytes", Value: s.Bytes},
+			{Name: "bytes", Value: output.Size(s.Bytes)},
 			{Name: "seconds", Value: time.Since(began).Seconds()},
 		}, "timestamp")
 	}

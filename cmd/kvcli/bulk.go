@@ -129,7 +129,7 @@ func summaryRecord(s transfer.Summary, verb string) output.Record {
 	}
 	r := output.Record{
 		{Name: verb, Value: s.Keys},
-		{Name: "bytes", Value: s.Bytes},
+		{Name: "bytes", Value: output.Size(s.Bytes)},
 		{Name: "skipped", Value: s.Skipped},
 		{Name: "retries", Value: s.Retries},
 		{Name: "seconds", Value: seconds},
@@ -234,7 +234,7 @@ func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, t
 	sum, err := transfer.ExportTree(dir, touched)
 	c.note = plural(sum.Keys, "key")
 	if printErr := c.one(output.Record{
-		{Name: "exported", Value: sum.Keys}, {Name: "bytes", Value: sum.Bytes}, {Name: "seconds", Value: sum.Elapsed.Seconds()},
+		{Name: "exported", Value: sum.Keys}, {Name: "bytes", Value: output.Size(sum.Bytes)}, {Name: "seconds", Value: sum.Elapsed.Seconds()},
 	}, ""); err == nil {
 		err = printErr
 	}

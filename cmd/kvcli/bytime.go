@@ -18,6 +18,9 @@ const timeCheckMax = 2 * time.Second
 func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duration) {
 	from, err := time.Parse(time.RFC3339Nano, at)
 	to := from
+	if relative, ok := parseAgo(at); ok {
+		ago = relative
+	}
 	if ago > 0 {
 		to = time.Now()
 		from = to.Add(-ago)

@@ -171,7 +171,7 @@ func lastHeard(d time.Duration) *time.Duration {
 func nodeRecord(n kv.NodeReport) output.Record {
 	var free, total, cpu any
 	if n.Disk.Total > 0 && n.Liveness == kv.NodeLive {
-		free, total, cpu = n.Disk.Free, n.Disk.Total, n.CPU/10
+		free, total, cpu = output.Size(n.Disk.Free), output.Size(n.Disk.Total), n.CPU/10
 	}
 	return output.Record{
 		{Name: "id", Value: uint64(n.Info.ID)},
@@ -180,7 +180,7 @@ func nodeRecord(n kv.NodeReport) output.Record {
 		{Name: "last_heard", Value: lastHeard(n.LastHeard)},
 		{Name: "leaders", Value: n.Leaders},
 		{Name: "replicas", Value: n.Replicas},
-		{Name: "bytes", Value: n.Bytes},
+		{Name: "bytes", Value: output.Size(n.Bytes)},
 		{Name: "core", Value: n.Info.Core},
 		{Name: "replaced", Value: n.Info.Replaced && n.Liveness != kv.NodeRemoved},
 		{Name: "locality", Value: n.Info.Locality},

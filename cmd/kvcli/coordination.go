@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -46,7 +47,7 @@ func newLeaseGrant(c *invocation) *cobra.Command {
 		Short: "Create a lease that expires after TTL (such as 60s) unless it is kept alive",
 		Args:  exactly("TTL"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ttl, err := time.ParseDuration(args[0])
+			ttl, err := units.ParseDuration(args[0])
 			if err != nil || ttl <= 0 {
 				return usage("%q is not a valid lease TTL: use a positive duration such as 60s", args[0])
 			}

@@ -91,7 +91,7 @@ func newPut(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 24h, unless it is written again")
+	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 7d, unless it is written again")
 	return cmd
 }
 
@@ -102,7 +102,7 @@ type boundFlags struct {
 }
 
 func (b *boundFlags) add(f *pflag.FlagSet) {
-	f.StringVar(&b.at, "at", "", "`T` read the state at this version or RFC 3339 time")
+	f.StringVar(&b.at, "at", "", "`T` read the state at this version, at this RFC 3339 time, or this long ago, as in -10s")
 	f.DurationVar(&b.staleBy, "stale-by", 0, "read the state as of exactly this long ago")
 	f.DurationVar(&b.maxStale, "max-stale", 0, "read a state that is at most this old")
 }
@@ -121,7 +121,9 @@ func (b *boundFlags) bound() (store.Bound, error) {
 		return store.Bound{}, usage("cannot read a state in the future: --stale-by and --max-stale must not be negative")
 	}
 	bound := store.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale}
-	if b.at != "" {
+	if ago, ok := parseAgo(b.at); ok {
+		bound.StaleBy = ago
+	} else if b.at != "" {
 		var err error
 		if bound.At, err = parseTimestamp(b.at); err != nil {
 			return store.Bound{}, err
@@ -130,7 +132,8 @@ func (b *boundFlags) bound() (store.Bound, error) {
 	return bound, nil
 }
 
-// parseTimestamp parses a version in the form that kvcli prints, or an RFC 3339 time.
+// parseTimestamp parses a version in the form that kvcli prints, an RFC 3339 time, or a time
+// relative to this machine's clock, such as -10s.
 func parseTimestamp(s string) (kv.Timestamp, error) {
 	digits := s
 	for i, r := range s {
@@ -145,7 +148,10 @@ func parseTimestamp(s string) (kv.Timestamp, error) {
 	if t, err := time.Parse(time.RFC3339Nano, s); err == nil && t.UnixMilli() > 0 {
 		return kv.MakeTimestamp(t.UnixMilli(), 0), nil
 	}
-	return 0, usage("%q is not a version: use a version number that kvcli printed, or a time such as 2026-11-24T10:00:00Z", s)
+	if ago, ok := parseAgo(s); ok {
+		return kv.MakeTimestamp(max(time.Now().Add(-ago).UnixMilli(), 1), 0), nil
+	}
+	return 0, usage("%q is not a version: use a version number that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10s", s)
 }
 
 func newCas(c *invocation) *cobra.Command {

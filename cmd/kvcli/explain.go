@@ -170,7 +170,7 @@ func requestRecord(r *store.Request, attempt int, start time.Duration, nodes map
 		{Name: "draw", Value: taken(r, r.Spent.Draw)},
 		{Name: "consensus", Value: taken(r, r.Spent.Consensus)},
 		{Name: "storage", Value: taken(r, r.Spent.Storage)},
-		{Name: "bytes", Value: r.Bytes},
+		{Name: "bytes", Value: output.Size(r.Bytes)},
 		{Name: "timestamp", Value: timestamp},
 		{Name: "result", Value: result},
 		{Name: "error", Value: message},

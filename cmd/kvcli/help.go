@@ -14,7 +14,7 @@ import (
 var examples = map[string][]string{
 	"":                {"kvcli put greeting hello", "kvcli --target db1:7411,db2:7411 status", "kvcli help formats"},
 	"put":             {"kvcli put temperature -5", "kvcli put logo @logo.png", "kvcli put session/7 alice --ttl 30m", `kvcli put --literal -- "$key" "$value"`},
-	"get":             {"kvcli get greeting -o raw", "kvcli get alice bob --stale-by 5s", "kvcli get logo --out logo.png"},
+	"get":             {"kvcli get greeting -o raw", "kvcli get alice bob --at -10s", "kvcli get logo --out logo.png"},
 	"del":             {"kvcli del alice bob", "kvcli del --prefix session/ --dry-run", "kvcli del --from log/2025 --to log/2026"},
 	"cas":             {"kvcli cas owner --expect-absent alice", "kvcli cas owner --expect-value alice bob"},
 	"add":             {"kvcli add visits 1", "kvcli add stock -3"},
@@ -64,7 +64,7 @@ var examples = map[string][]string{
 	"operators":     {"kvcli operators"},
 	"events":        {"kvcli events --limit 20", "kvcli events -f"},
 	"move-leader":   {"kvcli move-leader 2 3"},
-	"import":        {"kvcli import --jsonl users.jsonl", "kvcli import --csv staff.csv --key-column id --value-column email --encoding windows-1252", "kvcli import --from-dir site --prefix www/ --strict"},
+	"import":        {"kvcli import --jsonl users.jsonl", "kvcli import --json users.json --key-field id --prefix user/", "kvcli import --csv staff.csv --key-column id --whole-row", "kvcli import --csv staff.csv --key-column id --value-column email --encoding windows-1252", "kvcli import --from-dir site --prefix www/ --strict"},
 	"verify":        {"kvcli verify --jsonl users.jsonl"},
 	"export":        {"kvcli export > all.jsonl", "kvcli export user/ --csv > users.csv", "kvcli export www/ --to-dir site"},
 	"backup":        {"kvcli backup sunday", "kvcli backup monday --since sunday", "kvcli backup before --at 2026-11-24T10:00:00Z"},

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -85,7 +86,7 @@ func parseRetention(s string) (time.Duration, error) {
 	if s == defaultRetention {
 		return 0, nil
 	}
-	d, err := time.ParseDuration(s)
+	d, err := units.ParseDuration(s)
 	if err != nil {
 		return 0, usage("--retention %q: must be a duration, such as 10m or 24h, or %s", s, defaultRetention)
 	}
@@ -175,9 +176,9 @@ func parseQuota(s string) (int64, error) {
 	if s == noQuota {
 		return 0, nil
 	}
-	n, err := kv.ParseBytes(s)
+	n, err := units.ParseBytes(s)
 	if err != nil || n == 0 {
-		return 0, usage("--quota %q: must be a positive whole number of bytes, such as 500MiB or 10GiB, or %s", s, noQuota)
+		return 0, usage("--quota %q: must be a positive size, such as 500MiB or 10GB, or %s", s, noQuota)
 	}
 	return n, nil
 }
@@ -187,7 +188,7 @@ func quotaFields(q kv.Quota) output.Record {
 	if q.BytesMax == 0 {
 		return output.Record{{Name: "quota"}, {Name: "used"}}
 	}
-	return output.Record{{Name: "quota", Value: q.BytesMax}, {Name: "used", Value: q.Bytes}}
+	return output.Record{{Name: "quota", Value: output.Size(q.BytesMax)}, {Name: "used", Value: output.Size(q.Bytes)}}
 }
 
 // quotasByKeyspace returns each keyspace's quota. It returns nil if the user is not an admin or the

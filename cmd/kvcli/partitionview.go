@@ -90,7 +90,7 @@ func (v *partitionView) row(f output.Format, plain, detail output.Record) output
 func detailRecord(t *kv.Topology, d *kv.PartitionDetail) output.Record {
 	var requests, written, skew, key, trouble, reason any
 	if d != nil {
-		requests, written, skew, trouble, reason = d.Requests, d.Written, d.Skew.String(), d.Trouble, d.Reason
+		requests, written, skew, trouble, reason = d.Requests, output.Size(d.Written), d.Skew.String(), d.Trouble, d.Reason
 		if len(d.SkewKey) > 0 {
 			_, user, _ := userSpan(t, kv.Span{Start: d.SkewKey})
 			key = output.Bytes(user)

@@ -37,12 +37,13 @@ const (
 // newRoot builds the command tree for one invocation.
 func newRoot(c *invocation) *cobra.Command {
 	root := &cobra.Command{
-		Use:               "kvcli",
-		Short:             "Command-line client for kvd",
-		Long:              rootLong,
-		SilenceUsage:      true,
-		SilenceErrors:     true,
-		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return c.start(cmd) },
+		Use:                "kvcli",
+		Short:              "Command-line client for kvd",
+		Long:               rootLong,
+		SilenceUsage:       true,
+		SilenceErrors:      true,
+		DisableSuggestions: true, // explainUsage adds them
+		PersistentPreRunE:  func(cmd *cobra.Command, _ []string) error { return c.start(cmd) },
 	}
 	f := root.PersistentFlags()
 	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster (env KVD_TARGET)")
@@ -71,6 +72,7 @@ func newRoot(c *invocation) *cobra.Command {
 	} else {
 		addGroup(root, "lines", "In a prompt or script:", newUse(c), newExit())
 	}
+	acceptDays(root)
 	return root
 }
 
@@ -127,9 +129,12 @@ func exactly(names ...string) cobra.PositionalArgs { return between(len(names), 
 
 // between returns a validator that accepts the named arguments and requires at least least of them.
 func between(least int, names ...string) cobra.PositionalArgs {
-	return func(_ *cobra.Command, args []string) error {
+	return func(cmd *cobra.Command, args []string) error {
 		if len(args) >= least && len(args) <= len(names) {
 			return nil
+		}
+		if len(names) == 0 && cmd.HasSubCommands() {
+			return usage("unknown command %q%s", args[0], suggestion(cmd, args[0]))
 		}
 		if len(names) == 0 {
 			return usage("expected no arguments, got %q", args)

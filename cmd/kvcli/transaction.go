@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/session"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/units"
 )
 
 const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, scan and count run in the
@@ -74,7 +74,7 @@ func parseBegin(args []string) (readOnly bool, b store.Bound, err error) {
 	case len(args) == 1:
 		return true, b, nil
 	}
-	if d, bad := time.ParseDuration(args[2]); bad == nil {
+	if d, bad := units.ParseDuration(args[2]); bad == nil {
 		if d > 0 {
 			return false, b, usage("%q: cannot read a state in the future; for a time in the past, write -%v", args[2], d)
 		}

@@ -161,16 +161,16 @@ func (p fileProvider) Read() (map[string]any, error) {
 func fromFile(path string) (map[string]any, error) {
 	k := koanf.New(".")
 	if err := k.Load(fileProvider(path), toml.Parser()); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the configuration file %s cannot be used: %v", path, err)
+		return nil, kv.Errorf(kv.Invalid, "the configuration file cannot be used: %s: %v", placeOfError(path, err), err)
 	}
 	values := map[string]any{}
 	for key, v := range k.Raw() {
 		if settingOf(key) == nil {
-			return nil, unknown(key, "the configuration file "+path)
+			return nil, unknown(key, "the configuration file "+placeOfKey(path, key))
 		}
 		text, err := asText(v)
 		if err != nil {
-			return nil, kv.Errorf(kv.Invalid, "%s in the configuration file %s: %v", key, path, err)
+			return nil, kv.Errorf(kv.Invalid, "%s in the configuration file %s: %v", key, placeOfKey(path, key), err)
 		}
 		values[key] = text
 	}
@@ -230,7 +230,7 @@ func (l *layers) build() (*config, error) {
 	for _, s := range settings {
 		if err := s.apply(c, l.merged.String(s.key)); err != nil {
 			e := kv.AsError(err)
-			return nil, kv.Errorf(e.Kind, "%s (from %s)", e.Message, l.source[s.key])
+			return nil, kv.Errorf(e.Kind, "%s (from %s)", e.Message, l.placeOf(s.key))
 		}
 	}
 	if c.host.Network.AdminListen == "none" {

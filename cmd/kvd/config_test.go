@@ -115,7 +115,7 @@ func TestBadSettingsAreNamed(t *testing.T) {
 		"no setting KVD_LISTN":     {environ: []string{"KVD_LISTN=x"}},
 		"configuration file":       {args: []string{"--config", "/no/such/file"}},
 		"cannot be used":           {file: "listen = \n"},
-		"like 64MiB (from flag)":   {args: []string{"--data", "d", "--cache-bytes", "big"}},
+		"or 64MiB (from flag)":     {args: []string{"--data", "d", "--cache-bytes", "big"}},
 		"out of range":             {args: []string{"--data", "d", "--cache-bytes", "9999999TiB"}},
 		"like 600ms":               {args: []string{"--data", "d", "--drain-timeout", "soon"}},
 		"positive number":          {environ: []string{"KVD_REQUESTS_MAX=-1"}},
@@ -140,7 +140,7 @@ func TestBadSettingsAreNamed(t *testing.T) {
 			_, err = l.build()
 		}
 		if says == "out of range" && err != nil {
-			says = "like 64MiB"
+			says = "or 64MiB"
 		}
 		if kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), says) {
 			t.Errorf("want a refusal that says %q, got %v", says, err)

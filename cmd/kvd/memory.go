@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -49,14 +50,14 @@ func (l *layers) applyMemoryLimit() error {
 			return err
 		}
 	}
-	limit, err := kv.ParseBytes(l.merged.String(memoryLimit))
+	limit, err := units.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil || limit == 0 {
 		return nil // an invalid limit is reported later, by layers.build
 	}
 	limit -= min(budgetMin, limit/2)
 	smaller := map[string]any{}
 	for key, part := range memoryShares {
-		usual, err := kv.ParseBytes(settingOf(key).def)
+		usual, err := units.ParseBytes(settingOf(key).def)
 		if err != nil {
 			return err
 		}

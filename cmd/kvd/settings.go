@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -131,9 +132,9 @@ func number(key string, def int64, help string, set func(*config, int64)) settin
 
 func size(key string, def int64, help string, set func(*config, int64)) setting {
 	return setting{key: key, def: kv.FormatBytes(def), example: "BYTES", help: help, apply: func(c *config, v string) error {
-		n, err := kv.ParseBytes(v)
+		n, err := units.ParseBytes(v)
 		if err != nil {
-			return invalidValue(key, v, "must be a number of bytes, optionally with KiB, MiB or GiB, like 64MiB")
+			return invalidValue(key, v, "must be a number of bytes, optionally with a unit, like 4GB or 64MiB")
 		}
 		set(c, n)
 		return nil
@@ -160,7 +161,7 @@ func duration(key, def, help string, set func(*config, time.Duration)) setting {
 		if v == "" {
 			return nil
 		}
-		d, err := time.ParseDuration(v)
+		d, err := units.ParseDuration(v)
 		if err != nil || d <= 0 {
 			return invalidValue(key, v, "must be a positive duration, like 600ms or 5m")
 		}

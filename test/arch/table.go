@@ -21,6 +21,7 @@ var floors = []struct {
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
 	{0, "internal/doclink", nil, false},
 	{0, "internal/durable", nil, false},
+	{0, "internal/units", nil, false},
 	{0, "internal/hostname", nil, false},
 	{0, "internal/job", nil, false},
 	{0, "internal/origin", []string{"kv"}, false},

@@ -13,6 +13,7 @@
 //	bytes       "text", or {"b64":"AP8="} if not UTF-8   a literal that is valid input
 //	timestamp   "469762048000000001" (exceeds 2^53)      the number; tables add its time
 //	duration    milliseconds, field name + "_ms"         1.5s; in CSV as in JSON
+//	size        bytes                                    bytes; 1.5GiB in a table on a terminal
 //	nested      an object or an array                    name.inner; arrays as a count or list
 //
 // Invariants:

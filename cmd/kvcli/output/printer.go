@@ -23,13 +23,17 @@ const (
 	Raw       Format = "raw"
 	Sheet     Format = "sheet"
 
-	rawShown Format = "raw on a terminal"
+	rawShown   Format = "raw on a terminal"
+	tableShown Format = "table on a terminal"
 )
 
 // OnTerminal returns the format to use instead of f when the output is a terminal.
 func (f Format) OnTerminal() Format {
-	if f == Raw {
+	switch f {
+	case Raw:
 		return rawShown
+	case Table:
+		return tableShown
 	}
 	return f
 }
@@ -57,6 +61,8 @@ func One(w io.Writer, f Format, r Record) error {
 	switch f {
 	case Table:
 		return oneTable(w, r.flat())
+	case tableShown:
+		return oneTable(w, r.flat().withUnits())
 	case JSON:
 		return writeJSON(w, r, true)
 	case JSONLines:
@@ -129,7 +135,7 @@ func NewList(w io.Writer, f Format) *List {
 	switch f {
 	case CSV:
 		l.csv = csv.NewWriter(l.w)
-	case Table:
+	case Table, tableShown:
 		l.table = &table{w: l.w}
 	}
 	return l
@@ -158,6 +164,8 @@ func (l *List) Row(r Record) error {
 		return l.sheetRow(r.flat())
 	case Raw, rawShown:
 		return l.rawRow(r.flat())
+	case tableShown:
+		return l.table.row(r.flat().withUnits())
 	}
 	return l.table.row(r.flat())
 }

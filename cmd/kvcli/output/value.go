@@ -46,8 +46,9 @@ func (b *Bytes) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// Field is a named value. Value is nil or a Bytes, string, bool, integer, float64, kv.Timestamp,
-// time.Duration, *time.Duration (nil if unknown), time.Time, Record, []Record, []string or []Bytes.
+// Field is a named value. Value is nil or a Bytes, Size, string, bool, integer, float64,
+// kv.Timestamp, time.Duration, *time.Duration (nil if unknown), time.Time, Record, []Record,
+// []string or []Bytes.
 type Field struct {
 	Name  string
 	Value any

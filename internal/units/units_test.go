@@ -1,0 +1,54 @@
+package units
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func TestDurations(t *testing.T) {
+	const day = 24 * time.Hour
+	for text, want := range map[string]time.Duration{"0": 0, "90s": 90 * time.Second, "1d": day, "1.5d": 36 * time.Hour, "2d12h30m": 60*time.Hour + 30*time.Minute, "-7d1h": -7*day - time.Hour} {
+		if got, err := ParseDuration(text); err != nil || got != want {
+			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "d", "10", "1h1d", "1d-1h", "1d1", "1day", "200000d"} {
+		if got, err := ParseDuration(text); err == nil {
+			t.Errorf("%q is %v", text, got)
+		}
+	}
+}
+
+func TestSizes(t *testing.T) {
+	for text, want := range map[string]int64{
+		"0": 0, "010": 10, "7B": 7, "4GB": 4e9, "4 gb": 4e9, "1kB": 1000, "4GiB": 4 << 30, "512Mi": 512 << 20, "1.5MiB": 3 << 19, "0.1KiB": 102, "2TB": 2e12,
+	} {
+		if got, err := ParseBytes(text); err != nil || got != want {
+			t.Errorf("%s is %d, %v; want %d", text, got, err, want)
+		}
+	}
+	for _, text := range []string{"", "GB", "-1", "1.5", "4G", "1e3", "1,5GB", "9999999TiB", "99999999999999999999"} {
+		if got, err := ParseBytes(text); err == nil {
+			t.Errorf("%q is %d", text, got)
+		}
+	}
+	for n, want := range map[int64]string{0: "0B", 1023: "1023B", 1024: "1KiB", 1<<20 - 1: "1MiB", 3 << 29: "1.5GiB", 4e9: "3.7GiB", 123456789: "118MiB", 1 << 55: "32768TiB"} {
+		if got := FormatBytes(n); got != want {
+			t.Errorf("%d is written as %s, want %s", n, got, want)
+		}
+	}
+}
+
+// FuzzSizes checks that the sizes which kvd prints keep their value.
+func FuzzSizes(f *testing.F) {
+	f.Add("3 GiB")
+	f.Fuzz(func(t *testing.T, text string) {
+		if n, err := ParseBytes(text); err == nil {
+			if again, err := ParseBytes(kv.FormatBytes(n)); err != nil || again != n {
+				t.Errorf("%q is %d, and then %d, %v", text, n, again, err)
+			}
+		}
+	})
+}
