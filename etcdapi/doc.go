@@ -1,4 +1,5 @@
-// Package etcdapi serves etcd's gRPC API, version 3, for one revisioned keyspace.
+// Package etcdapi serves etcd's API, version 3, for one revisioned keyspace: over gRPC, and as JSON
+// over HTTP (gateway.go).
 //
 //	etcd client ─► gRPC ─► validation ─► conversion to kv.Revised ─► Store ─► the keyspace's leader
 //

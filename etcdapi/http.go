@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"context"
 	"encoding/json"
 	"net"
 	"net/http"
@@ -53,14 +54,18 @@ func ProtocolsOf(server func() *Server) mux.Protocols {
 // httpTimeout bounds the reading of a request and the writing of a probe's response.
 const httpTimeout = 30 * time.Second
 
-func (s *Server) newHTTP() *mux.HTTPServer {
+// newHTTP returns the HTTP server. Its requests are canceled when ctx is done.
+func (s *Server) newHTTP(ctx context.Context, g *gateway) *mux.HTTPServer {
 	m := http.NewServeMux()
 	m.Handle("/", s.Monitoring())
+	m.Handle("/v3/", g)
+	m.Handle("/v3beta/", g)
 	m.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, version.Versions{Server: Version, Cluster: clusterVersion, Storage: clusterVersion})
 	})
 	return mux.NewHTTPServer(&http.Server{
 		Handler: m, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: httpTimeout, WriteTimeout: httpTimeout, IdleTimeout: time.Minute, MaxHeaderBytes: 16 << 10,
+		BaseContext: func(net.Listener) context.Context { return ctx },
 	})
 }
 

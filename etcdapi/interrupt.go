@@ -80,6 +80,12 @@ func (s *Server) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 			return err
 		})
 	})
+	return response, err
+}
+
+// unaryInPieces is unary for the gRPC server, which can send a response without copying its values.
+func (s *Server) unaryInPieces(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	response, err := s.unary(ctx, request, info, handle)
 	return inPieces(response), err
 }
 

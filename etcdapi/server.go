@@ -116,13 +116,14 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	o.setDefaults()
 	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
-	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unary), grpc.StreamInterceptor(s.stream))...)
+	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unaryInPieces), grpc.StreamInterceptor(s.stream))...)
 	s.newest.revision.Store(1) // the revision of an empty keyspace
 	s.newest.term.Store(1)
 	ctx, cancel := context.WithCancel(context.Background())
-	s.cancel, s.http, s.hub = cancel, s.newHTTP(), newHub(s, ctx)
+	gateway := newGateway(s)
+	s.cancel, s.http, s.hub = cancel, s.newHTTP(ctx, gateway), newHub(s, ctx)
 	s.draining, s.beginDrain = context.WithCancel(ctx)
-	services := s.options.admissionPort().Registrar(s.grpc)
+	services := gateway.registrar(gateway.port.Registrar(s.grpc))
 	pb.RegisterKVServer(services, &kvService{server: s})
 	pb.RegisterClusterServer(services, &clusterService{server: s})
 	pb.RegisterMaintenanceServer(services, &maintenanceService{server: s, snapshots: newSnapshots(s)})

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/etcdport"
+	"github.com/kvd-db/kvd/internal/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -12,9 +13,10 @@ import (
 // builds without it, internal/etcdport and etcdapi.
 func init() {
 	settings = append(settings,
-		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's gRPC API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
-		duration("etcd-progress-interval", "10m", "interval between progress notifications to idle etcd watchers that request them", setEtcdProgress))
-	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-progress-interval"}})
+		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
+		duration("etcd-progress-interval", "10m", "interval between progress notifications to idle etcd watchers that request them", setEtcdProgress),
+		list("etcd-allow-origin", "ORIGIN", "web origin, such as https://example.com, whose pages may call etcd's JSON gateway, or * for all; may be repeated", addEtcdOrigin))
+	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-progress-interval", "etcd-allow-origin"}})
 }
 
 // etcdKeyspaceDefault is served if --etcd-listen names no keyspace.
@@ -48,6 +50,18 @@ func setEtcdProgress(c *config, every time.Duration) {
 			l.options.ProgressInterval = every
 		}
 	}
+}
+
+func addEtcdOrigin(c *config, v string) error {
+	if err := origin.Validate(v); err != nil {
+		return err
+	}
+	for _, l := range c.listeners {
+		if l, ok := l.(*etcdListener); ok {
+			l.options.Origins = append(l.options.Origins, v)
+		}
+	}
+	return nil
 }
 
 func (l *etcdListener) check(c *config) error {

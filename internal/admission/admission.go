@@ -65,9 +65,7 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 		d.Methods = append(d.Methods, m)
 	}
 	for _, s := range desc.Streams {
-		if name := "/" + d.ServiceName + "/" + s.StreamName; !r.port.Exempt[name] {
-			s.Handler = r.port.stream(s.Handler, r.port.Pages[name])
-		}
+		s.Handler = r.port.Stream("/"+d.ServiceName+"/"+s.StreamName, s.Handler)
 		d.Streams = append(d.Streams, s)
 	}
 	r.next.RegisterService(&d, service)
@@ -121,20 +119,23 @@ const trackedBytesMin = 64 << 10
 
 // decode charges the memory budget for the request, waiting if necessary, and then reads it.
 func (c *call) decode(request any) error {
-	err := c.port.Receive(c.Context, request, func(bytes int) *kv.Error {
-		cost := memory.BodyCopies * int64(bytes)
-		if bytes <= memory.LongBodyBytes && (cost < callBytes/4 || c.Small.Grow(cost) == nil) {
-			return nil
-		}
-		return c.port.Queue(c.Context, bytes, func(ctx context.Context) *kv.Error {
-			c.Small.Release()
-			return c.WaitForBody(ctx, clientOf(ctx), cost)
-		})
-	})
+	err := c.port.Receive(c.Context, request, c.reserve)
 	if errors.Is(err, io.EOF) {
 		return status.Error(codes.Internal, "a unary call came without its request")
 	}
 	return err
+}
+
+// reserve charges the memory budget for a request of the given size, waiting if necessary.
+func (c *call) reserve(bytes int) *kv.Error {
+	cost := memory.BodyCopies * int64(bytes)
+	if bytes <= memory.LongBodyBytes && (cost < callBytes/4 || c.Small.Grow(cost) == nil) {
+		return nil
+	}
+	return c.port.Queue(c.Context, bytes, func(ctx context.Context) *kv.Error {
+		c.Small.Release()
+		return c.WaitForBody(ctx, clientOf(ctx), cost)
+	})
 }
 
 // Queue calls wait, which waits for the memory of a request of the given size, with a timeout of
@@ -180,7 +181,13 @@ func (c *call) run(ctx context.Context, request any) (any, error) {
 	}
 }
 
-func (p *Port) stream(handler grpc.StreamHandler, pages int64) grpc.StreamHandler {
+// Stream wraps the handler of the streaming method with the given full name, so that its calls are
+// charged to the memory budget.
+func (p *Port) Stream(name string, handler grpc.StreamHandler) grpc.StreamHandler {
+	if p.Exempt[name] {
+		return handler
+	}
+	pages := p.Pages[name]
 	return func(service any, s grpc.ServerStream) error {
 		open, err := p.Budget.TryTake(callBytes)
 		if err != nil {

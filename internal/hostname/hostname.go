@@ -15,16 +15,21 @@ import (
 // Admit reports whether a request's Host header is an IP address, localhost or one of the node's
 // own names, which may include ports. If not, it responds with status 403.
 func Admit(w http.ResponseWriter, r *http.Request, own []string) bool {
-	name := bare(r.Host)
-	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {
-		return true
-	}
-	if name != "" && slices.ContainsFunc(own, func(o string) bool { return bare(o) == name }) {
+	if Known(r.Host, own) {
 		return true
 	}
 	const text = "%q is no name of this node. Open this page by an IP address, by localhost, or by the name in --admin-listen or --advertise."
-	http.Error(w, fmt.Sprintf(text, name), http.StatusForbidden)
+	http.Error(w, fmt.Sprintf(text, bare(r.Host)), http.StatusForbidden)
 	return false
+}
+
+// Known reports whether host is an IP address, localhost or one of the names in own.
+func Known(host string, own []string) bool {
+	name := bare(host)
+	if _, err := netip.ParseAddr(name); err == nil || name == "localhost" {
+		return true
+	}
+	return name != "" && slices.ContainsFunc(own, func(o string) bool { return bare(o) == name })
 }
 
 func bare(address string) string {

@@ -17,6 +17,9 @@ type Call struct {
 	// Small is charged for the call's overhead, and for its request and responses if they are
 	// small. Bulk is charged for larger ones.
 	Small, Bulk Charge
+	// Expansion multiplies the cost of responses, for an encoding that is larger than gRPC's. Zero
+	// means 1.
+	Expansion int64
 
 	mu        sync.Mutex
 	body      int64 // bytes of Bulk that are charged for the request
@@ -70,6 +73,9 @@ func (c *Call) Receive(q *kv.Request, a *kv.Response) *kv.Error {
 	cost, rest := ResponseCost(a), int64(0)
 	if a != nil && a.Revised != nil && q.Revised != nil && q.Revised.Range != nil {
 		cost, rest = listingCost(q.Revised.Range, &a.Revised.Result)
+	}
+	if c.Expansion > 1 {
+		cost, rest = cost*c.Expansion, rest*c.Expansion
 	}
 	if c.responses += cost; c.ended || c.responses <= freeBytes {
 		return nil

@@ -82,6 +82,9 @@ func (c grpcCodec) marshalTracked(t Tracked) (mem.BufferSlice, error) {
 	return append(out, mem.NewBuffer(&last, trackedPool{before: end, sent: t.Sent})), nil
 }
 
+// Marshal encodes a message as the codec of ServerOptions does. The caller must free the result.
+func Marshal(v any) (mem.BufferSlice, error) { return grpcCodec{}.Marshal(v) }
+
 // Unmarshal decodes a message as the codec of ServerOptions does.
 func Unmarshal(data mem.BufferSlice, v any) error { return grpcCodec{}.Unmarshal(data, v) }
 
