@@ -40,6 +40,10 @@ func (r *Rights) Review(p Permit, a *kv.Response, err *kv.Error) (*kv.Response, 
 		return nil, r.reviewError(q, err)
 	case len(a.Changes) > 0:
 		return withoutIDs(a), nil
+	case a.Revised != nil && r.etcd:
+		if refusal := r.reviewSharedLeases(a, p.Revisioned); refusal != nil {
+			return nil, refusal
+		}
 	case a.Revised != nil && len(a.Revised.Leases) > 0 && !r.mayWhole(kv.VerbRead, p.Revisioned):
 		return r.ownLeases(a, q.Revised != nil && q.Revised.Scope != nil), nil
 	}

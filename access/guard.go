@@ -47,6 +47,9 @@ func (g *Guard) Refused(err *kv.Error) *kv.Error {
 	return err
 }
 
+// AcceptsPlaintext reports whether callers on unencrypted connections may do everything.
+func (g *Guard) AcceptsPlaintext() bool { return g.plain }
+
 // Knows reports whether the peer of a connection is authenticated without a token.
 func (g *Guard) Knows(peer certs.Peer) bool { return g.Caller(peer, "", "").Rights().unknown == nil }
 

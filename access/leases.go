@@ -26,7 +26,7 @@ func leaseTag(user string) kv.LeaseID {
 	return kv.LeaseID(max(binary.BigEndian.Uint32(sum[:])>>1, 1)) << 32
 }
 
-func (r *Rights) owns(l kv.LeaseID) bool { return l&leaseTagMask == r.leaseTag }
+func (r *Rights) owns(l kv.LeaseID) bool { return !r.etcd && l&leaseTagMask == r.leaseTag }
 
 // NameLease prepares a request from a caller that may not write the whole keyspace, and must be
 // called before Request. It chooses the ID of a new lease, so that the ID identifies the owner. If
@@ -34,6 +34,8 @@ func (r *Rights) owns(l kv.LeaseID) bool { return l&leaseTagMask == r.leaseTag }
 func (r *Rights) NameLease(q *kv.Revised, id kv.KeyspaceID) {
 	q.Scope = nil
 	switch l := q.Lease; {
+	case r.etcd:
+		r.shareLeases(q, id)
 	case r.mayWhole(kv.VerbWrite, id):
 	case l != nil && l.Grant != nil:
 		if l.Grant.ID == 0 {
@@ -64,6 +66,10 @@ func (r *Rights) Lease(v kv.Verb, id kv.KeyspaceID, l kv.LeaseID) *kv.Error {
 
 func (r *Rights) leaseRequest(q *kv.LeaseRequest, id kv.KeyspaceID) *kv.Error {
 	switch {
+	case r.etcd && (q.Grant != nil || q.Look != nil): // Review checks the keys that a lookup lists
+		return r.Known()
+	case r.etcd && q.List:
+		return r.Lease(kv.VerbRead, id, 0)
 	case q.Grant != nil:
 		return r.Lease(kv.VerbWrite, id, q.Grant.ID)
 	case q.Revoke != 0:

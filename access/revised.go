@@ -69,7 +69,7 @@ func (r *Rights) operation(o *kv.Operation, id kv.KeyspaceID) *kv.Error {
 	case o.Range != nil:
 		return r.keysIn(id, kv.VerbRead, o.Range.Keys)
 	case o.Delete != nil:
-		return r.keysIn(id, kv.VerbWrite, o.Delete.Keys)
+		return r.change(id, o.Delete.Keys, o.Delete.Previous)
 	case o.Transaction != nil:
 		return r.transaction(o.Transaction, id)
 	case o.Put != nil:
@@ -78,8 +78,17 @@ func (r *Rights) operation(o *kv.Operation, id kv.KeyspaceID) *kv.Error {
 	return r.Admin("an operation of an unknown kind")
 }
 
+// change authorizes a put or a deletion. An etcd user may be allowed to write keys that it may not
+// read, so the previous values need a check of their own.
+func (r *Rights) change(id kv.KeyspaceID, k kv.Keys, previous bool) *kv.Error {
+	if err := r.keysIn(id, kv.VerbWrite, k); err != nil || !previous {
+		return err
+	}
+	return r.keysIn(id, kv.VerbRead, k)
+}
+
 func (r *Rights) put(p *kv.RevisionPut, id kv.KeyspaceID) *kv.Error {
-	err := r.keysIn(id, kv.VerbWrite, kv.Keys{Key: p.Key})
+	err := r.change(id, kv.Keys{Key: p.Key}, p.Previous)
 	if err == nil && r.ownsMark(p.Key) && (len(p.Value) > 0 || p.Lease == 0) { // storing data in a lease's marker key needs an ordinary grant
 		err = r.Key(kv.VerbWrite, p.Key)
 	}

@@ -16,6 +16,7 @@ type Rights struct {
 	unknown   *kv.Error // why authentication failed; if set, nothing is allowed
 	all       bool      // all client operations are allowed
 	node      bool      // requests between nodes are allowed too
+	etcd      bool      // the rules of etcd's Auth API apply
 	writer    bool      // the caller may write at least one key
 	leaseTag  kv.LeaseID
 	scoped    bool             // the leader checks the use of other users' leases with a kv.LeaseScope
@@ -45,6 +46,9 @@ func (r *Rights) Known() *kv.Error {
 func (r *Rights) Admin(what string) *kv.Error {
 	if r.all {
 		return nil
+	}
+	if r.etcd {
+		return r.refuse("act as root", what+" needs the role root")
 	}
 	return r.refuse("act as an admin", what+" needs the grant admin")
 }
@@ -86,9 +90,10 @@ func (r *Rights) Keys(v kv.Verb, k kv.Keys) *kv.Error {
 	return r.Span(v, k.Span())
 }
 
-// Some returns an error unless the caller has verb v for at least one key of the keyspace.
+// Some returns an error unless the caller has verb v for at least one key of the keyspace. An etcd
+// user needs no permission where no key is involved.
 func (r *Rights) Some(v kv.Verb, id kv.KeyspaceID) *kv.Error {
-	if r.all || len(r.in(id).spans(v)) > 0 {
+	if r.all || r.etcd && r.unknown == nil || len(r.in(id).spans(v)) > 0 {
 		return nil
 	}
 	return r.refuseIn(id, v, "anything", "an admin can allow it with kvcli user grant")
@@ -102,6 +107,9 @@ func (r *Rights) Revoked(id kv.KeyspaceID) *kv.Error {
 // whole returns an error unless the caller has verb v for all keys of the keyspace. what describes
 // the operation for the error message.
 func (r *Rights) whole(v kv.Verb, id kv.KeyspaceID, what string) *kv.Error {
+	if r.etcd {
+		return r.Admin(what)
+	}
 	if r.mayWhole(v, id) {
 		return nil
 	}
@@ -156,10 +164,12 @@ func (r *Rights) refuse(action, why string) *kv.Error {
 	who := fmt.Sprintf("user %q", r.user)
 	if r.user == "" {
 		who = "an unknown user"
+	} else if r.etcd {
+		who = "etcd " + who
 	}
 	if r.unknown != nil {
-		if why = r.unknown.Message; r.unknown.Kind != kv.Denied {
-			return &kv.Error{Kind: r.unknown.Kind, Message: why}
+		if why = r.unknown.Message; r.unknown.Kind != kv.Denied || r.etcd {
+			return &kv.Error{Kind: r.unknown.Kind, What: r.unknown.What, Message: why}
 		}
 	}
 	text := fmt.Sprintf("%s may not %s: %s", who, action, why)

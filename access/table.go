@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sort"
+	"sync"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -14,17 +15,21 @@ type table struct {
 	users          map[string]*Rights // nil if there is no policy yet
 	tokens         map[kv.TokenHash]*Rights
 	keyspaces      map[kv.KeyspaceID]kv.Keyspace
-	expiry, leases kv.KeyspaceID // kvd's internal keyspaces; 0 if not yet created
-	replaced       chan struct{} // closed when a newer table is installed
+	etcd           map[kv.KeyspaceID]func() *EtcdTable // compiled on first use
+	expiry, leases kv.KeyspaceID                       // kvd's internal keyspaces; 0 if not yet created
+	replaced       chan struct{}                       // closed when a newer table is installed
 }
 
 func compile(p *kv.Policy) *table {
 	t := &table{
 		users: map[string]*Rights{}, tokens: map[kv.TokenHash]*Rights{}, keyspaces: map[kv.KeyspaceID]kv.Keyspace{},
-		replaced: make(chan struct{}),
+		etcd: map[kv.KeyspaceID]func() *EtcdTable{}, replaced: make(chan struct{}),
 	}
 	for _, k := range p.Keyspaces {
 		t.keyspaces[k.ID] = k
+		if k.Scheme == kv.SchemeRevisioned {
+			t.etcd[k.ID] = sync.OnceValue(func() *EtcdTable { return t.compileEtcd(p.EtcdAuth(k.ID)) })
+		}
 		switch k.Name {
 		case kv.KeyspaceExpiry:
 			t.expiry = k.ID
@@ -113,14 +118,23 @@ func (g *keyspaceGrants) hasSpan(v kv.Verb, s kv.Span) bool {
 type spans []kv.Span
 
 // spansOf returns the keys for which the grants allow verb v.
-func spansOf(grants []kv.Grant, v kv.Verb) (all spans) {
-	slices.SortFunc(grants, func(a, b kv.Grant) int { return bytes.Compare(a.Prefix, b.Prefix) })
+func spansOf(grants []kv.Grant, v kv.Verb) spans {
+	var all []kv.Span
 	for _, g := range grants {
-		s, last := kv.Span{Start: g.Prefix, End: kv.PrefixEnd(g.Prefix)}, len(all)-1
-		switch {
-		case g.Verb < v:
-		case last >= 0 && all[last].ContainsSpan(s): // two prefixes overlap only if one contains the other
-		case last >= 0 && bytes.Equal(all[last].End, s.Start):
+		if g.Verb >= v {
+			all = append(all, kv.Span{Start: g.Prefix, End: kv.PrefixEnd(g.Prefix)})
+		}
+	}
+	return merge(all)
+}
+
+// merge returns the union of the spans in list, which it reorders.
+func merge(list []kv.Span) (all spans) {
+	slices.SortFunc(list, func(a, b kv.Span) int { return bytes.Compare(a.Start, b.Start) })
+	for _, s := range list {
+		switch last := len(all) - 1; {
+		case s.IsEmpty(), last >= 0 && all[last].ContainsSpan(s):
+		case last >= 0 && bytes.Compare(all[last].End, s.Start) >= 0:
 			all[last].End = s.End
 		default:
 			all = append(all, s)
@@ -129,7 +143,7 @@ func spansOf(grants []kv.Grant, v kv.Verb) (all spans) {
 	return all
 }
 
-func (all spans) whole() bool { return len(all) == 1 && len(all[0].Start) == 0 }
+func (all spans) whole() bool { return len(all) == 1 && len(all[0].Start)+len(all[0].End) == 0 }
 
 // nearest returns the only span that can contain k. The list must not be empty.
 func (all spans) nearest(k kv.Key) *kv.Span {

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
+	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
 	"github.com/kvd-db/kvd/access"
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -31,6 +32,7 @@ var userMethods = map[string]bool{
 	pb.Maintenance_Status_FullMethodName: true, pb.Maintenance_Alarm_FullMethodName: true, pb.Maintenance_Hash_FullMethodName: true,
 	pb.Maintenance_HashKV_FullMethodName: true, pb.Cluster_MemberList_FullMethodName: true,
 	pb.Auth_AuthStatus_FullMethodName: true, pb.Auth_Authenticate_FullMethodName: true,
+	pb.Auth_UserGet_FullMethodName: true, pb.Auth_RoleGet_FullMethodName: true,
 
 	"/v3lockpb.Lock/Lock": true, "/v3lockpb.Lock/Unlock": true,
 
@@ -38,11 +40,15 @@ var userMethods = map[string]bool{
 	"/v3electionpb.Election/Leader": true, "/v3electionpb.Election/Observe": true,
 }
 
-// userCall describes a call that is subject to authorization. It is stored in the call's context
-// under userCallKey.
-type userCall struct {
-	access.Caller
-	method string
+// publicMethods need no etcd user, as in etcd. A Watch stream then refuses each watcher.
+var publicMethods = map[string]bool{
+	pb.Auth_Authenticate_FullMethodName: true, pb.Auth_AuthStatus_FullMethodName: true, pb.Watch_Watch_FullMethodName: true,
+}
+
+// forRoot reports whether etcd's root may always call a method for admins, because the method
+// concerns only the keyspace. The others need Options.RootManages.
+func forRoot(method string) bool {
+	return method == pb.Maintenance_Snapshot_FullMethodName || path.Dir(method) == "/"+pb.Auth_ServiceDesc.ServiceName
 }
 
 type userCallKey struct{}
@@ -58,23 +64,33 @@ func userCallOf(ctx context.Context) *userCall {
 func asNode(ctx context.Context) context.Context { return context.WithValue(ctx, userCallKey{}, nil) }
 
 func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
-	if userMethods[c.method] {
+	switch {
+	case r.Etcd() && publicMethods[c.method]:
+		return nil
+	case userMethods[c.method]:
 		return r.Known()
 	}
-	return r.Admin(fmt.Sprintf("the call %.64q", path.Base(c.method)))
+	what := fmt.Sprintf("the call %.64q", path.Base(c.method))
+	// Until authentication is enabled, a plain connection keeps the access that it has on kvd's port.
+	if !r.Etcd() || !r.All() || forRoot(c.method) || c.options.RootManages || r == access.EtcdOpen && c.plain && c.own.Unchecked() {
+		return r.Admin(what)
+	}
+	text := fmt.Sprintf("etcd user %q may not act as an admin: %s affects other keyspaces; use kvcli", r.User(), what)
+	return &kv.Error{Kind: kv.Denied, Message: text, What: text}
 }
 
 // admit authorizes a call based on its headers, before its body is read. It must not block.
 func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
-	caller := s.options.Guard.CallerOf(ctx)
-	if caller.Unchecked() {
+	c := s.authority.newUserCall(ctx, info.FullMethodName)
+	if c == nil {
 		return ctx, nil
 	}
-	c, rights := &userCall{caller, info.FullMethodName}, caller.Rights()
-	if c.early() && certs.PeerOfCall(ctx).Name != "" {
+	rights := c.Rights()
+	if early(rights) && (c.open || c.name != "") {
 		return context.WithValue(ctx, userCallKey{}, c), nil // checked later, in awaitPolicy
 	}
-	if from, ok := peer.FromContext(ctx); ok && rights.Known() == nil && !mux.Admit(from.Addr, false) {
+	// A caller that may authenticate needs a connection without the limits of an anonymous one.
+	if from, ok := peer.FromContext(ctx); ok && (rights.Etcd() || rights.Known() == nil) && !mux.Admit(from.Addr, false) {
 		return ctx, status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
 	}
 	if err := c.checkMethod(rights); err != nil {
@@ -84,28 +100,41 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 }
 
 // early reports whether the node has just started and has not yet received the access policy.
-func (c *userCall) early() bool {
-	err := c.Rights().Known()
-	return err != nil && err.Kind == kv.Unavailable
-}
+func early(r *access.Rights) bool { return r == access.EtcdUnknown }
 
-// awaitPolicy delays a call with a verified certificate until the node has the access policy, and
-// then authorizes the call. Rejecting it instead would fail writes, which etcd's client does not
-// retry.
+// awaitPolicy delays a call until the node has the access policy, and then authorizes the call.
+// Rejecting it instead would fail writes, which etcd's client does not retry.
 func (s *Server) awaitPolicy(ctx context.Context) error {
 	c := userCallOf(ctx)
 	if c == nil {
 		return nil
 	}
-	if changed := c.Changed(); c.early() {
-		select {
-		case <-changed:
-		case <-s.leader.lost.signal().Done():
-		case <-time.After(kv.RequestTimeoutDefault):
-		case <-ctx.Done():
+	// Watches and renewals reach the leader without passing through guardedStore.
+	unready := func() bool { return early(c.Rights()) || endless[c.method] && c.provisional() }
+	if unready() {
+		waiting, release := until(ctx, s.leader.lost.signal())
+		defer release()
+		if err := c.await(waiting, unready); err != nil {
+			return status(err)
 		}
 	}
+	c.verifyToken()
 	return s.refusal(c.checkMethod(c.Rights()))
+}
+
+// await blocks until a policy arrives with which unready returns false.
+func (c *userCall) await(ctx context.Context, unready func() bool) *kv.Error {
+	timeout := time.After(kv.RequestTimeoutDefault)
+	for changed := c.Changed(); unready(); changed = c.Changed() {
+		select {
+		case <-changed:
+		case <-timeout:
+			return access.EtcdUnknown.Known()
+		case <-ctx.Done():
+			return access.EtcdUnknown.Known()
+		}
+	}
+	return nil
 }
 
 // refusal counts an authorization failure and converts it to a gRPC status. It returns nil if err
@@ -114,7 +143,26 @@ func (s *Server) refusal(err *kv.Error) error {
 	if err == nil {
 		return nil
 	}
-	return status(s.options.Guard.Refused(err))
+	return status(report(s.options.Guard, err))
+}
+
+// report logs and counts a denial, and returns it. It skips a missing or expired etcd token, after
+// which clients routinely authenticate.
+func report(g *access.Guard, err *kv.Error) *kv.Error {
+	if err.What == kv.EtcdAuthRule {
+		return err
+	}
+	return g.Refused(err)
+}
+
+// authorizeAlarm checks that an etcd user other than root only lists the alarms.
+func (s *Server) authorizeAlarm(ctx context.Context, r *pb.AlarmRequest) error {
+	if c := userCallOf(ctx); c != nil && r.Action != pb.AlarmRequest_GET {
+		if rights := c.Rights(); rights.Etcd() {
+			return s.refusal(rights.Admin("changing an alarm"))
+		}
+	}
+	return nil
 }
 
 // guardedStore wraps a Store, and authorizes each request made for a user as well as its response.
@@ -123,6 +171,7 @@ type guardedStore struct {
 	guard    *access.Guard
 	keyspace kv.KeyspaceID
 	version  func() kv.Version
+	local    bool // Store is the node's own replica
 }
 
 // Ask forwards a request to the wrapped Store. For a user's call, it authorizes both the request
@@ -132,8 +181,13 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 	if c == nil {
 		return s.Store.Ask(ctx, q)
 	}
+	if !s.local && c.provisional() { // a stored policy is only good enough for stored data
+		if err := c.await(ctx, c.provisional); err != nil {
+			return nil, err
+		}
+	}
 	rights := c.Rights()
-	if rights.NameLease(q, s.keyspace); s.version == nil || s.version() < kv.VersionLeaseScopes {
+	if rights.NameLease(q, s.keyspace); !rights.Etcd() && (s.version == nil || s.version() < kv.VersionLeaseScopes) {
 		q.Scope = nil
 	}
 	p := access.Permit{Rights: rights, Request: &kv.Request{Revised: q}, Revisioned: s.keyspace}
@@ -142,11 +196,11 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 		err = c.checkMethod(rights) // grants may have changed since the headers arrived
 	}
 	if err != nil {
-		return nil, s.guard.Refused(err)
+		return nil, report(s.guard, err)
 	}
 	a, err := s.Store.Ask(ctx, q)
 	if err != nil && err.Kind == kv.Denied && q.Scope != nil {
-		return nil, s.guard.Refused(err)
+		return nil, report(s.guard, err)
 	}
 	return c.Rights().Review(p, a, err)
 }
@@ -179,7 +233,7 @@ func (s *watchStream) authorizeEvents(events []*event) error {
 	rights := s.user.Rights()
 	for _, e := range events {
 		if rights.Key(kv.VerbRead, e.key) != nil { // do not return this error, which would reveal the key
-			return s.server.refusal(rights.Revoked(s.server.options.Keyspace))
+			return s.revoked(rights.Revoked(s.server.options.Keyspace))
 		}
 	}
 	return nil
@@ -188,17 +242,42 @@ func (s *watchStream) authorizeEvents(events []*event) error {
 // closeOnRevocation terminates the stream as soon as its user loses read access to the keys of any
 // of its watchers. It returns when the stream ends.
 func (s *watchStream) closeOnRevocation() {
-	err := s.user.Await(s.grpc.Context(), func(r *access.Rights) *kv.Error {
-		s.server.hub.mu.Lock()
-		defer s.server.hub.mu.Unlock()
-		for _, w := range s.watchers {
-			if err := r.Keys(kv.VerbRead, w.keys); err != nil {
-				return err
-			}
+	for {
+		changed := s.user.Changed()
+		if err := s.checkWatchers(s.user.Rights()); err != nil {
+			s.end(s.revoked(err))
+			return
 		}
-		return r.Some(kv.VerbRead, s.server.options.Keyspace)
-	})
-	if err != nil {
-		s.end(s.server.refusal(err))
+		select {
+		case <-changed:
+		case <-s.ctx.Done():
+			return
+		}
 	}
+}
+
+func (s *watchStream) checkWatchers(r *access.Rights) *kv.Error {
+	if r.All() {
+		return nil
+	}
+	s.server.hub.mu.Lock()
+	defer s.server.hub.mu.Unlock()
+	for _, w := range s.watchers {
+		if err := r.Keys(kv.VerbRead, w.keys); err != nil {
+			return err
+		}
+	}
+	if r.Etcd() {
+		return nil
+	}
+	return r.Some(kv.VerbRead, s.server.options.Keyspace)
+}
+
+// revoked returns the error that ends a stream whose user has lost access. If only the session has
+// ended, its code is Unavailable, after which etcd's client authenticates and resumes its watches.
+func (s *watchStream) revoked(err *kv.Error) error {
+	if err.What == kv.EtcdAuthRule {
+		return grpcstatus.Error(codes.Unavailable, err.Message)
+	}
+	return s.server.refusal(err)
 }

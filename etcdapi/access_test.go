@@ -94,7 +94,7 @@ func (g *guarded) ok(_ any, err error) {
 
 func (g *guarded) denied(answer any, err error) {
 	g.Helper()
-	if grpcstatus.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), `user "app" may not`) {
+	if !errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
 		g.Errorf("%v, %v: want a denial", answer, err)
 	}
 }
@@ -183,7 +183,7 @@ func TestWatchEndsWithGrant(t *testing.T) {
 	g.denied(w.Recv())
 
 	// An event that overtakes the end of its stream is not sent.
-	late := &watchStream{server: g.server, user: &userCall{Caller: g.server.options.Guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")}}
+	late := &watchStream{server: g.server, user: &userCall{own: g.server.options.Guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")}}
 	g.denied(nil, late.sendSplit(&notice{events: []*event{{key: kv.MakeKey(9, []byte("a/2"))}}}))
 }
 

@@ -25,7 +25,16 @@ var statuses = map[kv.Kind]error{
 	kv.Closed:      rpctypes.ErrGRPCStopped,
 	kv.Canceled:    rpctypes.ErrGRPCCanceled,
 	kv.DiskFull:    rpctypes.ErrGRPCNoSpace,
+	kv.Denied:      rpctypes.ErrGRPCPermissionDenied, // the node logs the reason
 	kv.Corruption:  rpctypes.ErrGRPCCorrupt,
+}
+
+// authStatuses are the errors that a kv.Error with kv.EtcdAuthRule names by their text.
+var authStatuses = []error{
+	rpctypes.ErrGRPCRootUserNotExist, rpctypes.ErrGRPCRootRoleNotExist, rpctypes.ErrGRPCInvalidAuthMgmt,
+	rpctypes.ErrGRPCUserAlreadyExist, rpctypes.ErrGRPCUserEmpty, rpctypes.ErrGRPCUserNotFound,
+	rpctypes.ErrGRPCRoleAlreadyExist, rpctypes.ErrGRPCRoleEmpty, rpctypes.ErrGRPCRoleNotFound,
+	rpctypes.ErrGRPCRoleNotGranted, rpctypes.ErrGRPCPermissionNotGranted, rpctypes.ErrGRPCInvalidAuthToken, rpctypes.ErrGRPCAuthOldRevision,
 }
 
 // status converts an error to the gRPC status that etcd's clients expect. An error without an etcd
@@ -34,6 +43,11 @@ func status(err *kv.Error) error {
 	if memory.Refused(err) {
 		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+err.Message)
 	}
+	for _, s := range authStatuses {
+		if err.What == kv.EtcdAuthRule && err.Message == rpctypes.ErrorDesc(s) {
+			return s
+		}
+	}
 	if s := statuses[err.Kind]; s != nil {
 		return s
 	}
@@ -41,8 +55,6 @@ func status(err *kv.Error) error {
 	switch err.Kind {
 	case kv.Invalid, kv.Limit:
 		code = codes.InvalidArgument
-	case kv.Denied:
-		return grpcstatus.Error(codes.PermissionDenied, "etcdserver: permission denied: "+err.Message)
 	case kv.NotFound, kv.WrongPartition: // a missing keyspace; kvService.change handles missing keys
 		code = codes.Unavailable
 	}

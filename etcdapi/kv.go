@@ -42,9 +42,6 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 			answer, more = newRangeResponse(&head.Revised.Results[0]), head.Revised.Results[0].More
 		}
 	}
-	if grpcstatus.Code(err) == codes.PermissionDenied && string(r.Key) == "health" {
-		return nil, rpctypes.ErrGRPCPermissionDenied // etcdctl endpoint health accepts only this exact text as healthy
-	}
 	if err != nil {
 		return nil, err
 	}

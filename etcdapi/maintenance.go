@@ -41,6 +41,9 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 // Alarm implements pb.MaintenanceServer. NOSPACE clears automatically once there is free space, so
 // disarming it has no effect.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if err := s.server.authorizeAlarm(ctx, r); err != nil {
+		return nil, err
+	}
 	if r.Action == pb.AlarmRequest_ACTIVATE {
 		return nil, refused("raise alarms", "NOSPACE is raised automatically when the keyspace's quota or the disks are full")
 	}
@@ -134,26 +137,4 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 // version.
 func (s *maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
 	return nil, refused("change its version", "see docs/upgrading.md")
-}
-
-// authService is a stub of etcd's Auth service that reports authentication as disabled. kvd
-// identifies its own users by their certificates instead.
-type authService struct {
-	pb.UnimplementedAuthServer
-	server *Server
-}
-
-// AuthStatus implements pb.AuthServer.
-func (s *authService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
-	a, _, err := s.server.state(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &pb.AuthStatusResponse{Header: s.server.header(a)}, nil
-}
-
-// Authenticate implements pb.AuthServer. Its error makes a client that has a user name and password
-// continue without them.
-func (s *authService) Authenticate(context.Context, *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	return nil, rpctypes.ErrGRPCAuthNotEnabled
 }

@@ -59,6 +59,24 @@ type Options struct {
 	// Memory is the node's memory budget. If it is nil, memory is not accounted for.
 	Memory *memory.Budget
 
+	// ChangeAuth applies a change to the keyspace's etcd users and roles. It returns once Guard
+	// enforces the change. If it is nil, such changes are rejected.
+	ChangeAuth func(context.Context, *kv.EtcdAuthChange) *kv.Error
+	// StoredPolicy authorizes reads of Replica until Guard has a policy. It may be nil.
+	StoredPolicy *kv.Policy
+	// Anonymous lets every caller do everything in the keyspace until etcd's authentication is
+	// enabled. The cluster's users do not apply, and a certificate names an etcd user.
+	Anonymous bool
+	// RootManages lets etcd's root, or an anonymous caller while authentication is disabled, call
+	// the methods that affect the whole cluster, such as those that change its members.
+	RootManages bool
+	// TokenTTL is the lifetime of an unused token. Zero selects TokenTTLDefault.
+	TokenTTL time.Duration
+	// JWT, if set, issues and verifies the tokens instead.
+	JWT *JWT
+	// PasswordCost is the bcrypt cost of new passwords, at most PasswordCostMax. Zero selects 10.
+	PasswordCost int
+
 	// Origins lists the web origins, such as https://example.com, whose pages may call the JSON
 	// gateway. The entry "*" allows all. By default, no page may.
 	Origins []string
@@ -102,6 +120,8 @@ type Server struct {
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
 
+	authority *authority
+
 	draining   context.Context // done once Drain or Close is called
 	beginDrain context.CancelFunc
 
@@ -114,8 +134,9 @@ func New(o Options) *Server { return newServer(o, lostAfter) }
 
 func newServer(o Options, lostAfter time.Duration) *Server {
 	o.setDefaults()
-	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version}
+	o.Store = guardedStore{o.Store, o.Guard, o.Keyspace, o.Version, false}
 	s := &Server{options: o, space: newSpace(o.Keyspace), calls: newCalls(), leader: newLeaderMonitor(lostAfter)}
+	s.authority = newAuthority(&s.options)
 	s.grpc = grpc.NewServer(append(s.options.grpcOptions(), grpc.InTapHandle(s.tap), grpc.UnaryInterceptor(s.unaryInPieces), grpc.StreamInterceptor(s.stream))...)
 	s.newest.revision.Store(1) // the revision of an empty keyspace
 	s.newest.term.Store(1)
@@ -127,7 +148,7 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	pb.RegisterKVServer(services, &kvService{server: s})
 	pb.RegisterClusterServer(services, &clusterService{server: s})
 	pb.RegisterMaintenanceServer(services, &maintenanceService{server: s, snapshots: newSnapshots(s)})
-	pb.RegisterAuthServer(services, &authService{server: s})
+	pb.RegisterAuthServer(services, &authService{server: s, passwords: processPasswords})
 	registerRecipes(services, s)
 	pb.RegisterLeaseServer(services, &leaseService{server: s, renewals: renewals{server: s, stop: ctx}})
 	pb.RegisterWatchServer(services, &watchService{server: s})

@@ -12,6 +12,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/etcdfile"
 	"github.com/kvd-db/kvd/internal/hold"
 	"github.com/kvd-db/kvd/kv"
@@ -77,7 +78,7 @@ func (x *snapshots) make(ctx context.Context) (*etcdfile.Writer, error) {
 // attempt omits the history, which is the part that a compaction removes first.
 func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer, error) {
 	const attempts = 3
-	source := snapshotSource{store: store, space: x.server.space}
+	source := snapshotSource{store: store, space: x.server.space, authority: x.server.authority}
 	for i := 1; ; i++ {
 		file, err := etcdfile.Create(x.server.options.Scratch, x.prefix)
 		if err != nil {
@@ -95,8 +96,9 @@ func (x *snapshots) makeFrom(ctx context.Context, store Store) (*etcdfile.Writer
 
 // snapshotSource reads the contents of a snapshot.
 type snapshotSource struct {
-	store Store
-	space space
+	store     Store
+	space     space
+	authority *authority
 }
 
 // fill writes the keyspace as of the revision at which the leases were listed, so that every lease
@@ -133,6 +135,13 @@ func (x snapshotSource) fill(ctx context.Context, file *etcdfile.Writer, history
 		if err := file.Lease(&leases[i]); err != nil {
 			return err
 		}
+	}
+	t := x.authority.table()
+	if t == nil { // without the users, the file would restore an unprotected keyspace
+		return access.EtcdUnknown.Known()
+	}
+	if err := file.Auth(&t.Auth); err != nil {
+		return err
 	}
 	return file.Finish(from, index, term)
 }

@@ -14,9 +14,10 @@ import (
 func init() {
 	settings = append(settings,
 		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
+		list("etcd-anonymous", "KEYSPACE", "admit etcd clients without a certificate to this keyspace, and apply etcd's users instead of kvd's: everybody has full access until etcdctl auth enable; may be repeated", admitAnonymous),
 		duration("etcd-progress-interval", "10m", "interval between progress notifications to idle etcd watchers that request them", setEtcdProgress),
 		list("etcd-allow-origin", "ORIGIN", "web origin, such as https://example.com, whose pages may call etcd's JSON gateway, or * for all; may be repeated", addEtcdOrigin))
-	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-progress-interval", "etcd-allow-origin"}})
+	flagGroups = append(flagGroups, flagGroup{"etcd API", []string{"etcd-listen", "etcd-anonymous", "etcd-progress-interval", "etcd-allow-origin"}})
 }
 
 // etcdKeyspaceDefault is served if --etcd-listen names no keyspace.
@@ -42,6 +43,16 @@ func addEtcdPort(c *config, v string) error {
 	}
 	c.listeners = append(c.listeners, &etcdListener{options: etcdport.Options{Keyspace: keyspace, Addresses: []string{address}}})
 	return nil
+}
+
+func admitAnonymous(c *config, keyspace string) error {
+	for _, l := range c.listeners {
+		if l, ok := l.(*etcdListener); ok && l.options.Keyspace == keyspace {
+			l.options.Anonymous = true
+			return nil
+		}
+	}
+	return kv.Errorf(kv.Invalid, "no --etcd-listen serves the keyspace %q: name the keyspace of an etcd port, which is %q by default", keyspace, etcdKeyspaceDefault)
 }
 
 func setEtcdProgress(c *config, every time.Duration) {

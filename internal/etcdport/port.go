@@ -35,6 +35,12 @@ type Options struct {
 	ProgressInterval time.Duration
 	// ScratchDir is the directory for temporary snapshot files.
 	ScratchDir string
+	// AuthToken is the value of etcd's flag --auth-token. If it is empty, kvd's own tokens are used.
+	AuthToken string
+	// Anonymous, RootManages, TokenTTL and PasswordCost are the fields of etcdapi.Options.
+	Anonymous, RootManages bool
+	TokenTTL               time.Duration
+	PasswordCost           int
 
 	// The following fields are those of etcdapi.Options.
 	Origins, Hosts                                        []string
@@ -53,6 +59,7 @@ type Node struct {
 // Port serves one keyspace to etcd clients, on one or more addresses.
 type Port struct {
 	opts    Options
+	jwt     *etcdapi.JWT // parsed from opts.AuthToken
 	sockets []net.Listener
 	opened  chan struct{}                  // closed once the port serves or has stopped trying
 	server  atomic.Pointer[etcdapi.Server] // the current server; nil before the first
@@ -63,7 +70,11 @@ type Port struct {
 // Listen binds the addresses, so that a conflict is reported before the node starts. Connections
 // are not accepted until Open is called. The caller must call Close.
 func Listen(o Options) (*Port, error) {
-	p := &Port{opts: o, opened: make(chan struct{}), cancel: func() {}}
+	jwt, err := etcdapi.ParseAuthToken(o.AuthToken)
+	if err != nil {
+		return nil, err
+	}
+	p := &Port{opts: o, jwt: jwt, opened: make(chan struct{}), cancel: func() {}}
 	for _, a := range o.Addresses {
 		l, err := net.Listen("tcp", a)
 		if err != nil {
@@ -95,6 +106,7 @@ func (p *Port) Open(n Node) {
 		return nil
 	})
 	p.group.Go(func() { p.serve(ctx, n) })
+	p.group.Go(func() { p.warnOfOpenAccess(ctx, n) })
 }
 
 // Await blocks until the port serves requests or ctx is done.
@@ -136,7 +148,7 @@ func (p *Port) serve(ctx context.Context, n Node) {
 			return
 		}
 		store := routedStore{router: r, keyspace: m.Keyspaces[0], missing: make(chan struct{}, 1)}
-		s := p.serveKeyspace(n, m, store, ports)
+		s := p.serveKeyspace(ctx, n, m, store, ports)
 		close(serving)
 		opened()
 		dropped := p.awaitDrop(ctx, store)
@@ -175,19 +187,19 @@ func closeAll(ports []net.Listener) {
 	}
 }
 
-func (p *Port) serveKeyspace(n Node, m *kv.Topology, store routedStore, ports []net.Listener) *etcdapi.Server {
+func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store routedStore, ports []net.Listener) *etcdapi.Server {
 	scheme := "http://"
 	if n.Host.HasCerts() {
 		scheme = "https://"
 	}
 	replica := localReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
-	s := etcdapi.New(etcdapi.Options{
+	s := etcdapi.New(p.withAuth(ctx, n, etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.Host.Info().ID,
 		URL: scheme + p.advertisedAddress(n.Host.Address()), Replica: replica, Storage: replica,
 		Nodes: n.Host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
-			n.Host.Audit(ctx, n.Host.Guard().CallerOf(ctx).Rights().User(), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
+			n.Host.Audit(ctx, etcdapi.UserOf(ctx), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
 			return err
 		},
 		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Version: n.Host.Version,
@@ -195,7 +207,7 @@ func (p *Port) serveKeyspace(n Node, m *kv.Topology, store routedStore, ports []
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
 		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
-	})
+	}))
 	p.server.Store(s)
 	for _, l := range ports {
 		s.Serve(l)

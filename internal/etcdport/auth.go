@@ -1,0 +1,84 @@
+package etcdport
+
+import (
+	"context"
+	"fmt"
+	"path"
+	"time"
+
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// withAuth adds the options of etcd's Auth API.
+func (p *Port) withAuth(ctx context.Context, n Node, o etcdapi.Options) etcdapi.Options {
+	o.Anonymous, o.RootManages, o.TokenTTL, o.PasswordCost, o.JWT = p.opts.Anonymous, p.opts.RootManages, p.opts.TokenTTL, p.opts.PasswordCost, p.jwt
+	o.StoredPolicy = storedPolicy(ctx, n, o.Keyspace)
+	o.ChangeAuth = func(ctx context.Context, c *kv.EtcdAuthChange) *kv.Error {
+		user := etcdapi.UserOf(ctx) // before the change, which may end the session
+		behind, err := n.Clients.ChangeEtcdAuth(ctx, c)
+		method, _ := grpc.Method(ctx)
+		n.Host.Audit(ctx, user, path.Base(method), fmt.Sprintf("keyspace=%q user=%.128q role=%.128q", p.opts.Keyspace, c.User, c.Role), err)
+		if len(behind) > 0 {
+			n.Log.Named("etcd").Warn("nodes have not confirmed a change of etcd users; if they are running, they enforce the old users until they reach the core",
+				"keyspace", p.opts.Keyspace, "nodes", behind)
+		}
+		return err
+	}
+	return o
+}
+
+// storedPolicy fetches the policy, so that the port's first calls need not wait for it. If the
+// core's leader does not respond, it returns the policy of this node's replica of the core, with
+// which the node can serve its local data during an outage. Otherwise it returns nil.
+func storedPolicy(ctx context.Context, n Node, keyspace kv.KeyspaceID) *kv.Policy {
+	const patience = time.Second // the keyspace's lookup has already waited for an election
+	guard, timeout := n.Host.Guard(), time.After(patience)
+	for {
+		changed := guard.Changed()
+		if guard.Etcd(keyspace) != nil {
+			return nil
+		}
+		n.Clients.RefreshPolicy()
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil
+		case <-timeout:
+			ctx, cancel := context.WithTimeout(ctx, patience)
+			defer cancel()
+			if a, err := n.Host.Admin(ctx, &kv.AdminRequest{Policy: &kv.PolicyRequest{Local: true}}); err == nil {
+				return a.Policy.Policy
+			}
+			return nil
+		}
+	}
+}
+
+// warnOfOpenAccess logs each way around the keyspace's protection, at the start and whenever
+// authentication is enabled or disabled. It returns when ctx is done.
+func (p *Port) warnOfOpenAccess(ctx context.Context, n Node) {
+	guard, log := n.Host.Guard(), n.Log.Named("etcd").With("keyspace", p.opts.Keyspace)
+	for warned := ""; ; {
+		changed, warning := guard.Changed(), ""
+		switch t := guard.EtcdNamed(p.opts.Keyspace); {
+		case t == nil:
+		case t.Auth.Enabled && guard.AcceptsPlaintext():
+			warning = "etcd authentication is enabled, but kvd's own port at " + n.Host.Address() +
+				" accepts plaintext connections, which have full access without a password; use TLS on that port, or let only the nodes reach it"
+		case !t.Auth.Enabled && p.opts.Anonymous && !p.opts.RootManages:
+			warning = "every client that reaches the etcd port has full access to the keyspace; protect it with etcdctl auth enable"
+		}
+		if warning != warned && warning != "" {
+			log.Warn(warning)
+		}
+		warned = warning
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
