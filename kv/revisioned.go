@@ -219,7 +219,12 @@ type LeaseLook struct {
 }
 
 // RevisionDigest requests a hash of all keys at a revision. Revision 0 means the newest.
-type RevisionDigest struct{ Revision Revision }
+type RevisionDigest struct {
+	Revision Revision
+	// Stable hashes only the versions that are visible at Revision, so that no compaction changes
+	// the result. Otherwise all versions since the compaction count. It needs VersionStableDigest.
+	Stable bool
+}
 
 // StateQuery requests the KeyspaceState of a revisioned keyspace. Some of its fields have side
 // effects.

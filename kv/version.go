@@ -66,6 +66,9 @@ const VersionUpkeep = 9
 // VersionBackupReports is the first version in which the core records the newest restorable point.
 const VersionBackupReports = 9
 
+// VersionStableDigest is the first version in which nodes understand RevisionDigest.Stable.
+const VersionStableDigest = 9
+
 // VersionPieces is the first version in which a large revision can be read in pieces.
 const VersionPieces = 9
 

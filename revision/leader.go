@@ -108,7 +108,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	case q.Receipt != nil:
 		l.admitQuery(id, q.Receipt)
 	case q.Digest != nil:
-		l.reads.admitDigest(id, q.Digest.Revision)
+		l.reads.admitDigest(id, q.Digest)
 	case q.State != nil:
 		l.admitState(id, q.State)
 	default:

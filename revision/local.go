@@ -66,7 +66,7 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if x.q.Range != nil {
 		return (&rangeLook{q: x.q.Range, at: at, newest: newest}).Execute(t, r)
 	}
-	return (&digestLook{span: x.descriptor.Span, at: at, newest: newest}).Execute(t, r)
+	return (&digestLook{span: x.descriptor.Span, at: at, newest: newest, stable: x.q.Digest.Stable}).Execute(t, r)
 }
 
 func appliedRevision(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {

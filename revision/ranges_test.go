@@ -42,6 +42,33 @@ func TestRequestsWaitForTheTerm(t *testing.T) {
 	}
 }
 
+// TestDigestSurvivesCompaction checks that the digest at a revision is the same on the leader and
+// on a replica, however far the keyspace is compacted, and that it differs between revisions.
+func TestDigestSurvivesCompaction(t *testing.T) {
+	w := newWorld(t, Options{})
+	for _, o := range []kv.Operation{put("a", "1"), put("b", "1"), {Delete: &kv.RevisionDelete{Keys: one("a")}}, put("b", "1")} {
+		w.ok(then(o))
+	}
+	const newest = 5
+	seen := map[uint64]kv.Revision{}
+	for compacted := kv.Revision(2); compacted <= newest; compacted++ {
+		w.ok(compactTo(compacted))
+		for at := compacted; at <= newest; at++ {
+			q := &kv.Revised{Digest: &kv.RevisionDigest{Revision: at, Stable: true}}
+			digest := w.ok(q).Digest
+			if a, err := w.fromReplica(q); err != nil || a.Digest != digest {
+				t.Fatalf("at revision %d the leader has %x, and the replica %v, %v", at, digest, a, err)
+			}
+			if compacted == 2 {
+				seen[digest] = at
+			}
+			if seen[digest] != at || compacted > 2 && len(seen) != newest-1 {
+				t.Errorf("compacted to %d, the digest at %d is %x; before, the digests were %x", compacted, at, digest, seen)
+			}
+		}
+	}
+}
+
 // TestDigestSaysWhatIsCompacted: digests are compared if the same is compacted, so each names the compaction that the engine had.
 func TestDigestSaysWhatIsCompacted(t *testing.T) {
 	w := newWorld(t, Options{})

@@ -77,14 +77,14 @@ func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	return at, h.readable().check(at)
 }
 
-// admitDigest starts computing a digest of the keyspace at a revision, including old versions.
-func (s *reads) admitDigest(id RequestID, at kv.Revision) {
-	at, err := s.state(at)
+// admitDigest starts computing a digest of the keyspace at a revision.
+func (s *reads) admitDigest(id RequestID, q *kv.RevisionDigest) {
+	at, err := s.state(q.Revision)
 	if err != nil {
 		s.leader.replyUnderLease(id, nil, err)
 		return
 	}
-	s.await(id, at, &digestLook{span: s.leader.desc.Span, at: at, newest: max(at, s.leader.history.committed)})
+	s.await(id, at, &digestLook{span: s.leader.desc.Span, at: at, newest: max(at, s.leader.history.committed), stable: q.Stable})
 }
 
 // await runs an engine read once revision upTo is applied.
@@ -169,12 +169,13 @@ func (x *transactionLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, 
 type digestLook struct {
 	span       kv.Span
 	at, newest kv.Revision
+	stable     bool // see kv.RevisionDigest
 }
 
 // Length makes the digest a scan that yields to other reads.
 func (x *digestLook) Length() view.Length { return view.Scan }
 
-// Execute hashes the keyspace's versions from the applied compaction up to the requested revision.
+// Execute hashes the keyspace's versions up to the requested revision.
 func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if err := checkStored(r, t.Partition, x.at); err != nil {
 		return view.Failed(err)
@@ -187,7 +188,11 @@ func (x *digestLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(compacted(x.at, oldest))
 	}
 	gc := thresholdOf(oldest) // equal on all replicas, regardless of GC progress
-	d, err := r.DigestVersions(x.span, gc, kv.Timestamp(x.at))
+	from := gc
+	if x.stable {
+		from = kv.Timestamp(x.at)
+	}
+	d, err := r.DigestVersions(x.span, from, kv.Timestamp(x.at))
 	if err != nil {
 		return view.Failed(err)
 	}

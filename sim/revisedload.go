@@ -178,7 +178,7 @@ func lookups(c *client, then func()) {
 	}
 	switch w.rng.IntN(12) {
 	case 0:
-		q.Digest = &kv.RevisionDigest{Revision: x.heard}
+		q.Digest = &kv.RevisionDigest{Revision: x.heard, Stable: x.heard%2 == 0}
 		c.revise(x, q, k, next)
 		return
 	case 1:

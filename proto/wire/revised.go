@@ -22,6 +22,7 @@ const (
 	revisedReceipt     = 10 // a query for a write's outcome, laid out like revisedWithID
 	revisedScoped      = 11 // a lease scope follows, then a transaction or lease request; after any write ID
 	revisedJump        = 12
+	revisedStable      = 13 // a digest with kv.RevisionDigest.Stable
 
 	revisedLocal = 0x80 // kv.Revised.Local; added to any code except 9 to 11
 )
@@ -114,6 +115,8 @@ func appendRevised(b []byte, q *kv.Revised) []byte {
 		return appendChanges(append(b, revisedChanges|local), q.Changes)
 	case q.Lease != nil:
 		return appendLeaseRequest(append(b, revisedLease|local), q.Lease)
+	case q.Digest != nil && q.Digest.Stable:
+		return binary.AppendUvarint(append(b, revisedStable|local), uint64(q.Digest.Revision))
 	case q.Digest != nil:
 		return binary.AppendUvarint(append(b, revisedDigest|local), uint64(q.Digest.Revision))
 	case q.State != nil:
@@ -325,6 +328,8 @@ func decodeRevisedPart(r *reader, what byte) *kv.Revised {
 		return &kv.Revised{Lease: r.leaseRequest(), Local: local}
 	case revisedDigest:
 		return &kv.Revised{Digest: &kv.RevisionDigest{Revision: r.revision()}, Local: local}
+	case revisedStable:
+		return &kv.Revised{Digest: &kv.RevisionDigest{Revision: r.revision(), Stable: true}, Local: local}
 	case revisedState:
 		flags := r.flags(stateAnnounce | statePause | stateResume | stateGaps | stateHold)
 		q := &kv.StateQuery{Pause: flags&statePause != 0, Resume: flags&stateResume != 0, Gaps: flags&stateGaps != 0, Hold: flags&stateHold != 0}

@@ -90,6 +90,7 @@ func randomRevised(rng *rand.Rand) *kv.Revised {
 		q.Lease = randomLeaseRequest(rng)
 	case 5:
 		q.Digest = &kv.RevisionDigest{Revision: randomRevision(rng)}
+		q.Digest.Stable = q.Digest.Revision%2 == 0
 	case 6:
 		q.Import = &kv.Import{ID: rng.Uint64(), First: rng.IntN(2) == 0, Newest: randomRevision(rng), Compacted: randomRevision(rng), Changes: randomChanges(rng), Leases: randomLeases(rng)}
 		q.Import.Gaps = randomGaps(rng)

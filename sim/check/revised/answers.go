@@ -43,8 +43,11 @@ func (j *judge) digest(o *Op) {
 	if q := o.Asked.Digest; q.Revision != 0 {
 		at[0] = q.Revision
 	}
+	if o.Asked.Digest.Stable {
+		at[1] = ^kv.Revision(0) // whatever is compacted
+	}
 	if other := j.digests[at]; other != nil && other.Answer.Digest != o.Answer.Digest {
-		j.found("replicas are equal", fmt.Sprintf("at revision %d, compacted %d, there are the digests %x and %x", at[0], at[1], other.Answer.Digest, o.Answer.Digest), other, o)
+		j.found("replicas are equal", fmt.Sprintf("at revision %d, compacted %d, there are the digests %x and %x", at[0], o.Answer.Compacted, other.Answer.Digest, o.Answer.Digest), other, o)
 	}
 	j.digests[at] = o
 }
