@@ -211,7 +211,9 @@ func TestGatewayLimits(t *testing.T) {
 		w.want(w.ask("POST /v3/kv/put", putK(600<<10)), "429:", "larger than max")
 		w.want(w.ask("POST /v3/kv/put", putK(900<<10), "Expect", "100-continue"), "429:", "its JSON may have")
 		w = serveWeb(t, Options{TxnOpsMax: 200}, mux.Options{})
-		compares := func(n int) string { return `{"compare":[` + strings.Repeat(`{"key":"aw=="},`, n-1) + `{"key":"aw=="}]}` }
+		compares := func(n int) string {
+			return `{"compare":[` + strings.Repeat(`{"key":"aw=="},`, n-1) + `{"key":"aw=="}]}`
+		}
 		w.want(w.ask("POST /v3/kv/txn", compares(200)), "200:")
 		w.want(w.ask("POST /v3/kv/txn", compares(201)), "400:", "too many operations")
 	})

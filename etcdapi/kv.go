@@ -106,6 +106,7 @@ func (s *kvService) write(ctx context.Context, o kv.Operation) (*kv.Response, *k
 // change sends a transaction to the store. Unlike Server.ask, it reports NotFound as a missing key.
 func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	a, err := s.server.options.Store.Ask(ctx, q)
+	s.server.calls.countProposal(q, err)
 	switch {
 	case err == nil && a.Revised != nil:
 		s.server.newest.note(a)

@@ -1,8 +1,12 @@
 package etcdapi
 
 import (
+	"cmp"
 	"context"
 	"net/http"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,11 +16,16 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // calls counts client calls, under the metric names that etcd's dashboards use.
 type calls struct {
 	started, handled *prometheus.CounterVec
+	seconds          *prometheus.HistogramVec
+	failedProposals  prometheus.Counter
 	methods          map[string]*method // by full method name; read-only once serving starts
 }
 
@@ -24,14 +33,17 @@ type calls struct {
 type method struct {
 	labels      []string
 	started, ok prometheus.Counter
+	seconds     func() prometheus.Observer // creates its many series on first use; nil if calls may wait
 }
 
 func newCalls() *calls {
 	labels := []string{"grpc_type", "grpc_service", "grpc_method"}
 	return &calls{
-		started: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total", Help: "Number of calls and streams started by clients."}, labels),
-		handled: prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total", Help: "Number of calls and streams completed, by status code."}, append(labels, "grpc_code")),
-		methods: map[string]*method{},
+		started:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_started_total", Help: "Number of calls and streams started by clients."}, labels),
+		handled:         prometheus.NewCounterVec(prometheus.CounterOpts{Name: "grpc_server_handled_total", Help: "Number of calls and streams completed, by status code."}, append(labels, "grpc_code")),
+		seconds:         prometheus.NewHistogramVec(prometheus.HistogramOpts{Name: "grpc_server_handling_seconds", Help: "Duration of unary calls, other than those that wait for a lock or an election."}, labels),
+		failedProposals: prometheus.NewCounter(prometheus.CounterOpts{Name: "etcd_server_proposals_failed_total", Help: "Number of writes through this node that no leader confirmed in time."}),
+		methods:         map[string]*method{},
 	}
 }
 
@@ -46,9 +58,12 @@ func (c *calls) register(g *grpc.Server) {
 			if m.IsClientStream {
 				kind = "bidi_stream"
 			}
-			labels := []string{kind, service, m.Name}
-			c.methods["/"+service+"/"+m.Name] = &method{
+			name, labels := "/"+service+"/"+m.Name, []string{kind, service, m.Name}
+			c.methods[name] = &method{
 				labels: labels, started: c.started.WithLabelValues(labels...), ok: c.handled.WithLabelValues(append(labels, codes.OK.String())...),
+			}
+			if kind == "unary" && !waitingMethods[name] {
+				c.methods[name].seconds = sync.OnceValue(func() prometheus.Observer { return c.seconds.WithLabelValues(labels...) })
 			}
 		}
 	}
@@ -58,7 +73,11 @@ func (c *calls) register(g *grpc.Server) {
 func (c *calls) count(name string, run func() error) error {
 	m := c.methods[name]
 	m.started.Inc()
+	began := time.Now()
 	err := run()
+	if m.seconds != nil {
+		m.seconds().Observe(time.Since(began).Seconds())
+	}
 	if err == nil {
 		m.ok.Inc()
 	} else {
@@ -67,9 +86,20 @@ func (c *calls) count(name string, run func() error) error {
 	return err
 }
 
+// countProposal counts a request to the store if it is a write that failed for lack of a working
+// leader.
+func (c *calls) countProposal(q *kv.Revised, err *kv.Error) {
+	if err == nil || err.Kind != kv.Unavailable && err.Kind != kv.Timeout && err.Kind != kv.Ambiguous {
+		return
+	}
+	if r := (&kv.Request{Revised: q}); r.Writes() && !r.IsReadOnlyTransaction() {
+		c.failedProposals.Inc()
+	}
+}
+
 func (s *Server) metrics() http.Handler {
 	r := prometheus.NewRegistry()
-	r.MustRegister(s.calls.started, s.calls.handled, collector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collectors.NewGoCollector())
+	r.MustRegister(s.calls.started, s.calls.handled, s.calls.seconds, s.calls.failedProposals, collector{s}, collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), collectors.NewGoCollector())
 	return promhttp.HandlerFor(r, promhttp.HandlerOpts{})
 }
 
@@ -89,6 +119,16 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge := func(name, help string, value float64) { emit(prometheus.GaugeValue, name, help, value) }
 	total := func(name, help string, value float64) { emit(prometheus.CounterValue, name, help, value) }
 	total("server_leader_changes_seen_total", "Highest Raft term of the keyspace that this node has seen.", float64(c.server.newest.term.Load()))
+	label := func(name, help, label, value string) {
+		out <- prometheus.MustNewConstMetric(prometheus.NewDesc("etcd_"+name, help, []string{label}, nil), prometheus.GaugeValue, 1, value)
+	}
+	label("server_version", "Version of etcd's API that this node serves.", "server_version", Version)
+	label("cluster_version", "Version of etcd's API that the cluster serves.", "cluster_version", clusterVersion[:strings.LastIndexByte(clusterVersion, '.')])
+	label("server_id", "Member ID of this node, in hexadecimal.", "server_id", strconv.FormatUint(uint64(c.server.options.Member), 16))
+	received, sent := c.server.traffic()
+	total("network_client_grpc_received_bytes_total", "Bytes received from clients, over gRPC and the JSON gateway.", float64(received))
+	total("network_client_grpc_sent_bytes_total", "Bytes sent to clients, over gRPC and the JSON gateway.", float64(sent))
+	freeBytes := collectNode(c.server.options.Metrics, out)
 	streams, watchers, slow := c.server.hub.counts()
 	gauge("debugging_mvcc_watch_stream_total", "Number of open watch streams.", float64(streams))
 	gauge("debugging_mvcc_watcher_total", "Watchers.", float64(watchers))
@@ -110,7 +150,21 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	c.server.addUsage(ctx, sizes)
 	gauge("mvcc_db_total_size_in_bytes", "Estimated size of the keyspace, including space that defragmentation would free.", float64(sizes.DbSize))
 	gauge("mvcc_db_total_size_in_use_in_bytes", "Estimated size of the keys and values of all versions.", float64(sizes.DbSizeInUse))
+	if quota := float64(sizes.DbSizeQuota); quota > 0 || freeBytes >= 0 {
+		gauge("server_quota_backend_bytes", "Quota of the keyspace or, without one, its size plus the free space of the disk.", cmp.Or(quota, float64(sizes.DbSize)+freeBytes))
+	}
 	gauge("debugging_mvcc_keys_total", "Estimated number of keys.", float64(s.Keys))
 	gauge("debugging_mvcc_current_revision", "Current revision of the keyspace.", float64(a.Revised.Revision))
 	gauge("debugging_mvcc_compact_revision", "Revision up to which the keyspace is compacted.", float64(a.Revised.Compacted))
+}
+
+// traffic returns the bytes that were received from and sent to clients on all ports.
+func (s *Server) traffic() (received, sent uint64) {
+	for _, l := range s.listeners() {
+		if m, ok := l.(*mux.Listener); ok {
+			in, out := m.Traffic()
+			received, sent = received+in, sent+out
+		}
+	}
+	return received, sent
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
@@ -58,6 +59,9 @@ type Options struct {
 	Storage Storage
 	// Memory is the node's memory budget. If it is nil, memory is not accounted for.
 	Memory *memory.Budget
+	// Metrics gathers the node's metrics, some of which are exported under etcd's names. It may be
+	// nil.
+	Metrics prometheus.Gatherer
 
 	// ChangeAuth applies a change to the keyspace's etcd users and roles. It returns once Guard
 	// enforces the change. If it is nil, such changes are rejected.
@@ -228,7 +232,9 @@ func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if q.Local {
 		return s.observeResponse(s.replicaFirst(ctx, q))
 	}
-	return s.observeResponse(s.options.Store.Ask(ctx, q))
+	a, err := s.options.Store.Ask(ctx, q)
+	s.calls.countProposal(q, err)
+	return s.observeResponse(a, err)
 }
 
 // observeResponse records the revision and term of a response in s.newest, or converts the error to

@@ -58,6 +58,10 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		gauge("kvd_peer_drops", "Event-loop iterations that dropped messages to the peer since the process started.", float64(p.Drops), label...)
 		total("kvd_peer_sent_bytes_total", "Bytes sent to the peer.", float64(p.SentBytes), label...)
 		total("kvd_peer_drops_total", "Event-loop iterations that dropped messages to the peer.", float64(p.Drops), label...)
+		total("kvd_peer_unsent_messages_total", "Messages dropped because the link to the peer was down or its queue was full.", float64(p.Unsent), label...)
+	}
+	for id, bytes := range r.receiver.Received() {
+		total("kvd_peer_received_bytes_total", "Bytes received from the peer.", float64(bytes), "peer", peerLabel(id))
 	}
 	c.storage(r, out)
 	c.replicas(r, out)

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // This file defines the metrics that are updated by each operation. Metrics that can be read on
@@ -30,12 +31,14 @@ type applyMetrics struct {
 	batches prometheus.Counter
 	applies prometheus.Counter
 	seconds prometheus.Counter
+	batch   prometheus.Histogram
 }
 
 func (m *applyMetrics) ran(applies int, took time.Duration) {
 	m.batches.Inc()
 	m.applies.Add(float64(applies))
 	m.seconds.Add(took.Seconds())
+	m.batch.Observe(took.Seconds())
 }
 
 type snapshotMetrics struct {
@@ -55,9 +58,17 @@ type metrics struct {
 	apply     applyMetrics
 	snapshots snapshotMetrics
 	requests  requestMetrics
-	refused   *prometheus.CounterVec // connections, by port, kind and reason
+	refused   *prometheus.CounterVec   // connections, by port, kind and reason
+	roundTrip *prometheus.HistogramVec // by peer
 
 	connections connections
+}
+
+// Metrics returns the metrics that a node serves on its admin port.
+func Metrics(h *Host) prometheus.Gatherer { return h.metrics.registry }
+
+func (m *metrics) observeRoundTrip(peer kv.NodeID, d time.Duration) {
+	m.roundTrip.WithLabelValues(peerLabel(peer)).Observe(d.Seconds())
 }
 
 func newMetrics() *metrics {
@@ -65,7 +76,11 @@ func newMetrics() *metrics {
 		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, protocol and reason.",
 	}, []string{"port", "kind", "reason"})}
 	m.connections.ports = map[string]*mux.Listener{}
-	m.registry.MustRegister(m.refused, &m.connections)
+	m.roundTrip = prometheus.NewHistogramVec(prometheus.HistogramOpts{
+		Name: "kvd_peer_round_trip_seconds", Help: "Smoothed round-trip time of the TCP connection to the peer, sampled every second on Linux.",
+		Buckets: prometheus.ExponentialBuckets(100e-6, 2, 16),
+	}, []string{"peer"})
+	m.registry.MustRegister(m.refused, m.roundTrip, &m.connections)
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 		m.registry.MustRegister(c)
@@ -90,6 +105,7 @@ func newMetrics() *metrics {
 		batches: counter("kvd_apply_batches_total", "Batches applied to the storage engine."),
 		applies: counter("kvd_apply_total", "Runs of committed entries applied to the storage engine."),
 		seconds: counter("kvd_apply_seconds_total", "Time spent applying committed entries to the storage engine."),
+		batch:   histogram("kvd_apply_batch_seconds", "Duration of applying one batch to the storage engine.", prometheus.ExponentialBuckets(50e-6, 2, 18)),
 	}
 	m.snapshots = snapshotMetrics{
 		count: vector("kvd_snapshots_total", "Completed replica snapshot transfers, by direction.", "direction"),

@@ -251,8 +251,9 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	links := link.Options{
 		Self: self, Addresses: h.addresses.book, Deliver: r.receive, Log: log.Named("peers"),
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
-		Lost:   func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
-		Follow: func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
+		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
+		RoundTrip: h.metrics.observeRoundTrip,
+		Follow:    func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
 	r.peers, r.receiver = link.NewPeers(links), link.NewReceiver(links)
 	r.snapshots = &snapshots{

@@ -170,6 +170,15 @@ func (c *conn) end() {
 
 func (c *conn) decide() { c.deciding.Do(func() { close(c.decided) }) }
 
+// Write implements net.Conn.
+func (c *conn) Write(b []byte) (int, error) {
+	n, err := c.Conn.Write(b)
+	if !c.provisional.Load() {
+		c.listener.sent.Add(uint64(n))
+	}
+	return n, err
+}
+
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
 	if len(c.first) > 0 {
@@ -177,7 +186,12 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.first = c.first[n:]
 		return n, nil
 	}
-	if !c.anonymous || !c.provisional.Load() {
+	if !c.provisional.Load() {
+		n, err := c.Conn.Read(b)
+		c.listener.received.Add(uint64(n))
+		return n, err
+	}
+	if !c.anonymous {
 		return c.Conn.Read(b)
 	}
 	if c.read < AnonymousBytesMax {

@@ -30,6 +30,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
@@ -117,16 +118,17 @@ const AnonymousBytesMax = 4 << 10
 // of its Protocols, which are normally gRPC.
 type Listener struct {
 	net.Listener
-	options   Options
-	protocols Protocols
-	conns     connTable
-	delays    delays
-	accepted  chan net.Conn // connections waiting for Accept
-	end       chan struct{}
-	stopped   chan struct{} // closed when the accept loop has exited
-	closing   sync.Once
-	group     sync.WaitGroup
-	err       error // error that ended the accept loop; valid once stopped is closed
+	options        Options
+	protocols      Protocols
+	conns          connTable
+	delays         delays
+	received, sent atomic.Uint64 // see Traffic
+	accepted       chan net.Conn // connections waiting for Accept
+	end            chan struct{}
+	stopped        chan struct{} // closed when the accept loop has exited
+	closing        sync.Once
+	group          sync.WaitGroup
+	err            error // error that ended the accept loop; valid once stopped is closed
 }
 
 // Open starts accepting connections from l; closing the Listener closes l. No magic may match the
@@ -283,6 +285,10 @@ func (l *Listener) handOut(c *conn) bool {
 
 // Counts returns the number of connections of each kind, and how many of them use TLS.
 func (l *Listener) Counts() (all, encrypted map[string]int) { return l.conns.counts() }
+
+// Traffic returns the bytes that were received from and sent to clients over gRPC and HTTP, without
+// the overhead of TLS. Provisional connections do not count.
+func (l *Listener) Traffic() (received, sent uint64) { return l.received.Load(), l.sent.Load() }
 
 // Accept returns the next connection that matches none of the Protocols.
 func (l *Listener) Accept() (net.Conn, error) {

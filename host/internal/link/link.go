@@ -187,13 +187,17 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 	return decodeHandshake(answer[1:])
 }
 
-// watch reads pulses until the link fails or is silent for linkSilenceMax.
-func (l *link) watch() error {
+// watch reads pulses until the link fails or is silent for linkSilenceMax. After each
+// pulse, it reports the round-trip time.
+func (l *link) watch(measured func(time.Duration)) error {
 	var b [64]byte
 	for {
 		_ = l.conn.SetReadDeadline(time.Now().Add(linkSilenceMax))
 		if _, err := l.in.Read(b[:]); err != nil {
 			return err
+		}
+		if d, ok := roundTrip(l.conn); ok {
+			measured(d)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"net"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -34,6 +35,9 @@ type Options struct {
 	Dialer *certs.Dialer
 	// Lost reports that messages to a node may have been lost.
 	Lost func(kv.NodeID)
+	// RoundTrip receives the round-trip time of each open link about once per second. It may be
+	// nil.
+	RoundTrip func(kv.NodeID, time.Duration)
 	// Fail stops this process because it is a duplicate of another process with the same node ID.
 	// If it is nil, the process only keeps reconnecting.
 	Fail func(error)
@@ -48,6 +52,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Follow == nil {
 		o.Follow = func(uint32) error { return nil }
+	}
+	if o.RoundTrip == nil {
+		o.RoundTrip = func(kv.NodeID, time.Duration) {}
 	}
 	if o.Dial == nil {
 		o.Dial = dialTCP

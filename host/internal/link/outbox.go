@@ -2,6 +2,7 @@ package link
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/node"
 )
@@ -29,6 +30,8 @@ type outbox struct {
 
 	bulk  bulkQueue
 	parts bool // the peer can reassemble bulk messages from parts
+
+	unsent atomic.Int64 // messages that add has dropped
 }
 
 func newOutbox() *outbox {
@@ -43,6 +46,7 @@ func (o *outbox) add(m *node.Message) {
 	defer o.mu.Unlock()
 	if !o.open {
 		o.lost = o.lost || m.Bulk() >= bulkBytesMin // report the loss, to avoid a long timeout
+		o.unsent.Add(1)
 		return
 	}
 	if m.Urgent() {
@@ -53,12 +57,14 @@ func (o *outbox) add(m *node.Message) {
 	if o.bulk.carries(m) {
 		if !o.bulk.add(m) {
 			o.lost = true
+			o.unsent.Add(1)
 		}
 		o.fresh = true
 		return
 	}
 	if o.bytes > outboxBytesMax {
 		o.lost = true
+		o.unsent.Add(1)
 		return
 	}
 	n := len(o.chunks)

@@ -34,6 +34,7 @@ const (
 type Peers struct {
 	self       func() Handshake // returns a handshake without To
 	lost       func(kv.NodeID)
+	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dialer     *certs.Dialer             // adds TLS to the connections that dial opens
@@ -64,7 +65,7 @@ type Peer struct {
 // NewPeers returns an empty set of outgoing links. Connect adds nodes to it, and Close stops it.
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
-	p := &Peers{self: o.Self, lost: o.Lost, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
+	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
 	}
@@ -141,13 +142,14 @@ type PeerState struct {
 	QueuedBytes int
 	SentBytes   int64
 	Drops       int64 // event-loop iterations in which messages were dropped
+	Unsent      int64 // messages dropped because the link was down or its queue was full
 }
 
 // State returns the current state of the link.
 func (x *Peer) State() PeerState {
 	return PeerState{
 		Up: x.up.Load(), Address: *x.address.Load(), Protocol: x.version.Load(),
-		QueuedBytes: x.out.queued(), SentBytes: x.sent.Load(), Drops: x.drops.Load(),
+		QueuedBytes: x.out.queued(), SentBytes: x.sent.Load(), Drops: x.drops.Load(), Unsent: x.out.unsent.Load(),
 	}
 }
 
@@ -262,7 +264,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	p.log.Debug("link open", "node", x.id, "address", *x.address.Load())
 	ended := make(chan error, 1)
 	p.group.Go(func() {
-		ended <- l.watch()
+		ended <- l.watch(func(d time.Duration) { p.roundTrip(x.id, d) })
 		x.out.shut()
 		_ = conn.Close()
 	})

@@ -3,6 +3,7 @@ package link
 import (
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -31,6 +32,8 @@ type sender struct {
 	version  uint32     // protocol version of the newest link
 	open     bool       // the newest link is still open
 	heard    time.Time  // when the newest link last delivered data
+
+	received atomic.Int64 // bytes, across all links
 }
 
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
@@ -71,6 +74,7 @@ func (r *Receiver) Serve(c net.Conn) error {
 		if err != nil {
 			return err
 		}
+		x.received.Add(int64(len(frames)))
 		messages, bytes, err := parts.messages(frames)
 		if err != nil {
 			return err
@@ -94,6 +98,17 @@ func (r *Receiver) accept(x *sender, serial uint64, from kv.NodeID, messages []n
 	}
 	x.heard = time.Now()
 	return r.deliver(from, messages, bytes)
+}
+
+// Received returns the number of bytes received from each node.
+func (r *Receiver) Received() map[kv.NodeID]int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := make(map[kv.NodeID]int64, len(r.peers))
+	for id, x := range r.peers {
+		all[id] = x.received.Load()
+	}
+	return all
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no
