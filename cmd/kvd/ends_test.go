@@ -132,7 +132,7 @@ func TestJSONLog(t *testing.T) {
 		"in use by process":    {"--data", dir, "--listen", "127.0.0.1:0", "--log-format", "json"},
 		"unknown flag: --dta":  {"--dta", "x", "--log-format=json"},
 		"takes no argument":    {"now", "--log-format", "json"},
-		"like 64MiB":           {"--data", dir, "--cache-bytes", "big", "--log-format", "json"},
+		"like 4GB or 64MiB":    {"--data", dir, "--cache-bytes", "big", "--log-format", "json"},
 		"no setting KVD_LISTN": {"--data", dir},
 	} {
 		c := kvd(t, append([]string{"start"}, args...)...)
