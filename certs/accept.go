@@ -44,22 +44,34 @@ func NewAcceptor(f *Folder) *Acceptor {
 func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, deadline time.Time, ended <-chan struct{}) (*Conn, error) {
 	gate := &gatedConn{Conn: plain, deadline: deadline, ended: ended}
 	defer gate.release()
-	c := newConn(plain)
+	c, id := newConn(plain), a.folder.current.Load()
 	c.socket.Conn, c.socket.unread = gate, first
 	c.tls = tls.Server(&c.socket, &tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if gate.slots = &a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
 			gate.slots = &a.nodes
 		}
-		return a.folder.current.Load().serverConfig(protocols), gate.acquire(false)
+		return id.serverConfig(protocols), gate.acquire(false)
 	}})
 	if err := c.tls.Handshake(); err != nil {
 		return nil, err
 	}
 	c.socket.Conn = plain
+	if f := id.foreign; f != nil {
+		gate.release() // checkSource may wait for DNS
+		if f.CheckSource {
+			if err := checkSource(c.ConnectionState(), plain.RemoteAddr(), deadline); err != nil {
+				return nil, err
+			}
+		}
+		c.vouched = f.vouch(c.ConnectionState())
+	}
 	return c, nil
 }
 
 func (id *identity) serverConfig(protocols []string) *tls.Config {
+	if id.foreign != nil {
+		return id.foreignServerConfig(protocols)
+	}
 	return &tls.Config{
 		Certificates: []tls.Certificate{id.own}, NextProtos: protocols,
 		ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: id.clientCAs, VerifyConnection: id.checkIssuer,

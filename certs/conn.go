@@ -31,6 +31,7 @@ type Conn struct {
 	// firstError, if set, may replace the error of the first Read. In TLS 1.3, that error is the
 	// only way for a client to learn that its certificate was rejected.
 	firstError func(error) error
+	vouched    *tls.ConnectionState // set if the connection was accepted under the rules of Files
 
 	writing sync.Mutex
 	joined  []byte // scratch space for WritePair; at most one record
@@ -39,7 +40,12 @@ type Conn struct {
 func newConn(plain net.Conn) *Conn { return &Conn{Conn: plain, socket: socket{Conn: plain}} }
 
 // ConnectionState returns the TLS state of the connection.
-func (c *Conn) ConnectionState() tls.ConnectionState { return c.tls.ConnectionState() }
+func (c *Conn) ConnectionState() tls.ConnectionState {
+	if c.vouched != nil {
+		return *c.vouched
+	}
+	return c.tls.ConnectionState()
+}
 
 // Read waits for one record, and then also returns the data of records that are already buffered.
 func (c *Conn) Read(b []byte) (int, error) {

@@ -44,6 +44,9 @@ func DialerOf(c *tls.Config) *Dialer {
 
 func (f *Folder) clientConfig() *tls.Config {
 	id := f.current.Load()
+	if id.foreign != nil {
+		return id.foreignClientConfig()
+	}
 	return &tls.Config{
 		RootCAs: id.roots, ServerName: NodeName, MinVersion: tls.VersionTLS13,
 		// Present the certificate even if the node lists other CAs. A rejection is easier to

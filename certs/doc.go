@@ -3,6 +3,9 @@
 //
 //	issue.go     Authority issues node and client certificates
 //	folder.go    Folder loads a certificate directory, and reloads it when its files change
+//	files.go     Files are the certificates of an etcd deployment, under etcd's rules of trust
+//	source.go    compares such a certificate with the address that presents it
+//	selfsigned.go  creates such certificates when there is no CA
 //	dial.go      Dialer opens connections
 //	mismatch.go  Mismatch explains incompatible TLS settings
 //	accept.go    Acceptor performs server-side handshakes
@@ -15,4 +18,7 @@
 // kvd's nodes and clients verify that name instead of the host name, so certificates do not depend
 // on addresses. TLS sessions are never resumed, so each connection is verified against the current
 // CAs. Package access decides what a peer is allowed to do.
+//
+// Only a Folder from OpenFiles departs from this: it verifies host names, and the Role of its Files
+// decides whether a peer is a node.
 package certs

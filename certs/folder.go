@@ -24,12 +24,16 @@ const (
 	KeyFile      = "tls.key"       // private key of CertFile
 	ClientCAFile = "client-ca.crt" // optional, for nodes: extra CAs for ordinary users only
 	CAKeyFile    = "ca.key"        // only in the directory of an Authority
+	// PeerCAFile takes the place of CAFile in the directory of a client whose cluster runs on Files.
+	// The client then verifies a node's host name instead of NodeName.
+	PeerCAFile = "peer-ca.crt"
 )
 
 // Folder is the certificate directory of one node or client. It is safe for concurrent use.
 type Folder struct {
 	dir     string
 	node    bool
+	foreign *Files // if set, these files are read instead of the directory
 	current atomic.Pointer[identity]
 
 	mu        sync.Mutex // serializes Reload
@@ -37,16 +41,17 @@ type Folder struct {
 }
 
 // files holds the contents of a certificate directory. A missing file is an empty string.
-type files struct{ ca, cert, key, clientCA string }
+type files struct{ ca, cert, key, clientCA, crl, dialCert, dialKey string }
 
 // identity is a parsed and validated set of files. It is immutable.
 type identity struct {
 	files     files
 	cas       []*x509.Certificate
-	roots     *x509.CertPool  // pool of cas
-	clientCAs *x509.CertPool  // pool of cas and the CAs in ClientCAFile
-	own       tls.Certificate // zero if there is no certificate
-	caExpires time.Time       // nodes only: expiry of the issuing CA chain
+	roots     *x509.CertPool   // pool of cas
+	clientCAs *x509.CertPool   // pool of cas and the CAs in ClientCAFile
+	own       tls.Certificate  // zero if there is no certificate
+	caExpires time.Time        // nodes only: expiry of the issuing CA chain
+	foreign   *foreignIdentity // nil unless the identity comes from Files
 }
 
 // OpenNode loads the certificate directory of a node.
@@ -61,17 +66,25 @@ func open(dir string, node bool) (*Folder, error) {
 		return nil, kv.Errorf(kv.Invalid, "%q is not a certificate directory: use one created by kvd cert", dir)
 	}
 	f := &Folder{dir: abs, node: node}
+	if !node && !exists(abs, CAFile) && exists(abs, PeerCAFile) {
+		f.foreign = &Files{CA: filepath.Join(abs, PeerCAFile), Cert: filepath.Join(abs, CertFile), Key: filepath.Join(abs, KeyFile)}
+	}
 	if _, err := f.Reload(); err != nil {
 		return nil, err
 	}
 	return f, nil
 }
 
+func exists(dir, name string) bool {
+	_, err := os.Stat(filepath.Join(dir, name))
+	return err == nil
+}
+
 // IsClientFolder reports whether dir contains a CA, and either no certificate or a certificate that
 // is not a node's.
 func IsClientFolder(dir string) bool {
-	if _, err := os.Stat(filepath.Join(dir, CAFile)); dir == "" || err != nil {
-		return false
+	if dir == "" || !exists(dir, CAFile) {
+		return dir != "" && exists(dir, PeerCAFile)
 	}
 	text, err := readFile(dir, CertFile)
 	if err != nil || text == "" {
@@ -105,11 +118,28 @@ func (f *Folder) Reload() (changed bool, err error) {
 // Expires returns the expiry times of a node's certificate and of the CA that issued it.
 func (f *Folder) Expires() (own, ca time.Time) {
 	id := f.current.Load()
+	if id.foreign != nil && id.foreign.SelfSigned {
+		return never, never
+	}
 	return id.own.Leaf.NotAfter, id.caExpires
+}
+
+// Renewal says how to replace the "node" or the "ca" certificate, for use in a message.
+func (f *Folder) Renewal(which string) string {
+	switch {
+	case f.foreign == nil:
+		return "renew it with kvd cert " + which + " --renew"
+	case which == "ca":
+		return "replace " + f.foreign.CA
+	}
+	return "replace " + f.foreign.Cert
 }
 
 // read loads the directory. It returns old if the files have not changed.
 func (f *Folder) read(old *identity) (_ *identity, err error) {
+	if f.foreign != nil {
+		return f.foreign.read(old)
+	}
 	var in files
 	for _, file := range []struct {
 		name string

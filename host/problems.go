@@ -65,7 +65,7 @@ func (h *Host) expiredCerts() (found []kv.Problem) {
 	check := func(name string, end time.Time) {
 		if time.Now().After(end) {
 			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
-				"its %s certificate expired at %s, so new connections fail; renew it with kvd cert %[1]s --renew", name, end.UTC().Format(time.RFC3339))})
+				"its %s certificate expired at %s, so new connections fail; %s", name, end.UTC().Format(time.RFC3339), h.options.Network.Certs.Renewal(name))})
 		}
 	}
 	own, ca := h.options.Network.Certs.Expires()

@@ -79,10 +79,10 @@ func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.T
 			now, end := time.Now(), expires()
 			switch due := now.Sub(warned[name]) >= expiryWarnEvery; {
 			case now.After(end) && (due || warned[name].Before(end)):
-				log.Error("a certificate has expired, so new connections fail; renew it with kvd cert "+name+" --renew", "expired", end.Format(time.RFC3339))
+				log.Error("a certificate has expired, so new connections fail; "+h.options.Network.Certs.Renewal(name), "expired", end.Format(time.RFC3339))
 				warned[name] = now
 			case end.Sub(now) < expiryWarnBefore && due:
-				log.Warn("a certificate expires soon; renew it with kvd cert "+name+" --renew", "expires", end.Format(time.RFC3339))
+				log.Warn("a certificate expires soon; "+h.options.Network.Certs.Renewal(name), "expires", end.Format(time.RFC3339))
 				warned[name] = now
 			}
 		}
