@@ -50,6 +50,8 @@ type bootstrapper struct {
 	addresses *link.AddressBook
 	log       hclog.Logger
 
+	assumeSelf bool // see Network.AssumeSelf
+
 	mu     sync.Mutex
 	heard  map[string]uint64 // nonce of the latest responder, by --join address
 	said   time.Time
@@ -160,6 +162,9 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 
 // helloAt returns the introduction of the node at an address, or nil if it does not respond.
 func (b *bootstrapper) helloAt(ctx context.Context, address string) (in *introduction) {
+	if b.assumeSelf && address == b.address {
+		return b.introduce(nil)
+	}
 	_ = b.withConn(address, func(c bootstrapConn) error {
 		r, err := c.Hello(ctx, &peerpb.HelloRequest{From: b.introduce(nil)})
 		in = r.GetFrom()

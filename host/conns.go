@@ -82,11 +82,22 @@ func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *m
 	return h.open(name, l, protocols, o)
 }
 
+// OpenPortWith is like Host.OpenPort, but the port has its own security instead of the node's. It
+// accepts TLS if acceptor is not nil, and plaintext if plain is set. The server behind the port must
+// authorize its callers, because no connection counts as anonymous.
+func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool) *mux.Listener {
+	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
+	return h.open(name, l, protocols, mux.Options{
+		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1,
+		TLS: acceptor, ALPN: []string{certs.ProtocolHTTP1, certs.ProtocolGRPC}, EncryptedOnly: !plain,
+	})
+}
+
 func (h *Host) clientPortOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
 	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.acceptsPlaintext()}
 	if h.HasCerts() {
-		o.Knows, o.AnonymousMax = h.knows, min(s.undecided, anonymousMax)
+		o.TLS, o.Knows, o.AnonymousMax = h.net.acceptor, h.knows, min(s.undecided, anonymousMax)
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
 	}
 	return o
@@ -105,7 +116,8 @@ func (h *Host) knows(p certs.Peer) bool {
 func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 	s := divideFiles(filesMax())
 	return h.open("admin", l, nil, mux.Options{
-		CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable), ALPN: []string{certs.ProtocolHTTP1},
+		CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable),
+		TLS: h.net.acceptor, ALPN: []string{certs.ProtocolHTTP1},
 	})
 }
 
@@ -113,7 +125,7 @@ func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 // metrics.
 func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
 	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
-	o.TLS, o.Refused = h.net.acceptor, func(r mux.Report) { h.noteRefusal(port, r) }
+	o.Refused = func(r mux.Report) { h.noteRefusal(port, r) }
 	d := mux.OpenWith(l, protocols, o)
 	h.metrics.connections.opened(port, d)
 	return d

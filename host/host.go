@@ -93,14 +93,14 @@ func Open(o Options) (*Host, error) {
 		dir.Close()
 		return nil, err
 	}
-	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, locality: o.Locality, dial: o.Network.dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
+	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf, locality: o.Locality, dial: o.Network.dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
 	return h, nil
 }
 
 func (h *Host) listen() error {
 	var err error
-	if h.net.listener, err = net.Listen("tcp", h.options.Listen); err != nil {
-		return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --listen", h.options.Listen, err)
+	if h.net.listener, err = listenOnAll(append([]string{h.options.Listen}, h.options.Network.AlsoListen...)); err != nil {
+		return err
 	}
 	if a := h.options.Network.AdminListen; a != "" {
 		if h.net.admin, err = net.Listen("tcp", a); err != nil {

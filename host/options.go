@@ -85,6 +85,11 @@ type AdminCall func(ctx context.Context, address string, req *kv.AdminRequest) (
 type Network struct {
 	Advertise   string // address at which others reach this node; defaults to Listen
 	AdminListen string // host:port of the HTTP admin port; empty disables it
+	// AlsoListen lists further addresses that serve the same as Options.Listen.
+	AlsoListen []string
+	// AssumeSelf keeps the node from dialing its advertised address while it forms a cluster. The
+	// address then need not be reachable from the node itself.
+	AssumeSelf bool
 	// Certs holds this node's certificates. If it is set, connections use TLS; if it is nil, none
 	// do.
 	Certs *certs.Folder
@@ -220,6 +225,11 @@ func (o *Options) validateAddresses() error {
 		}
 		if _, _, err := net.SplitHostPort(a.address); err != nil || len(a.address) > kv.AddressBytesMax {
 			return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", a.name, a.address, kv.AddressBytesMax)
+		}
+	}
+	for _, a := range o.Network.AlsoListen {
+		if err := o.Network.CheckListen("listen", a); err != nil {
+			return err
 		}
 	}
 	for _, a := range addresses[:3:3] {
