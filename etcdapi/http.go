@@ -58,8 +58,10 @@ const httpTimeout = 30 * time.Second
 func (s *Server) newHTTP(ctx context.Context, g *gateway) *mux.HTTPServer {
 	m := http.NewServeMux()
 	m.Handle("/", s.Monitoring())
-	m.Handle("/v3/", g)
-	m.Handle("/v3beta/", g)
+	if !s.options.NoGateway {
+		m.Handle("/v3/", g)
+		m.Handle("/v3beta/", g)
+	}
 	m.HandleFunc("GET /version", func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, version.Versions{Server: Version, Cluster: clusterVersion, Storage: clusterVersion})
 	})

@@ -81,6 +81,8 @@ type Options struct {
 	// PasswordCost is the bcrypt cost of new passwords, at most PasswordCostMax. Zero selects 10.
 	PasswordCost int
 
+	// NoGateway turns the JSON gateway off.
+	NoGateway bool
 	// Origins lists the web origins, such as https://example.com, whose pages may call the JSON
 	// gateway. The entry "*" allows all. By default, no page may.
 	Origins []string

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/internal/etcdport"
 	"github.com/kvd-db/kvd/internal/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// No other file of this package refers to etcd. This file registers its own settings, so that kvd
-// builds without it, internal/etcdport and etcdapi.
+// Only the files named etcd*.go in this package refer to etcd. They register their own settings and
+// commands, so that kvd builds without them, internal/etcdport and etcdapi.
 func init() {
 	settings = append(settings,
 		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),
@@ -21,7 +22,7 @@ func init() {
 }
 
 // etcdKeyspaceDefault is served if --etcd-listen names no keyspace.
-const etcdKeyspaceDefault = "etcd"
+const etcdKeyspaceDefault = etcdflags.Keyspace
 
 // etcdListener adapts an etcdport.Port to the listener interface.
 type etcdListener struct {

@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,19 @@ const (
 	exitInterrupted = 130
 )
 
-func main() { os.Exit(run(os.Args[1:])) }
+// programs holds the commands that optional files register. Each also runs if the executable has
+// its name.
+var programs = map[string]func() *cobra.Command{}
+
+func main() { os.Exit(run(arguments(os.Args))) }
+
+// arguments returns the command line for run.
+func arguments(argv []string) []string {
+	if name := filepath.Base(argv[0]); programs[name] != nil {
+		return append([]string{name}, argv[1:]...)
+	}
+	return argv[1:]
+}
 
 // run executes one command line and returns its exit code.
 func run(args []string) int {
@@ -56,6 +69,9 @@ func newRoot() *cobra.Command {
 	})
 	root.SetVersionTemplate("kvd {{.Version}}\n")
 	root.AddCommand(newStart(), newDemo(), newConfig(), newCert(), newRecover(), sim.Command(), newVersion())
+	for _, command := range programs {
+		root.AddCommand(command())
+	}
 	return root
 }
 

@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	case "libraries":
 		speakAsLibraries()
 	default:
-		os.Exit(run(os.Args[1:]))
+		os.Exit(run(arguments(os.Args)))
 	}
 }
 

@@ -1,12 +1,15 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/core"
@@ -25,6 +28,12 @@ type config struct {
 	memoryLimit  int64
 	listeners    listeners
 	certsWarning string // explains why KVD_CERTS is ignored; empty if it is not
+
+	// announce, if set, logs remarks on the settings before the node starts.
+	announce func(hclog.Logger)
+	// prepare, if set, runs after the node has started and before the listeners serve. An error
+	// stops the node.
+	prepare func(context.Context, listenerNode) error
 }
 
 // setting describes one configuration option. Its key is the name of both the flag and the entry in

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"sync"
@@ -58,18 +59,23 @@ func newStart() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := newLogWriter(c.ErrOrStderr(), cfg.logFormat)
-			defer out.close()
-			if err := start(cfg, out); err != nil {
-				out.report(errorMessage(err))
-				return errors.Join(errReported, err)
-			}
-			return nil
+			return startAndReport(cfg, c.ErrOrStderr())
 		},
 	}
 	addSettings(c.Flags())
 	c.SetUsageFunc(printGroupedUsage)
 	return c
+}
+
+// startAndReport runs a node that logs to w, and logs the error with which it ends.
+func startAndReport(cfg *config, w io.Writer) error {
+	out := newLogWriter(w, cfg.logFormat)
+	defer out.close()
+	if err := start(cfg, out); err != nil {
+		out.report(errorMessage(err))
+		return errors.Join(errReported, err)
+	}
+	return nil
 }
 
 // start runs a node until it is stopped by a signal, is removed from the cluster, or fails.
@@ -88,6 +94,9 @@ func start(cfg *config, out *logWriter) error {
 	if cfg.certsWarning != "" {
 		log.Warn(cfg.certsWarning)
 	}
+	if cfg.announce != nil {
+		cfg.announce(log)
+	}
 	tuneMemory(cfg, log)
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
@@ -95,7 +104,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	defer cfg.listeners.close()
-	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
+	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
 	dialer := cfg.host.Network.Dialer()
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
@@ -137,6 +146,7 @@ type process struct {
 	sweeper   *expiry.Sweeper // nil until the node has started
 	console   *console.Console
 	listeners listeners
+	prepare   func(context.Context, listenerNode) error // may be nil
 	notify    *notifier
 	signals   <-chan os.Signal
 	out       *logWriter
@@ -152,11 +162,15 @@ func (p *process) run() error {
 	removed := make(chan error, 1)
 	go func() {
 		err := p.host.Start(ctx)
+		node := listenerNode{host: p.host, clients: p.clients, log: p.log}
+		if err == nil && p.prepare != nil {
+			err = p.prepare(ctx, node)
+		}
 		if err == nil {
 			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
 			p.host.AddMetrics(p.sweeper.Metrics())
 			go func() { removed <- p.host.AwaitRemoval(ctx) }()
-			p.listeners.open(listenerNode{host: p.host, clients: p.clients, log: p.log})
+			p.listeners.open(node)
 			p.awaitCluster(ctx)
 		}
 		started <- err

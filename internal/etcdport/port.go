@@ -11,12 +11,15 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
@@ -28,8 +31,16 @@ import (
 type Options struct {
 	// Keyspace is the name of the revisioned keyspace to serve.
 	Keyspace string
-	// Addresses are the listen addresses, at least one. The first is advertised in the member list.
+	// Addresses are TCP addresses that have the node's certificates and rules, and Sockets are
+	// further ones. There must be at least one. The first is advertised in the member list.
 	Addresses []string
+	Sockets   []Socket
+	// Monitoring lists the sockets that serve only metrics and health checks.
+	Monitoring []Socket
+	// Certs holds the certificates of the sockets that have TLS set.
+	Certs *certs.Folder
+	// Upkeep, if set, is applied to the keyspace whenever the port starts to serve it.
+	Upkeep *Upkeep
 	// ProgressInterval is the interval between watch progress notifications. Zero selects
 	// etcdapi.ProgressEveryDefault.
 	ProgressInterval time.Duration
@@ -46,7 +57,7 @@ type Options struct {
 	Origins, Hosts                                        []string
 	TxnOpsMax, RequestBytesMax                            int
 	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
-	AlarmsFailHealth                                      bool
+	AlarmsFailHealth, NoGateway                           bool
 }
 
 // Node holds the parts of a started node that a Port uses.
@@ -60,11 +71,15 @@ type Node struct {
 type Port struct {
 	opts    Options
 	jwt     *etcdapi.JWT // parsed from opts.AuthToken
-	sockets []net.Listener
+	sockets []socket
 	opened  chan struct{}                  // closed once the port serves or has stopped trying
 	server  atomic.Pointer[etcdapi.Server] // the current server; nil before the first
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
+
+	acceptor   *certs.Acceptor // nil without Options.Certs
+	monitoring []socket
+	monitor    atomic.Pointer[http.Handler] // the handler of the current server
 }
 
 // Listen binds the addresses, so that a conflict is reported before the node starts. Connections
@@ -75,18 +90,24 @@ func Listen(o Options) (*Port, error) {
 		return nil, err
 	}
 	p := &Port{opts: o, jwt: jwt, opened: make(chan struct{}), cancel: func() {}}
+	var all []Socket
 	for _, a := range o.Addresses {
-		l, err := net.Listen("tcp", a)
-		if err != nil {
-			p.Close()
-			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v: stop the process that uses the address, or change --etcd-listen", a, err)
-		}
-		p.sockets = append(p.sockets, l)
+		all = append(all, Socket{Network: "tcp", Address: a})
+	}
+	if p.sockets, err = listenOnAll(append(all, o.Sockets...)); err == nil {
+		p.monitoring, err = listenOnAll(o.Monitoring)
+	}
+	if err != nil {
+		p.Close()
+		return nil, err
+	}
+	if o.Certs != nil {
+		p.acceptor = certs.NewAcceptor(o.Certs)
 	}
 	return p, nil
 }
 
-// Addresses returns the bound addresses, in the order of Options.Addresses.
+// Addresses returns the bound addresses, in the order of the options.
 func (p *Port) Addresses() []string {
 	bound := make([]string, len(p.sockets))
 	for i, l := range p.sockets {
@@ -107,6 +128,10 @@ func (p *Port) Open(n Node) {
 	})
 	p.group.Go(func() { p.serve(ctx, n) })
 	p.group.Go(func() { p.warnOfOpenAccess(ctx, n) })
+	p.group.Go(func() { p.serveMonitoring(ctx, n) })
+	if p.opts.Certs != nil {
+		p.group.Go(func() { p.reloadCerts(ctx, n) })
+	}
 }
 
 // Await blocks until the port serves requests or ctx is done.
@@ -128,7 +153,7 @@ func (p *Port) Drain(ctx context.Context) {
 func (p *Port) Close() {
 	p.cancel()
 	p.group.Wait()
-	for _, l := range p.sockets {
+	for _, l := range slices.Concat(p.sockets, p.monitoring) {
 		_ = l.Close() // still open only if the port never served
 	}
 }
@@ -139,7 +164,11 @@ func (p *Port) serve(ctx context.Context, n Node) {
 	opened := sync.OnceFunc(func() { close(p.opened) })
 	defer opened()
 	r, log := n.Clients.Router(), n.Log.Named("etcd").With("keyspace", p.opts.Keyspace)
-	for ports := p.sockets; ; {
+	var ports []net.Listener
+	for _, s := range p.sockets {
+		ports = append(ports, s.Listener)
+	}
+	for {
 		serving := make(chan struct{})
 		ports = p.accept(ctx, n, ports, serving)
 		m, err := p.findOrCreate(ctx, n, log)
@@ -150,7 +179,15 @@ func (p *Port) serve(ctx context.Context, n Node) {
 		store := routedStore{router: r, keyspace: m.Keyspaces[0], missing: make(chan struct{}, 1)}
 		s := p.serveKeyspace(ctx, n, m, store, ports)
 		close(serving)
-		opened()
+		p.group.Go(func() { // without a majority this waits, while the port serves local reads
+			defer opened()
+			if u := p.opts.Upkeep; u != nil {
+				u.apply(ctx, r, p.opts.Keyspace, log)
+			}
+			if ctx.Err() == nil {
+				log.Info("ready to serve client requests") // etcd's words, for which scripts wait
+			}
+		})
 		dropped := p.awaitDrop(ctx, store)
 		s.Close() // also closes the sockets
 		if !dropped {
@@ -175,8 +212,8 @@ func (p *Port) accept(ctx context.Context, n Node, sockets []net.Listener, servi
 			return nil
 		}
 	})
-	for _, l := range sockets {
-		ports = append(ports, n.Host.OpenPort("etcd "+l.Addr().String(), l, protocols))
+	for i, l := range sockets {
+		ports = append(ports, p.open(n, p.sockets[i].Socket, l, protocols))
 	}
 	return ports
 }
@@ -188,14 +225,10 @@ func closeAll(ports []net.Listener) {
 }
 
 func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store routedStore, ports []net.Listener) *etcdapi.Server {
-	scheme := "http://"
-	if n.Host.HasCerts() {
-		scheme = "https://"
-	}
 	replica := localReplica{n, m.Keyspaces[0], m.Partitions[0].Descriptor.Partition}
 	s := etcdapi.New(p.withAuth(ctx, n, etcdapi.Options{
 		Store: store, Keyspace: m.Keyspaces[0].ID, Cluster: m.ClusterID, Member: n.Host.Info().ID,
-		URL: scheme + p.advertisedAddress(n.Host.Address()), Replica: replica, Storage: replica,
+		URL: p.url(n), Replica: replica, Storage: replica,
 		Nodes: n.Host.KnownNodes,
 		MoveLeader: func(ctx context.Context, to kv.NodeID) *kv.Error {
 			_, err := store.router.Admin(ctx, "", &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: m.Partitions[0].Descriptor.Partition, To: to}})
@@ -206,9 +239,10 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		Memory: n.Host.Port().Budget, Metrics: host.Metrics(n.Host),
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
-		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
+		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime, NoGateway: p.opts.NoGateway,
 	}))
 	p.server.Store(s)
+	p.monitor.Store(new(s.Monitoring()))
 	for _, l := range ports {
 		s.Serve(l)
 	}
@@ -220,7 +254,8 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logger) []net.Listener {
 	ports := make([]net.Listener, 0, len(p.sockets))
 	for failures := 0; len(ports) < len(p.sockets); {
-		l, err := net.Listen("tcp", p.sockets[len(ports)].Addr().String())
+		s := p.sockets[len(ports)]
+		l, err := s.listen(s.Addr().String())
 		if err == nil {
 			ports = append(ports, l)
 			continue
@@ -232,17 +267,4 @@ func (p *Port) listenAgain(ctx context.Context, r *router.Router, log hclog.Logg
 		}
 	}
 	return ports
-}
-
-// advertisedAddress returns the address at which clients can reach the first socket. If that socket
-// listens on all interfaces, the host part is taken from the node's own address.
-func (p *Port) advertisedAddress(node string) string {
-	given, _, _ := net.SplitHostPort(p.opts.Addresses[0])
-	host, port, _ := net.SplitHostPort(p.sockets[0].Addr().String())
-	if ip := net.ParseIP(given); given == "" || ip != nil && ip.IsUnspecified() {
-		host, _, _ = net.SplitHostPort(node)
-	} else if ip == nil {
-		host = given
-	}
-	return net.JoinHostPort(host, port)
 }

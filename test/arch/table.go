@@ -31,6 +31,7 @@ var floors = []struct {
 	{0, "internal/overtake", []string{"kv"}, true},
 	{0, "internal/pace", []string{"kv"}, false},
 	{0, "internal/delay", []string{"kv"}, true},
+	{1, "internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
 	{1, "certs/certstest", []string{"certs"}, false},
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
@@ -71,7 +72,7 @@ var floors = []struct {
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
-	{6, "internal/etcdport", []string{"client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                  // optional: only cmd/kvd/etcd.go imports it
+	{6, "internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                     // optional: only cmd/kvd/etcd.go imports it
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "bench", []string{"kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/kv"
+)
+
+func init() { programs["etcd"] = newEtcd }
+
+const etcdLong = `Run one node in place of an etcd member. The same happens if this program is named etcd.
+
+It takes the flags of etcd 3.4 to 3.7, their ETCD_* variables, and etcd's YAML file. A flag that has
+no effect in kvd is logged once. A flag without which kvd would be less safe is refused. KVD_*
+variables set kvd's own settings, such as KVD_MEMORY_LIMIT; see kvd start --help.`
+
+func newEtcd() *cobra.Command {
+	c := &cobra.Command{
+		Use:                "etcd",
+		Example:            "  kvd etcd --data-dir /var/lib/etcd\n  kvd etcd --config-file /etc/etcd/etcd.yaml",
+		Short:              "Run one node with etcd's command line",
+		Long:               etcdLong,
+		DisableFlagParsing: true, // etcd also takes long flags with one dash
+		RunE: func(c *cobra.Command, args []string) error {
+			e, err := etcdflags.Parse(args, os.Environ())
+			switch {
+			case errors.Is(err, etcdflags.ErrHelp):
+				return c.Help()
+			case errors.Is(err, etcdflags.ErrVersion):
+				return printEtcdVersion(c.OutOrStdout())
+			case err != nil:
+				return err
+			}
+			return startEtcd(e)
+		},
+	}
+	c.SetUsageFunc(func(c *cobra.Command) error {
+		fmt.Fprintf(c.OutOrStderr(), "Usage:\n  %s\n\nExamples:\n%s\n\nFlags that have an effect:\n", c.UseLine(), c.Example)
+		etcdflags.PrintHelp(c.OutOrStderr())
+		return nil
+	})
+	return c
+}
+
+// printEtcdVersion prints the four lines of etcd, which scripts parse, and then kvd's own version.
+func printEtcdVersion(w io.Writer) error {
+	v := currentVersion()
+	_, err := fmt.Fprintf(w, "etcd Version: %s\nGit SHA: %s\nGo Version: %s\nGo OS/Arch: %s\nkvd Version: %s\n", etcdapi.Version, v.Commit, v.Go, v.Platform, v.Version)
+	return err
+}
+
+// startEtcd runs the node that takes the place of an etcd member.
+func startEtcd(e *etcdflags.Config) error {
+	if _, err := os.Stat(filepath.Join(e.DataDir, "member", "snap", "db")); err == nil {
+		return kv.Errorf(kv.Denied, "the data directory %s holds etcd's data, which kvd would not serve: start with an empty directory, and import a snapshot with kvcli", e.DataDir)
+	}
+	cfg, err := etcdConfig(e, os.Environ())
+	if err != nil {
+		return err
+	}
+	logs, err := openEtcdLog(e.Log)
+	if err != nil {
+		return err
+	}
+	return startAndReport(cfg, logs)
+}

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"errors"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/internal/etcdport"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// etcdStoreDir is the subdirectory of etcd's data directory that holds kvd's store.
+const etcdStoreDir = "kvd"
+
+// etcdConfig translates etcd's settings into those of a node. The KVD_* variables in environ supply
+// the settings that etcd does not have.
+func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
+	own, err := etcdSettings(e)
+	if err != nil {
+		return nil, err
+	}
+	l, err := loadLayers(pflag.NewFlagSet("", pflag.ContinueOnError), environ)
+	if err != nil {
+		return nil, err
+	}
+	if l.clientCerts = ""; l.source["admin-listen"] == "default" {
+		own["admin-listen"] = "none" // etcd opens no port that its settings do not name
+	}
+	if err := l.load(own, "etcd's settings"); err != nil {
+		return nil, err
+	}
+	c, err := l.build()
+	if err != nil {
+		return nil, err
+	}
+	if err := durable.MkdirAll(e.DataDir, 0o700); err != nil {
+		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data-dir", e.DataDir, err)
+	}
+	n := &c.host.Network
+	if n.Certs, err = openEtcdCerts(e, e.PeerTLS, slices.Concat(e.Cluster.Listen, e.Cluster.Advertise)); err != nil {
+		return nil, err
+	}
+	n.Insecure, n.AssumeSelf = n.Certs == nil, true
+	for _, u := range e.Cluster.Listen[1:] {
+		n.AlsoListen = append(n.AlsoListen, u.Address)
+	}
+	c.announce = func(log hclog.Logger) {
+		for _, i := range e.Ignored {
+			log.Info("a setting of etcd has no effect", "flag", "--"+i.Flag, "reason", i.Reason)
+		}
+		for _, w := range e.Warnings {
+			log.Warn(w)
+		}
+	}
+	return c, addEtcdServices(c, e)
+}
+
+// etcdSettings returns the settings of kvd start that etcd's settings decide.
+func etcdSettings(e *etcdflags.Config) (map[string]any, error) {
+	data, advertise := filepath.Join(e.DataDir, etcdStoreDir), ""
+	if len(e.Cluster.Advertise) > 0 {
+		advertise = e.Cluster.Advertise[0].Address
+	}
+	join, err := e.Join()
+	if _, missing := os.Stat(data); err != nil && errors.Is(missing, fs.ErrNotExist) {
+		return nil, err
+	}
+	// A node founds a cluster only if it is in its own list.
+	if join != nil && !e.Cluster.Existing {
+		join = append(join, advertise)
+	}
+	return map[string]any{
+		"data": data, "listen": e.Cluster.Listen[0].Address, "advertise": advertise, "join": strings.Join(join, ","),
+		"certs": "", "insecure": "true", // etcdConfig replaces both
+		"etcd-listen": "", "log-level": e.Log.Level, "log-format": e.Log.Format, "slow-request": max(e.Log.SlowRequest, 1).String(),
+	}, nil
+}
+
+// openEtcdCerts loads the certificates of one side, or returns nil if f is nil. A self-signed
+// certificate is created for the hosts of the URLs if it does not exist.
+func openEtcdCerts(e *etcdflags.Config, f *certs.Files, urls []etcdflags.URL) (*certs.Folder, error) {
+	if f == nil {
+		return nil, nil
+	}
+	if f.SelfSigned {
+		var hosts []string
+		for _, u := range urls {
+			if host, _, err := net.SplitHostPort(u.Address); err == nil {
+				hosts = append(hosts, host)
+			}
+		}
+		if err := certs.MakeSelfSigned(*f, hosts, e.SelfSignedValidity); err != nil {
+			return nil, err
+		}
+	}
+	return certs.OpenFiles(*f)
+}
+
+// addEtcdServices adds a listener for each keyspace.
+func addEtcdServices(c *config, e *etcdflags.Config) error {
+	if e.Auth.BcryptCost > etcdapi.PasswordCostMax {
+		return kv.Errorf(kv.Invalid, "--bcrypt-cost %d is refused: kvd would hash passwords with a lower cost; choose at most %d", e.Auth.BcryptCost, etcdapi.PasswordCostMax)
+	}
+	var urls []etcdflags.URL
+	for _, s := range e.Services {
+		urls = slices.Concat(urls, s.Listen, s.Advertise)
+	}
+	folder, err := openEtcdCerts(e, e.ClientTLS, urls)
+	if err != nil {
+		return err
+	}
+	for _, s := range e.Services {
+		o := etcdport.Options{
+			Keyspace: s.Keyspace, Sockets: etcdSockets(s.Listen), Certs: folder, ScratchDir: c.host.Data,
+			Anonymous: true, AuthToken: e.Auth.Token, TokenTTL: e.Auth.TokenTTL, PasswordCost: e.Auth.BcryptCost,
+			Upkeep:  &etcdport.Upkeep{QuotaBytes: e.QuotaBytes, Compaction: e.Compaction},
+			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway, AlarmsFailHealth: true,
+			TxnOpsMax: e.Limits.TxnOpsMax, RequestBytesMax: e.Limits.RequestBytesMax, ProgressInterval: e.Limits.ProgressInterval,
+			KeepaliveInterval: e.Limits.KeepaliveInterval, KeepaliveTimeout: e.Limits.KeepaliveTimeout, KeepaliveMinTime: e.Limits.KeepaliveMinTime,
+		}
+		// Each keyspace has its own root, so only that of the first may manage the members.
+		if s.Keyspace == etcdflags.Keyspace {
+			o.RootManages, o.Monitoring = true, etcdSockets(e.MetricsURLs)
+		}
+		c.host.Limits.Ports += len(o.Sockets) + len(o.Monitoring)
+		c.listeners = append(c.listeners, &etcdListener{options: o})
+	}
+	return nil
+}
+
+// etcdSockets returns one socket for each address. An address may have a URL with TLS and one
+// without.
+func etcdSockets(urls []etcdflags.URL) (all []etcdport.Socket) {
+	for _, u := range urls {
+		i := slices.IndexFunc(all, func(s etcdport.Socket) bool { return s.Network == u.Network && s.Address == u.Address })
+		if i < 0 || u.Network == "tcp" && strings.HasSuffix(u.Address, ":0") { // each port 0 is another port
+			i, all = len(all), append(all, etcdport.Socket{Network: u.Network, Address: u.Address})
+		}
+		all[i].TLS, all[i].Plain = all[i].TLS || u.TLS, all[i].Plain || !u.TLS
+	}
+	return all
+}

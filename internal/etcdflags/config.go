@@ -1,0 +1,169 @@
+package etcdflags
+
+import (
+	"cmp"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Keyspace is the name of the keyspace that --listen-client-urls serves.
+const Keyspace = "etcd"
+
+// Config holds the validated settings of one member.
+type Config struct {
+	Name    string
+	DataDir string
+	WALDir  string // where etcd kept its log, if not in DataDir
+
+	Cluster Cluster
+	// Services lists the keyspaces to serve. The first is Keyspace.
+	Services    []Service
+	MetricsURLs []URL
+
+	// ClientTLS and PeerTLS are nil unless a URL of that side uses TLS.
+	ClientTLS, PeerTLS *certs.Files
+	SelfSignedValidity time.Duration
+	Auth               Auth
+	HTTP               HTTP
+
+	Compaction kv.AutoCompaction
+	QuotaBytes int64 // 0 means no limit
+	Limits     Limits
+	Log        Log
+
+	// Ignored lists the given flags that have no effect. Warnings are other findings for the log.
+	Ignored  []Ignored
+	Warnings []string
+}
+
+// Ignored is a flag without effect.
+type Ignored struct{ Flag, Reason string }
+
+// Limits holds the limits and intervals of the client ports.
+type Limits struct {
+	TxnOpsMax, RequestBytesMax                            int
+	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
+	ProgressInterval                                      time.Duration
+}
+
+// Log holds the settings of the log, with kvd's names for levels and formats.
+type Log struct {
+	Level, Format string
+	Outputs       []string // "stderr", "stdout", or the path of a file
+	Rotation      string   // the rotation settings as JSON; empty if files are not rotated
+	SlowRequest   time.Duration
+}
+
+// Parse reads the settings from the arguments and the environment, or from the configuration file
+// that these name.
+func Parse(args, environ []string) (*Config, error) {
+	v, err := load(args, environ)
+	if err != nil {
+		return nil, err
+	}
+	return v.config()
+}
+
+func (v *values) config() (*Config, error) {
+	c := &Config{Name: v.text("name"), WALDir: v.text("wal-dir"), Ignored: v.withoutEffect()}
+	c.DataDir = cmp.Or(v.text("data-dir"), c.Name+".etcd")
+	c.Cluster, c.Services, c.MetricsURLs = v.cluster(c.Name), v.services(), v.urls("listen-metrics-urls")
+	c.Compaction, c.QuotaBytes, c.Limits, c.Log = v.compaction(), v.quota(), v.limits(), v.log()
+	v.security(c)
+	if c.Warnings = v.warnings; v.err != nil {
+		return nil, v.err
+	}
+	return c, nil
+}
+
+// withoutEffect returns the given flags that are ignored, and fails for one that is refused.
+func (v *values) withoutEffect() (all []Ignored) {
+	for _, name := range v.names() {
+		switch d := definitions[name]; {
+		case d.ignored != "":
+			all = append(all, Ignored{name, d.ignored})
+		case d.refused == "", v.text(name) == d.def, d.isBool && !v.boolean(name):
+		default:
+			v.fail("--%s is refused: %s", name, d.refused)
+		}
+	}
+	return all
+}
+
+func (v *values) compaction() (keep kv.AutoCompaction) {
+	const name = "auto-compaction-retention"
+	n, notNumber := strconv.ParseInt(v.text(name), 10, 64)
+	switch mode := v.oneOf("auto-compaction-mode", "periodic", "revision"); {
+	case mode == "revision" && notNumber != nil:
+		// etcd takes the nanoseconds of a duration for revisions, and so never compacts.
+		if v.duration(name) != 0 {
+			v.warn("--%s %s is not a number of revisions, so nothing is compacted; use --auto-compaction-mode periodic", name, v.text(name))
+		}
+	case mode == "revision":
+		keep.Revisions = n
+	case notNumber != nil:
+		keep.Age = v.duration(name)
+	default:
+		keep.Age = time.Duration(v.number(name, 0, int64(math.MaxInt64/time.Hour))) * time.Hour
+	}
+	if err := keep.Check(); err != nil {
+		v.invalid(name, err.Message)
+	}
+	return keep
+}
+
+// quotaDefault is the quota that etcd has by default.
+const quotaDefault = 2 << 30
+
+func (v *values) quota() int64 {
+	return max(0, cmp.Or(v.number("quota-backend-bytes", math.MinInt64, math.MaxInt64), quotaDefault))
+}
+
+func (v *values) limits() Limits {
+	const (
+		never       = 100 * 365 * 24 * time.Hour
+		progressMin = 100 * time.Millisecond // as in etcd
+	)
+	l := Limits{
+		TxnOpsMax: int(v.number("max-txn-ops", 1, math.MaxInt32)), RequestBytesMax: int(v.number("max-request-bytes", 1, math.MaxInt32)),
+		KeepaliveInterval: v.duration("grpc-keepalive-interval"), KeepaliveTimeout: v.duration("grpc-keepalive-timeout"),
+		KeepaliveMinTime: v.duration("grpc-keepalive-min-time"), ProgressInterval: v.duration("watch-progress-notify-interval"),
+	}
+	if l.TxnOpsMax > kv.CommitKeysMax || l.RequestBytesMax > kv.CommitBytesMax {
+		v.warn("--max-txn-ops and --max-request-bytes are lowered to at most %d and %d, which are kvd's limits", kv.CommitKeysMax, kv.CommitBytesMax)
+	}
+	if l.KeepaliveInterval == 0 || l.KeepaliveTimeout == 0 {
+		l.KeepaliveInterval = never
+	}
+	if l.ProgressInterval != 0 {
+		l.ProgressInterval = max(l.ProgressInterval, progressMin)
+	}
+	return l
+}
+
+func (v *values) log() Log {
+	l := Log{Format: "json", SlowRequest: v.duration("warning-unary-request-duration")}
+	switch l.Level = v.oneOf("log-level", "debug", "info", "warn", "error", "dpanic", "panic", "fatal"); {
+	case v.boolean("debug"):
+		l.Level = "debug"
+	case l.Level != "debug" && l.Level != "info" && l.Level != "warn":
+		l.Level = "error"
+	}
+	if format := v.oneOf("log-format", "json", "console"); v.oneOf("logger", "zap", "capnslog") == "capnslog" || format == "console" {
+		l.Format = "text"
+	}
+	for _, out := range v.list("log-outputs") {
+		if out == "default" || out == "systemd/journal" { // systemd copies standard error to its journal
+			out = "stderr"
+		}
+		l.Outputs = append(l.Outputs, out)
+	}
+	if v.boolean("enable-log-rotation") {
+		l.Rotation = v.text("log-rotation-config-json")
+	}
+	return l
+}
