@@ -136,14 +136,13 @@ OUTSIDE = KVD_TEST_BINARIES=$(CURDIR)/$(BIN)
 test-etcd: ## test etcd's client and etcdctl against three kvd nodes; ARGS=-short skips the slow tests
 	$(GO) test -C test/etcd -count=1 -timeout 10m $(ARGS) ./...
 
-# The etcd tests for features that kvd supports, without TLS. The `etcd` binary that they start is a wrapper around kvd.
-# They use ports from 20000 upward.
-ETCD_TESTS = ^(TestKV(Put|Get|Delete)|TestTxn.*|TestWatch|TestLease.*|TestStatus|TestEndpoint(Status|Health)|TestMemberList|TestCompact)$$/NoTLS
-test-etcd-suite: ## run etcd's own etcdctl tests against kvd
-	$(GO) build -o $(BIN)/_etcd/ ./cmd/kvd
-	$(GO) build -C test/etcd -o $(CURDIR)/$(BIN)/_etcd/ go.etcd.io/etcd/etcdctl/v3
-	$(GO) build -C test/etcd/suite -o $(CURDIR)/$(BIN)/_etcd/ ./etcd
-	E2E_TEST_MINIMAL=true $(GO) test -C test/etcd/suite -tags e2e -count=1 -timeout 20m -run '$(ETCD_TESTS)' go.etcd.io/etcd/tests/v3/common -args -bin-dir=$(CURDIR)/$(BIN)/_etcd
+# The `etcd` that these tests start is kvd under that name. test/etcd/suite/exceptions.txt lists those that fail.
+SUITE = $(CURDIR)/$(BIN)/_etcd/$(or $(KVD_TEST_STORE),kvd)
+test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run TestKVPut/NoTLS", ARGS="-jobs 2"
+	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C test/etcd/suite -o $(SUITE)/etcd go.etcd.io/etcd/server/v3,$(GO) build -tags invariants -o $(SUITE)/etcd ./cmd/kvd)
+	$(GO) build -C test/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
+	$(GO) test -C test/etcd/suite -tags e2e -vet=off -c -o $(SUITE)/common.test go.etcd.io/etcd/tests/v3/common
+	cd test/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
 
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/ ./etcdnode)

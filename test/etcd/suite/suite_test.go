@@ -5,6 +5,7 @@
 package suite
 
 import (
+	_ "go.etcd.io/etcd/server/v3/etcdmain"
 	_ "go.etcd.io/etcd/tests/v3/framework/e2e"
 	_ "go.etcd.io/etcd/tests/v3/framework/integration"
 )
