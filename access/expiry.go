@@ -22,7 +22,7 @@ func (r *Rights) inExpiryIndex(k kv.Key) bool {
 
 // entry authorizes a write to the expiry index.
 func (r *Rights) entry(w *kv.Write) *kv.Error {
-	if w.Expect.Kind == kv.ExpectNothing && len(w.Key) == entryKeyBytes {
+	if w.Expect.Kind == kv.ExpectNothing && len(w.Key) == entryKeyBytes && !reserved(w.Key) {
 		if w.Kind == kv.WriteDelete && r.writer {
 			return nil
 		}
@@ -35,6 +35,12 @@ func (r *Rights) entry(w *kv.Write) *kv.Error {
 	return r.refuseIn(r.table.expiry, kv.VerbWrite, "this entry", "this keyspace is written only by the client library, for keys with a TTL or a lease")
 }
 
+// reserved reports whether the key of an entry is one that only nodes write.
+func reserved(k kv.Key) bool {
+	entry := k[kv.KeyspacePrefixBytes:]
+	return bytes.Compare(entry, kv.ExpiryDue(entry[0], kv.ExpiryDueReserved)) >= 0
+}
+
 // decodeCanonicalEntry decodes an entry and reports whether it is exactly as the client would write
 // it. A malformed entry could make the sweeper fail repeatedly, so that other users' keys would
 // never expire.
@@ -45,7 +51,7 @@ func decodeCanonicalEntry(w *kv.Write) (kv.Expiry, bool) {
 		return e, false
 	}
 	key, _ := e.Encode()
-	return e, bytes.Equal(key, given) && e.End() >= e.Version
+	return e, bytes.Equal(key, given) && e.End() >= e.Version && e.End() < kv.ExpiryDueReserved/2 // the sweeper moves an entry to its End
 }
 
 // removable reports whether a partition would accept the sweeper's deletion of k.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
 func entry(e kv.Expiry) kv.Write {
@@ -32,6 +33,9 @@ func TestEntriesOfIndex(t *testing.T) {
 		"no such shard":           entry(kv.Expiry{Key: mine, Shard: kv.ExpiryShards}),
 		"a lease with a time":     entry(kv.Expiry{Key: mine, Lease: 1, TTL: time.Hour}),
 		"an end that overflows":   entry(kv.Expiry{Key: mine, Version: math.MaxUint64, TTL: time.Hour}),
+		"an end among locators":   entry(kv.Expiry{Key: mine, Version: kv.ExpiryDueReserved, TTL: time.Hour}),
+		"a locator":               entry(kv.Expiry{Key: mine, Due: kv.ExpiryDueReserved}),
+		"a deleted locator":       {Kind: kv.WriteDelete, Key: entry(kv.Expiry{Due: kv.ExpiryDueReserved + 1}).Key},
 		"lease 0":                 {Kind: kv.WritePut, Key: bytes.Replace(good.Key, []byte("t"), []byte("l"), 1), Value: good.Value},
 		"no entry":                {Kind: kv.WritePut, Key: good.Key, Value: []byte("x")},
 		"an add":                  {Kind: kv.WriteAdd, Key: good.Key, Value: good.Value},
@@ -39,6 +43,9 @@ func TestEntriesOfIndex(t *testing.T) {
 	} {
 		expect(t, name, r.write(&w), kv.Denied)
 	}
+	expect(t, "the lifetime of a readable key", r.Message(&kvpb.LifetimeRequest{FullKey: key(hashed, "r")}), allowed)
+	expect(t, "the lifetime of another key", r.Message(&kvpb.LifetimeRequest{FullKey: key(hashed, "x")}), kv.Denied)
+	expect(t, "the lifetime of no key", r.Message(&kvpb.LifetimeRequest{}), kv.Denied)
 	expect(t, "a scan", r.Span(kv.VerbRead, index.Span()), kv.Denied)
 	for user, want := range map[string]bool{"r": true, "x": false} {
 		w := entry(kv.Expiry{Key: key(hashed, user), ID: kv.TxID{1}})

@@ -41,6 +41,7 @@ var rules = map[string]rule{
 	"/kvd.v1.KV/Stream":        {who: users},
 
 	"/kvd.v1.Admin/Topology":          {who: users},
+	"/kvd.v1.Admin/Lifetime":          {who: users},
 	"/kvd.v1.Admin/Hold":              {who: users},
 	"/kvd.v1.Admin/CreateKeyspace":    {who: users, changes: true},
 	"/kvd.v1.Admin/DropKeyspace":      {who: admins, changes: true},
@@ -112,6 +113,8 @@ func (r *Rights) Message(message any) *kv.Error {
 		if m.GetDetail() {
 			return r.Admin("listing partition details, which reveal hot keys,")
 		}
+	case *kvpb.LifetimeRequest:
+		return r.Key(kv.VerbRead, m.GetFullKey())
 	case *kvpb.CreateKeyspaceRequest:
 		if !createsInternalKeyspace(m) {
 			return r.Admin(fmt.Sprintf("creating keyspace %.128q", m.GetName()))

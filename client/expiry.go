@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"encoding/binary"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
@@ -17,6 +18,8 @@ import (
 type lifetime struct {
 	ttl   time.Duration
 	lease *Lease
+	keep  bool        // KeepTTL, until lifetime.after has resolved it
+	kept  kv.Lifetime // taken over from the key's previous version
 }
 
 // check validates the TTL and rounds it up to whole milliseconds, the resolution of timestamps.
@@ -33,15 +36,17 @@ func (l *lifetime) check() *kv.Error {
 
 // putExpiring writes an expiring key and its index entry in one transaction.
 func (c *Client) putExpiring(ctx context.Context, key []byte, s writeSettings, value []byte) (Commit, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, kv.RequestTimeoutDefault)
-		defer cancel()
-	}
-	return c.Update(ctx, func(_ context.Context, tx *Tx) error {
+	return c.updateOne(ctx, func(_ context.Context, tx *Tx) error {
 		tx.put(key, value, s)
 		return nil
 	})
+}
+
+// updateOne is like Update, with the default timeout of a call on a single key.
+func (c *Client) updateOne(ctx context.Context, fn func(context.Context, *Tx) error) (Commit, error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	return c.Update(ctx, fn)
 }
 
 // expiring holds the expiry index entries of a transaction.
@@ -52,6 +57,16 @@ type expiring struct {
 
 // expire buffers the index entries for all expiring keys of the attempt.
 func (a *attempt) expire(ctx context.Context) *kv.Error {
+	expires := false
+	for _, s := range a.sorted() {
+		if err := a.keepLifetimes(ctx, s); err != nil {
+			return err
+		}
+		expires = expires || slices.ContainsFunc(s.writes.in(Range{}, false), func(b *buffered) bool { return b.life != lifetime{} })
+	}
+	if a.expiring.any = expires; !expires {
+		return nil
+	}
 	index, err := a.client.expiryKeyspace(ctx)
 	if err != nil {
 		return err
@@ -82,6 +97,7 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 				lease = l.id
 			}
 			x.Add(ks.FullKey(b.key), lease, b.life.ttl)
+			x.Keep(ks.FullKey(b.key), b.life.kept)
 		}
 	}
 	to := &a.in(index.Name).writes

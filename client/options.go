@@ -126,10 +126,10 @@ type writeSettings struct {
 // effect and fails with an *ExpectationError.
 func If(e Expect) WriteOption { return func(s *writeSettings) { s.expect = e } }
 
-// WithTTL makes the key of a Put expire d after the commit, measured in cluster time. The key is
-// usually deleted within two seconds of expiring. Any later write replaces the TTL: a Put with
-// WithTTL starts a new one, which is how to keep a session alive, and a write without it makes the
-// key permanent. Keys expire individually, even if they were written together.
+// WithTTL makes the key of a Put or an Add expire d after the commit, measured in cluster time. The
+// key is usually deleted within two seconds of expiring. A later write replaces the TTL, unless it
+// has KeepTTL: a write with WithTTL starts a new one, and a write with neither makes the key
+// permanent. Keys expire individually, even if they were written together.
 func WithTTL(d time.Duration) WriteOption {
 	return func(s *writeSettings) {
 		s.life.ttl = d
@@ -139,9 +139,9 @@ func WithTTL(d time.Duration) WriteOption {
 	}
 }
 
-// WithLease binds the key of a Put to a lease, so that the key exists as long as the process that
-// renews the lease. The key is usually deleted within two seconds after the lease ends. Any later
-// write of the key replaces the binding.
+// WithLease binds the key of a Put or an Add to a lease, so that the key exists as long as the
+// process that renews the lease. The key is usually deleted within two seconds after the lease ends.
+// A later write of the key replaces the binding, unless it has KeepTTL.
 func WithLease(l *Lease) WriteOption {
 	return func(s *writeSettings) {
 		if s.life.lease = l; l == nil {

@@ -95,6 +95,13 @@ func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, li
 	if written {
 		expect = old.expect
 	}
+	switch {
+	case !life.keep:
+	case written:
+		life = old.life.or(life)
+	case o.isCleared(key):
+		life.keep = false
+	}
 	o.set(&buffered{key: key, kind: kind, value: value, expect: expect, life: life})
 	return nil
 }

@@ -28,7 +28,7 @@ func (c *Client) CompareAndSet(ctx context.Context, key []byte, want Expect, val
 }
 
 // Add atomically adds delta to a key that holds a decimal integer, and returns the sum. A missing
-// key counts as 0.
+// key counts as 0. With WithTTL, WithLease or KeepTTL, Add is a transaction that reads the key.
 func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...WriteOption) (int64, Commit, error) {
 	done, sums, err := c.write(ctx, "add", key, kv.Write{Kind: kv.WriteAdd, Delta: delta}, opts)
 	if err != nil {
@@ -60,8 +60,10 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 		case s.bad != nil:
 			return Commit{}, nil, typed(s.bad)
 		case s.life == lifetime{}:
-		case w.Kind != kv.WritePut:
-			return Commit{}, nil, typed(kv.Errorf(kv.Invalid, "only a Put can have a TTL or a lease: to add to an expiring key, read and put it in an Update"))
+		case w.Kind == kv.WriteDelete:
+			return Commit{}, nil, typed(kv.Errorf(kv.Invalid, "a Delete cannot have a TTL or a lease: to delete a key later, use Renew"))
+		case w.Kind == kv.WriteAdd:
+			return c.addExpiring(ctx, key, s, w.Delta)
 		default:
 			done, err := c.putExpiring(ctx, key, s, w.Value)
 			return done, nil, err

@@ -39,19 +39,8 @@ func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 }
 
 // Scan returns up to limit rows of the expiry index in the span.
-func (c cluster) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
-	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
-	scan := c.options.Router.Scan(c.ctx, router.ScanQuery{
-		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End), Limit: limit, Alone: true,
-	})
-	defer scan.Close()
-	for {
-		row, ok, err := scan.Next()
-		if err != nil || !ok {
-			return rows, err
-		}
-		rows = append(rows, row)
-	}
+func (c cluster) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
+	return store{c.options.Router, c.ctx}.Rows(keys, 0, limit)
 }
 
 // Commit runs one commit per list of writes, concurrently, and returns the error of each. within is

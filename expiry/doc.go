@@ -10,6 +10,9 @@
 //	every half second, on the node that leads a shard of the index:
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
+// The node also maintains the shard's locators, with which Lifetime finds the entries of a key. See
+// package internal/locator.
+//
 // Guarantees:
 //   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in
 //     cluster time, excluding steps of that clock, so it does not depend on the clock of any client

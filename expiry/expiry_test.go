@@ -53,14 +53,14 @@ func gone(t *testing.T, c *client.Client, keys ...string) {
 	}
 }
 
-// entries is how many there are in the index.
-func entries(t *testing.T, c *client.Client) int64 {
+// indexHolds reports whether the index consists of n entries, their locators, and the shards' marks.
+func indexHolds(t *testing.T, c *client.Client, n int64) bool {
 	t.Helper()
-	n, err := c.In(kv.KeyspaceExpiry).Count(t.Context(), client.All())
+	rows, err := c.In(kv.KeyspaceExpiry).Count(t.Context(), client.All())
 	if err != nil {
 		t.Fatal(err)
 	}
-	return n
+	return rows == 2*n+kv.ExpiryShards
 }
 
 func TestExpiry(t *testing.T) {
@@ -72,7 +72,7 @@ func TestExpiry(t *testing.T) {
 	late(t, c, "l/late")
 	t.Run("model", func(t *testing.T) { testModel(t, cluster, c) })
 	gone(t, c, "l/late")
-	eventually(t, "the entries that were due are gone", func() bool { return entries(t, c) == 1 }) // that of l/b, which is void
+	eventually(t, "the entries that were due are gone", func() bool { return indexHolds(t, c, 1) }) // that of l/b, which is void
 	t.Run("lost", func(t *testing.T) { testLost(t, cluster, c) })
 	t.Run("jump", func(t *testing.T) { // the client takes the time for an hour earlier than it is
 		put(t, c, "jump", "1", client.WithTTL(time.Millisecond))
@@ -81,7 +81,7 @@ func TestExpiry(t *testing.T) {
 		put(t, c, "jump", "1", client.WithTTL(time.Second))
 		gone(t, c, "jump")
 	})
-	eventually(t, "all entries are gone", func() bool { return entries(t, c) == 0 })
+	eventually(t, "all entries are gone", func() bool { return indexHolds(t, c, 0) })
 }
 
 func testRefused(t *testing.T, c *client.Client) {

@@ -3,6 +3,7 @@ package expiry
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -13,11 +14,13 @@ import (
 // shard is one part of the expiry index. At most one goroutine sweeps it at a time.
 type shard struct {
 	sweep.Shard
-	// busy is a semaphore of capacity 1. It is held during a sweep and guards all fields except
-	// ended.
+	// busy is a semaphore of capacity 1. It is held during a sweep and guards Shard and
+	// lastErrorKind.
 	busy          chan struct{}
 	lastErrorKind kv.Kind // kind of the last sweep's error, or 0
 	log           hclog.Logger
+
+	locating atomic.Bool // an update of the locators is running
 
 	mu    sync.Mutex
 	ended sweep.Ended // leases that have ended since the last sweep started

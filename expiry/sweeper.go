@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -81,6 +82,7 @@ func (s *Sweeper) run(ctx context.Context) {
 				ended := s.leases.Follow(cluster{s, ctx})
 				for _, x := range led {
 					x.addEnded(ended)
+					s.locate(ctx, x, index)
 				}
 			}
 		}
@@ -95,6 +97,19 @@ func (s *Sweeper) run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// locate starts an update of a shard's locators, unless one is running. It is independent of the
+// sweeps, because the first update of a large shard takes long.
+func (s *Sweeper) locate(ctx context.Context, x *shard, index kv.Keyspace) {
+	r := s.options.Router
+	if router.LocalVersion(r) < kv.VersionLifetimes || !x.locating.CompareAndSwap(false, true) {
+		return
+	}
+	s.running.Go(func() {
+		defer x.locating.Store(false)
+		r.ReportRetry("updating the locators of expiring keys", locator.Update(store{r, ctx}, index, x.No))
+	})
 }
 
 // led returns the shards that this node leads. It marks the other shards, so that all their leases

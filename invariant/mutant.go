@@ -259,6 +259,8 @@ const (
 	NoLookBack       Mutant = "NoLookBack"       // the next sweep starts exactly where this one ended
 	LeaseUnasked     Mutant = "LeaseUnasked"     // a key is deleted although its lease is still active
 	MisfiledStays    Mutant = "MisfiledStays"    // a client does not correct expiry index entries that it wrote with a wrong due time
+	MarkIgnored      Mutant = "MarkIgnored"      // a lookup trusts the locators of a shard whose mark has not passed the version
+	MovedUnlocated   Mutant = "MovedUnlocated"   // an entry that moves within the expiry index loses its locator
 )
 
 // Mutants of change feeds (rules W).

@@ -23,6 +23,7 @@ type AdminRequest struct {
 	Events         *EventsQuery
 	Policy         *PolicyRequest
 	Backup         *BackupReport
+	Lifetime       *LifetimeQuery // to any node
 }
 
 // CreateKeyspace creates a keyspace. A name consists of letters, digits, dots, underscores and
@@ -129,6 +130,7 @@ type AdminResponse struct {
 	Operators    *OperatorsAnswer
 	Events       *EventsAnswer
 	Policy       *PolicyAnswer
+	Lifetime     *Lifetime
 }
 
 // Topology is all or part of the cluster's map of keyspaces, partitions and nodes.

@@ -49,12 +49,12 @@ func (c *ClusterTime) SteppedSince(t Timestamp) (sum time.Duration) {
 }
 
 // End returns the time at which the key of the expiry entry e expires: Expiry.End plus the clock's
-// forward jumps since the key was written. c may be nil.
+// forward jumps since its TTL started. c may be nil.
 func (c *ClusterTime) End(e *Expiry) Timestamp {
 	if c == nil {
 		return e.End()
 	}
-	return e.End() + MakeTimestamp(c.SteppedSince(e.Version).Milliseconds(), 0)
+	return e.End() + MakeTimestamp(c.SteppedSince(e.Start()).Milliseconds(), 0)
 }
 
 // Verifies reports whether all timestamps between from and to are within TimeErrorMax of the time

@@ -23,7 +23,7 @@ type Expiry struct {
 	Lease LeaseID // if set, replaces Due and TTL: the key is deleted when the lease ends
 	ID    TxID    // the writing transaction; ID and No make the entry unique
 	No    uint32
-	TTL   time.Duration // counted from the commit, in whole milliseconds
+	TTL   time.Duration // counted from Start, in whole milliseconds
 	// Version is the version that the key must still have to be deleted. 0 means the version of the
 	// index entry itself.
 	Version Timestamp
@@ -36,6 +36,12 @@ const (
 	ExpiryShards = 16
 	// TTLMax is the longest allowed TTL of a key.
 	TTLMax = 100 * 365 * 24 * time.Hour
+	// ExpiryKept is a flag in Expiry.No. It marks an entry that keeps the TTL of an earlier version
+	// of its key. The TTL then ends exactly at Due, however long the commit takes.
+	ExpiryKept = 1 << 31
+	// ExpiryDueReserved is the first Due that only nodes may write. The rows from there on name no
+	// key, and serve to find the entries of a key.
+	ExpiryDueReserved Timestamp = 1 << 63
 )
 
 const expiryFormat = 1
@@ -136,4 +142,12 @@ func DecodeExpiry(key, value []byte, version Timestamp) (e Expiry, err error) {
 }
 
 // End returns the time at which the key expires. It is meaningless for an entry with a lease.
-func (e *Expiry) End() Timestamp { return e.Version + MakeTimestamp(e.TTL.Milliseconds(), 0) }
+func (e *Expiry) End() Timestamp { return e.Start() + MakeTimestamp(e.TTL.Milliseconds(), 0) }
+
+// Start returns the time from which the TTL is counted.
+func (e *Expiry) Start() Timestamp {
+	if e.No&ExpiryKept != 0 {
+		return e.Due - MakeTimestamp(e.TTL.Milliseconds(), 0)
+	}
+	return e.Version
+}

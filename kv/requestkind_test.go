@@ -149,6 +149,7 @@ func adminCases() map[string]adminCase {
 		"hold":            {AdminRequest{Hold: &Hold{}}, 0, true},
 		"split":           {AdminRequest{Split: &Split{}}, 0, true},
 		"backup":          {AdminRequest{Backup: &BackupReport{}}, 0, true},
+		"lifetime":        {AdminRequest{Lifetime: &LifetimeQuery{}}, 0, true},
 		"set duty":        {AdminRequest{SetDuty: &SetDuty{}}, 0, true},
 		"events":          {AdminRequest{Events: &EventsQuery{}}, 0, true},
 		"policy":          {AdminRequest{Policy: &PolicyRequest{Known: 1, Enforce: 2}}, 0, true},

@@ -72,6 +72,10 @@ const VersionStableDigest = 9
 // VersionPieces is the first version in which a large revision can be read in pieces.
 const VersionPieces = 9
 
+// VersionLifetimes is the first version in which the expiry index has locators, and entries that
+// keep the TTL of an earlier version.
+const VersionLifetimes = 9
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

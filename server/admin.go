@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -56,6 +57,13 @@ func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminR
 // admin sends q to the backend. If the backend is not the responsible leader, admin forwards q to
 // that leader, unless q has already been forwarded.
 func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
+	if q.Lifetime != nil {
+		life, err := expiry.Lifetime(ctx, s.router, q.Lifetime)
+		if err != nil {
+			return nil, err
+		}
+		return &kv.AdminResponse{Lifetime: life}, nil
+	}
 	a, err := s.backend.Admin(ctx, q)
 	if err == nil {
 		return a, nil

@@ -68,6 +68,12 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 	}))
 }
 
+// Lifetime implements kvpb.AdminServer.
+func (svc *adminService) Lifetime(ctx context.Context, m *kvpb.LifetimeRequest) (*kvpb.LifetimeResponse, error) {
+	q := &kv.AdminRequest{Lifetime: wire.LifetimeQueryOf(m)}
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Lifetime { return r.Lifetime }, wire.LifetimeMessage))
+}
+
 // Topology implements kvpb.AdminServer.
 func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) (*kvpb.TopologyResponse, error) {
 	q := &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: m.GetKeyspace(), Local: m.GetLocal(), Detail: m.GetDetail(), Time: m.GetTime()}}

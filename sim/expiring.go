@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -218,7 +219,10 @@ func (w *World) settleExpiring() {
 		}
 	}
 	w.awaitGone(foundMax, keys, func(r check.Seen) bool { return w.hist.lives[r.Value].Ends() })
-	w.awaitGone(foundMax, w.spaces.expiry.Span(), func(r check.Seen) bool { return r.Value != litter })
+	w.awaitGone(foundMax, w.spaces.expiry.Span(), func(r check.Seen) bool {
+		e, _ := kv.DecodeExpiry(w.spaces.expiry.UserKey(kv.Key(r.Key)), []byte(r.Value), 0)
+		return r.Value != litter && e.Due != math.MaxUint64 // the marks of the locators stay
+	})
 	w.phase.swept = true
 }
 
@@ -288,7 +292,7 @@ func expiringScenarios() []*Scenario {
 	// Few clients and no faults: entries that stay, and new sweepers, would have a shard swept again from further back.
 	late := base("expiring-late", "entries that are committed behind the place where the last sweep has ended")
 	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
-	return []*Scenario{expiringAlone(), quorum, late}
+	return []*Scenario{expiringAlone(), quorum, late, locatingScenario()}
 }
 
 func expiringAlone() *Scenario {
@@ -322,5 +326,7 @@ func expiringMutants() []MutantCase {
 		{Mutant: invariant.NoLookBack, Scenarios: []string{"expiring-late"}, Seeds: 10},
 		{Mutant: invariant.LeaseUnasked, Scenarios: both, Seeds: 5},
 		{Mutant: invariant.MisfiledStays, Scenarios: both, Seeds: 20},
+		{Mutant: invariant.MarkIgnored, Scenarios: []string{"expiring-found"}, Seeds: 5},
+		{Mutant: invariant.MovedUnlocated, Scenarios: []string{"expiring-found"}, Seeds: 20},
 	}
 }

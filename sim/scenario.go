@@ -39,6 +39,7 @@ type Shape struct {
 	Revisioned        int    // revisioned keyspaces beside them
 	Imports           bool   // the second revisioned keyspace is to take the history of the first one
 	Expiring          bool   // with the keyspaces of kvd's own for keys that expire, and their sweepers; then Revisioned is 1, for the leases
+	Locators          bool   // nodes also maintain the locators of the expiry index, and look up keys
 	ClockPPM          int64
 	QuorumReads       bool
 	LoopsMin          int // of a process: each start draws its own number, up to LoopsMax; 0 = one

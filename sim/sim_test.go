@@ -85,6 +85,7 @@ var smoke = []struct {
 	{"revised-import", []uint64{1, 2}, 0, 0},
 	{"expiring", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
+	{"expiring-found", []uint64{1}, 4 * time.Second, 0},
 	{"expiring-late", []uint64{1}, 6 * time.Second, 0},
 	{"splitting", []uint64{1}, 6 * time.Second, 0},
 	{"split-crashes", []uint64{1}, 6 * time.Second, 0},

@@ -3,7 +3,6 @@ package sim
 import (
 	"time"
 
-	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/expiry/sweep"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/sim/check"
@@ -43,6 +42,10 @@ func (p *process) startSweeper() {
 		x.shards[i].No = uint8(i)
 	}
 	p.run(x.run)
+	if p.w.cfg.Locators {
+		p.run(x.updateLocators)
+		p.run(x.findLifetimes)
+	}
 }
 
 // run begins a sweep of each shard that the node leads, every half second.
@@ -113,17 +116,8 @@ func (x sweeps) Times() sweep.Times {
 }
 
 // Draw implements sweep.Cluster.
-func (x sweeps) Draw(key kv.Key) (at kv.Timestamp, err *kv.Error) {
-	err = errEnded()
-	x.wait(func(answered func()) {
-		read := session.Op{Key: key, Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{key}, Stamped: true}}}
-		x.c.do(read, &clientCall{done: func(r *kv.Response, bad *kv.Error) {
-			if err = bad; err == nil {
-				at = r.Timestamp
-			}
-			answered()
-		}}, x.c.timeout(0))
-	})
+func (x sweeps) Draw(key kv.Key) (kv.Timestamp, *kv.Error) {
+	_, at, err := x.Get([]kv.Key{key}, 0)
 	return at, err
 }
 

@@ -50,13 +50,22 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 // Versioned is a Backend that knows the cluster version. Writes get IDs only with such a Backend.
 type Versioned interface{ Version() kv.Version }
 
+// LocalVersion returns the cluster version as the router's own node knows it, or kv.VersionOldest if
+// the router has no Versioned backend.
+func LocalVersion(r *Router) kv.Version {
+	if b, ok := r.config.Local.(Versioned); ok {
+		return b.Version()
+	}
+	return kv.VersionOldest
+}
+
 // startWriter reports whether writes get IDs. It creates the session's Writer once the cluster
 // version allows it.
 func (r *Router) startWriter() bool {
 	if r.writer.Load() {
 		return true
 	}
-	if b, ok := r.config.Local.(Versioned); !ok || b.Version() < kv.VersionReceipts {
+	if LocalVersion(r) < kv.VersionReceipts {
 		return false
 	}
 	node := r.config.Local.Info().ID

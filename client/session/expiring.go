@@ -32,8 +32,15 @@ func (x *Expiring) Add(key kv.Key, lease kv.LeaseID, ttl time.Duration) {
 	}
 }
 
+// Keep adds the entries for a key that keeps the lifetime of its previous version.
+func (x *Expiring) Keep(key kv.Key, l kv.Lifetime) {
+	if x.Add(key, l.Lease, 0); l.End != 0 {
+		x.add(kv.Expiry{Shard: x.Shard, ID: x.ID, Key: key, No: kv.ExpiryKept, Due: l.End, TTL: l.Left})
+	}
+}
+
 func (x *Expiring) add(e kv.Expiry) {
-	e.No = uint32(len(x.Entries))
+	e.No |= uint32(len(x.Entries))
 	x.Entries = append(x.Entries, e)
 }
 
@@ -46,10 +53,14 @@ func (x *Expiring) Refiled(index kv.Keyspace, at kv.Timestamp) (writes []kv.Writ
 		return nil
 	}
 	for _, e := range x.Entries {
-		if e.TTL == 0 {
+		kept := e.No&kv.ExpiryKept != 0
+		if e.Lease != 0 || kept && e.Due >= at {
 			continue
 		}
 		wrong, _ := e.Encode()
+		if kept { // its time ran out during the commit, or cluster time has jumped
+			e.No &^= kv.ExpiryKept
+		}
 		e.Version, e.Due = at, after(at, e.TTL)
 		right, value := e.Encode()
 		writes = append(writes, kv.Write{Kind: kv.WriteDelete, Key: index.FullKey(wrong)}, kv.Write{Kind: kv.WritePut, Key: index.FullKey(right), Value: value})

@@ -45,6 +45,10 @@ func (s *sweep) settle(entries []kv.Expiry) *kv.Error {
 			due = append(due, e)
 		case end > now+misfiled && end > e.Due:
 			changes = append(changes, s.drop(&e))
+			if e.No&kv.ExpiryKept != 0 { // its start moves with Due, and must stay clear of future steps
+				life := clock.Lifetime(&e)
+				end, e.TTL = life.End, life.Left
+			}
 			e.Due = end
 			if key, value := e.Encode(); !refiled[string(key)] {
 				refiled[string(key)] = true

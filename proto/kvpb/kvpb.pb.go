@@ -3564,6 +3564,134 @@ func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
+type LifetimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	FullKey       []byte                 `protobuf:"bytes,1,opt,name=full_key,json=fullKey,proto3" json:"full_key,omitempty"` // with the keyspace's prefix, as in FORMAT.md
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // a timestamp at which the key has that version
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LifetimeRequest) Reset() {
+	*x = LifetimeRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LifetimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LifetimeRequest) ProtoMessage() {}
+
+func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LifetimeRequest.ProtoReflect.Descriptor instead.
+func (*LifetimeRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *LifetimeRequest) GetFullKey() []byte {
+	if x != nil {
+		return x.FullKey
+	}
+	return nil
+}
+
+func (x *LifetimeRequest) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *LifetimeRequest) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
+type LifetimeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	End           uint64                 `protobuf:"varint,1,opt,name=end,proto3" json:"end,omitempty"`                              // the timestamp at which the TTL elapses; 0 if the key has none
+	LeftNanos     int64                  `protobuf:"varint,2,opt,name=left_nanos,json=leftNanos,proto3" json:"left_nanos,omitempty"` // the time until then
+	Lease         int64                  `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"`                          // the lease to which the key is bound, or 0
+	Over          bool                   `protobuf:"varint,4,opt,name=over,proto3" json:"over,omitempty"`                            // the TTL has elapsed or the lease has ended
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LifetimeResponse) Reset() {
+	*x = LifetimeResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LifetimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LifetimeResponse) ProtoMessage() {}
+
+func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LifetimeResponse.ProtoReflect.Descriptor instead.
+func (*LifetimeResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *LifetimeResponse) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
+func (x *LifetimeResponse) GetLeftNanos() int64 {
+	if x != nil {
+		return x.LeftNanos
+	}
+	return 0
+}
+
+func (x *LifetimeResponse) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
+func (x *LifetimeResponse) GetOver() bool {
+	if x != nil {
+		return x.Over
+	}
+	return false
+}
+
 type BackupStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *BackupReport          `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
@@ -3574,7 +3702,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3714,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3727,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BackupStatus) GetReport() *BackupReport {
@@ -3627,7 +3755,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3639,7 +3767,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3652,7 +3780,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -3682,7 +3810,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3694,7 +3822,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3707,7 +3835,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Losses) GetTier() string {
@@ -3751,7 +3879,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3763,7 +3891,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3776,7 +3904,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -3869,7 +3997,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3881,7 +4009,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3894,7 +4022,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -3934,7 +4062,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3946,7 +4074,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3959,7 +4087,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -3984,7 +4112,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3996,7 +4124,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4009,7 +4137,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -4081,7 +4209,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4221,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4234,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -4196,7 +4324,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4208,7 +4336,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4221,7 +4349,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -4258,7 +4386,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4270,7 +4398,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4283,7 +4411,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -4373,7 +4501,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4385,7 +4513,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4398,7 +4526,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -4423,7 +4551,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4435,7 +4563,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4448,7 +4576,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 type CheckRequest struct {
@@ -4460,7 +4588,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4472,7 +4600,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4485,7 +4613,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -4507,7 +4635,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4519,7 +4647,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4532,7 +4660,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -4577,7 +4705,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4589,7 +4717,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4602,7 +4730,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -4651,7 +4779,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4663,7 +4791,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4676,7 +4804,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -4708,7 +4836,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4848,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4861,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -4750,7 +4878,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +4890,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +4903,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -4812,7 +4940,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +4952,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +4965,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -4895,7 +5023,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4907,7 +5035,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4920,7 +5048,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -4992,7 +5120,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5132,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5145,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -5110,7 +5238,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5122,7 +5250,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5135,7 +5263,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -5176,7 +5304,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5188,7 +5316,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5201,7 +5329,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -5228,7 +5356,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5240,7 +5368,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5253,7 +5381,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -5278,7 +5406,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5418,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5431,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 type OperatorsRequest struct {
@@ -5314,7 +5442,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5326,7 +5454,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5339,7 +5467,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 type OperatorsResponse struct {
@@ -5351,7 +5479,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5363,7 +5491,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5376,7 +5504,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -5402,7 +5530,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5414,7 +5542,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5427,7 +5555,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -5491,7 +5619,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5503,7 +5631,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5516,7 +5644,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -5542,7 +5670,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5554,7 +5682,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5567,7 +5695,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5592,7 +5720,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5604,7 +5732,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5617,7 +5745,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -5674,7 +5802,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5686,7 +5814,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5699,7 +5827,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -5733,7 +5861,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5745,7 +5873,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5758,7 +5886,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -5819,7 +5947,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5831,7 +5959,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5844,7 +5972,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -5864,7 +5992,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5876,7 +6004,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5889,7 +6017,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -5919,7 +6047,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5931,7 +6059,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5944,7 +6072,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -5980,7 +6108,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5992,7 +6120,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6005,7 +6133,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -6047,7 +6175,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6059,7 +6187,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6072,7 +6200,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -6135,7 +6263,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6147,7 +6275,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6160,7 +6288,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *User) GetName() string {
@@ -6196,7 +6324,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6208,7 +6336,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6221,7 +6349,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -6258,7 +6386,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6270,7 +6398,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6283,7 +6411,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -6609,7 +6737,17 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"continuous\x18\x03 \x01(\bR\n" +
 	"continuous\"\x16\n" +
-	"\x14ReportBackupResponse\"Y\n" +
+	"\x14ReportBackupResponse\"d\n" +
+	"\x0fLifetimeRequest\x12\x19\n" +
+	"\bfull_key\x18\x01 \x01(\fR\afullKey\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1c\n" +
+	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"m\n" +
+	"\x10LifetimeResponse\x12\x10\n" +
+	"\x03end\x18\x01 \x01(\x04R\x03end\x12\x1d\n" +
+	"\n" +
+	"left_nanos\x18\x02 \x01(\x03R\tleftNanos\x12\x14\n" +
+	"\x05lease\x18\x03 \x01(\x03R\x05lease\x12\x12\n" +
+	"\x04over\x18\x04 \x01(\bR\x04over\"Y\n" +
 	"\fBackupStatus\x12,\n" +
 	"\x06report\x18\x01 \x01(\v2\x14.kvd.v1.BackupReportR\x06report\x12\x1b\n" +
 	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\"8\n" +
@@ -6833,7 +6971,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xa8\v\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xe7\v\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -6850,7 +6988,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\fTransactions\x12\x1b.kvd.v1.TransactionsRequest\x1a\x1c.kvd.v1.TransactionsResponse\x121\n" +
 	"\x04Hold\x12\x13.kvd.v1.HoldRequest\x1a\x14.kvd.v1.HoldResponse\x127\n" +
 	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
-	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12B\n" +
+	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12=\n" +
+	"\bLifetime\x12\x17.kvd.v1.LifetimeRequest\x1a\x18.kvd.v1.LifetimeResponse\x12B\n" +
 	"\fReportBackup\x12\x14.kvd.v1.BackupReport\x1a\x1c.kvd.v1.ReportBackupResponse\x12@\n" +
 	"\tOperators\x12\x18.kvd.v1.OperatorsRequest\x1a\x19.kvd.v1.OperatorsResponse\x127\n" +
 	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponse\x127\n" +
@@ -6874,7 +7013,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 90)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(OutcomeResponse_Outcome)(0),     // 0: kvd.v1.OutcomeResponse.Outcome
 	(*OpBatch)(nil),                  // 1: kvd.v1.OpBatch
@@ -6926,47 +7065,49 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*StatusResponse)(nil),           // 47: kvd.v1.StatusResponse
 	(*BackupReport)(nil),             // 48: kvd.v1.BackupReport
 	(*ReportBackupResponse)(nil),     // 49: kvd.v1.ReportBackupResponse
-	(*BackupStatus)(nil),             // 50: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 51: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 52: kvd.v1.Losses
-	(*NodeReport)(nil),               // 53: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 54: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 55: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 56: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),              // 57: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 58: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 59: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 60: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 61: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 62: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 63: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 64: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 65: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 66: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 67: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 68: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 69: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 70: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 71: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 72: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 73: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 74: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),         // 75: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 76: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 77: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 78: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 79: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 80: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 81: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 82: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 83: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 84: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 85: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 86: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 87: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 88: kvd.v1.User
-	(*Grant)(nil),                    // 89: kvd.v1.Grant
-	(*Quota)(nil),                    // 90: kvd.v1.Quota
+	(*LifetimeRequest)(nil),          // 50: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 51: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 52: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 53: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 54: kvd.v1.Losses
+	(*NodeReport)(nil),               // 55: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 56: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 57: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 58: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 59: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 60: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 61: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 62: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 63: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 64: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 65: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 66: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 67: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 68: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 69: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 70: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 71: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 72: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 73: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 74: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 75: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 76: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),         // 77: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 78: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 79: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 80: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 81: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 82: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 83: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 84: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 85: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 86: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 87: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 88: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 89: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 90: kvd.v1.User
+	(*Grant)(nil),                    // 91: kvd.v1.Grant
+	(*Quota)(nil),                    // 92: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -6999,29 +7140,29 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	26, // 27: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
 	42, // 28: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
 	43, // 29: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	53, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	54, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	51, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	52, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	55, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	56, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	53, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	54, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
 	37, // 34: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	50, // 35: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	52, // 35: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
 	48, // 36: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
 	43, // 37: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
 	43, // 38: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	59, // 39: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	58, // 40: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	57, // 41: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	64, // 42: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	70, // 43: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	69, // 44: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	71, // 45: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	77, // 46: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	80, // 47: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	88, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	61, // 39: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	60, // 40: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	59, // 41: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	66, // 42: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	72, // 43: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	71, // 44: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	73, // 45: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	79, // 46: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	82, // 47: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	90, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
 	40, // 49: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	90, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	86, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	89, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	92, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	88, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	91, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
 	4,  // 53: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
 	6,  // 54: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
 	8,  // 55: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
@@ -7039,57 +7180,59 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	35, // 67: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
 	44, // 68: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
 	46, // 69: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	55, // 70: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	60, // 71: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	62, // 72: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	65, // 73: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	67, // 74: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	57, // 70: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	62, // 71: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	64, // 72: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	67, // 73: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	69, // 74: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
 	33, // 75: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	72, // 76: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	73, // 77: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	48, // 78: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	75, // 79: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	78, // 80: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	81, // 81: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	82, // 82: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	84, // 83: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	85, // 84: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	83, // 85: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	5,  // 86: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 87: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 88: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 89: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 90: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 91: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 92: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 93: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 94: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 95: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 96: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 97: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 98: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 99: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 100: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 101: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 102: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	56, // 103: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	61, // 104: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	63, // 105: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	66, // 106: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	68, // 107: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 108: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 109: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	74, // 110: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	49, // 111: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	76, // 112: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	79, // 113: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	87, // 114: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	87, // 115: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	87, // 116: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	87, // 117: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	87, // 118: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	86, // [86:119] is the sub-list for method output_type
-	53, // [53:86] is the sub-list for method input_type
+	74, // 76: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	75, // 77: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	50, // 78: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	48, // 79: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	77, // 80: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	80, // 81: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	83, // 82: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	84, // 83: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	86, // 84: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	87, // 85: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	85, // 86: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	5,  // 87: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	7,  // 88: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	9,  // 89: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	20, // 90: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	20, // 91: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	20, // 92: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	20, // 93: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	20, // 94: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	10, // 95: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	23, // 96: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	2,  // 97: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	28, // 98: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	30, // 99: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	32, // 100: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	36, // 101: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	45, // 102: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	47, // 103: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	58, // 104: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	63, // 105: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	65, // 106: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	68, // 107: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	70, // 108: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	34, // 109: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	36, // 110: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	76, // 111: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	51, // 112: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	49, // 113: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	78, // 114: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	81, // 115: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	89, // 116: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	89, // 117: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	89, // 118: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	89, // 119: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	89, // 120: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	87, // [87:121] is the sub-list for method output_type
+	53, // [53:87] is the sub-list for method input_type
 	53, // [53:53] is the sub-list for extension type_name
 	53, // [53:53] is the sub-list for extension extendee
 	0,  // [0:53] is the sub-list for field type_name
@@ -7116,7 +7259,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   90,
+			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -569,6 +569,7 @@ const (
 	Admin_Hold_FullMethodName              = "/kvd.v1.Admin/Hold"
 	Admin_Split_FullMethodName             = "/kvd.v1.Admin/Split"
 	Admin_SetDuty_FullMethodName           = "/kvd.v1.Admin/SetDuty"
+	Admin_Lifetime_FullMethodName          = "/kvd.v1.Admin/Lifetime"
 	Admin_ReportBackup_FullMethodName      = "/kvd.v1.Admin/ReportBackup"
 	Admin_Operators_FullMethodName         = "/kvd.v1.Admin/Operators"
 	Admin_Events_FullMethodName            = "/kvd.v1.Admin/Events"
@@ -618,6 +619,8 @@ type AdminClient interface {
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
 	// reports the work that remains.
 	SetDuty(ctx context.Context, in *SetDutyRequest, opts ...grpc.CallOption) (*SetDutyResponse, error)
+	// Lifetime returns when one version of a key expires. The Go client uses it.
+	Lifetime(ctx context.Context, in *LifetimeRequest, opts ...grpc.CallOption) (*LifetimeResponse, error)
 	// ReportBackup records a restorable point. Status shows the newest one.
 	ReportBackup(ctx context.Context, in *BackupReport, opts ...grpc.CallOption) (*ReportBackupResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
@@ -788,6 +791,16 @@ func (c *adminClient) SetDuty(ctx context.Context, in *SetDutyRequest, opts ...g
 	return out, nil
 }
 
+func (c *adminClient) Lifetime(ctx context.Context, in *LifetimeRequest, opts ...grpc.CallOption) (*LifetimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LifetimeResponse)
+	err := c.cc.Invoke(ctx, Admin_Lifetime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ReportBackup(ctx context.Context, in *BackupReport, opts ...grpc.CallOption) (*ReportBackupResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportBackupResponse)
@@ -907,6 +920,8 @@ type AdminServer interface {
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
 	// reports the work that remains.
 	SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error)
+	// Lifetime returns when one version of a key expires. The Go client uses it.
+	Lifetime(context.Context, *LifetimeRequest) (*LifetimeResponse, error)
 	// ReportBackup records a restorable point. Status shows the newest one.
 	ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
@@ -978,6 +993,9 @@ func (UnimplementedAdminServer) Split(context.Context, *SplitRequest) (*Topology
 }
 func (UnimplementedAdminServer) SetDuty(context.Context, *SetDutyRequest) (*SetDutyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetDuty not implemented")
+}
+func (UnimplementedAdminServer) Lifetime(context.Context, *LifetimeRequest) (*LifetimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Lifetime not implemented")
 }
 func (UnimplementedAdminServer) ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
@@ -1276,6 +1294,24 @@ func _Admin_SetDuty_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Lifetime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LifetimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Lifetime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Lifetime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Lifetime(ctx, req.(*LifetimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BackupReport)
 	if err := dec(in); err != nil {
@@ -1482,6 +1518,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetDuty",
 			Handler:    _Admin_SetDuty_Handler,
+		},
+		{
+			MethodName: "Lifetime",
+			Handler:    _Admin_Lifetime_Handler,
 		},
 		{
 			MethodName: "ReportBackup",

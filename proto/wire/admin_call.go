@@ -71,6 +71,8 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 	case q.Split != nil:
 		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
+	case q.Lifetime != nil:
+		return callLifetime(ctx, c, q.Lifetime, opts)
 	case q.Backup != nil:
 		_, err := c.ReportBackup(ctx, backupReportMessage(q.Backup), opts...)
 		return &kv.AdminResponse{}, err

@@ -1,0 +1,172 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strconv"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// KeepTTL makes a Put or an Add keep the time at which the key expires, and its lease. Together
+// with WithTTL, the TTL applies only if the key has none yet or it has elapsed. A rate limiter with
+// a fixed window is therefore:
+//
+//	n, _, err := c.Add(ctx, key, 1, client.KeepTTL(), client.WithTTL(time.Minute))
+//
+// A key whose time is up can be read until it is deleted. Add with both options counts such a key as
+// 0. With KeepTTL alone, a write deletes it.
+//
+// The write reads the key, so it needs read access and can conflict. It requires cluster version 9.
+func KeepTTL() WriteOption { return func(s *writeSettings) { s.life.keep = true } }
+
+// ExpiresAt returns the time at which a key expires, in cluster time, or false if it has no TTL. The
+// time can be in the past for a key that is about to be deleted. A lease does not count as a TTL.
+// ExpiresAt returns ErrNotFound if the key does not exist. It requires cluster version 9.
+func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "expires_at", Keyspace: c.keyspace}, key)
+	defer call.end(&failure)
+	s := &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: newView(c, nil, 0)}}
+	defer s.end()
+	p, failure := s.Get(ctx, key)
+	if failure != nil {
+		return time.Time{}, false, failure
+	}
+	life, err := s.view.lifetimeOf(ctx, c.keyspace, key, p.Version)
+	if err != nil || life.End == 0 {
+		return time.Time{}, false, typed(err)
+	}
+	return time.UnixMilli(life.End.UnixMillis()), true, nil
+}
+
+// Renew makes a key expire ttl from now, whether or not it had a TTL. The key keeps its value and
+// its lease, but gets a new version, which watches report. Renew returns ErrNotFound if the key does
+// not exist or its time is up. It requires cluster version 9.
+func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Commit, failure error) {
+	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "renew", Keyspace: c.keyspace}, key)
+	defer call.end(&failure)
+	var s writeSettings
+	if WithTTL(ttl)(&s); s.bad != nil {
+		return Commit{}, typed(s.bad)
+	}
+	return c.updateOne(ctx, func(ctx context.Context, tx *Tx) error {
+		p, err := tx.GetForUpdate(ctx, key)
+		if err != nil {
+			return err
+		}
+		life, bad := tx.view.lifetimeOf(ctx, c.keyspace, key, p.Version)
+		switch {
+		case bad != nil:
+			return tx.failed(bad)
+		case life.Over:
+			return ErrNotFound
+		}
+		s.life.kept.Lease = life.Lease
+		tx.put(key, p.Value, s)
+		return nil
+	})
+}
+
+// addExpiring adds to a counter that expires. It reads the counter, because a commit that spans
+// partitions returns no sum.
+func (c *Client) addExpiring(ctx context.Context, key []byte, s writeSettings, delta int64) (Commit, []int64, error) {
+	var sum int64
+	done, err := c.updateOne(ctx, func(ctx context.Context, tx *Tx) error {
+		p, err := tx.GetForUpdate(ctx, key)
+		if err != nil && !errors.Is(err, ErrNotFound) {
+			return err
+		}
+		s, found := s, err == nil
+		if s.life.keep {
+			before, err := tx.view.lifetimeOf(ctx, c.keyspace, key, p.Version)
+			if err != nil {
+				return tx.failed(err)
+			}
+			s.life = s.life.after(before)
+			found = found && (!before.Over || s.life.kept.Over)
+		}
+		value, bad := addTo(key, p.Value, found, delta)
+		if bad != nil {
+			return typed(bad)
+		}
+		sum, _ = strconv.ParseInt(string(value), 10, 64) // addTo has formatted it
+		tx.put(key, value, s)
+		return nil
+	})
+	return done, []int64{sum}, err
+}
+
+// after resolves KeepTTL, given the lifetime of the version that the write replaces.
+func (l lifetime) after(before kv.Lifetime) lifetime {
+	l.keep = false
+	if before.Over && l != (lifetime{}) {
+		return l
+	}
+	if l.kept = before; before.End != 0 {
+		l.ttl = 0
+	}
+	if l.lease != nil {
+		l.kept.Lease = 0
+	}
+	return l
+}
+
+// or returns the lifetime of a write with KeepTTL that follows a write with l in one transaction.
+func (l lifetime) or(next lifetime) lifetime {
+	l.ttl, l.lease = cmp.Or(l.ttl, next.ttl), cmp.Or(next.lease, l.lease)
+	return l
+}
+
+// keepLifetimes resolves KeepTTL for the attempt's writes in a keyspace. It adds their keys to the
+// read set, so the lifetimes are still those of the keys when the commit succeeds.
+func (a *attempt) keepLifetimes(ctx context.Context, s *space) *kv.Error {
+	tx := &Tx{attempt: a, space: s}
+	for _, b := range s.writes.in(Range{}, false) {
+		next := *b
+		if b.life.keep {
+			found, err := tx.fetch(ctx, [][]byte{b.key}, kv.Age{})
+			if err != nil {
+				return err
+			}
+			before, err := a.view.lifetimeOf(ctx, s.name, b.key, found[0].version)
+			if err != nil {
+				return err
+			}
+			next.life = b.life.after(before)
+		}
+		if next.life.kept.Over { // another version would keep the sweeper from deleting the key
+			next = buffered{key: b.key, kind: kv.WriteDelete, expect: b.expect}
+		}
+		s.writes.set(&next)
+	}
+	return nil
+}
+
+// lifetimeAttemptTimeout is the timeout of the first attempt to query a lifetime. It doubles with
+// each attempt. Any node can answer, so one that hangs must not use up the caller's time.
+const lifetimeAttemptTimeout = time.Second
+
+// lifetimeOf asks a node for the lifetime of a version that the view has read. The version of a
+// missing key is 0.
+func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, version Timestamp) (kv.Lifetime, *kv.Error) {
+	ks, err := v.keyspace(ctx, keyspace)
+	if err != nil || version == 0 {
+		return kv.Lifetime{}, err
+	}
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	q := &kv.AdminRequest{Lifetime: &kv.LifetimeQuery{Key: ks.FullKey(key), Version: version, At: v.start()}}
+	for timeout := lifetimeAttemptTimeout; ; timeout *= 2 {
+		attempt, cancel := context.WithTimeout(ctx, timeout)
+		a, err := v.router.Admin(attempt, "", q)
+		late := attempt.Err() != nil && ctx.Err() == nil
+		if cancel(); err == nil {
+			return *a.Lifetime, nil
+		}
+		if !late {
+			return kv.Lifetime{}, err
+		}
+	}
+}

@@ -1,0 +1,37 @@
+package kv
+
+import "time"
+
+// LifetimeQuery asks any node when one version of a key expires. The node consults the expiry
+// index, which users cannot read.
+type LifetimeQuery struct {
+	Key     Key
+	Version Timestamp
+	At      Timestamp // a timestamp at which Key has that Version
+}
+
+// Lifetime is the response to a LifetimeQuery. It is zero for a key that does not expire.
+type Lifetime struct {
+	End Timestamp // when the TTL elapses; 0 if the key has none
+	// Left is the time until End, in whole milliseconds. End and Left are the Due and the TTL of an
+	// index entry that keeps this lifetime (see ExpiryKept).
+	Left  time.Duration
+	Lease LeaseID // the lease to which the key is bound, or 0
+	Over  bool    // the TTL has elapsed or the lease has ended, so the key is about to be deleted
+}
+
+// Lifetime returns what remains of the TTL of an entry that has no lease.
+func (c *ClusterTime) Lifetime(e *Expiry) Lifetime {
+	end := c.End(e)
+	// End includes all steps so far, so the rest of the TTL must start after them.
+	from := max(e.Start(), c.Now)
+	for _, s := range c.Steps {
+		from = max(from, s.Bound)
+	}
+	last := max(end, from)
+	left := min((last - from).UnixMillis(), TTLMax.Milliseconds())
+	if end <= c.Now {
+		last = end
+	}
+	return Lifetime{End: last, Left: time.Duration(left) * time.Millisecond, Over: end <= c.Now}
+}
