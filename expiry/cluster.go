@@ -8,6 +8,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/lifetime"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,7 +41,7 @@ func (c cluster) ClusterTime() (*kv.ClusterTime, *kv.Error) {
 
 // Scan returns up to limit rows of the expiry index in the span.
 func (c cluster) Scan(keys kv.Span, limit int) ([]kv.Row, *kv.Error) {
-	return store{c.options.Router, c.ctx}.Rows(keys, 0, limit)
+	return lifetime.Store{Router: c.options.Router, Context: c.ctx}.Rows(keys, 0, limit)
 }
 
 // Commit runs one commit per list of writes, concurrently, and returns the error of each. within is

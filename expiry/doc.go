@@ -10,7 +10,7 @@
 //	every half second, on the node that leads a shard of the index:
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
-// The node also maintains the shard's locators, with which Lifetime finds the entries of a key. See
+// The node also maintains the shard's locators, with which the entries of a key are found. See
 // package internal/locator.
 //
 // Guarantees:

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/lifetime"
 	"github.com/kvd-db/kvd/internal/locator"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -108,7 +109,7 @@ func (s *Sweeper) locate(ctx context.Context, x *shard, index kv.Keyspace) {
 	}
 	s.running.Go(func() {
 		defer x.locating.Store(false)
-		r.ReportRetry("updating the locators of expiring keys", locator.Update(store{r, ctx}, index, x.No))
+		r.ReportRetry("updating the locators of expiring keys", locator.Update(lifetime.Store{Router: r, Context: ctx}, index, x.No))
 	})
 }
 

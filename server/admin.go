@@ -11,8 +11,8 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/lifetime"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -58,7 +58,7 @@ func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminR
 // that leader, unless q has already been forwarded.
 func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	if q.Lifetime != nil {
-		life, err := expiry.Lifetime(ctx, s.router, q.Lifetime)
+		life, err := lifetime.Find(ctx, s.router, q.Lifetime)
 		if err != nil {
 			return nil, err
 		}

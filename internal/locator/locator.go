@@ -13,8 +13,8 @@
 // Locators and marks are encoded as entries that are never due and name no key. Programs of earlier
 // releases that read the whole index therefore ignore them.
 //
-// The package reads no clock and starts no goroutine. Package expiry drives it on a real cluster,
-// and the simulator on a simulated one.
+// The package reads no clock and starts no goroutine. Packages expiry and lifetime drive it on a
+// real cluster, and the simulator on a simulated one.
 package locator
 
 import (

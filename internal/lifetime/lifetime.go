@@ -1,4 +1,6 @@
-package expiry
+// Package lifetime answers queries for the time at which a key expires. It connects package locator
+// to a real cluster.
+package lifetime
 
 import (
 	"context"
@@ -9,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Lifetime answers a query with a node's router. The caller must have authorized it.
-func Lifetime(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
+// Find answers a query with a node's router. The caller must have authorized it.
+func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
 	switch v := router.LocalVersion(r); {
 	case q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved:
 		return nil, kv.Errorf(kv.Invalid, "a query for the lifetime of a key needs its version, and a timestamp at which it has that version")
@@ -24,7 +26,7 @@ func Lifetime(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.L
 	if err != nil {
 		return nil, err
 	}
-	found, err := locator.Find(store{r, ctx}, index, q)
+	found, err := locator.Find(Store{Router: r, Context: ctx}, index, q)
 	life := kv.Lifetime{}
 	if err == nil && found.Timed != nil {
 		var clock *kv.ClusterTime
@@ -60,15 +62,15 @@ func leaseOver(ctx context.Context, r *router.Router, id kv.LeaseID) (bool, *kv.
 	return len(a.Revised.Leases) == 1 && a.Revised.Leases[0].TTL == 0, nil
 }
 
-// store implements locator.Store on a real cluster. Its calls fail once ctx is done.
-type store struct {
-	router *router.Router
-	ctx    context.Context
+// Store implements locator.Store on a real cluster. Its calls fail once Context is done.
+type Store struct {
+	Router  *router.Router
+	Context context.Context
 }
 
 // Get implements locator.Reader.
-func (s store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.Error) {
-	found, at, err := s.router.ReadMany(s.ctx, keys, router.From{At: at})
+func (s Store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.Error) {
+	found, at, err := s.Router.ReadMany(s.Context, keys, router.From{At: at})
 	values := make([][]byte, len(found))
 	for i := range found {
 		values[i] = found[i].Row.Value
@@ -77,9 +79,9 @@ func (s store) Get(keys []kv.Key, at kv.Timestamp) ([][]byte, kv.Timestamp, *kv.
 }
 
 // Rows implements locator.Reader.
-func (s store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, err *kv.Error) {
+func (s Store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, err *kv.Error) {
 	index := kv.Keyspace{ID: keys.Start.Keyspace(), Scheme: kv.SchemeRange}
-	scan := s.router.Scan(s.ctx, router.ScanQuery{
+	scan := s.Router.Scan(s.Context, router.ScanQuery{
 		Keyspace: index, Start: index.UserKey(keys.Start), End: index.UserKey(keys.End), From: router.From{At: at}, Limit: limit, Alone: at == 0,
 	})
 	defer scan.Close()
@@ -93,16 +95,16 @@ func (s store) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, er
 }
 
 // Changes implements locator.Reader.
-func (s store) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
-	return router.Changes(s.ctx, s.router, spans, f, upTo)
+func (s Store) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
+	return router.Changes(s.Context, s.Router, spans, f, upTo)
 }
 
 // Write implements locator.Store.
-func (s store) Write(writes []kv.Write) *kv.Error {
-	call := s.router.NewCall()
+func (s Store) Write(writes []kv.Write) *kv.Error {
+	call := s.Router.NewCall()
 	defer call.Release()
 	call.Commit = kv.Commit{Writes: writes}
 	call.Op = session.Op{Key: writes[0].Key, Split: true, Request: kv.Request{Commit: &call.Commit}}
-	_, err := call.Do(s.ctx)
+	_, err := call.Do(s.Context)
 	return err
 }
