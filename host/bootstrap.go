@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -49,6 +50,8 @@ type bootstrapper struct {
 	admin     AdminCall
 	addresses *link.AddressBook
 	log       hclog.Logger
+	founding  Founding    // may be nil
+	agreed    atomic.Bool // founding has accepted the current offers of all founders
 
 	assumeSelf bool // see Network.AssumeSelf
 
@@ -108,12 +111,21 @@ func (b *bootstrapper) step(ctx context.Context) error {
 	if s.Forming() {
 		return b.notifyFounders(ctx, s)
 	}
-	if m := member(answers); m != nil {
-		if m.GetState() == peerpb.StoreState_STORE_UNSPECIFIED {
-			b.logProgress("this node is a founder of a cluster that is being formed; waiting for the list of founders")
-			return nil
+	m := member(answers)
+	if m != nil && m.GetState() != peerpb.StoreState_STORE_UNSPECIFIED {
+		if err := b.agree(ctx, answers, true); err != nil {
+			return err
 		}
 		return b.joinThrough(ctx, m)
+	}
+	if len(missing) > 0 {
+		b.agreed.Store(false)
+	} else if err := b.agree(ctx, answers, false); err != nil {
+		return err
+	}
+	if m != nil {
+		b.logProgress("this node is a founder of a cluster that is being formed; waiting for the list of founders")
+		return nil
 	}
 	if len(missing) > 0 {
 		b.logProgress("waiting for all nodes in --join to respond; missing: " + strings.Join(missing, ", "))

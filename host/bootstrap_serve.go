@@ -24,6 +24,9 @@ func (b *bootstrapper) introduce(to *introduction) *introduction {
 		State: peerpb.StoreState_STORE_EMPTY, Address: b.address, Nonce: s.Nonce, SupportNanos: int64(s.Support),
 		Format: link.StoreFormatFixed, Protocol: uint32(s.Oldest()), Speaks: PeerProtocol, Locality: b.locality,
 	}
+	if b.founding != nil {
+		in.Offer = b.founding.Offer()
+	}
 	if !s.IsMember() {
 		return in
 	}
@@ -100,6 +103,9 @@ func (b *bootstrapper) accept(req *peerpb.FormRequest) error {
 func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if b.founding != nil && !b.agreed.Load() {
+		return kv.Errorf(kv.Unavailable, "the node at %s has not agreed to the data that the founders bring", b.address)
+	}
 	matched := map[uint64]bool{}
 	for _, address := range b.join {
 		nonce, answered := b.heard[address]

@@ -93,7 +93,10 @@ func Open(o Options) (*Host, error) {
 		dir.Close()
 		return nil, err
 	}
-	h.bootstrap = &bootstrapper{dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf, locality: o.Locality, dial: o.Network.dialBootstrap, admin: o.Admin, addresses: h.addresses.book, log: o.Log}
+	h.bootstrap = &bootstrapper{
+		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf, locality: o.Locality,
+		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
+	}
 	return h, nil
 }
 

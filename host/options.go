@@ -75,6 +75,8 @@ type Options struct {
 	// Admin sends an admin request to another node. If it is nil, this node can found a cluster but
 	// cannot join one.
 	Admin AdminCall
+	// Founding, if set, decides whether this node may found or join a cluster.
+	Founding Founding
 }
 
 // AdminCall sends an admin request to the node at an address. That node forwards requests that it

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,8 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/etcdflags"
-	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/internal/etcdmove"
 )
 
 func init() { programs["etcd"] = newEtcd }
@@ -59,16 +61,37 @@ func printEtcdVersion(w io.Writer) error {
 
 // startEtcd runs the node that takes the place of an etcd member.
 func startEtcd(e *etcdflags.Config) error {
-	if _, err := os.Stat(filepath.Join(e.DataDir, "member", "snap", "db")); err == nil {
-		return kv.Errorf(kv.Denied, "the data directory %s holds etcd's data, which kvd would not serve: start with an empty directory, and import a snapshot with kvcli", e.DataDir)
+	move, err := openMove(e)
+	if err != nil {
+		return err
 	}
 	cfg, err := etcdConfig(e, os.Environ())
 	if err != nil {
 		return err
+	}
+	if move != nil {
+		cfg.host.Founding = move
+		cfg.prepare = func(ctx context.Context, n listenerNode) error {
+			return move.Finish(ctx, n.clients.Router(), n.log.Named("etcd"))
+		}
 	}
 	logs, err := openEtcdLog(e.Log)
 	if err != nil {
 		return err
 	}
 	return startAndReport(cfg, logs)
+}
+
+// openMove inspects the data that etcd has left in the data directory, and takes the initial cluster
+// from it. It returns nil if there is none.
+func openMove(e *etcdflags.Config) (*etcdmove.Move, error) {
+	o := etcdmove.Options{DataDir: e.DataDir, WALDir: e.WALDir, StoreDir: filepath.Join(e.DataDir, etcdStoreDir), Keyspace: etcdflags.Keyspace}
+	move, err := etcdmove.Open(context.Background(), o, host.InCluster(o.StoreDir))
+	if move == nil {
+		return nil, err
+	}
+	if own, others := move.PeerURLs(); own != nil {
+		err = e.Adopt(own, others)
+	}
+	return move, err
 }

@@ -140,6 +140,29 @@ func (c *Config) Join() (others []string, err error) {
 	return others, err
 }
 
+// Adopt replaces the initial cluster with the members that etcd has stored, which are given by their
+// peer URLs. etcd also prefers them, and the flags of a cluster that has grown do not list them all.
+func (c *Config) Adopt(own []string, others [][]string) error {
+	v := &values{}
+	member := func(name string, texts []string) Member {
+		m := Member{Name: name}
+		for _, text := range slices.Sorted(slices.Values(texts)) {
+			m.URLs = append(m.URLs, v.url("initial-cluster", text))
+		}
+		return m
+	}
+	c.Cluster.Initial, c.Cluster.Existing = nil, false
+	if len(others) == 0 { // a restored snapshot often has a placeholder as its only peer URL
+		return nil
+	}
+	self := member(c.Name, own)
+	c.Cluster.Initial, c.Cluster.Advertise = []Member{self}, self.URLs
+	for _, texts := range others {
+		c.Cluster.Initial = append(c.Cluster.Initial, member("", texts))
+	}
+	return v.err
+}
+
 func (v *values) services() []Service {
 	all := []Service{{Keyspace, slices.Concat(v.urls("listen-client-urls"), v.urls("listen-client-http-urls")), v.urls("advertise-client-urls")}}
 	if len(all[0].Listen) == 0 {

@@ -102,7 +102,7 @@ var ignored = []struct{ reason, names string }{
 	{"kvd has another storage engine", "snapshot-count snapshot-catchup-entries max-snapshots max-wals backend-batch-interval " +
 		"backend-batch-limit backend-bbolt-freelist-type compaction-batch-limit compaction-sleep-interval memory-mlock? " +
 		"bootstrap-defrag-threshold-megabytes txn-mode-write-with-shared-buffer? stop-grpc-service-on-defrag? warning-apply-duration"},
-	{"kvd keeps its log in DATA-DIR/kvd/wal, which may be a mount point", "wal-dir"},
+	{"kvd keeps its log in DATA-DIR/kvd/log, which may be a mount point", "wal-dir"},
 	{"kvd always syncs its log", "unsafe-no-fsync?"},
 	{"kvd adapts its timeouts to the delays that it observes", "heartbeat-interval election-timeout initial-election-tick-advance? " +
 		"pre-vote? raft-read-timeout raft-write-timeout"},

@@ -217,6 +217,7 @@ type Introduction struct {
 	Protocol      uint32 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"` // the oldest peer protocol version that it accepts, which is its cluster's version
 	Locality      string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
 	Speaks        uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
+	Offer         []byte `protobuf:"bytes,11,opt,name=offer,proto3" json:"offer,omitempty"`    // describes the data that the node brings from another system, if any
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +320,13 @@ func (x *Introduction) GetSpeaks() uint32 {
 		return x.Speaks
 	}
 	return 0
+}
+
+func (x *Introduction) GetOffer() []byte {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
 }
 
 type HelloRequest struct {
@@ -666,7 +674,7 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"9\n" +
 	"\aBulkAck\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\xb2\x02\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\xc8\x02\n" +
 	"\fIntroduction\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.kvd.peer.v1.StoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -679,7 +687,8 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\bprotocol\x18\b \x01(\rR\bprotocol\x12\x1a\n" +
 	"\blocality\x18\t \x01(\tR\blocality\x12\x16\n" +
 	"\x06speaks\x18\n" +
-	" \x01(\rR\x06speaks\"=\n" +
+	" \x01(\rR\x06speaks\x12\x14\n" +
+	"\x05offer\x18\v \x01(\fR\x05offer\"=\n" +
 	"\fHelloRequest\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\"m\n" +
 	"\n" +

@@ -94,6 +94,17 @@ func Open(o Options) (*Dir, error) {
 	return d, nil
 }
 
+// InCluster reports whether the directory at path has a store that belongs to a cluster or is
+// founding one. An unreadable store counts, and Open reports the error.
+func InCluster(path string) bool {
+	raw, err := os.ReadFile(filepath.Join(path, StoreName))
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	s, err := decodeStore(raw)
+	return err != nil || s.Cluster != 0
+}
+
 func (d *Dir) load(support time.Duration) error {
 	raw, err := os.ReadFile(d.File(StoreName))
 	switch {
@@ -150,11 +161,25 @@ func (d *Dir) create(support time.Duration) error {
 			return kv.Errorf(kv.Corruption, "the data directory %s contains %s but no file %s, so its owner cannot be identified; restore that file, or start with an empty directory to join as a new node", d.path, filepath.Join(d.File(name), held), StoreName)
 		}
 	}
+	if err := d.checkNotEtcd(); err != nil {
+		return err
+	}
 	if support == 0 {
 		support = SupportDefault
 	}
 	d.fresh = true
 	return d.Update(func(s *Store) { *s = Store{StoreID: RandomID(), Nonce: RandomID(), Support: support} })
+}
+
+// checkNotEtcd refuses to create a store in a data directory of etcd or of kvd etcd. Clients would
+// take the empty store for their data.
+func (d *Dir) checkNotEtcd() error {
+	for _, name := range []string{"member/snap", "member/wal", "kvd/" + StoreName} {
+		if _, err := os.Lstat(d.File(name)); err == nil {
+			return kv.Errorf(kv.Invalid, "%s is a data directory of etcd or of kvd etcd, because it contains %s; run kvd etcd with etcd's flags to serve its data, or choose another directory with --data", d.path, name)
+		}
+	}
+	return nil
 }
 
 // RandomID returns a random nonzero number.

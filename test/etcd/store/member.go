@@ -53,6 +53,18 @@ func (m *Member) waitReady(ctx context.Context) error {
 // Kill ends the member with SIGKILL, also a paused one.
 func (m *Member) Kill() { m.process.Kill() }
 
+// Terminate stops the member with SIGTERM, and waits until it has exited.
+func (m *Member) Terminate() error {
+	if err := m.process.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	_, err := m.process.Wait(readyMax)
+	return err
+}
+
+// Dir returns the member's data directory.
+func (m *Member) Dir() string { return m.dir }
+
 // Pause stops the member with SIGSTOP: it keeps its connections, and is silent.
 func (m *Member) Pause() error { return m.process.Signal(syscall.SIGSTOP) }
 

@@ -1,0 +1,72 @@
+package etcdmove
+
+import (
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// revisionMin is the lowest revision of an imported keyspace. It is above the revision of a new
+// keyspace, so that the revision shows whether the import is complete even if etcd had no keys.
+const revisionMin = 2
+
+// Offer implements host.Founding.
+func (m *Move) Offer() []byte { return m.offer }
+
+// Agree implements host.Founding.
+func (m *Move) Agree(encoded [][]byte, formed bool) error {
+	if m.member == nil {
+		return nil // the decision is already recorded
+	}
+	offers := make([]offer, len(encoded))
+	for i, b := range encoded {
+		_ = json.Unmarshal(b, &offers[i]) // a node without etcd's data offers nothing
+	}
+	own := m.member.offer
+	next := decision{Cluster: own.Cluster, Offer: string(m.offer), Database: m.fingerprint, Revision: max(own.Revision, revisionMin)}
+	if formed {
+		if !slices.ContainsFunc(offers, func(o offer) bool { return o.Cluster == own.Cluster }) {
+			return kv.Errorf(kv.Denied, "%s holds data of etcd cluster %x, but the other members run a kvd cluster that did not import it; to import it, stop them and delete their kvd directories; to join them without it, move that directory away", m.options.memberDir(), own.Cluster)
+		}
+		return m.record(next)
+	}
+	newest, err := choose(own, offers)
+	if err != nil {
+		return err
+	}
+	next.Revision, next.Importer, next.Imports = max(newest.Revision, revisionMin), newest.Name, newest.Member == own.Member
+	return m.record(next)
+}
+
+// choose returns the member whose database is imported. Every founder reaches the same result.
+func choose(own offer, offers []offer) (offer, error) {
+	for _, o := range offers {
+		if o.Cluster == 0 {
+			return o, kv.Errorf(kv.Denied, "a member of etcd cluster %x has started kvd without etcd's data directory; start it with that directory, or if the directory is lost, start etcd again and run etcdctl member remove first", own.Cluster)
+		}
+		if o.Cluster != own.Cluster {
+			return o, kv.Errorf(kv.Denied, "member %q has data of etcd cluster %x, but member %q of cluster %x; check the members' data directories", own.Name, own.Cluster, o.Name, o.Cluster)
+		}
+	}
+	newest := slices.MaxFunc(offers, func(a, b offer) int {
+		return cmp.Or(cmp.Compare(a.Applied, b.Applied), cmp.Compare(b.Member, a.Member))
+	})
+	present := make([]uint64, len(offers))
+	for i, o := range offers {
+		present[i] = o.Member
+	}
+	if slices.Sort(present); !slices.Equal(present, slices.Sorted(slices.Values(newest.Members))) {
+		return newest, kv.Errorf(kv.Denied, "the etcd cluster has the members %x, but kvd was started for %x; %s", newest.Members, present, stopCleanly)
+	}
+	for _, o := range offers {
+		if o.Acknowledged > newest.Applied {
+			return newest, kv.Errorf(kv.Denied, "etcd's databases may lack acknowledged writes, as after a crash: the log of member %q reaches entry %d, but the newest database only entry %d; %s", o.Name, o.Acknowledged, newest.Applied, stopCleanly)
+		}
+		if o.Revision > newest.Revision || o.Applied == newest.Applied && o.Revision != newest.Revision {
+			return newest, kv.Errorf(kv.Corruption, "etcd's members disagree: %q has revision %d at log entry %d, but %q has revision %d at entry %d; start etcd again, compare them with etcdctl endpoint hashkv, and replace the member that is wrong", o.Name, o.Revision, o.Applied, newest.Name, newest.Revision, newest.Applied)
+		}
+	}
+	return newest, nil
+}

@@ -1,0 +1,16 @@
+// Package etcdmove takes over the data directories of a stopped etcd cluster. docs/etcd-move.md
+// describes the procedure.
+//
+//	Open    reads the member's database and log (member.go, raftlog.go)
+//	Agree   compares all members before a cluster is formed, and picks the importer (agree.go)
+//	Finish  imports the database, or waits for the importer (finish.go)
+//
+// Invariants:
+//   - etcd's files are only read.
+//   - A cluster is formed only if the importer's database has every write that any member may have
+//     acknowledged.
+//   - No node serves the keyspace until the last page of the import is applied. Until then the
+//     importer may start again from the first page.
+//   - A node refuses to start if etcd's database has changed since the decision, because kvd's
+//     store then lacks those changes.
+package etcdmove
