@@ -172,7 +172,7 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	}
 	var a *kv.Response
 	if q := (&kv.Revised{Transaction: t}); serializable(r) {
-		a, err = s.server.observeResponse(s.server.replicaFirst(ctx, q))
+		a, err = s.server.observeResponse(s.server.readSerializable(ctx, q))
 	} else {
 		a, err = s.change(ctx, q)
 	}

@@ -78,7 +78,7 @@ func (s *maintenanceService) digest(ctx context.Context, at kv.Revision) (*kv.Re
 	version := s.server.options.Version
 	stable := version != nil && version() >= kv.VersionStableDigest // all nodes must compute the same hash
 	for end := time.Now().Add(timeout); ; {
-		a, err := s.server.ask(ctx, &kv.Revised{Digest: &kv.RevisionDigest{Revision: at, Stable: stable}, Local: true})
+		a, err := s.server.observeResponse(s.server.replicaFirst(ctx, &kv.Revised{Digest: &kv.RevisionDigest{Revision: at, Stable: stable}, Local: true}))
 		if !errors.Is(err, rpctypes.ErrGRPCFutureRev) || uint64(at) > s.server.newest.revision.Load() || time.Now().After(end) {
 			return a, err
 		}

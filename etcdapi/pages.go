@@ -108,7 +108,7 @@ func (s *kvService) whole(ctx context.Context, r *pb.RangeRequest) (*kv.Response
 	q := &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Range: &keys}}}}
 	ask := s.server.options.Store.Ask
 	if r.Serializable {
-		ask = s.server.replicaFirst
+		ask = s.server.readSerializable
 	}
 	a, err := s.server.observeResponse(ask(ctx, q))
 	if err == nil && len(a.Revised.Results) != 1 {

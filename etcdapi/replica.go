@@ -56,6 +56,25 @@ func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response,
 	return s.options.Store.Ask(ctx, q)
 }
 
+// readSerializable serves a client's serializable read from a replica, unless that lacks a revision
+// which this node has already returned. An etcd member responds only after it has applied a write,
+// and clients rely on reading their own writes there. Without a leader, the replica's state has to
+// do.
+func (s *Server) readSerializable(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	returned := kv.Revision(s.newest.revision.Load())
+	a, err := s.replicaFirst(ctx, q)
+	behind := err != nil && err.Kind == kv.Future
+	if err == nil && a.Revised != nil && (q.Range == nil || q.Range.Revision == 0) {
+		behind = a.Revised.Revision < returned
+	}
+	if !behind || s.leader.absent.signal().Err() != nil {
+		return a, err
+	}
+	linearizable := *q
+	linearizable.Local = false
+	return s.leaderFirst(ctx, &linearizable)
+}
+
 // leaderFirst sends a read to the leader, or to this node's replica while the leader is absent.
 func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	absent := s.leader.absent.signal()

@@ -232,7 +232,7 @@ func raise(a *atomic.Uint64, to uint64) {
 // gRPC statuses.
 func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 	if q.Local {
-		return s.observeResponse(s.replicaFirst(ctx, q))
+		return s.observeResponse(s.readSerializable(ctx, q))
 	}
 	a, err := s.options.Store.Ask(ctx, q)
 	s.calls.countProposal(q, err)
