@@ -10,7 +10,10 @@
 package logging
 
 import (
+	stdlog "log"
 	"log/slog"
+	"os"
+	"strings"
 
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc/grpclog"
@@ -21,5 +24,9 @@ import (
 func Adopt(log hclog.Logger, atFatal func()) {
 	slog.SetLogLoggerLevel(slog.LevelWarn)
 	slog.SetDefault(Slog(log))
+	// Go's dump of HTTP/2 frames is too large for the log's queue, and tools expect its usual form.
+	if strings.Contains(os.Getenv("GODEBUG"), "http2debug=2") {
+		stdlog.SetOutput(os.Stderr)
+	}
 	grpclog.SetLoggerV2(grpcLogger{log.Named("grpc"), atFatal})
 }
