@@ -101,8 +101,8 @@ func (s *suite) run(ctx context.Context, list, pattern string, jobs int) error {
 // list returns the names of the top-level tests that match the pattern.
 func (s *suite) list(pattern string) ([]string, error) {
 	top, subtests, nested := strings.Cut(pattern, "/")
-	if nested {
-		s.subtests = "/" + subtests
+	if nested { // without the parentheses, an alternative would select other top-level tests
+		s.subtests = "/(" + strings.ReplaceAll(subtests, "/", ")/(") + ")"
 	}
 	out, err := exec.Command(filepath.Join(s.bin, "common.test"), "-test.list", cmp.Or(top, ".")).Output()
 	if err == nil && len(out) == 0 {
