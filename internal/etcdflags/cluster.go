@@ -98,6 +98,9 @@ func (v *values) cluster(name string) Cluster {
 		Listen: v.urls("listen-peer-urls"), Advertise: v.urls("initial-advertise-peer-urls"), Initial: v.namedURLs("initial-cluster"),
 		Existing: v.oneOf("initial-cluster-state", "new", "existing") == "existing",
 	}
+	if v.text("initial-cluster") == "default=http://localhost:2380" { // etcd's default, which stands for this member
+		c.Initial = nil
+	}
 	if len(c.Listen) == 0 {
 		v.invalid("listen-peer-urls", "must have a URL")
 		return c
