@@ -39,7 +39,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 }
 
 // Alarm implements pb.MaintenanceServer. NOSPACE clears automatically once there is free space, so
-// disarming it has no effect.
+// disarming it changes at most the list of alarms.
 func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if err := s.server.authorizeAlarm(ctx, r); err != nil {
 		return nil, err
@@ -51,11 +51,7 @@ func (s *maintenanceService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
-	response := &pb.AlarmResponse{Header: s.server.header(a)}
-	if r.Action == pb.AlarmRequest_GET && r.Alarm != pb.AlarmType_CORRUPT {
-		response.Alarms = s.server.alarms(ctx)
-	}
-	return response, nil
+	return &pb.AlarmResponse{Header: s.server.header(a), Alarms: s.server.alarmsFor(ctx, r)}, nil
 }
 
 // Defragment implements pb.MaintenanceServer. Unlike etcd, the node keeps serving requests.

@@ -100,6 +100,9 @@ type Options struct {
 	// AlarmsFailHealth makes /health fail during an alarm, as in etcd, unless the request excludes
 	// that alarm.
 	AlarmsFailHealth bool
+	// DisarmAlarms makes the list of alarms behave as in etcd: NOSPACE stays listed for a while
+	// after there is space again, and a disarm removes it until the next rejected write.
+	DisarmAlarms bool
 }
 
 func (o *Options) setDefaults() {
@@ -116,6 +119,7 @@ type Server struct {
 	options Options
 	space   space
 	newest  newest
+	alarm   alarmLatch
 	calls   *calls
 	grpc    *grpc.Server
 	http    *mux.HTTPServer
@@ -243,6 +247,9 @@ func (s *Server) ask(ctx context.Context, q *kv.Revised) (*kv.Response, error) {
 // a gRPC status.
 func (s *Server) observeResponse(a *kv.Response, err *kv.Error) (*kv.Response, error) {
 	if err != nil {
+		if err.Kind == kv.DiskFull {
+			s.alarm.rejected(time.Now())
+		}
 		return nil, status(err)
 	}
 	if a.Revised == nil {

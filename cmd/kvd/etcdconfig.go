@@ -1,10 +1,7 @@
 package main
 
 import (
-	"errors"
-	"io/fs"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/internal/etcdport"
@@ -73,7 +71,7 @@ func etcdSettings(e *etcdflags.Config) (map[string]any, error) {
 		advertise = e.Cluster.Advertise[0].Address
 	}
 	join, err := e.Join()
-	if _, missing := os.Stat(data); err != nil && errors.Is(missing, fs.ErrNotExist) {
+	if err != nil && !host.InCluster(data) {
 		return nil, err
 	}
 	// A node founds a cluster only if it is in its own list.
@@ -125,7 +123,7 @@ func addEtcdServices(c *config, e *etcdflags.Config) error {
 			Keyspace: s.Keyspace, Sockets: etcdSockets(s.Listen), Certs: folder, ScratchDir: c.host.Data,
 			Anonymous: true, AuthToken: e.Auth.Token, TokenTTL: e.Auth.TokenTTL, PasswordCost: e.Auth.BcryptCost,
 			Upkeep:  &etcdport.Upkeep{QuotaBytes: e.QuotaBytes, Compaction: e.Compaction},
-			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway, AlarmsFailHealth: true,
+			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway, AlarmsFailHealth: true, DisarmAlarms: true,
 			TxnOpsMax: e.Limits.TxnOpsMax, RequestBytesMax: e.Limits.RequestBytesMax, ProgressInterval: e.Limits.ProgressInterval,
 			KeepaliveInterval: e.Limits.KeepaliveInterval, KeepaliveTimeout: e.Limits.KeepaliveTimeout, KeepaliveMinTime: e.Limits.KeepaliveMinTime,
 		}

@@ -57,7 +57,7 @@ type Options struct {
 	Origins, Hosts                                        []string
 	TxnOpsMax, RequestBytesMax                            int
 	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
-	AlarmsFailHealth, NoGateway                           bool
+	AlarmsFailHealth, DisarmAlarms, NoGateway             bool
 }
 
 // Node holds the parts of a started node that a Port uses.
@@ -239,7 +239,8 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		Memory: n.Host.Port().Budget, Metrics: host.Metrics(n.Host),
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
-		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime, NoGateway: p.opts.NoGateway,
+		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
+		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
 	}))
 	p.server.Store(s)
 	p.monitor.Store(new(s.Monitoring()))
