@@ -293,4 +293,6 @@ const (
 	RevokeVolatile Mutant = "RevokeVolatile" // a revoked grant reappears after a restart
 	PolicyStale    Mutant = "PolicyStale"    // the core's leader keeps distributing the policy from before a revocation
 	PolicyGoesBack Mutant = "PolicyGoesBack" // a deposed leader replaces a newer policy
+
+	EtcdActorUnchecked Mutant = "EtcdActorUnchecked" // the core trusts the node that authorized a change of etcd users
 )

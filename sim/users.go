@@ -12,13 +12,14 @@ func usersScenario() *Scenario {
 	c := general()
 	c.Name, c.About = "users", "grants that are given and revoked while nodes ask for the policy, under all faults"
 	c.Revisioned, c.Load.Clients = 1, 2 // so the cluster rises to a version with users
-	c.Script.Act = func(w *World) { (&userChanges{w: w}).step() }
+	c.Script.Act = func(w *World) { (&userChanges{w: w, etcd: newEtcdUserChanges(w)}).step() }
 	return c
 }
 
 // userChanges gives each new user one grant, and takes every second one away again.
 type userChanges struct {
 	w      *World
+	etcd   *etcdUserChanges
 	grants []*grantLife
 	known  uint64 // the serial of the newest policy that was fetched
 }
@@ -36,6 +37,9 @@ func (u *userChanges) step() {
 	}
 	if u.w.rng.IntN(10) == 0 {
 		u.begin()
+	}
+	if u.w.rng.IntN(10) == 0 {
+		u.etcd.step()
 	}
 	u.fetch()
 	u.w.after(u.w.upTo(30*ms), u.step)
@@ -89,6 +93,7 @@ func (u *userChanges) fetch() {
 		}
 		u.known = max(u.known, policy.Serial)
 		u.check(policy)
+		u.etcd.check(policy)
 	})
 }
 
@@ -110,5 +115,6 @@ func usersMutants() []MutantCase {
 		{Mutant: invariant.RevokeVolatile, Scenarios: []string{"users"}, Seeds: 5},
 		{Mutant: invariant.PolicyStale, Scenarios: []string{"users"}, Seeds: 2},
 		{Mutant: invariant.PolicyGoesBack, Scenarios: []string{"users"}, Seeds: 20},
+		{Mutant: invariant.EtcdActorUnchecked, Scenarios: []string{"users"}, Seeds: 2},
 	}
 }

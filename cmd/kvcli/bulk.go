@@ -20,6 +20,7 @@ func newImport(c *invocation) *cobra.Command {
 	var source sourceFlags
 	var verify bool
 	var snapshot string
+	var skipUsers bool
 	revisions := backup.RevisionsExact
 	cmd := &cobra.Command{
 		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
@@ -30,14 +31,17 @@ Files that cannot be values, such as links and oversized files, are skipped, cou
 
 With --etcd-snapshot, import creates the revisioned keyspace given by --keyspace from a file that
 etcdctl snapshot save took from etcd or kvd. It preserves keys, history, revisions and leases, so watchers
-can resume. If the source accepted writes after the snapshot was saved, add --revisions jump.`,
+can resume, and etcd's users and roles. If the source accepted writes after the snapshot was saved, add --revisions jump.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if snapshot != "" {
-				return c.importSnapshot(cmd, c.text(snapshot), revisions, source.retryFor)
+				return c.importSnapshot(cmd, c.text(snapshot), revisions, source.retryFor, skipUsers)
 			}
 			if cmd.Flags().Changed("revisions") {
 				return usage("--revisions needs --etcd-snapshot")
+			}
+			if skipUsers {
+				return usage("--skip-etcd-users needs --etcd-snapshot")
 			}
 			if verify {
 				return c.transfer(cmd, &source, "verified", runVerify)
@@ -49,6 +53,7 @@ can resume. If the source accepted writes after the snapshot was saved, add --re
 	}
 	source.add(c, cmd)
 	cmd.Flags().StringVar(&snapshot, "etcd-snapshot", "", "`FILE` import an etcd store from this saved snapshot or copy of member/snap/db")
+	cmd.Flags().BoolVar(&skipUsers, "skip-etcd-users", false, "with --etcd-snapshot, leave out etcd's users and roles, so that no password protects the keys")
 	cmd.Flags().Var(&revisions, "revisions", "with --etcd-snapshot, "+revisionsUsage)
 	cmd.Flags().BoolVar(&verify, "verify", false, "instead of writing, compare every stored value with the source, as the verify command does")
 	return cmd

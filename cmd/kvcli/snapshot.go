@@ -19,7 +19,7 @@ import (
 
 // importSnapshot creates a revisioned keyspace from an etcd snapshot file. It reads the file twice,
 // so that unsupported content is found before anything is written.
-func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration) (err error) {
+func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions backup.Revisions, retryFor time.Duration, skipUsers bool) (err error) {
 	for _, other := range append([]string{"from-dir", "jsonl", "json", "csv", "encoding", "prefix", "workers", "verify", "strict"}, csvFlags...) {
 		if cmd.Flags().Changed(other) {
 			return usage("--etcd-snapshot and --%s are mutually exclusive", other)
@@ -33,6 +33,12 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
+	var auth *kv.EtcdAuth
+	if !skipUsers {
+		if auth, err = file.Auth(); err != nil {
+			return fmt.Errorf("%s: %w; %s", path, err, skipUsersAdvice)
+		}
+	}
 	reading, writing := c.progressMeter("read"), c.progressMeter("imported")
 	h, err := transfer.ReadHistory(cmd.Context(), file, transfer.Options{Progress: reading.show})
 	reading.clear()
@@ -43,12 +49,12 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 	defer cancel()
 	s, err := c.store(opening)
 	if err == nil {
-		err = emptyKeyspace(opening, s, c.globals.keyspace)
+		err = c.prepareImport(opening, s, auth)
 	}
 	if err != nil {
 		return cause(opening, err)
 	}
-	if err := c.reportNotImported(file); err != nil {
+	if err := c.reportNotImported(file, skipUsers); err != nil {
 		return err
 	}
 	h.End = c.endImport(revisions, retryFor)
@@ -86,12 +92,14 @@ func emptyKeyspace(ctx context.Context, s store.Store, name string) error {
 	return err
 }
 
-// reportNotImported prints how many members, users, roles and alarms the file contains. Only keys
-// and leases are imported.
-func (c *invocation) reportNotImported(file *etcdfile.File) error {
+// reportNotImported prints how many members, alarms, and skipped users and roles the file contains.
+func (c *invocation) reportNotImported(file *etcdfile.File, skipUsers bool) error {
 	o, err := file.Others()
 	if err != nil {
 		return err
+	}
+	if !skipUsers {
+		o.Users, o.Roles = 0, 0
 	}
 	var out []string
 	for _, x := range []struct {
@@ -107,3 +115,35 @@ func (c *invocation) reportNotImported(file *etcdfile.File) error {
 	}
 	return nil
 }
+
+// prepareImport creates the empty keyspace and gives it the file's users, so that no imported key
+// is ever unprotected. If the file has none, the keyspace keeps the users that it had, even if it
+// has to be recreated.
+func (c *invocation) prepareImport(ctx context.Context, s store.Store, auth *kv.EtcdAuth) error {
+	name, done := c.globals.keyspace, "imported"
+	keeper, ok := s.(store.EtcdAuthKeeper)
+	if ok && auth.Empty() {
+		var err error
+		if auth, err = keeper.EtcdAuth(ctx, name); err != nil && kv.KindOf(err) != kv.NotFound {
+			return err
+		}
+		done = "kept the keyspace's"
+	}
+	if err := emptyKeyspace(ctx, s, name); err != nil || auth.Empty() {
+		return err
+	}
+	if !ok {
+		return kv.Errorf(kv.Invalid, "this store cannot keep etcd users; %s", skipUsersAdvice)
+	}
+	if err := keeper.SetEtcdAuth(ctx, name, auth); err != nil {
+		return fmt.Errorf("cannot import the etcd users: %w; %s", err, skipUsersAdvice)
+	}
+	state := "disabled"
+	if auth.Enabled {
+		state = "enabled on its etcd ports"
+	}
+	fmt.Fprintf(c.app.err, "%s %s and %s; authentication is %s\n", done, plural(int64(len(auth.Users)), "etcd user"), plural(int64(len(auth.Roles)), "role"), state)
+	return nil
+}
+
+const skipUsersAdvice = "--skip-etcd-users imports the keys without their protection"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -78,5 +79,47 @@ func TestImportEtcdSnapshotRefuses(t *testing.T) {
 	}
 	if out := a.must(t, "keyspace", "list"); strings.Contains(out, `"x"`) {
 		t.Errorf("a keyspace was made: %s", out)
+	}
+}
+
+// storeWithEtcdUsers records the etcd users, and how many pages were imported before them.
+type storeWithEtcdUsers struct {
+	store.Store
+	pages       func() int
+	auth        *kv.EtcdAuth
+	pagesBefore int
+}
+
+func (s *storeWithEtcdUsers) EtcdAuth(context.Context, string) (*kv.EtcdAuth, error) {
+	return s.auth, nil
+}
+
+func (s *storeWithEtcdUsers) SetEtcdAuth(_ context.Context, _ string, a *kv.EtcdAuth) error {
+	s.auth, s.pagesBefore = a, s.pages()
+	return nil
+}
+
+// In keeps the users when a command selects a keyspace.
+func (s *storeWithEtcdUsers) In(keyspace string) store.Store {
+	s.Store = s.Store.In(keyspace)
+	return s
+}
+
+func TestImportEtcdSnapshotProtectsKeysFirst(t *testing.T) {
+	importing := []string{"import", "--etcd-snapshot", "../../etcdfile/testdata/etcd-3.7.3-users.db", "--keyspace"}
+	a := newTestApp("")
+	if _, talk, code := a.run(append(importing, "open")...); code == 0 || !strings.Contains(talk, "--skip-etcd-users") || len(a.fake.Pages("open")) > 0 {
+		t.Errorf("into a store without etcd users: %d, %s", code, talk)
+	}
+	if _, talk, code := a.run(append(importing, "open", "--skip-etcd-users")...); code != 0 || !strings.Contains(talk, "3 users, 1 role") {
+		t.Errorf("without the users: %d, %s", code, talk)
+	}
+
+	a = newTestApp("")
+	s := &storeWithEtcdUsers{Store: a.fake, pages: func() int { return len(a.fake.Pages("etcd")) }}
+	a.app.connect = func(context.Context, string, store.Options) (store.Store, error) { return s, nil }
+	_, talk, code := a.run(append(importing, "etcd")...)
+	if code != 0 || !strings.Contains(talk, "imported 3 etcd users and 1 role; authentication is enabled") || !s.auth.Enabled || s.pagesBefore > 0 || s.pages() == 0 {
+		t.Errorf("%d, %+v: %s", code, s, talk)
 	}
 }
