@@ -10,7 +10,8 @@
 //
 //   - A request that etcd rejects during validation is rejected here with the same code and text.
 //   - Every request made for a user, its response, and every watch event are checked against the
-//     user's current grants (access.go).
+//     user's current grants (access.go). A user is one of the cluster's, or an etcd user of the
+//     keyspace (authcaller.go).
 //   - Each write is passed to the Store once. Recovering the outcome after a lost response is up to
 //     the Store.
 //   - Without a leader, the local replica serves only the reads that an etcd member would serve

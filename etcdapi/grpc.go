@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"maps"
 	"math"
 	"time"
 
@@ -46,9 +47,11 @@ func (o *Options) admissionPort() *admission.Port {
 	// A RangeStream holds the page just read, its response message, its encoding and the page in
 	// the transport.
 	const pages = 4 * streamPageBytes
+	exempt := maps.Clone(waitingMethods)
+	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: waitingMethods,
+		Exempt: exempt,
 		Pages:  map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }

@@ -93,6 +93,12 @@ func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols,
 	})
 }
 
+// OpenAnonymousPort is like Host.OpenPort, but a connection without a user's certificate has the
+// limits of any other. The server behind the port must authorize its callers.
+func OpenAnonymousPort(h *Host, name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
+	return OpenPortWith(h, name, l, protocols, h.net.acceptor, h.options.Network.acceptsPlaintext())
+}
+
 func (h *Host) clientPortOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
 	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.acceptsPlaintext()}

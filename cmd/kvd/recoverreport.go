@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"text/tabwriter"
 	"time"
@@ -66,6 +67,10 @@ func printWarnings(w io.Writer, plan *recovery.Plan, keyspaces map[kv.KeyspaceID
 		warn("No replica of the core is left: the names and settings of all keyspaces are lost. Export what you need into a new cluster, or restore a backup there.")
 	} else if a == recovery.Salvage {
 		warn("Keyspaces that were created, changed or dropped after the system partition's newest write may revert to their earlier state.")
+	}
+	revisioned := func(k kv.Keyspace) bool { return k.Scheme == kv.SchemeRevisioned && !k.Own() }
+	if plan.Partitions[0].Action.Loses() && slices.ContainsFunc(plan.Core.Keyspaces, revisioned) {
+		warn("Changes to etcd's users and roles may be lost, which can leave a keyspace unprotected: check etcdctl auth status before clients can connect.")
 	}
 	for _, id := range plan.Unnamed {
 		if k := keyspaces[id]; id.Revisioned() {

@@ -66,7 +66,11 @@ func (s Socket) listen(address string) (net.Listener, error) {
 // open starts accepting connections on l, which is bound to the socket's address.
 func (p *Port) open(n Node, s Socket, l net.Listener, protocols mux.Protocols) net.Listener {
 	name := "etcd " + l.Addr().String()
-	if !s.ownRules() {
+	switch {
+	case s.ownRules():
+	case p.opts.Anonymous:
+		return host.OpenAnonymousPort(n.Host, name, l, protocols)
+	default:
 		return n.Host.OpenPort(name, l, protocols)
 	}
 	var acceptor *certs.Acceptor

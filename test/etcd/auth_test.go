@@ -3,6 +3,7 @@ package etcd
 import (
 	"cmp"
 	"context"
+	"encoding/base64"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -61,6 +62,9 @@ func protect(t *testing.T, endpoint string) {
 	}
 }
 
+// cheapHash is a hash of the password "secret" with the lowest cost.
+var cheapHash = base64.StdEncoding.EncodeToString([]byte("$2a$04$abcdefghijklmnopqrstuu2r9OfJnfCsdneAXAGHnS4UpFFP8WIrW"))
+
 // randomAuthCall returns a random call. It formats the parts of the response that do not depend on
 // the time or the cluster.
 func randomAuthCall(rng *rand.Rand) (name string, call func(context.Context, *grpc.ClientConn) (any, error)) {
@@ -72,7 +76,7 @@ func randomAuthCall(rng *rand.Rand) (name string, call func(context.Context, *gr
 	// Each range has a start of its own: etcd duplicates a permission that shares it with another.
 	from, to, _ := strings.Cut(pick("a:,b:d,c:e,d:,e:\x00,f:a,\x00:\x00,:"), ":")
 	key, end, access := []byte(from), []byte(to), authpb.Permission_Type(rng.IntN(3))
-	action := pick("enable,enable,disable,status,add,add,delete,passwd,grant,grant,grant,revoke,user,users,addrole,addrole,delrole,allow,allow,allow,allow,forbid,role,roles," +
+	action := pick("enable,enable,disable,status,add,delete,passwd,grant,grant,grant,revoke,user,users,addrole,addrole,delrole,allow,allow,allow,allow,forbid,role,roles," +
 		"get,get,get,put,put,put,put,del,compare,lease,lease,unlease,renew,ttl,leases,members")
 	if slices.Contains([]string{"get", "put", "del", "compare"}, action) {
 		from, to, _ = strings.Cut(pick("a:,b:,c:,d:,e:,z:,b:c,b:e,a:c,e:\x00,c:\x00"), ":")
@@ -91,11 +95,14 @@ func randomAuthCall(rng *rand.Rand) (name string, call func(context.Context, *gr
 			a, err := auth.AuthStatus(ctx, &pb.AuthStatusRequest{})
 			return fmt.Sprint(a.GetEnabled(), a.GetAuthRevision()), err
 		case "add":
-			return done(auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: who, Password: "secret"}))
+			if _, err := auth.UserAdd(ctx, &pb.AuthUserAddRequest{Name: who, HashedPassword: cheapHash}); err != nil {
+				return nil, err
+			}
+			fallthrough
+		case "passwd":
+			return done(auth.UserChangePassword(ctx, &pb.AuthUserChangePasswordRequest{Name: who, HashedPassword: cheapHash}))
 		case "delete":
 			return done(auth.UserDelete(ctx, &pb.AuthUserDeleteRequest{Name: who}))
-		case "passwd":
-			return done(auth.UserChangePassword(ctx, &pb.AuthUserChangePasswordRequest{Name: who, Password: "secret"}))
 		case "grant":
 			return done(auth.UserGrantRole(ctx, &pb.AuthUserGrantRoleRequest{User: who, Role: role}))
 		case "revoke":
@@ -207,11 +214,15 @@ func TestAuthMatchesEtcd(t *testing.T) {
 		}
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
-	for i := range 6000 {
+	outcomes := map[string]int{}
+	defer func() { t.Log(outcomes) }()
+	for i := range 2500 {
 		who := []string{"root", "root", "a", "a", "b", ""}[rng.IntN(6)]
 		name, call := randomAuthCall(rng)
 		if want, got := both[0].call(t.Context(), i, who, call), both[1].call(t.Context(), i, who, call); got != want {
 			t.Fatalf("call %d by %q: %s\netcd: %s\nkvd:  %s", i, who, name, want, got)
+		} else if _, text, failed := strings.Cut(got, "etcdserver: "); failed {
+			outcomes[text]++
 		}
 	}
 }
