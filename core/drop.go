@@ -47,6 +47,7 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 		k.Phase = phaseDropping
 	}
 	s.putKeyspace(k)
+	s.rememberKeyspace(k.Keyspace)
 	s.dropGrants(k.ID)
 	s.putQuota(k.ID, 0)
 	s.putCompaction(k.ID, kv.AutoCompaction{})

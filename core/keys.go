@@ -33,13 +33,14 @@ const (
 	prefixQuota      = "quota/"
 	prefixCompaction = "compaction/"
 	prefixEtcdAuth   = "etcdauth/"
+	prefixFormer     = "former/"
 	prefixLost       = "lost/"
 	prefixUser       = "user/" // followed by the user's name
 	idDigits         = 20
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixLost}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -211,6 +212,8 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		if s.etcdAuth[k.Keyspace] = k; uint64(k.Keyspace) != id {
 			d.Fail("the record belongs to keyspace %d", k.Keyspace)
 		}
+	case prefixFormer:
+		s.former[id] = decodeFormer(d)
 	case prefixLost:
 		w := d.LostWrite()
 		w.Seq = id

@@ -13,12 +13,13 @@ type policyRecords struct {
 	quotas      map[kv.KeyspaceID]int64 // in bytes
 	compactions map[kv.KeyspaceID]kv.AutoCompaction
 	etcdAuth    map[kv.KeyspaceID]kv.KeyspaceEtcdAuth // likewise never modified in place
+	former      map[uint64]formerKeyspace             // numbered in the order of the drops
 }
 
 func newPolicyRecords() policyRecords {
 	return policyRecords{
 		users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{},
-		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{},
+		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{}, former: map[uint64]formerKeyspace{},
 	}
 }
 
@@ -51,6 +52,9 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		c, err = ar.planCompaction(r.Compaction)
 	case r.EtcdAuth != nil:
 		c, err = ar.planEtcdAuth(r.EtcdAuth)
+	case r.Former != "":
+		ar.env.sink.Reply(id, ar.state.formerPolicy(r.Former), nil)
+		return
 	default:
 		ar.env.sink.Reply(id, ar.policies.response(r.Known), nil)
 		return

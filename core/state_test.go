@@ -201,6 +201,9 @@ func dump(s *state) map[string]string {
 	for k, record := range s.etcdAuth {
 		keys[idKey(prefixEtcdAuth, k)] = string(kv.AppendKeyspaceEtcdAuth([]byte{valueFormat}, &record))
 	}
+	for seq, f := range s.former {
+		keys[idKey(prefixFormer, seq)] = string(f.encode())
+	}
 	for k, bytesMax := range s.quotas {
 		keys[idKey(prefixQuota, k)] = string(appendNumber(nil, uint64(bytesMax)))
 	}

@@ -63,6 +63,9 @@ func (c *changeUser) apply(s *state) result {
 	case kv.UserRevokeToken:
 		err = s.revokeToken(u, c.TokenID)
 	}
+	if err == nil {
+		s.revokeFormer(c)
+	}
 	return result{err: err}
 }
 

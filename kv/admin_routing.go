@@ -30,7 +30,7 @@ func (q *AdminRequest) Idempotent() bool {
 		return q.MoveLeader.To != 0
 	case q.Policy != nil:
 		// Only queries qualify: a delayed first attempt of a grant could undo a later revocation.
-		return *q.Policy == PolicyRequest{Known: q.Policy.Known, Enforce: q.Policy.Enforce}
+		return *q.Policy == PolicyRequest{Known: q.Policy.Known, Enforce: q.Policy.Enforce, Former: q.Policy.Former}
 	}
 	return false
 }

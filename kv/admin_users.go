@@ -26,6 +26,10 @@ type PolicyRequest struct {
 	// Enforce, if set, addresses the request to the receiving node instead of the core. The node
 	// sends an empty response once it enforces a policy with at least this serial number.
 	Enforce uint64
+	// Former, if set, requests the grants, the quota and the etcd users that the last dropped
+	// keyspace of this name had, less the grants that have been revoked since. The response lists
+	// only that keyspace, or none if the core does not remember one.
+	Former string
 	// Local requests the possibly outdated policy of this node's replica of the core, and nothing
 	// else. Only the node itself can set it.
 	Local bool

@@ -69,6 +69,10 @@ const VersionBackupReports = 9
 // VersionStableDigest is the first version in which nodes understand RevisionDigest.Stable.
 const VersionStableDigest = 9
 
+// VersionFormerKeyspaces is the first version in which the core remembers the grants, the quota and
+// the etcd users of dropped keyspaces.
+const VersionFormerKeyspaces = 9
+
 // VersionPieces is the first version in which a large revision can be read in pieces.
 const VersionPieces = 9
 

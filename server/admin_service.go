@@ -156,7 +156,7 @@ func (svc *adminService) Events(ctx context.Context, m *kvpb.EventsRequest) (*kv
 // Policy implements kvpb.AdminServer.
 func (svc *adminService) Policy(ctx context.Context, m *kvpb.PolicyRequest) (*kvpb.PolicyResponse, error) {
 	if m.GetEnforce() == 0 {
-		q := &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: m.GetKnown()}}
+		q := &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: m.GetKnown(), Former: m.GetFormer()}}
 		return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.PolicyAnswer { return r.Policy }, wire.PolicyMessage))
 	}
 	if err := svc.server.policies.await(ctx, m.GetEnforce()); err != nil {

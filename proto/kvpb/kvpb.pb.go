@@ -5795,7 +5795,10 @@ type PolicyRequest struct {
 	Known uint64                 `protobuf:"varint,1,opt,name=known,proto3" json:"known,omitempty"` // the serial of the caller's copy of the policy; only a newer policy is returned
 	// If set, the receiving node sends an empty response once it enforces a policy with at least this
 	// serial.
-	Enforce       uint64 `protobuf:"varint,2,opt,name=enforce,proto3" json:"enforce,omitempty"`
+	Enforce uint64 `protobuf:"varint,2,opt,name=enforce,proto3" json:"enforce,omitempty"`
+	// If set, the response describes the last dropped keyspace of this name, with the grants, the
+	// quota and the etcd users that it had. It lists no keyspace if the cluster remembers none.
+	Former        string `protobuf:"bytes,3,opt,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5842,6 +5845,13 @@ func (x *PolicyRequest) GetEnforce() uint64 {
 		return x.Enforce
 	}
 	return 0
+}
+
+func (x *PolicyRequest) GetFormer() string {
+	if x != nil {
+		return x.Former
+	}
+	return ""
 }
 
 type ChangeUserRequest struct {
@@ -6912,10 +6922,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x1c\n" +
 	"\tpartition\x18\x04 \x01(\x04R\tpartition\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\x04R\x04node\x12\x12\n" +
-	"\x04text\x18\x06 \x01(\tR\x04text\"?\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\"W\n" +
 	"\rPolicyRequest\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\x04R\x05known\x12\x18\n" +
-	"\aenforce\x18\x02 \x01(\x04R\aenforce\"\xc1\x01\n" +
+	"\aenforce\x18\x02 \x01(\x04R\aenforce\x12\x16\n" +
+	"\x06former\x18\x03 \x01(\tR\x06former\"\xc1\x01\n" +
 	"\x11ChangeUserRequest\x12\x16\n" +
 	"\x06action\x18\x01 \x01(\rR\x06action\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x12\n" +

@@ -1,0 +1,109 @@
+package core
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Limits on the former keyspaces that the core remembers. The oldest records are removed first.
+const (
+	formerMax      = 256
+	formerBytesMax = 8 << 20
+)
+
+// formerKeyspace holds the grants, the quota and the etcd users that a keyspace had when it was
+// dropped. They have no effect. A restore reads them, because a backup cannot tell which of its
+// grants were revoked later. The slices are replaced, never modified in place.
+type formerKeyspace struct {
+	kv.Keyspace
+	quota int64
+	users []kv.User // each with only its grants on the keyspace
+	etcd  kv.EtcdAuth
+}
+
+func (f *formerKeyspace) encode() []byte {
+	b := binary.AppendUvarint(kv.AppendKeyspace([]byte{valueFormat}, f.Keyspace), uint64(f.quota))
+	b = binary.AppendUvarint(kv.AppendEtcdAuth(b, &f.etcd), uint64(len(f.users)))
+	for _, u := range f.users {
+		b = appendUser(kv.AppendString(b, u.Name), u)
+	}
+	return b
+}
+
+func decodeFormer(d *kv.Decoder) formerKeyspace {
+	f := formerKeyspace{Keyspace: d.Keyspace(), quota: int64(d.Uvarint(math.MaxInt64)), etcd: d.EtcdAuth()}
+	for range d.Count(kv.UsersMax, 4) {
+		f.users = append(f.users, decodeUser(d, d.String(kv.UserNameBytesMax)))
+	}
+	return f
+}
+
+// rememberKeyspace saves the record of a keyspace that is being dropped. It replaces the record of
+// an earlier keyspace with the same name.
+func (s *state) rememberKeyspace(k kv.Keyspace) {
+	if s.version < kv.VersionFormerKeyspaces {
+		return
+	}
+	f := formerKeyspace{Keyspace: k, quota: s.quotas[k.ID], etcd: s.etcdAuth[k.ID].Auth}
+	for _, name := range sortedKeys(s.users) {
+		if grants := without(s.users[name].Grants, func(g kv.Grant) bool { return g.Keyspace != k.ID }); len(grants) > 0 {
+			f.users = append(f.users, kv.User{Name: name, Grants: grants})
+		}
+	}
+	next, kept, size := uint64(1), 1, len(f.encode())
+	for _, seq := range slices.Backward(sortedKeys(s.former)) {
+		old := s.former[seq]
+		next = max(next, seq+1)
+		if old.Name != k.Name {
+			kept, size = kept+1, size+len(old.encode())
+		}
+		if old.Name == k.Name || kept > formerMax || size > formerBytesMax {
+			delete(s.former, seq)
+			s.del(idKey(prefixFormer, seq))
+		}
+	}
+	s.putFormer(next, f)
+}
+
+func (s *state) putFormer(seq uint64, f formerKeyspace) {
+	s.former[seq] = f
+	s.put(idKey(prefixFormer, seq), f.encode())
+}
+
+// revokeFormer applies a user's removal, or the revocation of a grant, to the former keyspaces. A
+// revocation applies to the former keyspace with the same name.
+func (s *state) revokeFormer(c *changeUser) {
+	live, _ := s.keyspace(c.Grant.Keyspace)
+	for _, seq := range sortedKeys(s.former) {
+		f := s.former[seq]
+		i := slices.IndexFunc(f.users, func(u kv.User) bool { return u.Name == c.Name })
+		switch {
+		case i >= 0 && c.Action == kv.UserDrop:
+			f.users = slices.Concat(f.users[:i], f.users[i+1:])
+		case i >= 0 && c.Action == kv.UserRevoke && f.Name == live.Name:
+			f.users = slices.Clone(f.users)
+			f.users[i].Grants = without(f.users[i].Grants, sameGrant(kv.Grant{Verb: c.Grant.Verb, Keyspace: f.ID, Prefix: c.Grant.Prefix}))
+		default:
+			continue
+		}
+		s.putFormer(seq, f)
+	}
+}
+
+// formerPolicy responds to PolicyRequest.Former.
+func (s *state) formerPolicy(name string) *kv.AdminResponse {
+	a := &kv.PolicyAnswer{Policy: &kv.Policy{Serial: uint64(s.revision)}}
+	for _, seq := range sortedKeys(s.former) {
+		if f := s.former[seq]; f.Name == name {
+			a.Policy.Keyspaces, a.Policy.Users = []kv.Keyspace{f.Keyspace}, f.users
+			a.Policy.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: f.ID, Auth: f.etcd}}
+			if f.quota != 0 {
+				a.Quotas = []kv.Quota{{Keyspace: f.ID, BytesMax: f.quota}}
+			}
+		}
+	}
+	return &kv.AdminResponse{Policy: a}
+}
