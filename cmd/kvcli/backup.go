@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -20,17 +21,32 @@ func newBackup(c *invocation) *cobra.Command {
 	b := &backupCommand{invocation: c}
 	var what backup.What
 	var at string
+	var follow bool
+	var keep time.Duration
 	cmd := &cobra.Command{
-		Use:   "backup DIR",
-		Short: "Save a consistent snapshot of all keyspaces to a directory",
-		Long: `backup saves all keyspaces and their definitions, or only the keyspace given by --keyspace, while the
-cluster keeps serving. DIR must be new or empty. To resume an interrupted backup, run the same command again.`,
-		Args: exactly("DIR"),
+		Use:   "backup [list | keygen] DEST",
+		Short: "Save a snapshot of the cluster, or all its changes, to a directory or S3",
+		Long: `backup saves all keyspaces, their settings and the users, or only the keyspace given by --keyspace, while
+the cluster keeps serving. DEST is a new or empty directory, or s3://bucket/prefix. To resume an interrupted
+backup, run the same command again.
+
+  backup --follow DEST   keeps running and saves every change, so that any point in time can be restored
+  backup list DEST       shows the intervals that can be restored; it needs no cluster
+  backup keygen FILE     writes a new private key to FILE, and prints the public key for --encrypt-to`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 2 && (args[0] == "list" || args[0] == "keygen") {
+				return nil
+			}
+			return exactly("DEST")(cmd, args)
+		},
 	}
 	cmd.Flags().StringVar(&at, "at", "", "`T` back up the state at this version or RFC 3339 time, which must be within the retention period")
 	cmd.Flags().StringVar(&what.Since, "since", "", "`DIR` save only the changes since the backup in this directory; a restore then needs both backups")
 	cmd.Flags().BoolVar(&what.WithoutExpiry, "without-expiry", false, "do not save expiry times, so that restored keys never expire")
-	return b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
+	cmd.Flags().BoolVar(&follow, "follow", false, "take a full backup, and then save every change until interrupted")
+	cmd.Flags().DurationVar(&keep, "keep", 0, "with --follow, keep every point of this period restorable, such as 7d or 36h, and delete older data (default: delete nothing)")
+	cmd.Flags().StringArrayVar(&b.options.EncryptTo, "encrypt-to", nil, "`KEY` encrypt to this age public key (env KVD_BACKUP_ENCRYPT_TO); may be repeated")
+	once := b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
 		if at != "" {
 			if what.At, err = parseTimestamp(at); err != nil {
 				return backup.Summary{}, err
@@ -43,41 +59,88 @@ cluster keeps serving. DIR must be new or empty. To resume an interrupted backup
 		}
 		what.Since, what.Keyspace = c.text(what.Since), b.only
 		return backup.Take(ctx, r, dir, what, b.options)
-	})
+	}).RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("encrypt-to") {
+			b.options.EncryptTo = strings.Fields(os.Getenv("KVD_BACKUP_ENCRYPT_TO"))
+		}
+		switch {
+		case len(args) == 2 && args[0] == "keygen":
+			return b.keygen(b.text(args[1]))
+		case len(args) == 2:
+			return b.listIntervals(cmd, b.text(args[1]))
+		case cmd.Flags().Changed("keep") && keep <= 0:
+			return usage("--keep %v: must be a positive period, such as 7d", keep)
+		case follow:
+			return b.follow(cmd, b.text(args[0]), keep)
+		case keep != 0:
+			return usage("--keep applies only to a continuous backup: add --follow")
+		}
+		return once(cmd, args)
+	}
+	return cmd
 }
 
 func newRestore(c *invocation) *cobra.Command {
 	b := &backupCommand{invocation: c}
-	var as string
-	var bases []string
-	var check bool
+	var as, at string
+	var bases, identities []string
+	var check, revive, usersOnly bool
 	cmd := &cobra.Command{
-		Use:   "restore DIR",
+		Use:   "restore DEST",
 		Short: "Restore a backup into new or empty keyspaces",
 		Long: `restore checks every file of the backup and of the backups that it builds on. It then writes all keyspaces,
 or only the keyspace given by --keyspace, and reads them back to verify them. It refuses keyspaces that
 contain data (exit code 4). To resume an interrupted restore, run the same command again.
 
+DEST is a directory or s3://bucket/prefix. If backup --follow writes to it, restore uses the newest point, or
+the time given by --at. A new cluster also gets the users, tokens and grants. In any other cluster, a keyspace
+gets the grants that it had when it was dropped, and nothing that may have been revoked.
+
 Clients may have seen revisions and fencing tokens that are newer than the backup, so the restore advances
 both by a large amount. A read or watch that starts at a skipped revision fails as compacted. Fencing tokens
 advance regardless of --revisions.`,
-		Args: exactly("DIR"),
+		Args: exactly("DEST"),
 	}
+	cmd.Flags().StringVar(&at, "at", "", "`T` restore the state at this version or time, such as 2026-11-24T10:00:00Z or -10m; kvcli backup list shows the choices")
+	cmd.Flags().StringArrayVar(&identities, "identity", nil, "`FILE` decrypt with the age private key in this file; may be repeated")
+	cmd.Flags().BoolVar(&revive, "revive-users", false, "restore the users, tokens, grants and etcd roles in the backup, even if they have been revoked since")
+	cmd.Flags().BoolVar(&usersOnly, "users-only", false, "like --revive-users, but restore no data")
 	cmd.Flags().StringVar(&as, "as", "", "`NAME` restore the keyspace given by --keyspace under this new name")
 	cmd.Flags().StringArrayVar(&bases, "base", nil, "`DIR` new location of an earlier backup that this backup builds on, if it has been moved; may be repeated")
 	cmd.Flags().Var(&b.options.Revisions, "revisions", revisionsUsage)
 	cmd.Flags().BoolVar(&check, "check", false, "only check the backup files, without connecting to a cluster or writing anything")
-	return b.runs(cmd, func(ctx context.Context, dir string) (backup.Summary, error) {
+	return b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
 		switch {
 		case as != "" && b.only == "":
 			return backup.Summary{}, usage("--as renames a single keyspace: select it with --keyspace K")
 		case strings.HasPrefix(as, "_"):
 			return backup.Summary{}, usage("--as %q: a keyspace name must begin with a letter or a digit", as)
+		case usersOnly:
+			b.options.Users = backup.UsersOnly
+		case revive:
+			b.options.Users = backup.UsersRevived
+		}
+		var until kv.Timestamp
+		if at != "" {
+			if until, err = parseTimestamp(at); err != nil {
+				return backup.Summary{}, err
+			}
+		}
+		for _, file := range identities {
+			if strings.HasPrefix(file, "AGE-SECRET-KEY-") { // do not repeat it in an error
+				return backup.Summary{}, usage("--identity takes the name of a file, not the key itself")
+			}
+			text, err := os.ReadFile(c.text(file))
+			if err != nil {
+				return backup.Summary{}, usage("--identity: %v", err)
+			}
+			b.options.Identities = append(b.options.Identities, string(text))
 		}
 		for i := range bases {
 			bases[i] = c.text(bases[i])
 		}
-		chain, err := backup.Open(ctx, dir, b.only, bases, b.options)
+		chain, err := backup.OpenAt(ctx, dir, b.only, until, bases, b.options)
 		if err != nil {
 			return backup.Summary{}, err
 		}
@@ -110,7 +173,8 @@ const backupWorkersMax = 256
 
 func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
 	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
-	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster does not respond")
+	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster or the S3 server does not respond")
+	cmd.Flags().StringVar(&b.options.Endpoint, "s3-endpoint", "", "`URL` of the S3 server, if it is not Amazon's (env AWS_ENDPOINT_URL)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		dir := b.text(args[0])
 		if err := b.begin(cmd, dir); err != nil {
@@ -141,14 +205,14 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 
 func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
 	// Reject empty flag values, which probably come from an unset shell variable.
-	for _, name := range []string{"at", "since", "keyspace", "as"} {
+	for _, name := range []string{"at", "since", "keyspace", "as", "s3-endpoint"} {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return usage("--%s is empty: give it a value or omit it", name)
 		}
 	}
 	switch {
 	case dir == "":
-		return usage("DIR is empty: specify a directory")
+		return usage("DEST is empty: specify a directory or s3://bucket/prefix")
 	case b.options.Workers < 1 || b.options.Workers > backupWorkersMax:
 		return usage("--workers %d: must be between 1 and %d", b.options.Workers, backupWorkersMax)
 	case cmd.Flags().Changed("keyspace"):

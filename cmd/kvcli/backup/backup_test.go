@@ -304,7 +304,7 @@ func TestRevisionsBelongToTheMoment(t *testing.T) {
 	exact := 0
 	w.eventually("20 exact backups", func() bool {
 		dir, s := w.take(What{})
-		m, err := openManifest(dir)
+		m, err := newRun(small).openManifest(w.ctx, dirAt(t, dir))
 		must(t, err)
 		h := m.find(k.ID).History
 		n, _ := strconv.Atoi(w.content("default", client.WithBound(client.At(s.Timestamp)))["n"])

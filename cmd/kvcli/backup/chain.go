@@ -1,86 +1,151 @@
 package backup
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"iter"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Chain is a backup together with the backups that it builds on, all of which have been verified.
+// Chain is a backup together with the backups that it builds on, or a full backup together with the
+// log up to some time. All its files have been verified.
 type Chain struct {
-	newest  *manifest
-	stacks  []stack
-	Summary Summary // totals of the files that a restore reads
+	newest      *manifest
+	only        string
+	sources     []source
+	scratchKeys keyring
+	pinned      string  // the flag that makes a second run choose the same time, if one is needed
+	Summary     Summary // totals of the files that a restore reads
 }
 
-// stack holds the layers of one keyspace in a chain: a full copy followed by its increments.
-type stack []layer
-
-func (s stack) top() layer { return s[len(s)-1] }
+// source holds the data of one keyspace in a chain.
+type source struct {
+	from      stack
+	lifetimes layer       // the expiry entries by key; zero if there are none
+	compacted kv.Revision // the last compaction in the log
+}
 
 // Open reads and verifies all files needed to restore the keyspace only, or all keyspaces if only
 // is empty. Its error lists the damaged files. bases holds the new directories of earlier backups
-// that have been moved.
+// that have been moved. If Follow writes to dir, Open selects the newest restorable point.
 func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Chain, error) {
-	m, err := openManifest(dir)
+	return OpenAt(ctx, dir, only, 0, bases, o)
+}
+
+// OpenAt is like Open, but selects the state at a timestamp that dir covers. 0 means the newest.
+func OpenAt(ctx context.Context, dir, only string, at kv.Timestamp, bases []string, o Options) (*Chain, error) {
+	r := &opener{run: newRun(o), Chain: &Chain{only: only}}
+	from, err := r.open(dir)
 	if err != nil {
 		return nil, err
 	}
-	c, r := &Chain{newest: m}, newRun(o)
+	if r.scratchKeys, err = r.keys.ephemeral(); err != nil {
+		return nil, err
+	}
+	r.lifetimes = r.newSorter(r.scratchKeys, mergeLifetimes)
+	chains, err := chainsIn(ctx, from)
+	if len(chains) > 0 {
+		err = r.openLog(ctx, from, chains, at)
+	} else if err == nil || errors.Is(err, fs.ErrPermission) || kv.KindOf(err) == kv.Denied {
+		err = r.openBackup(ctx, from, at, bases) // the files may be readable even if listing fails
+	}
+	if err != nil {
+		return nil, err
+	}
+	lifetimes, err := r.lifetimes.byKeyspace(ctx, newScratch(r.scratchKeys))
+	for i := range r.sources {
+		r.sources[i].lifetimes = lifetimes[r.sources[i].from.top().ID]
+	}
+	r.Summary.Timestamp, r.Summary.Keyspaces = r.newest.Timestamp, len(r.sources)
+	return r.Chain, err
+}
+
+// opener holds the state of one call of OpenAt.
+type opener struct {
+	*run
+	*Chain
+	lifetimes *sorter
+}
+
+func (r *opener) selects(k *keyspace) bool { return r.only == "" || k.Name == r.only }
+
+func (r *opener) openBackup(ctx context.Context, dir blob.Dir, at kv.Timestamp, bases []string) (err error) {
+	if r.newest, err = r.openSealed(ctx, dir); err != nil {
+		return err
+	}
+	m := r.newest
+	if at != 0 && at != m.Timestamp {
+		return kv.Errorf(kv.NotFound, "%s holds a single backup, taken at %v: omit --at; only backup --follow covers every point in time", dir, m.Timestamp)
+	}
 	backups := []*manifest{m} // earlier backups are appended as they are needed
-	var names []string
+	var layers []layer
 	for _, k := range m.Keyspaces {
-		if names = append(names, k.Name); only != "" && k.Name != only {
+		if !r.selects(k) {
 			continue
 		}
-		s, err := stackOf(k, &backups, bases)
+		s, err := r.stackOf(ctx, k, &backups, bases)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		c.stacks = append(c.stacks, s)
+		r.sources, layers = append(r.sources, source{from: s}), append(layers, s...)
 	}
-	if only != "" && len(c.stacks) == 0 {
-		return nil, kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it contains %q", dir, only, names)
+	if r.only != "" && len(r.sources) == 0 {
+		return kv.Errorf(kv.NotFound, "the backup in %s has no keyspace %q: it contains %q", dir, r.only, m.names())
 	}
 	for _, b := range backups {
-		if strays, _ := b.strays(); len(strays) > 0 { // the files may be readable even if listing fails
+		if strays, _ := b.strays(ctx); len(strays) > 0 { // the files may be readable even if listing fails
 			r.notef("ignoring files that are not part of the backup in %s: %s", b.dir, joinLimited(strays))
 		}
 	}
-	return c, c.check(ctx, r)
+	return r.check(ctx, layers, backups)
 }
 
-func openManifest(dir string) (*manifest, error) {
-	m, err := readManifest(dir, manifestName)
-	switch {
-	case !errors.Is(err, fs.ErrNotExist):
+func (m *manifest) names() (all []string) {
+	for _, k := range m.Keyspaces {
+		all = append(all, k.Name)
+	}
+	return all
+}
+
+// openManifest returns the manifest of a complete backup without decrypting it.
+func (r *run) openManifest(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	m, err := r.readManifest(ctx, dir, manifestName)
+	if !errors.Is(err, fs.ErrNotExist) {
 		return m, err
-	case exists(dir, planName):
+	}
+	if begun, _ := dir.Exists(ctx, planName); begun {
 		return nil, kv.Errorf(kv.NotFound, "the backup in %s is not complete: run the same kvcli backup command again to finish it", dir)
 	}
-	return nil, kv.Errorf(kv.NotFound, "%s is missing: specify a directory written by kvcli backup", filepath.Join(dir, manifestName))
+	return nil, kv.Errorf(kv.NotFound, "%s is missing: specify a directory written by kvcli backup", dir.Path(manifestName))
 }
 
-func stackOf(k *keyspace, backups *[]*manifest, bases []string) (s stack, err error) {
+func (r *run) openSealed(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	m, err := r.openManifest(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	return m.unsealed()
+}
+
+func (r *run) stackOf(ctx context.Context, k *keyspace, backups *[]*manifest, bases []string) (s stack, err error) {
 	for i := 0; ; i++ {
 		m := (*backups)[i]
 		here := m.find(k.ID)
 		if here == nil || here.Scheme != k.Scheme || len(here.Files) == 0 || slices.ContainsFunc(s, func(l layer) bool { return l.backup.ID == m.ID }) {
-			return nil, damaged(filepath.Join(m.dir, manifestName), "lacks keyspace %q", k.Name)
+			return nil, damaged(m.dir.Path(manifestName), "lacks keyspace %q", k.Name)
 		}
 		if s = slices.Insert(s, 0, layer{here, m}); here.After == 0 {
 			return s, nil
 		}
 		if i+1 == len(*backups) {
-			if m, err = m.findBase(bases); err != nil {
+			if m, err = r.findBase(ctx, m, bases); err != nil {
 				return nil, err
 			}
 			*backups = append(*backups, m)
@@ -88,58 +153,84 @@ func stackOf(k *keyspace, backups *[]*manifest, bases []string) (s stack, err er
 	}
 }
 
-func (m *manifest) findBase(bases []string) (*manifest, error) {
-	dir, err := realPath(m.dir)
-	if err != nil {
-		return nil, err
-	}
+func (r *run) findBase(ctx context.Context, m *manifest, bases []string) (*manifest, error) {
 	places := slices.Clone(bases)
 	for _, p := range m.Base.Paths {
-		if !filepath.IsAbs(p) {
-			p = filepath.Join(dir, p)
+		if !filepath.IsAbs(p) && !blob.IsURL(p) {
+			p = blob.Join(absolute(m.dir), p)
 		}
 		places = append(places, p)
 	}
 	var whyNot []string
 	for _, p := range slices.Compact(places) {
-		switch b, err := readManifest(p, manifestName); {
+		var b *manifest
+		dir, err := r.open(p)
+		if err == nil {
+			b, err = r.readManifest(ctx, dir, manifestName)
+		}
+		switch {
 		case err != nil:
 			whyNot = append(whyNot, kv.AsError(err).Message)
 		case b.ID != m.Base.ID:
 			whyNot = append(whyNot, p+" contains a different backup")
 		default:
-			return b, nil
+			return b.unsealed()
 		}
 	}
 	return nil, kv.Errorf(kv.NotFound, "%s is an incremental backup whose base is missing (%s): specify its location with --base DIR", m.dir, joinLimited(whyNot))
 }
 
-func (c *Chain) check(ctx context.Context, r *run) error {
+// check reads every file of the layers, and the expiry entries of the backups. It learns the bounds
+// of each file, and collects the entries of the selected keyspaces.
+func (r *opener) check(ctx context.Context, layers []layer, backups []*manifest) error {
 	type item struct {
 		layer
 		file *file
 	}
-	var items []item
-	c.Summary = Summary{Timestamp: c.newest.Timestamp, Keyspaces: len(c.stacks)}
-	for _, l := range slices.Concat(c.stacks...) {
-		c.Summary.add(l.keyspace)
-		for i := range l.Files {
-			items = append(items, item{l, &l.Files[i]})
+	selected := map[kv.KeyspaceID]bool{}
+	for _, l := range layers {
+		selected[l.ID] = true
+	}
+	for _, m := range backups {
+		if m.Index != nil {
+			layers = append(layers, layer{m.Index, m})
 		}
 	}
-	r.phase("checked", c.Summary.Bytes)
-	var faults []string
-	err := parallel(ctx, r.Workers, items, func(_ context.Context, x item) error {
-		for _, err := range x.records(x.file) {
-			if err != nil {
-				r.mu.Lock()
-				faults = append(faults, kv.AsError(err).Message)
-				r.mu.Unlock()
-			}
+	var items []item
+	var total int64
+	for _, l := range layers {
+		r.Summary.add(l.keyspace)
+		for i := range l.Files {
+			items, total = append(items, item{l, &l.Files[i]}), total+l.Files[i].Bytes
 		}
+	}
+	r.phase("checked", total)
+	var mu sync.Mutex
+	var faults []string
+	err := parallel(ctx, r.Workers, items, func(ctx context.Context, x item) error {
+		span, err := x.read(ctx, x.file, func(entry *record) error {
+			if x.keyspace != x.backup.Index || !selected[lifetimeOf(entry).Key.Keyspace()] {
+				return nil
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			return r.lifetimes.add(ctx, lifetimeOf(entry))
+		})
+		x.file.Start, x.file.End = span.Start, span.End
 		r.advance(x.file.Keys, x.file.Bytes)
+		if kv.KindOf(err) != kv.Corruption {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		faults = append(faults, kv.AsError(err).Message)
 		return nil
 	})
+	for _, l := range layers {
+		if len(faults) == 0 && !l.valid() {
+			faults = append(faults, fmt.Sprintf("the files of keyspace %q in %s do not fit together", l.Name, l.backup.dir))
+		}
+	}
 	if err != nil || len(faults) == 0 {
 		return err
 	}
@@ -154,78 +245,4 @@ func joinLimited(items []string) string {
 		items = append(items[:most:most], fmt.Sprintf("and %d more", len(items)-most))
 	}
 	return strings.Join(items, "; ")
-}
-
-// in returns the layer's records in the span s. For a revisioned keyspace, s must be unbounded.
-func (l layer) in(s kv.Span) iter.Seq2[record, error] {
-	return func(yield func(record, error) bool) {
-		for i := range l.Files {
-			if !l.Files[i].span().Overlaps(s) {
-				continue
-			}
-			for x, err := range l.records(&l.Files[i]) {
-				switch {
-				case err != nil:
-					yield(x, err)
-					return
-				case bytes.Compare(x.Key, s.Start) < 0:
-				case !s.Contains(x.Key) || !yield(x, nil):
-					return
-				}
-			}
-		}
-	}
-}
-
-// merged returns the newest record of each key in span, in key order, including deletions.
-func (s stack) merged(span kv.Span) iter.Seq2[record, error] {
-	if len(s) == 1 {
-		return s[0].in(span)
-	}
-	return func(yield func(record, error) bool) {
-		err := join(s[:len(s)/2].merged(span), s[len(s)/2:].merged(span), func(older, newer *record) bool {
-			if newer != nil {
-				return yield(*newer, nil)
-			}
-			return yield(*older, nil)
-		})
-		if err != nil {
-			yield(record{}, err)
-		}
-	}
-}
-
-// join merges two sorted sequences, calling the function each once per key until it returns false.
-// The argument is nil for a sequence that lacks the key.
-func join(left, right iter.Seq2[record, error], each func(l, r *record) bool) error {
-	next, stop := iter.Pull2(right)
-	defer stop()
-	r, err, more := next()
-	var l record
-	var bad error
-	for l, bad = range left {
-		if bad != nil {
-			return bad
-		}
-		for ; more && err == nil && bytes.Compare(r.Key, l.Key) < 0; r, err, more = next() {
-			if !each(nil, &r) {
-				return nil
-			}
-		}
-		switch {
-		case err != nil:
-			return err
-		case more && bytes.Equal(r.Key, l.Key):
-			if !each(&l, &r) {
-				return nil
-			}
-			r, err, more = next()
-		case !each(&l, nil):
-			return nil
-		}
-	}
-	for more && err == nil && each(nil, &r) {
-		r, err, more = next()
-	}
-	return err
 }

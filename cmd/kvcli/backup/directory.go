@@ -1,12 +1,16 @@
 package backup
 
 import (
+	"context"
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
+	"strings"
 	"syscall"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -24,97 +28,128 @@ func lockDirectory(dir string) (*os.File, error) {
 	// Ignore other errors, so that backups work on file systems without locks.
 	if errors.Is(syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 		_ = d.Close()
-		return nil, kv.Errorf(kv.Exists, "another backup is being written to %s: wait for it to finish", dir)
+		return nil, busy(dir)
 	}
 	return d, nil
 }
 
-// checkEmpty returns an error if dir contains anything other than lost+found and a partially
-// written plan.
-func checkEmpty(dir string) error {
-	entries, err := os.ReadDir(dir)
+func busy(dir string) error {
+	return kv.Errorf(kv.Exists, "another backup is being written to %s: wait for it to finish", dir)
+}
+
+func alreadyComplete(dir blob.Dir) error {
+	return kv.Errorf(kv.Exists, "%s already contains a complete backup: specify a new directory, and add --since to save only the changes", dir)
+}
+
+const lostAndFound = "lost+found/"
+
+var (
+	partialPlan = regexp.MustCompile(`^plan\.json(\.\d+)?\.tmp$`)
+	// ownName matches the names of files that an unfinished backup may leave behind.
+	ownName = regexp.MustCompile(`^(plan\.json|manifest\.json|[0-9a-f]{8}-\d{6,}-\d{6,}\.kvb)((\.\d+)?\.tmp)?$`)
+)
+
+// checkEmpty returns an error if dir contains anything other than lost+found and the allowed names.
+func checkEmpty(ctx context.Context, dir blob.Dir, allowed *regexp.Regexp) error {
+	entries, err := dir.List(ctx)
 	for _, e := range entries {
-		if e.Name() != "lost+found" && e.Name() != planName+partial {
-			return kv.Errorf(kv.Exists, "%s is not empty (it contains %q): specify a new or empty directory", dir, e.Name())
+		if e.Name != lostAndFound && !allowed.MatchString(e.Name) {
+			return kv.Errorf(kv.Exists, "%s is not empty (it contains %q): specify a new or empty directory", dir, strings.TrimSuffix(e.Name, "/"))
 		}
 	}
 	return err
 }
 
-func exists(dir, name string) bool {
-	_, err := os.Stat(filepath.Join(dir, name))
-	return err == nil
-}
-
-func createPartial(path string) (*os.File, error) {
-	return os.OpenFile(path+partial, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-}
-
-// publish syncs and closes a file from createPartial, and then renames it to path.
-func publish(f *os.File, path string) error {
-	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
+// discard removes a backup that can never be completed, so that the next run starts over. The plan
+// is removed last because its name sorts last.
+func discard(ctx context.Context, dir blob.Dir) {
+	entries, _ := dir.List(ctx) // the next run reports any leftovers
+	if complete, err := dir.Exists(ctx, manifestName); complete || err != nil {
+		return // another run has completed it
 	}
-	return os.Rename(f.Name(), path)
+	for _, e := range entries {
+		if ownName.MatchString(e.Name) {
+			_ = dir.Remove(ctx, e.Name)
+		}
+	}
 }
-
-// ownName matches the names of files that an unfinished backup may leave behind.
-var ownName = regexp.MustCompile(`^(plan\.json|[0-9a-f]{8}-\d{6,}-\d{6,}\.kvb)(\.tmp)?$`)
 
 // strays returns the directory entries that are not part of the backup.
-func (m *manifest) strays() (names []string, err error) {
-	known := map[string]bool{manifestName: true, "lost+found": true}
-	for _, k := range m.Keyspaces {
+func (m *manifest) strays(ctx context.Context) (names []string, err error) {
+	known := map[string]bool{manifestName: true, lostAndFound: true}
+	for _, k := range m.all() {
 		for i := range k.Files {
 			known[k.fileName(&k.Files[i])] = true
 		}
 	}
-	entries, err := os.ReadDir(m.dir)
+	entries, err := m.dir.List(ctx)
 	for _, e := range entries {
-		if !known[e.Name()] {
-			names = append(names, e.Name())
+		if !known[e.Name] {
+			names = append(names, e.Name)
 		}
 	}
 	return names, err
 }
 
-// checkSizes checks that every file of the backup exists with the recorded size. An incremental
-// backup uses it as a cheap check of its base.
-func (m *manifest) checkSizes() error {
-	for _, k := range m.Keyspaces {
+// checkSizes checks that every file of the backup exists with the recorded size.
+func (m *manifest) checkSizes(ctx context.Context, remedy string) error {
+	entries, err := m.dir.List(ctx)
+	if err != nil {
+		return err
+	}
+	sizes := map[string]int64{}
+	for _, e := range entries {
+		sizes[e.Name] = e.Bytes
+	}
+	for _, k := range m.all() {
 		for i := range k.Files {
-			path := layer{k, m}.path(&k.Files[i])
-			if info, err := os.Stat(path); err != nil || info.Size() != k.Files[i].Bytes {
-				return damaged(path, "is missing or has changed size: take a full backup, without --since")
+			if name := k.fileName(&k.Files[i]); sizes[name] != k.Files[i].Bytes {
+				return damaged(m.dir.Path(name), "is missing or has changed size: %s", remedy)
 			}
 		}
 	}
 	return nil
 }
 
-// complete writes the manifest, and removes the plan and any leftovers of earlier runs.
-func (m *manifest) complete(dir *os.File) error {
-	if err := dir.Sync(); err != nil { // make the data files' names durable first
+// complete creates the manifest, and removes the plan and any leftovers of earlier runs. Of several
+// concurrent runs, only the one that creates the manifest removes anything.
+func (m *manifest) complete(ctx context.Context) error {
+	if err := m.checkSizes(ctx, "run the same command again"); err != nil {
 		return err
 	}
-	if err := errors.Join(m.write(manifestName), dir.Sync()); err != nil {
+	for _, k := range m.all() {
+		k.Partitions = nil
+	}
+	stored, err := m.sealed()
+	if err != nil {
 		return err
 	}
-	strays, err := m.strays()
+	if err := m.dir.Create(ctx, manifestName, stored.encode()); errors.Is(err, fs.ErrExist) {
+		return alreadyComplete(m.dir)
+	} else if err != nil {
+		return err
+	}
+	strays, _ := m.strays(ctx) // leftovers do no harm, and the user may lack permission to delete
 	for _, name := range strays {
 		if ownName.MatchString(name) {
-			err = errors.Join(err, os.Remove(filepath.Join(m.dir, name)))
+			_ = m.dir.Remove(ctx, name)
 		}
 	}
-	return err
+	return nil
 }
 
-// realPath returns the absolute path of dir with symbolic links resolved, so that ".." can be
-// resolved lexically.
-func realPath(dir string) (string, error) {
-	dir, err := filepath.Abs(dir)
-	if err != nil {
-		return "", err
+// absolute returns the URL of dir, or its absolute path with symbolic links resolved, so that ".."
+// can be resolved lexically.
+func absolute(dir blob.Dir) string {
+	path := dir.String()
+	if blob.IsURL(path) {
+		return path
 	}
-	return filepath.EvalSymlinks(dir)
+	if whole, err := filepath.Abs(path); err == nil {
+		path = whole
+	}
+	if resolved, err := filepath.EvalSymlinks(path); err == nil {
+		return resolved
+	}
+	return path
 }

@@ -1,19 +1,25 @@
-// Package backup saves a consistent snapshot of a cluster's keyspaces to a directory, and restores
-// it. docs/backup.md describes the format.
+// Package backup saves a cluster's keyspaces and users to a directory or to S3, once or
+// continuously, and restores them. docs/backup-format.md describes the format, and
+// docs/design/backups.md the rules.
 //
 //	Take     take.go     plan.go chooses the timestamp; each key range is then copied into files
-//	Open     chain.go    checks every byte of a backup and of its bases, and merges them
-//	Restore  restore.go  targets.go claims keyspaces; load.go writes missing keys and verifies them
+//	Follow   follow.go   tail.go appends the segments that capture.go reads; upkeep.go takes full
+//	                     backups, and packs and prunes the log
+//	Open     chain.go    checks every byte of a backup and of its bases; replay.go turns a log into
+//	                     one more increment, with sort.go; merge.go merges the increments
+//	Restore  restore.go  targets.go claims keyspaces; load.go writes missing keys and verifies them;
+//	                     rights.go restores users, grants and quotas
 //
-// manifest.go and file.go define the format, and cluster.go sends the requests. history.go and
-// import.go save and restore revisioned keyspaces. jump.go advances revisions and fencing tokens
-// after a restore, and expiry.go handles keys that expire.
+// manifest.go, file.go, segment.go and layout.go define the format, which writer.go and reader.go
+// compress, and encrypt with keys.go. cluster.go sends the requests. history.go and import.go save
+// and restore revisioned keyspaces. jump.go advances revisions and fencing tokens after a restore,
+// and expiry.go handles keys that expire.
 //
 // Invariants:
 //   - Keys in a backup are full keys without the keyspace ID. Work is divided by key range, never
 //     by partition, because partitions may split.
-//   - A file gets its final name only when it is complete and durable. The manifest is written
-//     last.
+//   - An object appears only when it is complete and durable. The manifest is written last.
+//   - Writing, resuming, packing and pruning never decrypt anything.
 //   - No record is used before the checksum of its block has been verified.
 //   - A restore writes only absent keys, into keyspaces that were empty when it began. It never
 //     deletes a key.

@@ -1,78 +1,88 @@
 package backup
 
 import (
+	"cmp"
 	"context"
+	"encoding/binary"
+	"iter"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The expiry index refers to versions, which a restore cannot preserve, so a backup does not copy
-// it. Instead, each record stores its key's expiry time, and a restore writes new index entries.
+// The expiry index refers to versions, which a restore cannot preserve, and is not in key order. A
+// backup saves its entries in their own order, and each key with its version. A restore sorts the
+// entries by key, joins them with the keys, and writes new entries.
 
-// lifetimes holds the expiry index in memory by full key, because the stored index is not in key
-// order.
-type lifetimes map[string]lifetime
+const versionBytes = 8
 
-type lifetime struct {
-	version kv.Timestamp
-	expires int64
-	lease   kv.LeaseID
-}
-
-func (t *taker) readLifetimes(ctx context.Context, m *manifest) (lifetimes, error) {
-	all, index := lifetimes{}, named(t.topology, kv.KeyspaceExpiry)
-	if index.ID == 0 || m.WithoutExpiry {
-		return all, nil
-	}
-	a, err := t.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: index.Name, Time: true}})
+func (c cluster) clusterTime(ctx context.Context) (*kv.ClusterTime, error) {
+	a, err := c.admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: kv.KeyspaceExpiry, Time: true}})
 	if err != nil {
 		return nil, err
 	}
-	for row, err := range t.rows(ctx, kv.Scan{Span: index.Span(), Timestamp: m.Timestamp}) {
-		if kv.KindOf(err) == kv.TooOld {
-			err = kv.Errorf(kv.TooOld, "key expiry times are not retained before %v: back up a later timestamp, or add --without-expiry; "+
-				"to retain them longer, use kvcli keyspace set %s --retention", kv.AsError(err).Oldest, index.Name)
-		}
-		if err != nil {
-			return nil, err
-		}
-		e, err := kv.DecodeExpiry(index.UserKey(row.Key), row.Value, row.Version)
-		if err != nil {
-			return nil, err
-		}
-		if k := m.find(e.Key.Keyspace()); k != nil && uint64(e.Version) > k.After {
-			all.add(&e, a.Topology.Time)
-		}
-	}
-	return all, nil
+	return a.Topology.Time, nil
 }
 
-// add records an index entry unless a newer version of its key is known. One version may have both
-// a TTL entry and a lease entry.
-func (all lifetimes) add(e *kv.Expiry, clock *kv.ClusterTime) {
-	l := all[string(e.Key)]
-	if e.Version < l.version {
-		return
+// summarizeEntry converts a row of the expiry index to the form that backups store: the record has
+// the expiry time or lease, and its value is the version and the full key that expire.
+func summarizeEntry(x *record, clock *kv.ClusterTime) error {
+	e, err := kv.DecodeExpiry(x.Key, x.Value, x.written)
+	if err != nil {
+		return err
 	}
-	if e.Version > l.version {
-		l = lifetime{version: e.Version}
+	x.Value, x.Lease = append(binary.BigEndian.AppendUint64(nil, uint64(e.Version)), e.Key...), e.Lease
+	if e.Lease == 0 {
+		x.expires = clock.End(&e).UnixMillis()
 	}
-	if e.Lease != 0 {
-		l.lease = e.Lease
-	} else {
-		l.expires = clock.End(e).UnixMillis()
-	}
-	all[string(e.Key)] = l
+	return nil
 }
 
-func (all lifetimes) record(row *kv.Row) record {
-	x := record{KeyValue: kv.KeyValue{Key: stripKeyspace(row.Key), Value: row.Value}, deleted: row.Version == 0}
-	if l, ok := all[string(row.Key)]; ok && l.version == row.Version { // otherwise the key has been overwritten
-		x.expires, x.Lease = l.expires, l.lease
+// lifetimeOf returns the full key and version that a summarized entry refers to, with their expiry.
+func lifetimeOf(entry *record) (x record) {
+	if len(entry.Value) >= versionBytes {
+		x.written, x.Key = kv.Timestamp(binary.BigEndian.Uint64(entry.Value)), entry.Value[versionBytes:]
+	}
+	x.expires, x.Lease = entry.expires, entry.Lease
+	return x
+}
+
+// needsEntry reports whether a summarized entry belongs to a saved keyspace and is not in the base.
+func (m *manifest) needsEntry(entry *record) bool {
+	k := m.find(lifetimeOf(entry).Key.Keyspace())
+	return k != nil && uint64(entry.written) > k.After
+}
+
+// mergeLifetimes keeps the lifetime of a key's newest version. One version may have both a TTL
+// entry and a lease entry.
+func mergeLifetimes(older, newer *record) record {
+	x := *newer
+	if older.written > x.written {
+		return *older
+	} else if older.written == x.written {
+		x.expires, x.Lease = cmp.Or(x.expires, older.expires), cmp.Or(x.Lease, older.Lease)
 	}
 	return x
+}
+
+// wanted returns the records of a piece, with their expiry times and leases.
+func (p piece) wanted(ctx context.Context) iter.Seq2[record, error] {
+	records := p.from.merged(ctx, p.span, takeNewer)
+	if p.lifetimes.keyspace == nil {
+		return records
+	}
+	return func(yield func(record, error) bool) {
+		err := join(records, p.lifetimes.in(ctx, p.span), func(x, life *record) bool {
+			if x != nil && life != nil && x.written == life.written { // otherwise the key has been overwritten
+				x.expires, x.Lease = life.expires, life.Lease
+			}
+			return x == nil || yield(*x, nil)
+		})
+		if err != nil {
+			yield(record{}, err)
+		}
+	}
 }
 
 // dropExpired returns the records that have not expired and whose leases, if any, exist in the

@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"math/rand/v2"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -22,20 +23,26 @@ func (t *taker) planHistory(ctx context.Context, k kv.Keyspace, exact kv.Revisio
 		t.notef("skipping keyspace %q: its import has not finished", k.Name)
 		return nil, nil
 	}
-	if a, err = t.revised(ctx, k, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}); err != nil {
+	h := &history{Revision: cmp.Or(exact, a.Revision), Exact: exact != 0}
+	if h.Leases, err = t.leaseTTLs(ctx, k); err != nil {
 		return nil, err
-	}
-	h := &history{Revision: cmp.Or(exact, a.Revision), Exact: exact != 0, Leases: map[kv.LeaseID]time.Duration{}}
-	if h.Keep, err = t.autoCompaction(ctx, k.ID); err != nil {
-		return nil, err
-	}
-	for _, l := range a.Leases {
-		h.Leases[l.ID] = l.TTL
 	}
 	if !h.Exact && !k.Own() {
 		t.notef("keyspace %q uses revisions instead of timestamps: the backup may include its writes from up to a second after the backup's timestamp", k.Name)
 	}
 	return h, nil
+}
+
+func (c cluster) leaseTTLs(ctx context.Context, k kv.Keyspace) (map[kv.LeaseID]time.Duration, error) {
+	a, err := c.revised(ctx, k, &kv.Revised{Lease: &kv.LeaseRequest{List: true}})
+	if err != nil {
+		return nil, err
+	}
+	ttls := map[kv.LeaseID]time.Duration{}
+	for _, l := range a.Leases {
+		ttls[l.ID] = l.TTL
+	}
+	return ttls, nil
 }
 
 // copyHistory copies a keyspace's history. It starts over whenever a compaction removes revisions
@@ -67,13 +74,14 @@ func (t *taker) copyHistory(ctx context.Context, x *task) error {
 }
 
 func (t *taker) writeHistory(ctx context.Context, x *task) error {
-	w := &writer{layer: x.layer, limit: t.fileBytes}
-	defer func() { x.files = w.done; w.abandon() }()
+	// Two attempts may copy different histories, so each has its own file names.
+	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: rand.Int()}}
+	defer func() { x.files = w.done }()
 	q := historyQuery{keyspace: x.definition(), after: kv.Revision(x.After), compacted: x.History.Compacted, upTo: x.History.Revision}
 	if !x.History.Exact && !q.keyspace.Own() {
 		q.before = x.backup.Timestamp
 	}
-	reached, err := t.readHistory(ctx, q, w.add)
+	reached, err := t.readHistory(ctx, q, func(x *record) error { return w.add(ctx, x) })
 	if err != nil {
 		return err
 	}
@@ -81,7 +89,7 @@ func (t *taker) writeHistory(ctx context.Context, x *task) error {
 		return kv.Errorf(kv.TooOld, "revision %d is compacted", reached)
 	}
 	x.History.Revision = reached
-	return w.finish(nil)
+	return w.finish(ctx, nil)
 }
 
 // historyQuery selects the changes after the revision after, or the whole uncompacted history if

@@ -31,9 +31,9 @@ func (r *restorer) historyState(ctx context.Context, t *target) (importing, used
 }
 
 // eachChange calls each for every record of the stack, oldest layer first.
-func (s stack) eachChange(each func(*record) error) error {
+func (s stack) eachChange(ctx context.Context, each func(*record) error) error {
 	for _, l := range s {
-		for x, err := range l.in(kv.Span{}) {
+		for x, err := range l.in(ctx, kv.Span{}) {
 			if err == nil {
 				err = each(&x)
 			}
@@ -51,8 +51,8 @@ type importer struct {
 	*restorer
 	to          *target
 	page        kv.Import
-	keys, bytes int64 // size of the current page
-	leased      map[string]kv.LeaseID
+	keys, bytes int64   // size of the current page
+	leased      *sorter // the lease of each key, from the first change that has one
 }
 
 func (r *restorer) importHistory(ctx context.Context, t *target) error {
@@ -61,8 +61,8 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 	if _, used, err := r.historyState(ctx, t); err != nil || used {
 		return err
 	}
-	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}, leased: map[string]kv.LeaseID{}}
-	if err := t.from.eachChange(func(x *record) error { return m.add(ctx, x) }); err != nil {
+	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}}
+	if err := t.from.eachChange(ctx, func(x *record) error { return m.add(ctx, x) }); err != nil {
 		return err
 	}
 	if err := m.sendLeases(ctx); err != nil {
@@ -91,29 +91,40 @@ func (m *importer) add(ctx context.Context, x *record) error {
 	m.page.Changes = append(m.page.Changes, kv.Change{KeyValue: x.KeyValue, Deleted: x.deleted})
 	m.keys++
 	m.bytes += x.size()
-	if x.Lease != 0 {
-		m.leased[string(x.Key)] = x.Lease
-	} else {
-		delete(m.leased, string(x.Key))
+	if x.Lease == 0 && m.leased == nil {
+		return nil
+	} else if m.leased == nil {
+		m.leased = m.newSorter(m.scratchKeys, takeNewer)
 	}
-	return nil
+	return m.leased.add(ctx, record{KeyValue: kv.KeyValue{Key: x.Key, Lease: x.Lease}, expires: x.expires})
 }
 
+// sendLeases sends the leases that the newest layer lists, and those that have keys.
 func (m *importer) sendLeases(ctx context.Context) error {
-	ttls := m.to.from.top().History.Leases
-	var all []kv.LeaseState
-	for _, id := range slices.Sorted(maps.Keys(ttls)) {
-		all = append(all, kv.LeaseState{ID: id, TTL: ttls[id]})
-	}
-	for _, key := range slices.Sorted(maps.Keys(m.leased)) {
-		id := m.leased[key]
-		all = append(all, kv.LeaseState{ID: id, TTL: cmp.Or(ttls[id], endedLeaseTTL), Keys: []kv.Key{kv.Key(key)}})
-	}
-	for leases := range slices.Chunk(all, batchKeys) {
-		if err := m.send(ctx); err != nil {
-			return err
+	add := func(l kv.LeaseState) error {
+		if m.page.Leases = append(m.page.Leases, l); len(m.page.Leases) < batchKeys {
+			return nil
 		}
-		m.page.Leases = leases
+		return m.send(ctx)
+	}
+	ttls, earlier := m.to.from.top().History.Leases, m.to.from[0].History.Leases
+	err := m.send(ctx)
+	for _, id := range slices.Sorted(maps.Keys(ttls)) {
+		if err == nil {
+			err = add(kv.LeaseState{ID: id, TTL: ttls[id]})
+		}
+	}
+	if err == nil && m.leased != nil {
+		err = m.leased.each(ctx, func(x *record) error {
+			if x.Lease == 0 {
+				return nil
+			}
+			ttl := cmp.Or(ttls[x.Lease], time.Duration(x.expires)*time.Millisecond, earlier[x.Lease], endedLeaseTTL)
+			return add(kv.LeaseState{ID: x.Lease, TTL: ttl, Keys: []kv.Key{x.Key}})
+		})
+	}
+	if err != nil {
+		return err
 	}
 	return m.send(ctx)
 }
@@ -136,7 +147,7 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 		return err
 	}
 	q := historyQuery{keyspace: t.Keyspace, compacted: a.Compacted, upTo: t.from.top().History.Revision}
-	want, err := t.from.digest(q.compacted)
+	want, err := t.from.digest(ctx, q.compacted)
 	if err != nil {
 		return err
 	}
@@ -151,15 +162,20 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
 		return kv.Errorf(kv.Exists, "the history of keyspace %q differs from the backup: another client is writing to it; stop that client, drop the keyspace, and restore again", t.Name)
 	}
-	return r.record(ctx, t, stateVerified)
+	if t.compacted > q.compacted { // without this, a long log could exceed the quota
+		if _, err := r.revised(ctx, t.Keyspace, &kv.Revised{Compact: &kv.Compact{Revision: t.compacted}}); err != nil && kv.KindOf(err) != kv.TooOld {
+			return err
+		}
+	}
+	return r.record(ctx, t.ID, stateVerified)
 }
 
 // digest returns the digest that readHistory would produce for the stack's history after a
 // compaction at the given revision.
-func (s stack) digest(compacted kv.Revision) (uint64, error) {
+func (s stack) digest(ctx context.Context, compacted kv.Revision) (uint64, error) {
 	var d digest
 	shares := map[string]uint64{} // hashes of records that a later change may supersede
-	err := s.eachChange(func(x *record) error {
+	err := s.eachChange(ctx, func(x *record) error {
 		if compacted == s[0].History.Compacted || x.ModRevision > compacted {
 			return d.add(x)
 		}
@@ -183,7 +199,7 @@ type digest struct {
 }
 
 func (d *digest) add(x *record) error {
-	d.scratch = x.append(d.scratch[:0])
+	d.scratch = (&record{KeyValue: x.KeyValue, deleted: x.deleted}).append(d.scratch[:0])
 	d.sum += xxhash.Sum64(d.scratch)
 	return nil
 }

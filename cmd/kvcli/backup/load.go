@@ -26,8 +26,10 @@ type piece struct {
 // the file bounds of the full backup.
 func (t *target) pieces() (all []piece) {
 	bounds := slices.Clone(t.from.top().Bounds)
-	for _, f := range t.from[0].Files[1:] {
-		bounds = append(bounds, f.Start)
+	for _, f := range t.from[0].Files {
+		if len(f.Start) > 0 {
+			bounds = append(bounds, f.Start)
+		}
 	}
 	slices.SortFunc(bounds, bytes.Compare)
 	for _, s := range between(slices.CompactFunc(bounds, bytes.Equal)) {
@@ -96,7 +98,7 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 		}
 	}
 	b := batch{restorer: r, onMissing: onMissing}
-	unread := join(p.from.merged(p.span), stored, func(want, got *record) bool {
+	unread := join(p.wanted(ctx), stored, func(want, got *record) bool {
 		switch {
 		case got == nil && want.deleted:
 		case want == nil || want.deleted:

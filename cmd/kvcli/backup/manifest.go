@@ -2,24 +2,24 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"hash/crc32"
-	"os"
-	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
 const (
-	format       = 1
+	format       = 2
 	manifestName = "manifest.json"
 	// planName is the file name of an incomplete backup's manifest. That manifest lists only the
 	// data files of revisioned keyspaces.
 	planName = "plan.json"
-	partial  = ".tmp" // suffix of a file that is being written
 )
 
 // manifest describes a backup. It is part of the stored format.
@@ -31,8 +31,17 @@ type manifest struct {
 	Only          string       `json:"only,omitempty"` // the keyspace selected with --keyspace
 	WithoutExpiry bool         `json:"without_expiry,omitempty"`
 	Keyspaces     []*keyspace  `json:"keyspaces"`
+	// Index holds the entries of the expiry index. In format 1, the records hold them instead.
+	Index *keyspace `json:"expiry,omitempty"`
+	Users []user    `json:"users,omitempty"`
+	// Recipients is the fingerprint of the public keys of an encrypted backup. Sealed is then the
+	// whole manifest, encrypted, and the other fields omit everything that public removes.
+	Recipients string `json:"recipients,omitempty"`
+	Sealed     []byte `json:"sealed,omitempty"`
 
-	dir string
+	dir    blob.Dir
+	keys   keyring
+	format int
 }
 
 // base identifies the backup that an incremental backup builds on.
@@ -48,6 +57,11 @@ type keyspace struct {
 	Buckets   int           `json:"buckets,omitempty"`
 	Retention time.Duration `json:"retention_ns"`
 	Bounds    [][]byte      `json:"bounds,omitempty"` // partition start keys, except the first
+	// Partitions are the IDs of the partitions that start at Bounds. A plan has them instead of
+	// Bounds, because it must be readable without a private key.
+	Partitions []kv.PartitionID `json:"partitions,omitempty"`
+	Quota      int64            `json:"quota,omitempty"`
+	Etcd       *kv.EtcdAuth     `json:"etcd_auth,omitempty"`
 	// After is the base's timestamp or revision if the files hold only the changes since then.
 	After   uint64   `json:"after,string,omitempty"`
 	History *history `json:"history,omitempty"` // revisioned keyspaces only
@@ -65,6 +79,7 @@ type history struct {
 	Keep   kv.AutoCompaction            `json:"auto_compaction,omitzero"`
 }
 
+// file describes a data file. In format 2, Start and End are stored only in the file itself.
 type file struct {
 	Range int    `json:"range"`
 	Part  int    `json:"part"`
@@ -72,14 +87,11 @@ type file struct {
 	End   []byte `json:"end,omitempty"`
 	Keys  int64  `json:"keys"`
 	Bytes int64  `json:"bytes"`
+	Raw   int64  `json:"raw,omitempty"` // size before compression
 	CRC   uint32 `json:"crc32c"`
 }
 
 func (f *file) span() kv.Span { return kv.Span{Start: f.Start, End: f.End} }
-
-func (k *keyspace) fileName(f *file) string {
-	return fmt.Sprintf("%08x-%06d-%06d.kvb", uint32(k.ID), f.Range, f.Part)
-}
 
 func (k *keyspace) definition() kv.Keyspace {
 	return kv.Keyspace{ID: k.ID, Name: k.Name, Scheme: k.Scheme, Partitions: k.Buckets, Retention: k.Retention}
@@ -105,9 +117,17 @@ func (m *manifest) find(id kv.KeyspaceID) *keyspace {
 	return nil
 }
 
+// all returns the keyspaces and the expiry index.
+func (m *manifest) all() []*keyspace {
+	if m.Index == nil {
+		return m.Keyspaces
+	}
+	return append(slices.Clip(m.Keyspaces), m.Index)
+}
+
 func (m *manifest) summary() Summary {
 	s := Summary{Timestamp: m.Timestamp, Keyspaces: len(m.Keyspaces)}
-	for _, k := range m.Keyspaces {
+	for _, k := range m.all() {
 		s.add(k)
 	}
 	return s
@@ -116,9 +136,19 @@ func (m *manifest) summary() Summary {
 func (s *Summary) add(k *keyspace) {
 	for i := range k.Files {
 		s.Files++
-		s.Keys += k.Files[i].Keys
 		s.Bytes += k.Files[i].Bytes
+		if k.Name != kv.KeyspaceExpiry {
+			s.Keys += k.Files[i].Keys
+		}
 	}
+}
+
+// rawBytes returns the size of the keyspace's files before compression.
+func (k *keyspace) rawBytes() (n int64) {
+	for i := range k.Files {
+		n += cmp.Or(k.Files[i].Raw, k.Files[i].Bytes)
+	}
+	return n
 }
 
 // envelope wraps a manifest in its file, adding a format version and a checksum.
@@ -128,50 +158,98 @@ type envelope struct {
 	Backup json.RawMessage `json:"backup"`
 }
 
-func seal(body []byte) []byte {
+func wrap(body []byte) []byte {
 	return fmt.Appendf(nil, "{\"kvd_backup\": %d, \"crc32c\": %d, \"backup\": %s}\n", format, crc32.Checksum(body, castagnoli), body)
 }
 
-func (m *manifest) write(name string) error {
-	body, err := json.MarshalIndent(m, "", " ")
-	if err != nil {
-		return err
+// unwrap verifies an envelope, decodes its contents into v, and returns its format version.
+func unwrap(path string, b []byte, v any) (int, error) {
+	var e envelope
+	switch err := json.Unmarshal(b, &e); {
+	case err != nil || e.Format <= 0:
+		return 0, damaged(path, "is damaged or was not written by kvcli backup")
+	case e.Format > format:
+		return 0, kv.Errorf(kv.TooNew, "%s has format version %d, but this kvcli supports only version %d: it is damaged, or needs a newer kvcli", path, e.Format, format)
+	case e.CRC != crc32.Checksum(e.Backup, castagnoli):
+		return 0, damaged(path, "is damaged: its checksum is wrong")
+	case json.Unmarshal(e.Backup, v) != nil:
+		return 0, damaged(path, "is damaged: it does not describe a valid backup")
 	}
-	path := filepath.Join(m.dir, name)
-	f, err := createPartial(path)
-	if err != nil {
-		return err
-	}
-	if _, err := f.Write(seal(body)); err != nil {
-		return errors.Join(err, f.Close())
-	}
-	return publish(f, path)
+	return e.Format, nil
 }
 
-func readManifest(dir, name string) (*manifest, error) {
-	path := filepath.Join(dir, name)
-	b, err := os.ReadFile(path)
+// public returns a copy of the manifest without keys, users and roles.
+func (m *manifest) public() *manifest {
+	strip := func(k keyspace) *keyspace {
+		k.Bounds, k.Etcd = nil, nil
+		return &k
+	}
+	p := *m
+	p.Users, p.Keyspaces = nil, nil
+	for _, k := range m.Keyspaces {
+		p.Keyspaces = append(p.Keyspaces, strip(*k))
+	}
+	if m.Index != nil {
+		p.Index = strip(*m.Index)
+	}
+	return &p
+}
+
+// encode returns the contents of the manifest's file.
+func (m *manifest) encode() []byte {
+	body, _ := json.MarshalIndent(m, "", " ") // every field can be encoded
+	return wrap(body)
+}
+
+// sealed returns the manifest in the form in which it is stored.
+func (m *manifest) sealed() (_ *manifest, err error) {
+	if m.Recipients == "" {
+		return m, nil
+	}
+	p := m.public()
+	p.Sealed, err = m.keys.encrypt(m.encode())
+	return p, err
+}
+
+// unsealed is the inverse of sealed.
+func (m *manifest) unsealed() (*manifest, error) {
+	if m.Recipients == "" {
+		return m, nil
+	}
+	path := m.dir.Path(manifestName)
+	b, err := m.keys.decrypt(m.Sealed)
+	if err != nil {
+		return nil, m.keys.explain(path, err)
+	}
+	whole, err := decodeManifest(path, b)
 	if err != nil {
 		return nil, err
 	}
-	m, err := decodeManifest(path, b)
+	if whole.dir, whole.keys = m.dir, m.keys; whole.ID != m.ID {
+		return nil, damaged(path, "is damaged: its encrypted part belongs to another backup")
+	}
+	return whole, nil
+}
+
+// readManifest returns a manifest or plan without decrypting it.
+func (r *run) readManifest(ctx context.Context, dir blob.Dir, name string) (*manifest, error) {
+	b, err := dir.Read(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	m, err := decodeManifest(dir.Path(name), b)
 	if err == nil {
-		m.dir = dir
+		m.dir, m.keys = dir, r.keys
 	}
 	return m, err
 }
 
-func decodeManifest(path string, b []byte) (*manifest, error) {
-	var e envelope
+func decodeManifest(path string, b []byte) (_ *manifest, err error) {
 	m := new(manifest)
-	switch err := json.Unmarshal(b, &e); {
-	case err != nil || e.Format <= 0:
-		return nil, damaged(path, "is damaged or is not a kvd backup manifest")
-	case e.Format > format:
-		return nil, kv.Errorf(kv.TooNew, "%s has format version %d, but this kvcli supports only version %d: use a newer kvcli", path, e.Format, format)
-	case e.CRC != crc32.Checksum(e.Backup, castagnoli):
-		return nil, damaged(path, "is damaged: its checksum is wrong")
-	case json.Unmarshal(e.Backup, m) != nil || !m.valid():
+	if m.format, err = unwrap(path, b, m); err != nil {
+		return nil, err
+	}
+	if !m.valid() {
 		return nil, damaged(path, "is damaged: it does not describe a valid backup")
 	}
 	return m, nil
@@ -179,7 +257,7 @@ func decodeManifest(path string, b []byte) (*manifest, error) {
 
 func (m *manifest) valid() bool {
 	names := map[string]bool{"": true}
-	for _, k := range m.Keyspaces {
+	for _, k := range m.all() {
 		if k == nil || names[k.Name] || !k.valid() || k.After != 0 && m.Base == nil {
 			return false
 		}

@@ -9,11 +9,22 @@ import (
 	"github.com/kvd-db/kvd/test/planted"
 )
 
-// TestTestsShowMutants covers the planted bugs of a restore, which the simulator does not run.
+// TestTestsShowMutants covers the planted bugs of backups and restores, which the simulator does not run.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.JumpFixed:        noRevisionIsReused,
 		invariant.GapsNotSaved:     noRevisionIsReused,
 		invariant.TokensLeftBehind: tokensKeepGrowing,
+
+		invariant.BackupFileReplaced:     twoRunsShareADirectory,
+		invariant.SegmentReplaced:        followersTakeTurns,
+		invariant.PackedSegmentRewritten: followersTakeTurns,
+		invariant.LogPageSkipped:         everyPointIsRestored,
+		invariant.ReplayPastPoint:        everyPointIsRestored,
+		invariant.RevisionsUnsliced:      revisionsKeepTheirTime,
+		invariant.FullReadyEarly:         droppedKeyspacesAreKept,
+		invariant.KeptFullPruned:         pruningKeepsEveryKeptPoint,
+		invariant.SegmentLinkUnchecked:   damagedLogsAreNamed,
+		invariant.RevokedUsersRevived:    nothingRevokedIsRevived,
 	})
 }

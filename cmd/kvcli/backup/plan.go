@@ -8,33 +8,83 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// resume returns the plan of an unfinished backup in dir, or nil if there is none.
-func (t *taker) resume(dir string) (*manifest, error) {
-	if exists(dir, manifestName) {
-		return nil, kv.Errorf(kv.Exists, "%s already contains a complete backup: specify a new directory, and add --since to save only the changes", dir)
+// begin returns the plan of the unfinished backup in dir, and creates one if there is none.
+func (t *taker) begin(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	m, err := t.resume(ctx, dir)
+	if m != nil || err != nil {
+		return m, err
 	}
-	m, err := readManifest(dir, planName)
+	if m, err = t.plan(ctx, dir); err != nil {
+		return nil, err
+	}
+	if err = dir.Create(ctx, planName, m.public().encode()); errors.Is(err, fs.ErrExist) {
+		return nil, busy(dir.String())
+	}
+	return m, err
+}
+
+// resume returns the plan of an unfinished backup in dir, or nil if there is none.
+func (t *taker) resume(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	if complete, err := dir.Exists(ctx, manifestName); err != nil {
+		return nil, err
+	} else if complete {
+		return nil, alreadyComplete(dir)
+	}
+	m, err := t.readManifest(ctx, dir, planName)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, checkEmpty(dir)
+		return nil, checkEmpty(ctx, dir, partialPlan)
 	case err != nil:
 		return nil, err
 	case m.Cluster != t.topology.ClusterID:
 		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup of another cluster: specify a new directory", dir)
-	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry ||
+	case m.format != format:
+		t.notef("starting over: an earlier release began the backup in %s", dir)
+		discard(ctx, dir)
+		return nil, checkEmpty(ctx, dir, partialPlan)
+	case t.At != 0 && t.At != m.Timestamp || t.Keyspace != m.Only || t.WithoutExpiry != m.WithoutExpiry || t.keys.fingerprint != m.Recipients ||
 		(t.base == nil) != (m.Base == nil) || t.base != nil && t.base.ID != m.Base.ID:
 		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup that was started with other flags: use the same flags, or specify a new directory", dir)
 	}
 	t.notef("resuming the backup at %v", m.Timestamp)
-	return m, nil
+	return m, t.recoverBounds(m)
+}
+
+// recoverBounds derives the bounds of a plan from its partition IDs. A partition keeps its start
+// key when it splits, and disappears only with its keyspace.
+func (t *taker) recoverBounds(m *manifest) error {
+	starts := map[kv.PartitionID][]byte{}
+	for _, p := range t.topology.Partitions {
+		starts[p.Descriptor.Partition] = stripKeyspace(p.Descriptor.Span.Start)
+	}
+	for _, k := range slices.Clone(m.all()) {
+		if named(t.topology, k.Name).ID != k.ID {
+			if t.Keyspace == k.Name {
+				return kv.Errorf(kv.NotFound, "keyspace %q was dropped before the backup in %s was complete: specify a new directory", k.Name, m.dir)
+			}
+			t.skipDropped(m, k)
+			continue
+		}
+		for _, id := range k.Partitions {
+			if len(starts[id]) == 0 {
+				return kv.Errorf(kv.Exists, "%s contains an unfinished backup of partition %d, which does not exist: specify a new directory", m.dir, id)
+			}
+			k.Bounds = append(k.Bounds, starts[id])
+		}
+	}
+	return nil
 }
 
 // plan chooses the keyspaces to copy and the timestamp to copy them at.
-func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
-	m := &manifest{ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, dir: dir}
+func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
+	m := &manifest{
+		ID: rand.Uint64(), Cluster: t.topology.ClusterID, Only: t.Keyspace, WithoutExpiry: t.WithoutExpiry, Recipients: t.keys.fingerprint,
+		dir: dir, keys: t.keys, format: format,
+	}
 	now, exact, err := t.chooseTimestamp(ctx)
 	if err != nil {
 		return nil, err
@@ -51,7 +101,8 @@ func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 		return nil, err
 	}
 	for _, d := range t.chosen() {
-		k := t.describe(d)
+		k := describe(d, t.topology)
+		k.After = t.after(d.ID)
 		if d.Scheme == kv.SchemeRevisioned {
 			if k.History, err = t.planHistory(ctx, d, exact[d.ID]); err != nil {
 				return nil, err
@@ -65,34 +116,44 @@ func (t *taker) plan(ctx context.Context, dir string) (*manifest, error) {
 	if t.Keyspace != "" && len(m.Keyspaces) == 0 {
 		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", t.Keyspace)
 	}
+	if index := named(t.topology, kv.KeyspaceExpiry); index.ID != 0 && !t.WithoutExpiry {
+		m.Index = describe(index, t.topology)
+	}
 	return m, nil
 }
 
-// chosen returns the keyspaces to copy. It omits restore journals, and the expiry index, whose
-// contents are saved with the keys that they refer to.
+// chosen returns the keyspaces to copy. It omits restore journals, and the expiry index, which is
+// saved in another form.
 func (t *taker) chosen() []kv.Keyspace {
 	return slices.DeleteFunc(slices.Clone(t.topology.Keyspaces), func(k kv.Keyspace) bool {
 		return k.Name == kv.KeyspaceExpiry || journalName.MatchString(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
 	})
 }
 
-func (t *taker) describe(d kv.Keyspace) *keyspace {
+func describe(d kv.Keyspace, topology *kv.Topology) *keyspace {
 	k := &keyspace{ID: d.ID, Name: d.Name, Scheme: d.Scheme, Retention: d.Retention}
 	if d.Scheme == kv.SchemeHash {
 		k.Buckets = d.Partitions
 	}
-	for i := range t.topology.Partitions {
-		if p := t.topology.Partitions[i].Descriptor; p.Keyspace == d.ID {
-			k.Bounds = append(k.Bounds, stripKeyspace(p.Span.Start))
+	for i := range topology.Partitions {
+		if p := topology.Partitions[i].Descriptor; p.Keyspace == d.ID {
+			k.Bounds, k.Partitions = append(k.Bounds, stripKeyspace(p.Span.Start)), append(k.Partitions, p.Partition)
 		}
 	}
-	k.Bounds = k.Bounds[min(1, len(k.Bounds)):]
-	if before := t.base.find(d.ID); before != nil && before.History != nil {
-		k.After = uint64(before.History.Revision)
-	} else if before != nil {
-		k.After = uint64(t.base.Timestamp)
-	}
+	first := min(1, len(k.Bounds))
+	k.Bounds, k.Partitions = k.Bounds[first:], k.Partitions[first:]
 	return k
+}
+
+// after returns the timestamp or revision up to which the base has a keyspace, or 0.
+func (t *taker) after(id kv.KeyspaceID) uint64 {
+	switch before := t.base.find(id); {
+	case before == nil:
+		return 0
+	case before.History != nil:
+		return uint64(before.History.Revision)
+	}
+	return uint64(t.base.Timestamp)
 }
 
 // link validates the base of an incremental backup and records it in m.
@@ -106,18 +167,15 @@ func (t *taker) link(m *manifest) error {
 		return kv.Errorf(kv.Invalid, "%s was taken at %v, which is after %v: specify an older backup", t.Since, t.base.Timestamp, m.Timestamp)
 	case t.base.WithoutExpiry && !m.WithoutExpiry:
 		return kv.Errorf(kv.Invalid, "%s has no key expiry times: take a full backup, or add --without-expiry", t.Since)
+	case t.base.Recipients != "" && m.Recipients == "":
+		return kv.Errorf(kv.Invalid, "%s is encrypted, but this backup would not be: add --encrypt-to, or take a full backup", t.Since)
 	}
-	from, err := realPath(m.dir)
-	if err != nil {
-		return err
+	from, to := absolute(m.dir), absolute(t.base.dir)
+	m.Base = &base{ID: t.base.ID, Paths: []string{to}}
+	if relative, err := filepath.Rel(from, to); err == nil {
+		m.Base.Paths = []string{relative, to}
 	}
-	to, err := realPath(t.Since)
-	if err != nil {
-		return err
-	}
-	relative, err := filepath.Rel(from, to)
-	m.Base = &base{ID: t.base.ID, Paths: []string{relative, to}}
-	return err
+	return nil
 }
 
 // timestampTries limits the attempts to allocate a timestamp while no revisioned keyspace changes.

@@ -11,27 +11,40 @@ import (
 // restorer holds the state of one restore run.
 type restorer struct {
 	cluster
-	journal journal
-	targets []*target
-	leases  kv.Keyspace                 // zero if the cluster has no lease keyspace
-	index   func() (kv.Keyspace, error) // returns the expiry index, creating it on first use
+	journal     journal
+	targets     []*target
+	isNew       bool             // the cluster cannot have revoked anything that is in the backup
+	policy      *kv.PolicyAnswer // from before the restore; nil if the cluster does not provide one
+	scratchKeys keyring
+	leases      kv.Keyspace                 // zero if the cluster has no lease keyspace
+	index       func() (kv.Keyspace, error) // returns the expiry index, creating it on first use
 }
 
 // Restore writes the keyspaces into a cluster and reads them back, or resumes an unfinished
 // restore. If the chain was opened for a single keyspace, the argument as can give it a new name.
 func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Options) (Summary, error) {
-	r := &restorer{cluster: cluster{newRun(o), to}}
+	r := &restorer{cluster: cluster{newRun(o), to}, scratchKeys: c.scratchKeys}
 	r.index = sync.OnceValues(func() (kv.Keyspace, error) {
-		return r.ensure(ctx, &kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt()})
+		q := &kv.CreateKeyspace{Name: kv.KeyspaceExpiry, Scheme: kv.SchemeRange, SplitAt: kv.ExpirySplitAt()}
+		if c.newest.Index != nil {
+			q.Retention = c.newest.Index.Retention
+		}
+		return r.ensure(ctx, q)
 	})
 	if err := r.choose(ctx, c, as); err != nil {
 		return Summary{}, err
+	}
+	if r.Users == UsersOnly {
+		if err := parallel(ctx, r.Workers, r.targets, r.restoreEtcdAuth); err != nil {
+			return Summary{}, err
+		}
+		return Summary{Timestamp: c.Summary.Timestamp, Keyspaces: len(r.targets)}, r.restoreRights(ctx, c)
 	}
 	if err := r.prepare(ctx); err != nil {
 		return Summary{}, err
 	}
 	if err := r.fill(ctx, c); err != nil {
-		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
+		r.notef("the restore is not complete: run the same command%s to resume it; to abandon it, drop its keyspaces and %s", c.pinned, r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
 		}
@@ -52,10 +65,13 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	if err := r.advanceTokens(ctx, c.newest); err != nil {
 		return err
 	}
-	total := c.Summary.Bytes
+	var total int64
 	var histories []*target
 	var pieces []piece
 	for _, t := range r.targets {
+		for _, l := range t.from {
+			total += l.rawBytes()
+		}
 		if t.Scheme != kv.SchemeRevisioned {
 			pieces = append(pieces, t.pieces()...)
 		} else if r.journal.states[t.ID] != stateVerified {
@@ -79,5 +95,8 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	}
 	r.phase("verified", verified.Bytes+r.progress.Bytes)
 	r.advance(verified.Keys, verified.Bytes)
-	return parallel(ctx, r.Workers, pieces, r.verify)
+	if err := parallel(ctx, r.Workers, pieces, r.verify); err != nil {
+		return err
+	}
+	return r.restoreRights(ctx, c) // last, so that neither clients nor quotas disturb the restore
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -18,7 +19,7 @@ const WorkersDefault = 8
 type Options struct {
 	Workers  int           // 0 means WorkersDefault
 	Timeout  time.Duration // per request; 0 means kv.RequestTimeoutDefault
-	RetryFor time.Duration // how long to retry while the cluster does not respond
+	RetryFor time.Duration // how long to retry while the cluster or the S3 server does not respond
 	// Progress is called after every page, and Note is called with messages for the user. They are
 	// never called concurrently, and either may be nil.
 	Progress func(Progress)
@@ -26,8 +27,17 @@ type Options struct {
 	// Revisions applies only to a restore. It is ignored for kv.KeyspaceLeases, because fencing
 	// tokens must never repeat.
 	Revisions Revisions
+	Users     Users // applies only to a restore
+	// Endpoint is the URL of the server for s3:// locations. If it is empty, the environment
+	// selects the server.
+	Endpoint string
+	// EncryptTo holds age public keys. Any one of their private keys can read the backup.
+	EncryptTo []string
+	// Identities holds the contents of age identity files, which decrypt a backup.
+	Identities []string
 
 	fileBytes int64 // overrides fileBytesDefault in tests
+	sortBytes int64 // overrides sortBytesDefault in tests
 }
 
 // Progress describes how far a phase has advanced.
@@ -49,6 +59,7 @@ type Summary struct {
 // run holds the state that the workers of an operation share.
 type run struct {
 	Options
+	keys     keyring // set by open
 	mu       sync.Mutex
 	progress Progress
 	began    time.Time
@@ -56,8 +67,16 @@ type run struct {
 
 func newRun(o Options) *run {
 	o.Workers, o.Timeout = cmp.Or(o.Workers, WorkersDefault), cmp.Or(o.Timeout, kv.RequestTimeoutDefault)
-	o.fileBytes = cmp.Or(o.fileBytes, fileBytesDefault)
+	o.fileBytes, o.sortBytes = cmp.Or(o.fileBytes, fileBytesDefault), cmp.Or(o.sortBytes, sortBytesDefault)
 	return &run{Options: o}
+}
+
+// open parses the keys, and returns the directory at a path or URL.
+func (r *run) open(location string) (_ blob.Dir, err error) {
+	if r.keys, err = parseKeys(r.EncryptTo, r.Identities); err != nil {
+		return blob.Dir{}, err
+	}
+	return blob.Open(location, blob.Options{Endpoint: r.Endpoint, Timeout: r.Timeout, RetryFor: r.RetryFor})
 }
 
 // phase starts a new progress phase. No worker may be running.

@@ -1,21 +1,19 @@
 package backup
 
 import (
-	"bytes"
-	"cmp"
 	"context"
-	"os"
-	"path/filepath"
+	"iter"
 	"slices"
 
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // What selects the contents of a backup.
 type What struct {
 	At            kv.Timestamp // 0 means now
-	Since         string       // directory of the base backup; empty for a full backup
+	Since         string       // location of the base backup; empty for a full backup
 	Keyspace      string       // empty means all
 	WithoutExpiry bool
 }
@@ -24,9 +22,9 @@ type What struct {
 type taker struct {
 	cluster
 	What
-	base      *manifest // nil for a full backup
-	topology  *kv.Topology
-	lifetimes lifetimes
+	base     *manifest // nil for a full backup
+	topology *kv.Topology
+	clock    *kv.ClusterTime
 }
 
 // task is the key range of a keyspace that one worker copies.
@@ -39,14 +37,15 @@ type task struct {
 }
 
 // Take writes a backup to a new or empty directory, or resumes an unfinished backup in that
-// directory.
-func Take(ctx context.Context, r *router.Router, dir string, what What, o Options) (_ Summary, err error) {
+// directory. Like every location in this package, dir may also be s3://bucket/prefix.
+func Take(ctx context.Context, r *router.Router, dir string, what What, o Options) (Summary, error) {
 	t := &taker{cluster: cluster{newRun(o), r}, What: what}
+	to, err := t.open(dir)
+	if err != nil {
+		return Summary{}, err
+	}
 	if what.Since != "" {
-		if t.base, err = openManifest(what.Since); err != nil {
-			return Summary{}, err
-		}
-		if err := t.base.checkSizes(); err != nil {
+		if err := t.openBase(ctx); err != nil {
 			return Summary{}, err
 		}
 		defer r.Hold(t.base.Timestamp).Release()
@@ -54,36 +53,58 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	if t.topology, err = t.cluster.topology(ctx, ""); err != nil {
 		return Summary{}, err
 	}
-	locked, err := lockDirectory(dir)
-	if err != nil {
-		return Summary{}, err
-	}
-	defer func() { _ = locked.Close() }() // the directory is synced separately, so ignore errors
-	m, err := t.resume(dir)
-	if m == nil && err == nil {
-		if m, err = t.plan(ctx, dir); err == nil {
-			err = cmp.Or(m.write(planName), locked.Sync())
+	if !blob.IsURL(dir) {
+		locked, err := lockDirectory(dir)
+		if err != nil {
+			return Summary{}, err
 		}
+		defer func() { _ = locked.Close() }() // nothing is written through it
 	}
+	m, err := t.begin(ctx, to)
 	if err != nil {
 		return Summary{}, err
 	}
-	defer r.Hold(m.Timestamp).Release()
+	if err := t.save(ctx, m); err != nil {
+		if k := kv.KindOf(err); k == kv.TooOld || k == kv.Invalid {
+			discard(ctx, to)
+		}
+		return Summary{}, err
+	}
+	if m.Only == "" {
+		t.report(ctx, kv.BackupReport{Destination: absolute(to), Restorable: m.Timestamp})
+	}
+	return m.summary(), nil
+}
+
+func (t *taker) openBase(ctx context.Context) error {
+	dir, err := t.open(t.Since)
+	if err != nil {
+		return err
+	}
+	if t.base, err = t.openManifest(ctx, dir); err != nil {
+		return err
+	}
+	return t.base.checkSizes(ctx, "take a full backup, without --since")
+}
+
+// save carries out a plan.
+func (t *taker) save(ctx context.Context, m *manifest) error {
+	defer t.router.Hold(m.Timestamp).Release()
+	if err := t.saveSettings(ctx, m); err != nil {
+		return err
+	}
 	for _, k := range m.Keyspaces {
 		if k.History != nil && !k.History.Keep.Off() {
 			defer t.holdCompaction(ctx, k.definition())()
 		}
 	}
-	if err = t.copyAll(ctx, m); err == nil {
-		err = t.checkTimestamp(m)
+	if err := t.copyAll(ctx, m); err != nil {
+		return err
 	}
-	if err != nil {
-		if k := kv.KindOf(err); k == kv.TooOld || k == kv.Invalid {
-			discard(dir)
-		}
-		return Summary{}, err
+	if err := t.checkTimestamp(m); err != nil {
+		return err
 	}
-	return m.summary(), m.complete(locked)
+	return m.complete(ctx)
 }
 
 // checkTimestamp rejects an empty backup at a timestamp long in the past. Nodes serve such reads
@@ -97,25 +118,16 @@ func (t *taker) checkTimestamp(m *manifest) error {
 	return nil
 }
 
-// discard removes a backup that can never be completed, so that the next run starts over. The plan
-// is removed last because its name sorts last.
-func discard(dir string) {
-	entries, _ := os.ReadDir(dir) // the next run reports any leftovers
-	for _, e := range entries {
-		if ownName.MatchString(e.Name()) {
-			_ = os.Remove(filepath.Join(dir, e.Name()))
+func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
+	if m.Index != nil {
+		if t.clock, err = t.clusterTime(ctx); err != nil {
+			return err
 		}
 	}
-}
-
-func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
-	if t.lifetimes, err = t.readLifetimes(ctx, m); err != nil {
-		return err
-	}
 	var histories, ranges []*task
-	for _, k := range m.Keyspaces {
+	for _, k := range m.all() {
 		if k.History != nil {
-			if l := (layer{k, m}); !l.saved() {
+			if l := (layer{k, m}); !l.saved(ctx) {
 				k.Files = nil
 				histories = append(histories, &task{layer: l})
 			}
@@ -132,7 +144,7 @@ func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 		if err := t.work(ctx, m, histories); err != nil {
 			return err
 		}
-		if err := m.write(planName); err != nil {
+		if err := m.dir.Replace(ctx, planName, m.public().encode()); err != nil {
 			return err
 		}
 	}
@@ -140,8 +152,13 @@ func (t *taker) copyAll(ctx context.Context, m *manifest) (err error) {
 }
 
 // saved reports whether an earlier run saved this history completely and its files are intact.
-func (l layer) saved() bool {
-	return len(l.Files) > 0 && stack{l}.eachChange(func(*record) error { return nil }) == nil
+func (l layer) saved(ctx context.Context) bool {
+	for i := range l.Files {
+		if found, err := l.inspect(ctx, &l.Files[i]); err != nil || found.BodyCRC != l.Files[i].CRC {
+			return false
+		}
+	}
+	return len(l.Files) > 0
 }
 
 // work runs tasks and adds their files to the manifest.
@@ -150,13 +167,26 @@ func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 		return err
 	}
 	for _, x := range tasks {
-		x.Files = append(x.Files, x.files...)
-		if i := slices.Index(m.Keyspaces, x.keyspace); x.dropped && i >= 0 {
-			t.notef("skipping keyspace %q: it was dropped during the backup", x.Name)
-			m.Keyspaces = slices.Delete(m.Keyspaces, i, i+1)
+		for _, f := range x.files {
+			f.Start, f.End = nil, nil
+			x.Files = append(x.Files, f)
+		}
+		if x.dropped {
+			t.skipDropped(m, x.keyspace)
 		}
 	}
 	return nil
+}
+
+func (t *taker) skipDropped(m *manifest, k *keyspace) {
+	if i := slices.Index(m.Keyspaces, k); i >= 0 {
+		m.Keyspaces = slices.Delete(m.Keyspaces, i, i+1)
+	} else if k == m.Index {
+		m.Index = nil
+	} else {
+		return
+	}
+	t.notef("skipping keyspace %q: it was dropped during the backup", k.Name)
 }
 
 func (t *taker) estimate(m *manifest) (total int64) {
@@ -183,40 +213,97 @@ func (t *taker) copy(ctx context.Context, x *task) (err error) {
 	return err
 }
 
+// copyRange copies a key range, and reuses the intact files of an earlier run. Those may be
+// encrypted, so it finds the key at which they end by counting the keys in the cluster.
 func (t *taker) copyRange(ctx context.Context, x *task) error {
-	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: x.number, Start: x.span.Start}}
-	defer func() { x.files = w.done; w.abandon() }()
-	for { // reuse the intact files of an earlier run
-		f, err := x.read(&w.file, func(record) bool { return ctx.Err() == nil })
-		if err != nil || ctx.Err() != nil {
+	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: x.number}}
+	defer func() { x.files = w.done }()
+	var saved int64
+	for {
+		found, err := x.inspect(ctx, &w.file)
+		if kv.KindOf(err) == kv.Corruption {
 			break
+		} else if err != nil {
+			return err
 		}
-		t.advance(f.Keys, f.Bytes)
-		if w.next(f); bytes.Equal(f.End, x.span.End) {
+		t.advance(found.Keys, found.Raw)
+		if w.next(found.file()); found.Last {
 			return nil
 		}
+		saved += found.Keys
 	}
-	q := kv.Scan{Span: fullSpan(x.ID, kv.Span{Start: w.file.Start, End: x.span.End}), Timestamp: x.backup.Timestamp, After: kv.Timestamp(x.After)}
-	for rows, err := range t.pages(ctx, q) {
-		if err != nil {
-			return x.explain(kv.AsError(err))
-		}
+	rest, err := t.skip(ctx, x, saved)
+	if err != nil {
+		return err
+	}
+	w.file.Start = rest.Start
+	for records, err := range t.scan(ctx, x, kv.Scan{Span: fullSpan(x.ID, rest)}) {
 		var size int64
-		for i := range rows {
-			r := t.lifetimes.record(&rows[i])
-			if err := w.add(&r); err != nil {
-				return err
-			}
-			size += r.size()
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = w.add(ctx, &records[i])
+			size += records[i].size()
 		}
-		t.advance(int64(len(rows)), size)
+		if err != nil {
+			return err
+		}
+		t.advance(int64(len(records)), size)
 	}
-	return w.finish(x.span.End)
+	return w.finish(ctx, x.span.End)
+}
+
+// skip returns the part of a task's span that follows its first n records.
+func (t *taker) skip(ctx context.Context, x *task, n int64) (kv.Span, error) {
+	if n == 0 {
+		return x.span, nil
+	}
+	for records, err := range t.scan(ctx, x, kv.Scan{Span: fullSpan(x.ID, x.span), KeysOnly: x.keyspace != x.backup.Index}) {
+		if err != nil {
+			return kv.Span{}, err
+		}
+		if n < int64(len(records)) {
+			return kv.Span{Start: records[n].Key, End: x.span.End}, nil
+		}
+		n -= int64(len(records))
+	}
+	return kv.Span{}, kv.Errorf(kv.Invalid, "the unfinished backup has more keys of keyspace %q than the cluster: run the command again to start over", x.Name)
+}
+
+// scan returns the records that a task saves from the span of q, a page at a time.
+func (t *taker) scan(ctx context.Context, x *task, q kv.Scan) iter.Seq2[[]record, error] {
+	m := x.backup
+	q.Timestamp, q.After = m.Timestamp, kv.Timestamp(x.After)
+	return func(yield func([]record, error) bool) {
+		var records []record
+		for rows, err := range t.pages(ctx, q) {
+			if err != nil {
+				err = x.explain(kv.AsError(err))
+			}
+			records = records[:0]
+			for i := 0; i < len(rows) && err == nil; i++ {
+				r := record{KeyValue: kv.KeyValue{Key: stripKeyspace(rows[i].Key), Value: rows[i].Value}, deleted: rows[i].Version == 0}
+				if m.Index != nil { // only index entries refer to versions
+					r.written = rows[i].Version
+				}
+				if x.keyspace == m.Index {
+					if err = summarizeEntry(&r, t.clock); err != nil || !m.needsEntry(&r) {
+						continue
+					}
+				}
+				records = append(records, r)
+			}
+			if !yield(records, err) {
+				return
+			}
+		}
+	}
 }
 
 // explain adds a remedy to the error of a rejected scan.
 func (x *task) explain(e *kv.Error) error {
 	switch {
+	case e.Kind == kv.TooOld && x.keyspace == x.backup.Index:
+		return kv.Errorf(kv.TooOld, "key expiry times are not retained before %v: back up a later timestamp, or add --without-expiry; "+
+			"to retain them longer, use kvcli keyspace set %s --retention", e.Oldest, x.Name)
 	case e.Kind == kv.TooOld && e.Oldest > x.backup.Timestamp:
 		return kv.Errorf(kv.TooOld, "keyspace %q retains no data before %v, but the backup's timestamp is %v: back up a later timestamp", x.Name, e.Oldest, x.backup.Timestamp)
 	case e.Kind == kv.TooOld:

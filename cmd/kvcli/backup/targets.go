@@ -15,7 +15,8 @@ import (
 // target is a keyspace that is being restored.
 type target struct {
 	kv.Keyspace // only Name is set until the keyspace is created
-	from        stack
+	source
+	rights rights
 }
 
 // journal is a keyspace that exists while a restore is incomplete. It records which keyspaces were
@@ -30,6 +31,7 @@ type journal struct {
 const (
 	stateClaimed  = "claimed"
 	stateVerified = "verified"
+	stateNew      = "new" // under the ID 0: the cluster was new when the restore began
 )
 
 var journalName = regexp.MustCompile(`^kvd-restore-[0-9a-f]{16}$`)
@@ -51,8 +53,8 @@ func (r *restorer) readJournal(ctx context.Context, t *kv.Topology, name string)
 	return nil
 }
 
-func (r *restorer) record(ctx context.Context, t *target, state string) error {
-	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey(fmt.Append(nil, uint32(t.ID))), Value: []byte(state)}})
+func (r *restorer) record(ctx context.Context, id kv.KeyspaceID, state string) error {
+	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey(fmt.Append(nil, uint32(id))), Value: []byte(state)}})
 }
 
 // choose determines the target keyspaces, and fails if any of them cannot be restored into. It
@@ -63,8 +65,8 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 		return err
 	}
 	what := fmt.Sprintln(c.newest.ID, as)
-	for _, s := range c.stacks {
-		what += fmt.Sprintln(s.top().Name)
+	for _, s := range c.sources {
+		what += fmt.Sprintln(s.from.top().Name)
 	}
 	// Include the --revisions mode in the journal's name, so that a restore in another mode does
 	// not resume this one.
@@ -76,25 +78,31 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	}
 	r.leases = named(topology, kv.KeyspaceLeases)
 	var obstacles []string
-	for _, s := range c.stacks {
-		name := cmp.Or(as, s.top().Name)
-		t := &target{named(topology, name), s}
+	for _, s := range c.sources {
+		name := cmp.Or(as, s.from.top().Name)
+		t := &target{Keyspace: named(topology, name), source: s}
 		t.Name = name
+		if r.Users == UsersOnly {
+			if t.ID != 0 {
+				r.targets = append(r.targets, t)
+			}
+			continue
+		}
 		switch why, err := r.obstacle(ctx, t); {
 		case err != nil:
 			return err
 		case why == "":
 			r.targets = append(r.targets, t)
-		case t.Own() && len(c.stacks) > 1:
+		case t.Own() && len(c.sources) > 1:
 			r.notef("the cluster already has leases and locks: skipping the leases and locks in the backup")
 		default:
 			obstacles = append(obstacles, fmt.Sprintf("keyspace %q %s", name, why))
 		}
 	}
 	if len(obstacles) > 0 {
-		return kv.Errorf(kv.Exists, "%s; nothing was written: drop the conflicting keyspaces, or restore under another name with --keyspace K --as NAME", joinLimited(obstacles))
+		return kv.Errorf(kv.Exists, "%s; nothing was written: restore under another name with --keyspace K --as NAME, or drop the conflicting keyspaces%s", joinLimited(obstacles), r.afterDrop(ctx))
 	}
-	return nil
+	return r.planRights(ctx, c, topology)
 }
 
 // obstacle returns the reason why a keyspace cannot be restored into, or "" if it can.
@@ -121,11 +129,22 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 
 // prepare creates the target keyspaces and claims them in the journal.
 func (r *restorer) prepare(ctx context.Context) error {
-	err := parallel(ctx, r.Workers, r.targets, r.applyDefinition)
-	if err != nil {
+	createJournal := func() (err error) {
+		r.journal.Keyspace, err = r.ensure(ctx, &kv.CreateKeyspace{Name: r.journal.Name, Scheme: kv.SchemeRange})
 		return err
 	}
-	if r.journal.Keyspace, err = r.ensure(ctx, &kv.CreateKeyspace{Name: r.journal.Name, Scheme: kv.SchemeRange}); err != nil {
+	if r.isNew { // record this first, because the cluster is no longer new after the next step
+		if err := createJournal(); err != nil {
+			return err
+		}
+		if err := r.record(ctx, 0, stateNew); err != nil {
+			return err
+		}
+	}
+	if err := parallel(ctx, r.Workers, r.targets, r.applyDefinition); err != nil {
+		return err
+	}
+	if err := createJournal(); err != nil {
 		return err
 	}
 	return parallel(ctx, r.Workers, r.targets, func(ctx context.Context, t *target) error {
@@ -142,7 +161,11 @@ func (r *restorer) prepare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.record(ctx, t, stateClaimed)
+		// Set etcd's users before the first key, so that the data is never open to everybody.
+		if err := r.restoreEtcdAuth(ctx, t); err != nil {
+			return err
+		}
+		return r.record(ctx, t.ID, stateClaimed)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,11 +24,27 @@ type world struct {
 }
 
 // small makes several files of little data.
-var small = Options{fileBytes: 32 << 10, RetryFor: time.Minute}
+var small = Options{fileBytes: 32 << 10, sortBytes: 4 << 10, RetryFor: time.Minute}
 
 func newWorld(t testing.TB, nodes int) *world {
 	c := kvtest.NewCluster(t, nodes)
 	return &world{Client: c.Client(), t: t, ctx: t.Context(), nodes: c}
+}
+
+func dirAt(t testing.TB, path string) blob.Dir {
+	dir, err := blob.Open(path, blob.Options{})
+	must(t, err)
+	return dir
+}
+
+// withKey returns small with a new key: for a backup, which gets only the public key, and for a
+// restore.
+func withKey(t testing.TB) (public, private Options) {
+	identity, recipient, err := NewKey()
+	must(t, err)
+	public, private = small, small
+	public.EncryptTo, private.Identities = []string{recipient}, []string{identity}
+	return public, private
 }
 
 func must(t testing.TB, err error) {
@@ -119,7 +136,11 @@ func (w *world) take(what What) (string, Summary) {
 }
 
 func (w *world) restore(dir, only, as string, o Options) error {
-	c, err := Open(w.ctx, dir, only, nil, Options{})
+	return w.restoreAt(dir, only, as, 0, o)
+}
+
+func (w *world) restoreAt(dir, only, as string, at kv.Timestamp, o Options) error {
+	c, err := OpenAt(w.ctx, dir, only, at, nil, Options{Identities: o.Identities, sortBytes: o.sortBytes})
 	if err == nil {
 		_, err = c.Restore(w.ctx, w.Admin().Router(), as, o)
 	}

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"filippo.io/age"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// keyring holds the age keys of a run. The zero value neither encrypts nor decrypts.
+type keyring struct {
+	recipients []age.Recipient
+	identities []age.Identity
+	// fingerprint identifies the set of recipients. Backups do not store the public keys, because
+	// anybody who knows one can write files that decrypt.
+	fingerprint string
+}
+
+// NewKey returns a new age private key, as the contents of an identity file, and its public key.
+func NewKey() (identity, public string, err error) {
+	k, err := age.GenerateX25519Identity()
+	if err != nil {
+		return "", "", err
+	}
+	return fmt.Sprintf("# public key: %s\n%s\n", k.Recipient(), k), k.Recipient().String(), nil
+}
+
+// parseKeys never quotes its input in an error, because a user may confuse the two kinds of key.
+func parseKeys(recipients, identities []string) (k keyring, _ error) {
+	var names []string
+	for _, text := range recipients {
+		parsed, err := age.ParseRecipients(strings.NewReader(text))
+		if err != nil {
+			return k, kv.Errorf(kv.Invalid, "--encrypt-to needs an age public key, which begins with age1: create one with kvcli backup keygen FILE")
+		}
+		for _, r := range parsed {
+			k.recipients, names = append(k.recipients, r), append(names, fmt.Sprint(r))
+		}
+	}
+	for _, text := range identities {
+		parsed, err := age.ParseIdentities(strings.NewReader(text))
+		if err != nil {
+			return k, kv.Errorf(kv.Invalid, "--identity needs a file with an age private key, which begins with AGE-SECRET-KEY-")
+		}
+		k.identities = append(k.identities, parsed...)
+	}
+	if len(names) == 0 {
+		return k, nil
+	}
+	slices.Sort(names)
+	sum := sha256.Sum256([]byte(strings.Join(slices.Compact(names), " ")))
+	k.fingerprint = hex.EncodeToString(sum[:8])
+	if _, err := k.encrypt(nil); err != nil {
+		return k, kv.Errorf(kv.Invalid, "the keys of --encrypt-to cannot be combined: %v", err)
+	}
+	return k, nil
+}
+
+// ephemeral returns the keys for temporary files, which are encrypted if the backup is.
+func (k keyring) ephemeral() (keyring, error) {
+	if len(k.identities) == 0 {
+		return keyring{}, nil
+	}
+	identity, public, err := NewKey()
+	if err != nil {
+		return keyring{}, err
+	}
+	return parseKeys([]string{public}, []string{identity})
+}
+
+func (k keyring) encrypt(plain []byte) ([]byte, error) {
+	var out bytes.Buffer
+	w, err := age.Encrypt(&out, k.recipients...)
+	if err != nil {
+		return nil, err
+	}
+	_, err = w.Write(plain)
+	err = errors.Join(err, w.Close())
+	return out.Bytes(), err
+}
+
+func (k keyring) decrypt(sealed []byte) ([]byte, error) {
+	in, err := age.Decrypt(bytes.NewReader(sealed), k.identities...)
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(in)
+}
+
+// explain returns the error for a file that has the right checksum but cannot be decrypted.
+func (k keyring) explain(path string, err error) error {
+	var other *age.NoIdentityMatchError
+	switch {
+	case len(k.identities) == 0:
+		return kv.Errorf(kv.Denied, "%s is encrypted: specify its private key with --identity FILE", path)
+	case errors.As(err, &other):
+		return kv.Errorf(kv.Denied, "%s is encrypted to another key: specify its private key with --identity FILE; nothing was written", path)
+	}
+	return damaged(path, "was altered: %v", err)
+}

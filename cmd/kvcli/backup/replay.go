@@ -1,0 +1,270 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// openLog selects a full backup and the log that continues it up to a timestamp, and verifies both.
+// It turns the log into an incremental backup in a temporary file.
+func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain, at kv.Timestamp) error {
+	for _, c := range slices.Backward(chains) {
+		if err := c.listFulls(ctx); err != nil {
+			return err
+		}
+		if _, ok := c.fullAt(at); at != 0 && !ok {
+			continue
+		}
+		until := at
+		if at != 0 {
+			if err := c.listLog(ctx); err != nil {
+				return err
+			}
+		} else if tip, err := c.tip(ctx); err != nil {
+			return r.withIntervals(ctx, err, chains)
+		} else if tip != nil {
+			until, r.pinned = tip.To, fmt.Sprintf(" with --at %d", uint64(tip.To))
+		}
+		if f, ok := c.fullAt(until); ok {
+			p := &replay{opener: r, chain: c, at: until, anchor: f.segment, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
+			return r.withIntervals(ctx, p.run(ctx), chains)
+		}
+		r.notef("skipping %s: its first full backup is not complete", c.dir)
+	}
+	if at == 0 {
+		return kv.Errorf(kv.NotFound, "%s has no restorable point yet: wait until kvcli backup --follow has completed its first full backup", dest)
+	}
+	return r.withIntervals(ctx, errNotCovered(at), chains)
+}
+
+func errNotCovered(at kv.Timestamp) error {
+	return &kv.Error{Kind: kv.NotFound, What: notCovered, Message: fmt.Sprintf("no backup covers %v", at)}
+}
+
+const notCovered = "a point that is not covered"
+
+// withIntervals adds the restorable intervals to an error that another point in time may avoid.
+func (r *opener) withIntervals(ctx context.Context, err error, chains []*logChain) error {
+	e := kv.AsError(err)
+	if e == nil || e.Kind != kv.Corruption && e.What != notCovered {
+		return err
+	}
+	all, _ := newRun(Options{}).intervals(ctx, chains) // the first error matters more
+	var texts []string
+	for _, x := range all {
+		texts = append(texts, fmt.Sprintf("%s to %s", timeOf(x.From), timeOf(x.To)))
+	}
+	return kv.Errorf(e.Kind, "%s; select another time with --at (the destination covers %s)", e.Message, cmp.Or(joinLimited(texts), "none"))
+}
+
+func timeOf(t kv.Timestamp) string {
+	return time.UnixMilli(t.UnixMillis()).UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// replay reads a log from the segment at which a full backup began.
+type replay struct {
+	*opener
+	chain    *logChain
+	at       kv.Timestamp
+	anchor   int64
+	full     *manifest
+	catalog  *manifest
+	selected map[kv.KeyspaceID]bool // keyspaces that the restore may need
+	logged   map[kv.KeyspaceID]*loggedKeyspace
+	changes  *sorter // of the keyspaces with timestamps
+	to       scratch
+	lost     kv.Timestamp // the last point of the keyspace that was asked for, if it was dropped
+}
+
+// loggedKeyspace describes what the log adds to a keyspace.
+type loggedKeyspace struct {
+	saved *keyspace // its part of the full backup; nil if there is none, or the log replaces it
+	whole bool      // the log holds the whole keyspace
+	// These fields are for revisioned keyspaces.
+	history   history
+	compacted kv.Revision
+	out       *writer
+}
+
+func (p *replay) run(ctx context.Context) (err error) {
+	dir := p.chain.dir.Sub(fullDir(p.anchor))
+	if p.full, err = p.openSealed(ctx, dir); kv.KindOf(err) == kv.NotFound {
+		return damaged(dir.Path(manifestName), "is missing")
+	} else if err != nil {
+		return err
+	}
+	p.to, p.changes = newScratch(p.scratchKeys), p.newSorter(p.scratchKeys, takeNewer)
+	p.to.ID = p.full.ID ^ uint64(p.at)
+	var layers []layer
+	for _, k := range p.full.Keyspaces {
+		l := &loggedKeyspace{saved: k}
+		if p.logged[k.ID] = l; k.History != nil {
+			l.history.Revision = k.History.Revision
+		}
+		if p.selects(k) {
+			layers = append(layers, layer{k, p.full})
+		}
+	}
+	if err := p.check(ctx, layers, []*manifest{p.full}); err != nil {
+		return err
+	}
+	p.phase("checked", 0)
+	if err := p.readLog(ctx); kv.KindOf(err) == kv.Corruption {
+		return kv.Errorf(kv.Corruption, "%s; nothing was written", kv.AsError(err).Message)
+	} else if err != nil {
+		return err
+	}
+	return p.assemble(ctx)
+}
+
+// readLog reads the segments up to the restore's timestamp, and checks that each continues the one
+// before it (rule N8).
+func (p *replay) readLog(ctx context.Context) error {
+	var last *segment
+	for next := p.anchor; ; next = last.Last + 1 {
+		segments, err := p.chain.segmentsFrom(ctx, next)
+		if err != nil {
+			return err
+		} else if len(segments) == 0 {
+			return errNotCovered(p.at)
+		}
+		p.Summary.Files++
+		for _, s := range segments {
+			if last == nil && (s.Cluster != p.full.Cluster || s.Recipients != p.full.Recipients || s.To > p.full.Timestamp || p.full.Timestamp > p.at || p.full.Base != nil || p.full.Only != "") {
+				return damaged(s.path, "does not continue %s: one of them belongs to another chain", p.full.dir)
+			} else if last != nil && !s.follows(last) {
+				return damaged(s.path, "does not continue %s: one of them belongs to another chain", last.path)
+			}
+			onRecord := func(x *record) error { return p.addRecord(ctx, x) }
+			if err := p.chain.readSegment(ctx, s, p.keys, onRecord, func(n *note, at kv.Timestamp) { p.addNote(n, at, s) }); err != nil {
+				return err
+			} else if p.catalog == nil {
+				return damaged(s.path, "has no catalog, so %s does not belong to it", p.full.dir)
+			}
+			for _, f := range s.Files {
+				p.Summary.Bytes += f.Bytes
+				p.advance(f.Keys, f.Bytes)
+			}
+			if last = s; s.To >= p.at {
+				return nil
+			}
+		}
+	}
+}
+
+func (p *replay) addRecord(ctx context.Context, x *record) error {
+	id := x.Key.Keyspace()
+	if x.written > p.at || p.catalog == nil {
+		return nil
+	}
+	if p.catalog.Index != nil && id == p.catalog.Index.ID {
+		if life := lifetimeOf(x); p.selected[life.Key.Keyspace()] {
+			return p.lifetimes.add(ctx, life)
+		}
+		return nil
+	}
+	// A new keyspace's note and its first records come from different workers, in any order.
+	l := p.keyspace(id)
+	switch {
+	case !p.selected[id]:
+		return nil
+	case !id.Revisioned() && (l.saved == nil || x.written > p.full.Timestamp):
+		p.Summary.Keys++
+		return p.changes.add(ctx, *x)
+	case id.Revisioned() && (l.saved == nil || x.ModRevision > l.saved.History.Revision):
+		if l.out == nil {
+			l.out = p.to.writer(&keyspace{ID: id})
+			l.out.unordered, l.out.file.Range = true, int(p.Summary.Keys) // a second copy needs other names
+		}
+		p.Summary.Keys++
+		x.Key = stripKeyspace(x.Key)
+		return l.out.add(ctx, x)
+	}
+	return nil
+}
+
+func (p *replay) keyspace(id kv.KeyspaceID) *loggedKeyspace {
+	if p.logged[id] == nil {
+		p.logged[id] = &loggedKeyspace{}
+	}
+	return p.logged[id]
+}
+
+func (p *replay) addNote(n *note, at kv.Timestamp, s *segment) {
+	switch l := p.keyspace(n.Keyspace); {
+	case at > p.at:
+	case n.Catalog != nil:
+		p.setCatalog(n.Catalog, at, s)
+	case n.Begin && n.History != nil:
+		*l = loggedKeyspace{whole: true, history: *n.History}
+	case n.Begin:
+		l.whole = true
+	case n.History != nil && n.History.Revision > l.history.Revision:
+		l.history.Revision, l.history.Gaps = n.History.Revision, append(l.history.Gaps, n.History.Gaps...)
+		l.compacted = n.History.Compacted
+	}
+}
+
+func (p *replay) setCatalog(m *manifest, at kv.Timestamp, s *segment) {
+	for _, k := range m.Keyspaces {
+		p.selected[k.ID] = p.selects(k)
+	}
+	for i := 0; p.catalog != nil && i < len(p.catalog.Keyspaces); i++ {
+		k := p.catalog.Keyspaces[i]
+		if m.find(k.ID) != nil || !p.selects(k) {
+			continue
+		}
+		// The last changes of a dropped keyspace cannot be read, so it may still have existed.
+		if p.lost = at - 1; p.only == "" && p.at <= s.To {
+			p.notef("keyspace %q is left out, because it was dropped around that time: its last restorable point is %v", k.Name, p.lost)
+		}
+	}
+	p.catalog = m
+}
+
+// assemble stacks the log of each keyspace on its part of the full backup.
+func (p *replay) assemble(ctx context.Context) error {
+	changes, err := p.changes.byKeyspace(ctx, p.to)
+	if err != nil {
+		return err
+	}
+	m := p.to.manifest
+	m.Cluster, m.Timestamp, m.Keyspaces, m.Index, m.Users = p.catalog.Cluster, p.at, p.catalog.Keyspaces, p.catalog.Index, p.catalog.Users
+	for _, k := range m.Keyspaces {
+		l := p.keyspace(k.ID)
+		if k.History != nil {
+			l.history.Keep, k.History = k.History.Keep, &l.history
+		}
+		switch {
+		case !p.selects(k):
+			continue
+		case l.saved == nil && !l.whole:
+			return damaged(p.full.dir.Path(manifestName), "lacks keyspace %q", k.Name)
+		case l.out != nil:
+			if changes[k.ID], err = l.out.finishLayer(ctx); err != nil {
+				return err
+			}
+		}
+		if logged, ok := changes[k.ID]; ok {
+			k.Files = logged.Files
+		}
+		s := source{from: stack{{k, m}}, compacted: l.compacted}
+		if l.saved != nil {
+			s.from = stack{{l.saved, p.full}, {k, m}}
+		}
+		p.sources = append(p.sources, s)
+	}
+	switch p.newest = m; {
+	case p.only == "" || len(p.sources) > 0:
+		return nil
+	case p.lost != 0:
+		return kv.Errorf(kv.NotFound, "keyspace %q was dropped before %v: to restore its last state, use --at %d (%s)", p.only, p.at, uint64(p.lost), timeOf(p.lost))
+	}
+	return kv.Errorf(kv.NotFound, "there was no keyspace %q at %v, only %q: if it was dropped, select an earlier time with --at", p.only, p.at, m.names())
+}

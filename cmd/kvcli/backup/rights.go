@@ -1,0 +1,244 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Users selects what a restore does with the users, tokens and grants in a backup, and with etcd's
+// users and roles.
+type Users uint8
+
+// A backup cannot tell what was revoked after it was taken, so only the default mode is safe for
+// every cluster.
+const (
+	// UsersKept restores them into a new cluster. In any other cluster, a keyspace gets only the
+	// grants and etcd users that it had when it was dropped.
+	UsersKept Users = iota
+	// UsersRevived restores them into any cluster, even if they have been revoked there.
+	UsersRevived
+	// UsersOnly is like UsersRevived, but restores no data, and creates no keyspace.
+	UsersOnly
+)
+
+// rights are the settings of a keyspace that control its use.
+type rights struct {
+	known  bool // the keyspace exists, or the cluster remembers it
+	quota  int64
+	etcd   *kv.EtcdAuth
+	grants map[string][]kv.Grant // by user
+}
+
+func rightsIn(a *kv.PolicyAnswer, name string) (x rights) {
+	if a == nil || a.Policy == nil {
+		return x
+	}
+	id := named(&kv.Topology{Keyspaces: a.Policy.Keyspaces}, name).ID
+	if id == 0 {
+		return x
+	}
+	x = rights{known: true, etcd: &a.Policy.EtcdAuth(id).Auth, grants: map[string][]kv.Grant{}}
+	for _, q := range a.Quotas {
+		if q.Keyspace == id {
+			x.quota = q.BytesMax
+		}
+	}
+	for _, u := range a.Policy.Users {
+		for _, g := range u.Grants {
+			if g.Keyspace == id {
+				x.grants[u.Name] = append(x.grants[u.Name], g)
+			}
+		}
+	}
+	return x
+}
+
+// afterDrop completes the advice to drop a keyspace with its effect on the keyspace's settings.
+func (r *restorer) afterDrop(ctx context.Context) string {
+	if v, err := r.version(ctx); err != nil || v < kv.VersionFormerKeyspaces {
+		return ", which deletes their grants; --revive-users restores those in the backup"
+	}
+	return ", whose grants and quota the restore then brings back"
+}
+
+// planRights decides which grants, quota and etcd users each target gets. It writes nothing.
+func (r *restorer) planRights(ctx context.Context, c *Chain, topology *kv.Topology) (err error) {
+	if r.policy, err = r.optionalPolicy(ctx); r.policy == nil {
+		if err == nil && len(c.newest.Users) > 0 {
+			r.notef("not restoring users and quotas: this requires an admin and cluster version %d", kv.VersionUsers)
+		}
+		return err
+	}
+	own := topology.ClusterID == c.newest.Cluster
+	// Every earlier restore has created the keyspace of the leases.
+	r.isNew = !own && len(r.policy.Policy.Users) == 1 && r.leases.ID == 0 && r.Users != UsersOnly
+	former := make([]rights, len(r.targets))
+	for i, t := range r.targets {
+		a, err := r.askPolicy(ctx, kv.PolicyRequest{Former: t.from.top().Name})
+		if err != nil {
+			return err
+		}
+		former[i] = rightsIn(a, t.from.top().Name)
+		r.isNew = r.isNew && !former[i].known
+	}
+	r.isNew = r.isNew || r.journal.states[0] == stateNew
+	for i, t := range r.targets {
+		if err := r.planTarget(t, former[i], own); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// revives reports whether the restore takes users and grants from the backup (rule N9).
+func (r *restorer) revives() bool { return r.isNew || r.Users != UsersKept }
+
+// planTarget sets the rights that the restore adds to a target. former describes the last dropped
+// keyspace with the name that the target has in the backup.
+func (r *restorer) planTarget(t *target, former rights, own bool) error {
+	saved, current, latest := t.from.top(), rightsIn(r.policy, t.Name), former
+	if t.rights.quota = saved.Quota; t.Name == saved.Name {
+		t.rights.grants = former.grants
+		if former.known && (own || former.quota != 0) {
+			t.rights.quota = former.quota
+		}
+	} else if live := rightsIn(r.policy, saved.Name); live.known {
+		latest = live
+	}
+	t.rights.quota = cmp.Or(current.quota, t.rights.quota)
+	switch {
+	case r.Users != UsersKept && !saved.Etcd.Empty():
+		t.rights.etcd = saved.Etcd
+	case !current.etcd.Empty(): // the keyspace keeps its own
+	case !latest.etcd.Empty():
+		t.rights.etcd = latest.etcd
+	case !own && (r.isNew || !latest.known || latest.etcd.Revision <= 1): // nothing was ever revoked here
+		t.rights.etcd = saved.Etcd
+	case !saved.Etcd.Empty():
+		return kv.Errorf(kv.Exists, "keyspace %q has etcd users in the backup, but this cluster has none for it, so they may have been revoked; "+
+			"nothing was written: add --revive-users to restore them", saved.Name)
+	}
+	return nil
+}
+
+func (r *restorer) restoreEtcdAuth(ctx context.Context, t *target) error {
+	if t.rights.etcd.Empty() {
+		return nil
+	}
+	change := &kv.EtcdAuthChange{Keyspace: t.ID, Action: kv.EtcdReplace, ByAdmin: true, Auth: *t.rights.etcd}
+	rand.Read(change.TokenKey[:])
+	_, err := r.askPolicy(ctx, kv.PolicyRequest{EtcdAuth: change})
+	return err
+}
+
+// restoreRights sets the quotas, and adds the users, tokens and grants. It reports those in the
+// backup that it leaves out.
+func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
+	if r.policy == nil {
+		return nil
+	}
+	// Plan again, because a user or grant may have been revoked while the data was written.
+	if r.policy, err = r.askPolicy(ctx, kv.PolicyRequest{}); err != nil {
+		return err
+	}
+	changes := map[string][]kv.UserChange{}
+	for _, t := range r.targets {
+		if t.rights.quota != 0 && rightsIn(r.policy, t.Name).quota == 0 {
+			if _, err := r.askPolicy(ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: t.Name, BytesMax: t.rights.quota}}); err != nil {
+				return err
+			}
+		}
+		if len(t.rights.grants) == 0 {
+			continue
+		}
+		a, err := r.askPolicy(ctx, kv.PolicyRequest{Former: t.Name})
+		if err != nil {
+			return err
+		}
+		for name, grants := range rightsIn(a, t.Name).grants {
+			for _, g := range grants {
+				changes[name] = append(changes[name], kv.UserChange{Action: kv.UserGrant, Name: name, Verb: g.Verb, Keyspace: t.Name, Prefix: g.Prefix})
+			}
+		}
+	}
+	var omitted []string
+	for _, u := range c.newest.Users {
+		missing := r.missing(u, c.only == "", changes[u.Name])
+		if r.revives() {
+			changes[u.Name] = append(changes[u.Name], missing...)
+		} else if len(missing) > 0 && (c.only == "" || c.only == r.targets[0].Name) {
+			omitted = append(omitted, describeMissing(missing))
+		}
+	}
+	if len(omitted) > 0 {
+		r.notef("not restored, because this cluster may have revoked them: %s; to restore them, run the same command with --users-only", joinLimited(omitted))
+	}
+	var all [][]kv.UserChange
+	for _, list := range changes {
+		all = append(all, list)
+	}
+	return parallel(ctx, r.Workers, all, r.changeUser)
+}
+
+// missing returns the changes that give a user its tokens and grants in the backup, except those
+// that it has or that are planned. Unless whole is set, it skips users without access to a target.
+func (r *restorer) missing(u user, whole bool, planned []kv.UserChange) (all []kv.UserChange) {
+	now, exists := r.policy.Policy.User(u.Name)
+	if !exists {
+		all = append(all, kv.UserChange{Action: kv.UserAdd, Name: u.Name})
+	}
+	concerned := whole
+	for _, g := range u.Grants {
+		var to kv.Keyspace // zero for an admin
+		if i := slices.IndexFunc(r.targets, func(t *target) bool { return t.from.top().ID == g.Keyspace }); i >= 0 {
+			to, concerned = r.targets[i].Keyspace, true
+		} else if g.Verb != kv.VerbAdmin || !whole {
+			continue
+		}
+		same := func(verb kv.Verb, prefix []byte) bool { return verb == g.Verb && bytes.Equal(prefix, g.Prefix) }
+		if !slices.ContainsFunc(now.Grants, func(x kv.Grant) bool { return x.Keyspace == to.ID && same(x.Verb, x.Prefix) }) &&
+			!slices.ContainsFunc(planned, func(x kv.UserChange) bool { return x.Keyspace == to.Name && same(x.Verb, x.Prefix) }) {
+			all = append(all, kv.UserChange{Action: kv.UserGrant, Name: u.Name, Verb: g.Verb, Keyspace: to.Name, Prefix: g.Prefix})
+		}
+	}
+	for _, token := range u.Tokens {
+		var hash kv.TokenHash
+		if copy(hash[:], token); !slices.Contains(now.Tokens, hash) {
+			all = append(all, kv.UserChange{Action: kv.UserAddToken, Name: u.Name, Token: hash})
+		}
+	}
+	if !concerned {
+		return nil
+	}
+	return all
+}
+
+func describeMissing(changes []kv.UserChange) string {
+	count := map[kv.UserAction]int{}
+	for _, c := range changes {
+		count[c.Action]++
+	}
+	if count[kv.UserAdd] > 0 {
+		return fmt.Sprintf("user %q", changes[0].Name)
+	}
+	return fmt.Sprintf("%d of the grants and %d of the tokens of user %q", count[kv.UserGrant], count[kv.UserAddToken], changes[0].Name)
+}
+
+func (r *restorer) changeUser(ctx context.Context, changes []kv.UserChange) error {
+	for i := range changes {
+		switch _, err := r.askPolicy(ctx, kv.PolicyRequest{User: &changes[i]}); kv.KindOf(err) {
+		case 0, kv.Exists: // an earlier send may have made the change
+		case kv.Limit, kv.NotFound:
+			r.notef("could not restore all of user %q: %s", changes[i].Name, kv.AsError(err).Message)
+		default:
+			return err
+		}
+	}
+	return nil
+}

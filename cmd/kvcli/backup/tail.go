@@ -1,0 +1,252 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// tail is one session of a follower: it appends segments to one chain until something fails.
+type tail struct {
+	*follower
+	chain   *logChain
+	last    *segment     // the end of the log; its number is -1 in a new chain
+	scanned kv.Timestamp // nothing has changed between last.To and this timestamp
+	stride  kv.Timestamp // the longest interval of the next segment
+	written time.Time
+	catalog *manifest
+	serial  uint64 // of the policy from which the catalog was made
+	upkeep  *upkeep
+}
+
+// strideMin keeps the segments small with which a follower catches up.
+const strideMin = 10_000 << kv.TimestampCounterBits
+
+func (x *tail) run(ctx context.Context) error {
+	if err := x.attach(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	var background sync.WaitGroup
+	defer func() { cancel(nil); background.Wait() }()
+	start := sync.OnceFunc(func() { background.Go(func() { cancel(x.upkeep.run(ctx)) }) })
+	for dropped := 0; ; {
+		began := time.Now()
+		behind, err := x.advance(ctx)
+		if kv.KindOf(err) == kv.NotFound && dropped < timestampTries { // a keyspace was dropped in the meantime
+			dropped++
+			continue
+		} else if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		if dropped = 0; !x.written.IsZero() {
+			start()
+		}
+		if !behind && !x.router.Wait(ctx, x.tick-time.Since(began)) {
+			return cmp.Or(context.Cause(ctx), errClosed)
+		}
+	}
+}
+
+// attach finds the end of the newest chain, or prepares a new chain.
+func (x *tail) attach(ctx context.Context) error {
+	topology, err := x.topology(ctx, "")
+	if err != nil {
+		return err
+	}
+	chains, err := chainsIn(ctx, x.dest)
+	if err != nil {
+		return err
+	}
+	x.chain, x.last = chainAt(x.dest, 1), &segment{Cluster: topology.ClusterID, Last: -1, Recipients: x.keys.fingerprint}
+	for i, c := range slices.Backward(chains) {
+		newest := i == len(chains)-1
+		tip, err := c.tip(ctx)
+		if err == nil && tip == nil {
+			err = c.listFulls(ctx)
+		}
+		if newest && len(c.log)+len(c.begun)+len(c.fulls) == 0 { // its first segment was never written
+			x.chain = c
+		} else if newest {
+			x.chain = chainAt(x.dest, c.number+1)
+		}
+		switch {
+		case kv.KindOf(err) == kv.Corruption:
+			x.notef("%s; a new chain begins with a full backup", kv.AsError(err).Message)
+			continue
+		case err != nil:
+			return err
+		case tip == nil:
+			continue
+		case tip.Cluster != topology.ClusterID:
+			return kv.Errorf(kv.Exists, "%s holds the backups of another cluster: specify a new destination, and keep this one for as long as you need them", x.dest)
+		case tip.Recipients != "" && x.keys.fingerprint == "":
+			return kv.Errorf(kv.Invalid, "the backups in %s are encrypted: add --encrypt-to, or specify a new destination", x.dest)
+		case tip.Recipients != x.keys.fingerprint && x.appended:
+			return kv.Errorf(kv.Exists, "another follower writes to %s with other keys: give all followers the same --encrypt-to", x.dest)
+		case tip.Recipients != x.keys.fingerprint:
+			x.notef("the keys have changed, so a new chain begins with a full backup")
+		case newest && c.number > x.broken:
+			x.notef("continuing chain %d in %s at %v", c.number, x.dest, tip.To)
+			x.chain, x.last, x.scanned = c, tip, tip.To
+			x.protect()
+		}
+		break
+	}
+	x.upkeep = &upkeep{follower: x.follower, chain: chainAt(x.dest, x.chain.number), anchors: make(chan int64, 1)}
+	return nil
+}
+
+// protect keeps the changes that are not in the log from being garbage collected.
+func (x *tail) protect() {
+	before := x.hold
+	x.hold = x.router.Hold(x.scanned)
+	before.Release()
+}
+
+// now allocates a timestamp, and then updates the catalog, which therefore has every keyspace that
+// was created before the timestamp.
+func (x *tail) now(ctx context.Context) (now kv.Timestamp, err error) {
+	if x.catalog == nil {
+		if err := x.updateCatalog(ctx); err != nil {
+			return 0, err
+		}
+	}
+	var all []kv.Keyspace
+	for _, k := range x.catalog.all() {
+		all = append(all, k.definition())
+	}
+	if now, err = x.newTimestampIn(ctx, all, 0); err == nil && now == 0 {
+		now, err = x.present(ctx)
+	}
+	if err != nil {
+		return 0, err
+	}
+	return now, x.updateCatalog(ctx)
+}
+
+// present returns a new timestamp.
+func (c cluster) present(ctx context.Context) (kv.Timestamp, error) {
+	topology, err := c.topology(ctx, "")
+	if err != nil {
+		return 0, err
+	}
+	return c.newTimestampIn(ctx, topology.Keyspaces, topology.Heard)
+}
+
+func (x *tail) updateCatalog(ctx context.Context) error {
+	// Never accept an older policy than the log has, which a former leader of the core may send.
+	a, err := x.askPolicy(ctx, kv.PolicyRequest{Known: max(x.serial, max(x.last.Serial, 1)-1)})
+	if err == nil && a.Policy == nil && x.catalog == nil {
+		err = kv.Errorf(kv.Unavailable, "the cluster's list of keyspaces is older than the log")
+	}
+	if err != nil || a.Policy == nil {
+		return err
+	}
+	topology, err := x.topology(ctx, "")
+	if err != nil {
+		return err
+	} else if topology.ClusterID != x.last.Cluster {
+		return kv.Errorf(kv.Exists, "the cluster has been replaced by another one: specify a new destination")
+	}
+	m := &manifest{Cluster: topology.ClusterID}
+	for _, d := range a.Policy.Keyspaces {
+		k := describe(d, topology)
+		if k.Partitions = nil; d.Scheme == kv.SchemeRevisioned {
+			k.History = &history{}
+		}
+		if d.Name == kv.KeyspaceExpiry {
+			m.Index = k
+		} else if !journalName.MatchString(d.Name) {
+			m.Keyspaces = append(m.Keyspaces, k)
+		}
+	}
+	m.setSettings(a)
+	x.catalog, x.serial = m, a.Policy.Serial
+	return nil
+}
+
+// advance reads the next changes, and appends a segment if there are any or if one is due. It
+// reports whether more changes may be waiting.
+func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
+	now, err := x.now(ctx)
+	if err != nil || now <= x.scanned {
+		return false, err
+	}
+	next := x.last.Last + 1
+	s := &segment{
+		Cluster: x.last.Cluster, Chain: x.chain.number, First: next, Last: next, Recipients: x.last.Recipients, Serial: x.serial,
+		From: x.last.To, To: min(now, x.scanned+max(x.stride, strideMin)), Newest: x.last.Newest, ID: rand.Uint64(),
+	}
+	if next == 0 {
+		s.From, s.To, x.scanned = now, now, now-1
+	}
+	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, catalog: x.catalog}
+	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx) })
+	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
+	anchor := x.upkeep.wantsAnchor.Load()
+	if err := c.read(ctx, x.last, anchor || next == 0); err != nil {
+		return false, err
+	}
+	quiet := c.out.file.Keys == 0
+	if !quiet || time.Since(x.written) >= (2*quietTicks-1)*x.tick/2 {
+		if err := x.append(ctx, s, c.out); err != nil {
+			return false, err
+		}
+	}
+	if anchor {
+		x.upkeep.wantsAnchor.Store(false)
+		x.upkeep.anchors <- next
+	}
+	if x.stride = 0; quiet { // cross a jump of the clock in few steps
+		x.stride = 2 * (s.To - c.after)
+	}
+	x.scanned = s.To
+	p := &progress{when: time.Now(), catalog: x.catalog}
+	if ready := kv.Timestamp(x.upkeep.ready.Load()); ready != 0 && ready <= x.last.To {
+		p.restorable = x.last.To
+	}
+	x.progress.Store(p)
+	return s.To < now, nil
+}
+
+// append creates the object of a segment. Only one follower can create it (rule N2).
+func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
+	if out.file.Keys == 0 {
+		s.ID = 0
+	} else {
+		l, err := out.close(nil, true)
+		if err != nil {
+			return err
+		}
+		s.Files, s.inline = append(out.done, l.file()), out.out.Bytes()
+	}
+	log := x.chain.dir.Sub(logName)
+	if err := log.Create(ctx, logObjectName(s.First, s.Last), s.append(nil)); errors.Is(err, fs.ErrExist) {
+		return errOvertaken
+	} else if err != nil {
+		return err
+	}
+	// The name may have been free because another follower has packed or pruned its segment. In
+	// that case it has removed the preceding object first, and readers ignore the new one.
+	if s.First > 0 {
+		if linked, err := log.Exists(ctx, logObjectName(s.First-1, s.First-1)); err != nil {
+			return err
+		} else if !linked {
+			return errOvertaken
+		}
+	} else {
+		x.notef("chain %d begins in %s at %v", s.Chain, x.dest, s.To)
+	}
+	s.inline = nil
+	x.last, x.scanned, x.written, x.appended = s, s.To, time.Now(), true
+	x.protect()
+	return nil
+}

@@ -1,0 +1,97 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/kvd-db/kvd/internal/durable"
+)
+
+// local is the path of a directory. Only its owner can read the files that it creates.
+type local string
+
+func (l local) path(name string) string { return filepath.Join(string(l), name) }
+
+// write leaves a file NAME.DIGITS.tmp behind if the process is killed.
+func (l local) write(_ context.Context, name string, data []byte, replace bool) error {
+	path := l.path(name)
+	dir := filepath.Dir(path)
+	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.tmp")
+	if errors.Is(err, fs.ErrNotExist) {
+		if err = durable.MkdirAll(dir, 0o700); err == nil {
+			f, err = os.CreateTemp(dir, filepath.Base(path)+".*.tmp")
+		}
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(f.Name()) }() // it is gone if it was renamed
+	_, err = f.Write(data)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	if replace {
+		err = os.Rename(f.Name(), path)
+	} else {
+		err = link(f.Name(), path)
+	}
+	if err != nil {
+		return err
+	}
+	return durable.SyncDir(dir)
+}
+
+// link gives a file a name that does not exist yet. On a file system without hard links, such as
+// FAT, the check and the rename are separate steps.
+func link(from, to string) error {
+	if err := os.Link(from, to); err == nil || errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if _, err := os.Lstat(to); err == nil {
+		return fs.ErrExist
+	}
+	return os.Rename(from, to)
+}
+
+func (l local) open(_ context.Context, name string) (io.ReadCloser, error) {
+	return os.Open(l.path(name))
+}
+
+func (l local) exists(_ context.Context, name string) (bool, error) {
+	_, err := os.Stat(l.path(name))
+	return err == nil, unlessMissing(err)
+}
+
+func (l local) list(_ context.Context, dir string) (all []Entry, _ error) {
+	entries, err := os.ReadDir(l.path(dir))
+	if err != nil {
+		return nil, unlessMissing(err)
+	}
+	for _, e := range entries {
+		switch info, err := os.Stat(filepath.Join(l.path(dir), e.Name())); {
+		case unlessMissing(err) != nil:
+			return nil, err
+		case err != nil: // it was removed in the meantime
+		case info.IsDir():
+			all = append(all, Entry{Name: e.Name() + "/"})
+		default:
+			all = append(all, Entry{e.Name(), info.Size()})
+		}
+	}
+	return all, nil
+}
+
+func (l local) remove(_ context.Context, name string) error {
+	return unlessMissing(os.Remove(l.path(name)))
+}
+
+func unlessMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,212 @@
+package blob
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/tls"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// bucket is an S3 bucket. Each object is written with a single PUT, so no multipart upload can be
+// left behind.
+type bucket struct {
+	client   *minio.Core
+	name     string
+	retryFor time.Duration
+}
+
+func (b *bucket) path(name string) string {
+	return strings.TrimSuffix(s3Scheme+b.name+"/"+name, "/")
+}
+
+// retry calls step until it succeeds, fails permanently, or has failed for retryFor.
+func (b *bucket) retry(ctx context.Context, name string, step func() error) error {
+	const pauseMin, pauseMax = 100 * time.Millisecond, 2 * time.Second
+	began := time.Now()
+	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		err := step()
+		// This also matters without an error: the library ends a canceled listing as if it were
+		// complete.
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if err == nil {
+			return nil
+		}
+		if final := b.permanent(name, err); final != nil {
+			return final
+		}
+		if time.Since(began) >= b.retryFor {
+			return fmt.Errorf("%s: the S3 server is not available (%v): check %s, or raise --retry-for", b.path(name), err, b.client.EndpointURL())
+		}
+		select {
+		case <-time.After(pause/2 + rand.N(pause/2)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// permanent returns the error to report if a retry cannot help, and otherwise nil.
+func (b *bucket) permanent(name string, err error) error {
+	var certificate *tls.CertificateVerificationError
+	if errors.As(err, &certificate) || errors.Is(err, http.ErrSchemeMismatch) {
+		return kv.Errorf(kv.Invalid, "%s: %v: check the S3 endpoint and AWS_CA_BUNDLE", b.path(name), err)
+	}
+	switch e := minio.ToErrorResponse(err); {
+	case e.Code == minio.NoSuchKey:
+		return &fs.PathError{Op: "read", Path: b.path(name), Err: fs.ErrNotExist}
+	case e.Code == minio.NoSuchBucket:
+		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first", b.name, b.client.EndpointURL())
+	case e.StatusCode == http.StatusPreconditionFailed:
+		return &fs.PathError{Op: "create", Path: b.path(name), Err: fs.ErrExist}
+	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized:
+		return kv.Errorf(kv.Denied, "%s: %s (%s): check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the bucket's policy", b.path(name), e.Message, e.Code)
+	case e.StatusCode == http.StatusConflict: // another conditional write of the object is in flight
+	case e.StatusCode == http.StatusTooManyRequests, e.StatusCode == http.StatusRequestTimeout:
+	case e.Code == "RequestTimeout", e.Code == "IncompleteBody", e.Code == "BadDigest": // the upload was disturbed
+	case e.StatusCode >= 300 && e.StatusCode < 500, e.StatusCode == http.StatusNotImplemented:
+		return kv.Errorf(kv.Invalid, "%s: %s (%s): check the S3 endpoint and AWS_REGION", b.path(name), e.Message, e.Code)
+	}
+	return nil
+}
+
+func (b *bucket) write(ctx context.Context, name string, data []byte, replace bool) error {
+	// The signature covers the MD5 header, with which the server verifies the body. Buckets with
+	// Object Lock require such a checksum.
+	sum, o := md5.Sum(data), minio.PutObjectOptions{DisableContentSha256: true}
+	if !replace {
+		o.SetMatchETagExcept("*")
+	}
+	err := b.retry(ctx, name, func() error {
+		_, err := b.client.PutObject(ctx, b.name, name, bytes.NewReader(data), int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
+		return err
+	})
+	if !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	// An earlier attempt, whose response was lost, may have created the object.
+	switch stored, bad := (Dir{backend: b}).Read(ctx, name); {
+	case unlessMissing(bad) != nil:
+		return bad
+	case bad == nil && bytes.Equal(stored, data):
+		return nil
+	}
+	return err
+}
+
+func (b *bucket) open(ctx context.Context, name string) (io.ReadCloser, error) {
+	d := &download{bucket: b, ctx: ctx, object: name}
+	if err := b.retry(ctx, name, d.request); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// download reads an object. If the connection breaks, it requests the rest.
+type download struct {
+	*bucket
+	ctx          context.Context
+	object, etag string
+	offset, size int64
+	body         io.ReadCloser // nil after a failure
+}
+
+var errReplaced = minio.ErrorResponse{StatusCode: http.StatusGone, Code: "Replaced", Message: "the object changed while it was read"}
+
+func (d *download) request() error {
+	var o minio.GetObjectOptions
+	if d.offset > 0 {
+		o.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
+	}
+	body, info, _, err := d.client.GetObject(d.ctx, d.name, d.object, o)
+	switch {
+	case err != nil:
+		return err
+	case d.offset == 0:
+		d.etag, d.size = info.ETag, info.Size
+	case info.ETag != d.etag:
+		_ = body.Close()
+		return errReplaced
+	}
+	d.body = body
+	return nil
+}
+
+func (d *download) Read(b []byte) (n int, err error) {
+	if d.offset == d.size {
+		return 0, io.EOF
+	}
+	var ended bool
+	err = d.retry(d.ctx, d.object, func() (err error) {
+		if d.body == nil {
+			if err := d.request(); err != nil {
+				return err
+			}
+		}
+		n, err = d.body.Read(b)
+		d.offset += int64(n)
+		if ended = err == io.EOF; err != nil {
+			_ = d.Close()
+		}
+		if n > 0 || ended {
+			return nil
+		}
+		return err
+	})
+	if ended {
+		d.size = d.offset
+	}
+	return n, err
+}
+
+func (d *download) Close() (err error) {
+	if d.body != nil {
+		err, d.body = d.body.Close(), nil
+	}
+	return err
+}
+
+func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
+	err := b.retry(ctx, name, func() error {
+		_, err := b.client.StatObject(ctx, b.name, name, minio.StatObjectOptions{})
+		return err
+	})
+	return err == nil, unlessMissing(err)
+}
+
+func (b *bucket) list(ctx context.Context, dir string) (all []Entry, err error) {
+	o := minio.ListObjectsOptions{Prefix: strings.TrimPrefix(dir+"/", "/"), FetchOwner: new(false)}
+	err = b.retry(ctx, dir, func() error {
+		all = all[:0]
+		for x := range b.client.ListObjectsIter(ctx, b.name, o) {
+			if x.Err != nil {
+				return x.Err
+			}
+			// Web consoles create an empty object with the name of the directory.
+			if name := strings.TrimPrefix(x.Key, o.Prefix); name != "" {
+				all = append(all, Entry{name, x.Size})
+			}
+		}
+		return nil
+	})
+	return all, err
+}
+
+func (b *bucket) remove(ctx context.Context, name string) error {
+	return unlessMissing(b.retry(ctx, name, func() error {
+		return b.client.RemoveObject(ctx, b.name, name, minio.RemoveObjectOptions{})
+	}))
+}
