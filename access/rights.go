@@ -21,6 +21,19 @@ type Rights struct {
 	leaseTag  kv.LeaseID
 	scoped    bool             // the leader checks the use of other users' leases with a kv.LeaseScope
 	keyspaces []keyspaceGrants // sorted by ID
+	record    kv.Key           // see WithRecord
+}
+
+// WithRecord returns rights that also cover the full key under which the node records the outcome
+// of the caller's write (kv.KeyspaceRequests). The node chooses both that key and its value. Only a
+// caller that may write some key may write the record.
+func (r *Rights) WithRecord(k kv.Key) *Rights {
+	if r.all || r.unknown != nil || r.keyspace(k.Keyspace()).Name != kv.KeyspaceRequests {
+		return r
+	}
+	with := *r
+	with.record = k
+	return &with
 }
 
 // User returns the caller's name, for logging.
@@ -61,7 +74,9 @@ func (r *Rights) Key(v kv.Verb, k kv.Key) *kv.Error {
 	return r.refuseIn(k.Keyspace(), v, "the key "+r.quote(k), "no grant covers it")
 }
 
-func (r *Rights) mayKey(v kv.Verb, k kv.Key) bool { return r.all || r.in(k.Keyspace()).hasKey(v, k) }
+func (r *Rights) mayKey(v kv.Verb, k kv.Key) bool {
+	return r.all || r.in(k.Keyspace()).hasKey(v, k) || r.record != nil && (r.writer || v == kv.VerbRead) && bytes.Equal(k, r.record)
+}
 
 // Span authorizes access to every possible key in a span, whether or not it exists.
 func (r *Rights) Span(v kv.Verb, s kv.Span) *kv.Error {

@@ -204,6 +204,8 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	switch {
 	case c.Scheme == kv.SchemeRevisioned:
 		return c, ar.versions.require("revisioned keyspaces", kv.VersionRevisioned)
+	case c.Name == kv.KeyspaceRequests:
+		return c, ar.versions.require("idempotency keys", kv.VersionRequests)
 	case kv.Keyspace{Name: c.Name, Scheme: c.Scheme}.Own():
 		return c, ar.versions.require("keys with a TTL", kv.VersionRevisioned)
 	}

@@ -38,6 +38,9 @@ const (
 	KeyspaceLeases = "_leases"
 	// KeyspaceExpiry is a range keyspace that records which keys expire, and when. See Expiry.
 	KeyspaceExpiry = "_expiry"
+	// KeyspaceRequests is a hash keyspace that records the outcomes of writes with an idempotency
+	// key. Its records expire.
+	KeyspaceRequests = "_requests"
 )
 
 // Keyspace describes a named set of keys.
@@ -53,7 +56,8 @@ type Keyspace struct {
 
 // Own reports whether k is one of kvd's internal keyspaces, which listings for users can omit.
 func (k Keyspace) Own() bool {
-	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned || k.Name == KeyspaceExpiry && k.Scheme == SchemeRange
+	return k.Name == KeyspaceLeases && k.Scheme == SchemeRevisioned || k.Name == KeyspaceExpiry && k.Scheme == SchemeRange ||
+		k.Name == KeyspaceRequests && k.Scheme == SchemeHash
 }
 
 // Span returns the range of full keys that belongs to the keyspace.

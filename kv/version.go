@@ -26,6 +26,9 @@ const VersionUsers = 8
 // VersionHealth is the first version in which nodes report the health of their disks to each other.
 const VersionHealth = 9
 
+// VersionRequests is the first version in which clusters can have the keyspace KeyspaceRequests.
+const VersionRequests = 9
+
 // VersionClocks is the first version in which nodes compare their wall clocks, and the core records
 // the steps of cluster time and the periods in which it was not verified.
 const VersionClocks = 9
