@@ -67,11 +67,7 @@ type Membership struct {
 func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Membership, error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	err := g.check()
-	if err == nil && m.Name == "" {
-		err = kv.Errorf(kv.Invalid, "member name must not be empty")
-	}
-	if err != nil {
+	if err := g.checkMember(m.Name); err != nil {
 		return nil, typed(err)
 	}
 	lease, err := g.shared.grant(ctx, ttl)

@@ -73,29 +73,33 @@ func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Co
 // partitions returns no sum.
 func (c *Client) addExpiring(ctx context.Context, key []byte, s writeSettings, delta int64) (Commit, []int64, error) {
 	var sum int64
-	done, err := c.updateOne(ctx, func(ctx context.Context, tx *Tx) error {
-		p, err := tx.GetForUpdate(ctx, key)
-		if err != nil && !errors.Is(err, ErrNotFound) {
-			return err
-		}
-		s, found := s, err == nil
-		if s.life.keep {
-			before, err := tx.view.lifetimeOf(ctx, c.keyspace, key, p.Version)
-			if err != nil {
-				return tx.failed(err)
-			}
-			s.life = s.life.after(before)
-			found = found && (!before.Over || s.life.kept.Over)
-		}
-		value, bad := addTo(key, p.Value, found, delta)
-		if bad != nil {
-			return typed(bad)
-		}
-		sum, _ = strconv.ParseInt(string(value), 10, 64) // addTo has formatted it
-		tx.put(key, value, s)
-		return nil
+	done, err := c.updateOne(ctx, func(ctx context.Context, tx *Tx) (err error) {
+		sum, err = tx.addExpiring(ctx, key, s, delta)
+		return err
 	})
 	return done, []int64{sum}, err
+}
+
+func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta int64) (int64, error) {
+	p, err := t.GetForUpdate(ctx, key)
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return 0, err
+	}
+	found := err == nil
+	if s.life.keep && p.Version != Buffered { // the overlay keeps the lifetime of an earlier write
+		before, err := t.view.lifetimeOf(ctx, t.space.name, key, p.Version)
+		if err != nil {
+			return 0, t.failed(err)
+		}
+		s.life = s.life.after(before)
+		found = found && (!before.Over || s.life.kept.Over)
+	}
+	value, bad := addTo(key, p.Value, found, delta)
+	if bad != nil {
+		return 0, typed(bad)
+	}
+	t.put(key, value, s)
+	return strconv.ParseInt(string(value), 10, 64)
 }
 
 // after resolves KeepTTL, given the lifetime of the version that the write replaces.

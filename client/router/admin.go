@@ -162,7 +162,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			}
 			at = all[failures%len(all)]
 		}
-		a, err := r.adminAt(ctx, at, q)
+		a, err := gatedAdminAt(ctx, r, at, q)
 		if err == nil {
 			return a, nil
 		}
@@ -200,7 +200,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 
 // AskNode sends an admin request to the node at address, without retries.
 func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
-	return r.adminAt(ctx, address, q)
+	return gatedAdminAt(ctx, r, address, q)
 }
 
 // Addresses returns the addresses of the nodes in the map, and the seeds.

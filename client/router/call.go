@@ -32,6 +32,7 @@ type ClientCall struct {
 	started   started
 	ahead     earlyPrepares
 	undated   uint64        // count of snapshots ever registered in Router.undated at the start
+	pass      Pass          // of the attempt in flight, if the router has a Gate
 	at        queuePosition // send queue position of the attempt in flight; guarded by link.mu
 }
 
@@ -332,6 +333,14 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 // submit passes one attempt to the local node or to a link. If that fails, it returns the retrier's
 // next action.
 func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
+	if c.router.config.Gate != nil {
+		return c.submitGated(ctx, a, observed)
+	}
+	return c.dispatch(ctx, a, observed)
+}
+
+// dispatch is like submit, for an attempt that needs no further authorization.
+func (c *ClientCall) dispatch(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
 	if local := c.router.config.Local; local != nil && local.Info().ID == a.Node && ctx.Err() == nil && c.router.stop.Err() == nil {
 		return sentAttempt{local: c.submitLocal(ctx, local, a)}, session.Action{}
 	}
@@ -374,6 +383,7 @@ func (c *ClientCall) submitted(ctx context.Context, a session.Action, l *link, e
 
 // awaitAnswer waits for the result of an attempt and returns the next action.
 func (c *ClientCall) awaitAnswer(ctx context.Context, f sentAttempt) session.Action {
+	defer c.endPass()
 	if f.local != nil {
 		return c.awaitLocalAnswer(ctx, f)
 	}
@@ -441,6 +451,10 @@ func (c *ClientCall) decode(ctx context.Context, d delivery, ok bool) (session.A
 
 // answered passes a response to the retrier and updates the replica's recorded lag.
 func (c *ClientCall) answered(a *kv.Response) session.Action {
+	a, err := c.review(a, nil)
+	if err != nil {
+		return c.refused(err)
+	}
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
 			c.router.noteAnswer(m.Request(), m.Node(), a.Timestamp)
@@ -451,6 +465,7 @@ func (c *ClientCall) answered(a *kv.Response) session.Action {
 
 // refused passes an error to the retrier and updates the replica's recorded lag.
 func (c *ClientCall) refused(err *kv.Error) session.Action {
+	_, err = c.review(nil, err)
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
 			c.router.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)

@@ -16,8 +16,10 @@ import (
 // may not cover.
 
 // IsUser reports whether nodes check this router's requests against a user's grants, which is the
-// case if it uses TLS and does not run inside a node.
-func (r *Router) IsUser() bool { return r.config.Certs != nil && r.config.Local == nil }
+// case if it has a Gate, or uses TLS and does not run inside a node.
+func (r *Router) IsUser() bool {
+	return r.config.Gate != nil || r.config.Certs != nil && r.config.Local == nil
+}
 
 // emptyScan returns a scan that reads nothing, so every user may send it. It still needs a leader,
 // which obtains a timestamp for it.

@@ -1,0 +1,109 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Delegate is the client through which a node serves its gRPC and HTTP APIs. Other programs have no
+// use for it.
+//
+// The callers of those APIs keep their own state, so that they can move to another node. A Delegate
+// therefore adds stateless forms of the calls for which a Client remembers something: it renews no
+// lease and releases nothing in the background.
+type Delegate struct{ *Client }
+
+// NewDelegate returns a client that sends its requests through r. Closing it closes r.
+func NewDelegate(r *router.Router) Delegate {
+	return Delegate{&Client{keyspace: KeyspaceDefault, shared: &shared{router: r, leases: newLeases()}}}
+}
+
+// Resume makes a new transaction continue one whose reads were made elsewhere, at a timestamp.
+func (Delegate) Resume(tx *Tx, at Timestamp) { tx.view.found(at) }
+
+// NoteKey adds a key to the reads that a resumed transaction validates.
+func (Delegate) NoteKey(tx *Tx, key []byte) error {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.space.reads.note(key, seen{dropped: true})
+	return typed(checkKey(key))
+}
+
+// NoteRange adds a range to the reads that a resumed transaction validates.
+func (Delegate) NoteRange(tx *Tx, r Range) {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.space.reads.noteSpan(r)
+}
+
+// AddIn is like Tx.Add, with the options of Client.Add that make the key expire. With any of them,
+// it reads the key.
+func (Delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts ...WriteOption) error {
+	if len(opts) == 0 {
+		tx.Add(key, delta)
+		return nil
+	}
+	var s writeSettings
+	for _, o := range opts {
+		o(&s)
+	}
+	_, err := tx.addExpiring(ctx, key, s, delta)
+	return err
+}
+
+// CommitOf is like OutcomeOf, but returns the commit timestamp, or 0 if the commit was aborted.
+func (d Delegate) CommitOf(ctx context.Context, token string) (Timestamp, error) {
+	ref, err := parseToken(token)
+	if err != nil {
+		return 0, typed(err)
+	}
+	outcome, at, err := d.ask(ctx, ref)
+	if outcome != Committed {
+		return 0, typed(err)
+	}
+	return at, nil
+}
+
+// Lease returns a handle for WithLease to a lease that another process renews. None of its methods
+// may be called.
+func (d Delegate) Lease(id LeaseID) *Lease {
+	return &Lease{id: id, shared: d.shared, ctx: context.Background(), marking: make(chan struct{}, 1)}
+}
+
+// NewLease creates a lease.
+func (d Delegate) NewLease(ctx context.Context, ttl time.Duration) (LeaseInfo, error) {
+	if ttl <= 0 {
+		return LeaseInfo{}, typed(kv.Errorf(kv.Invalid, "lease TTL must be positive, got %v", ttl))
+	}
+	return d.askLease(ctx, leaseAttemptTimeout(ttl), kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: ttl}})
+}
+
+// RenewLease renews a lease once.
+func (d Delegate) RenewLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
+	return d.askLease(ctx, 0, kv.LeaseRequest{Renew: []LeaseID{id}})
+}
+
+// LookUpLease describes a lease. It fails with ErrLeaseLost if the lease has ended.
+func (d Delegate) LookUpLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
+	return d.askLease(ctx, 0, kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}})
+}
+
+func (d Delegate) askLease(ctx context.Context, attempt time.Duration, q kv.LeaseRequest) (LeaseInfo, error) {
+	a, err := d.revise(ctx, attempt, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &q} })
+	switch {
+	case err != nil:
+		return LeaseInfo{}, typed(err)
+	case len(a.Leases) != 1:
+		return LeaseInfo{}, typed(kv.Errorf(kv.Denied, "the lease belongs to another user"))
+	case a.Leases[0].TTL == 0:
+		return LeaseInfo{}, typed(noLease(a.Leases[0].ID))
+	}
+	l := a.Leases[0]
+	if q.Look == nil {
+		l.Left = l.TTL
+	}
+	return LeaseInfo{ID: l.ID, TTL: l.TTL, Left: l.Left}, nil
+}

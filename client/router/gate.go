@@ -1,0 +1,75 @@
+package router
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Gate authorizes the requests of a router that runs inside a node and works for that node's
+// clients. Other nodes trust such a router, so the gate takes the place of their checks: it sees
+// every attempt, and the retrier handles its errors as it handles theirs.
+type Gate interface {
+	// Admit authorizes one attempt, for the caller that ctx identifies. It must not modify q.
+	Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (Pass, *kv.Error)
+	// AdmitAdmin authorizes a request of Admin or AskNode, before it is sent and again before its
+	// response is returned.
+	AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error
+}
+
+// Pass is the authorization of one attempt.
+type Pass interface {
+	// Request returns the request to send, which may differ from the one that was admitted.
+	Request() *kv.Request
+	// Review returns the result of the attempt as the caller may see it.
+	Review(*kv.Response, *kv.Error) (*kv.Response, *kv.Error)
+	// End is called once, when the attempt is over.
+	End()
+}
+
+// submitGated submits an attempt if the router's gate admits it.
+func (c *ClientCall) submitGated(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
+	pass, err := c.router.config.Gate.Admit(ctx, a.Request, c.Op.Inside().Keyspace())
+	if err != nil {
+		return sentAttempt{}, c.refused(err)
+	}
+	c.pass, a.Request = pass, pass.Request()
+	f, next := c.dispatch(ctx, a, observed)
+	if !f.inFlight() {
+		c.endPass()
+	}
+	return f, next
+}
+
+// review returns the result of the attempt in flight as the caller may see it, and ends its pass.
+func (c *ClientCall) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	if c.pass == nil {
+		return a, err
+	}
+	defer c.endPass()
+	return c.pass.Review(a, err)
+}
+
+func (c *ClientCall) endPass() {
+	if c.pass != nil {
+		c.pass.End()
+		c.pass = nil
+	}
+}
+
+// gatedAdminAt is like adminAt, for a request that the router's gate, if any, must admit.
+func gatedAdminAt(ctx context.Context, r *Router, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
+	g := r.config.Gate
+	if g == nil {
+		return r.adminAt(ctx, address, q)
+	}
+	if err := g.AdmitAdmin(ctx, q); err != nil {
+		return nil, err
+	}
+	a, err := r.adminAt(ctx, address, q)
+	if err == nil {
+		err = g.AdmitAdmin(ctx, q)
+	}
+	return a, err
+}
