@@ -69,6 +69,19 @@ var rules = map[string]rule{
 	"/kvd.console.v1.Console/CoreState": {who: admins},
 }
 
+// userServices lists the services whose methods are all open to every authenticated user. Those of
+// kvd.api.v1 pass each request that they make through Rights.Request.
+var userServices = map[string]bool{
+	"/kvd.api.v1.Keys":                          true,
+	"/kvd.api.v1.Leases":                        true,
+	"/kvd.api.v1.Locks":                         true,
+	"/kvd.api.v1.Groups":                        true,
+	"/kvd.api.v1.Cluster":                       true,
+	"/grpc.health.v1.Health":                    true,
+	"/grpc.reflection.v1.ServerReflection":      true,
+	"/grpc.reflection.v1alpha.ServerReflection": true,
+}
+
 // ruleOf returns the rule for a method name as the caller sent it. gRPC may serve a name that lacks
 // the leading slash.
 func ruleOf(method string) (r rule, ok bool) {
@@ -78,6 +91,9 @@ func ruleOf(method string) (r rule, ok bool) {
 	method = path.Join("/", method)
 	if path.Dir(method) == "/"+peerpb.Peer_ServiceDesc.ServiceName {
 		return rule{who: nodes}, true
+	}
+	if userServices[path.Dir(method)] {
+		return rule{who: users}, true
 	}
 	r, ok = rules[method]
 	return r, ok

@@ -117,7 +117,6 @@ func TestPlainCommit(t *testing.T) {
 		"no operation": {Keyspace: ranges, Writes: []*kvpb.Write{{Key: []byte("b")}}},
 		"no key":       {Keyspace: ranges, Writes: []*kvpb.Write{put("")}},
 		"bad name":     {Keyspace: ranges, Writes: []*kvpb.Write{put("b")}, Name: &kvpb.CommitName{Id: []byte("short")}},
-		"hash range":   {Keyspace: "hashes", Ranges: []*kvpb.KeyRange{{}}, Writes: []*kvpb.Write{put("b")}},
 		"no keyspace":  {Keyspace: "none", Writes: []*kvpb.Write{put("b")}},
 	} {
 		_, err := c.Commit(ctx, q)
@@ -269,7 +268,6 @@ func TestPlainErrors(t *testing.T) {
 	for name, err := range map[string]error{
 		"no key":       second(c.Get(t.Context(), &kvpb.GetRequest{Keyspace: "default"})),
 		"no keys":      second(c.GetMany(t.Context(), &kvpb.GetManyRequest{Keyspace: "default"})),
-		"no keyspace":  second(c.Get(t.Context(), &kvpb.GetRequest{Key: []byte("k")})),
 		"long key":     second(c.Get(t.Context(), &kvpb.GetRequest{Keyspace: "default", Key: make([]byte, kv.KeyBytesMax+1)})),
 		"expect":       second(c.CompareAndSet(t.Context(), &kvpb.CompareAndSetRequest{Keyspace: "default", Key: []byte("k")})),
 		"not absent":   second(c.CompareAndSet(t.Context(), &kvpb.CompareAndSetRequest{Keyspace: "default", Key: []byte("k"), Expect: &kvpb.Expectation{Is: &kvpb.Expectation_Absent{}}})),

@@ -66,7 +66,7 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
 	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	o := h.clientPortOptions(s)
-	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolGRPC}
+	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
 	return h.open("listen", h.net.listener, protocols, o)
 }
 

@@ -44,6 +44,9 @@ func pickField[A, M any](get func(*kv.AdminResponse) *A, message func(*A) *M) fu
 
 // CreateKeyspace implements kvpb.AdminServer.
 func (svc *adminService) CreateKeyspace(ctx context.Context, m *kvpb.CreateKeyspaceRequest) (*kvpb.CreateKeyspaceResponse, error) {
+	if n := m.GetNamedScheme(); n != 0 && m.GetScheme() != 0 && uint32(n) != m.GetScheme() {
+		return nil, wire.Status(kv.Errorf(kv.Invalid, "scheme is %d, but named_scheme is %v: set only one of them", m.GetScheme(), n))
+	}
 	q := &kv.AdminRequest{CreateKeyspace: wire.CreateKeyspaceOf(m)}
 	return callAdmin(ctx, svc, q, pickEmpty[kvpb.CreateKeyspaceResponse])
 }

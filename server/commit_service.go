@@ -69,7 +69,8 @@ func (svc *kvService) commitOne(ctx context.Context, keyspace string, name *kvpb
 // Commit commits a transaction.
 func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.CommitResponse, error) {
 	c := &kv.Commit{Start: kv.Timestamp(m.GetReadTimestamp())}
-	ks, err := svc.body(ctx, m, &c.Reads, &c.Spans, &c.Writes)
+	var spans totals
+	ks, err := svc.body(ctx, m, &spans, &c.Reads, &c.Spans, &c.Writes)
 	if err == nil {
 		err = ageOf(m.GetAge(), &c.Age)
 	}
@@ -79,7 +80,7 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 			break
 		}
 		p := kv.Part{Partition: kv.PartitionID(pm.GetPartition()), Generation: kv.Generation(pm.GetGeneration())}
-		ks, err = svc.body(ctx, pm, &p.Reads, &p.Spans, &p.Writes)
+		ks, err = svc.body(ctx, pm, &spans, &p.Reads, &p.Spans, &p.Writes)
 		c.Parts, spaces = append(c.Parts, p), append(spaces, ks)
 	}
 	if err != nil {
@@ -107,7 +108,7 @@ type bodyMessage interface {
 	GetWrites() []*kvpb.Write
 }
 
-func (svc *kvService) body(ctx context.Context, m bodyMessage, reads *[]kv.ReadMark, spans *[]kv.Span, writes *[]kv.Write) (kv.Keyspace, *kv.Error) {
+func (svc *kvService) body(ctx context.Context, m bodyMessage, total *totals, reads *[]kv.ReadMark, spans *[]kv.Span, writes *[]kv.Write) (kv.Keyspace, *kv.Error) {
 	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetReads()...)
 	if err != nil {
 		return ks, err
@@ -115,7 +116,7 @@ func (svc *kvService) body(ctx context.Context, m bodyMessage, reads *[]kv.ReadM
 	for _, k := range m.GetReads() {
 		*reads = append(*reads, kv.ReadMark{Key: ks.FullKey(k)})
 	}
-	if *spans, err = spansOf(ks, m.GetRanges()); err == nil {
+	if err = addSpans(spans, total, ks, m.GetRanges()); err == nil {
 		*writes, err = svc.writes(ks, m.GetWrites())
 	}
 	return ks, err
@@ -130,19 +131,19 @@ func ageOf(b []byte, age *kv.Age) *kv.Error {
 	return nil
 }
 
-func spansOf(ks kv.Keyspace, ranges []*kvpb.KeyRange) ([]kv.Span, *kv.Error) {
-	if len(ranges) > 0 && ks.Scheme == kv.SchemeHash {
-		return nil, kv.Errorf(kv.Invalid, "a range of a hash keyspace spans all its partitions: read the keys individually")
-	}
-	var spans []kv.Span
+// addSpans appends the spans of ranges to spans. In a hash keyspace, each range has a span in every
+// bucket, so total stops a small request from expanding beyond the limits of a commit.
+func addSpans(spans *[]kv.Span, total *totals, ks kv.Keyspace, ranges []*kvpb.KeyRange) *kv.Error {
 	for _, r := range ranges {
-		s := kv.Span{Start: kv.MakeKey(ks.ID, r.GetStart()), End: kv.MakeKey(ks.ID, r.GetEnd())}
-		if len(r.GetEnd()) == 0 {
-			s.End = ks.Span().End
+		q := router.ScanQuery{Keyspace: ks, Start: r.GetStart(), End: r.GetEnd()}
+		all := q.Spans()
+		total.keys, total.bytes = total.keys+len(all), total.bytes+len(all)*(len(q.Start)+len(q.End))
+		if err := total.check(); err != nil {
+			return err
 		}
-		spans = append(spans, s)
+		*spans = append(*spans, all...)
 	}
-	return spans, nil
+	return nil
 }
 
 func (svc *kvService) writes(ks kv.Keyspace, ms []*kvpb.Write) ([]kv.Write, *kv.Error) {

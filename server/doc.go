@@ -9,6 +9,9 @@
 //	KV.Get ... ─► router.Router ─┬─► this node's Backend
 //	(plain calls, any language)  └─► another node's pipe
 //
+//	kvd.api.v1,
+//	HTTP       ─► packages api and httpapi, which have a router of their own (api.go)
+//
 //	Admin.*    ─► Backend.Admin ─ NotLeader ─► the leader's Admin, once
 //
 // A stream is a sequence of request and reply batches, carried by a pipe connection or a KV.Stream

@@ -46,8 +46,9 @@ func (d *drain) enter() bool {
 }
 
 // Drain makes every stream reject new requests, fail its long polls, and close once its other
-// requests have been served. It returns when all pipe connections are closed or ctx is done. gRPC
-// calls other than Stream are not affected. The caller must call Close afterward.
+// requests have been served. It also ends the watches and waits of package api. It returns when all
+// pipe and HTTP connections are closed or ctx is done. The other calls of KV and Admin are not
+// affected. The caller must call Close afterward.
 func (s *Server) Drain(ctx context.Context) {
 	d := &s.drain
 	d.mu.Lock()
@@ -55,6 +56,8 @@ func (s *Server) Drain(ctx context.Context) {
 		close(d.begun)
 	}
 	d.mu.Unlock()
+	s.api.Drain()
+	s.http.Drain(ctx)
 	closed := make(chan struct{})
 	go func() { // exits at the latest when Close closes the pipes
 		defer close(closed)

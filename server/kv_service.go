@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
@@ -79,6 +80,9 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 		return nil, wire.Status(err)
 	}
 	answer := &kvpb.GetResponse{Timestamp: uint64(a.Timestamp)}
+	if m.GetStamped() || m.GetTimestamp() != 0 || m.GetNotBefore() != 0 {
+		answer.ReadTimestamp = answer.Timestamp
+	}
 	if len(a.Rows) > 0 {
 		answer.Found, answer.Pair = true, pairMessage(ks, &a.Rows[0])
 	}
@@ -106,7 +110,7 @@ func (svc *kvService) keyspace(ctx context.Context, name string, keys ...[]byte)
 			return kv.Keyspace{}, err
 		}
 	}
-	return svc.server.router.OrdinaryKeyspace(ctx, name)
+	return svc.server.router.OrdinaryKeyspace(ctx, cmp.Or(name, client.KeyspaceDefault))
 }
 
 func checkUserKey(k []byte) *kv.Error {

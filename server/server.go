@@ -9,7 +9,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
-	"google.golang.org/grpc/reflection"
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/certs"
@@ -17,6 +16,8 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/api"
+	"github.com/kvd-db/kvd/internal/httpapi"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -39,7 +40,10 @@ type Options struct {
 	TLS   *tls.Config   // for connections to other nodes; nil means unencrypted
 	Certs *certs.Dialer // takes precedence over TLS
 	Log   hclog.Logger  // nil disables logging
-	Dev   bool          // enables gRPC reflection, for tools that discover services
+	Dev   bool          // has no effect, because gRPC reflection is always on
+	// Hosts, if set, lists further names by which HTTP clients may address the node without TLS. It
+	// is a pointer so that Options stays comparable.
+	Hosts *[]string
 }
 
 // Server serves the clients of one node.
@@ -55,6 +59,8 @@ type Server struct {
 
 	policies *policyFollower
 	tracker  *tracker
+	api      *api.Service
+	http     *httpapi.Server
 }
 
 // GRPCOptions returns the options with which the gRPC server passed to Register must be created.
@@ -69,8 +75,8 @@ func GRPCOptions() []grpc.ServerOption {
 	}
 }
 
-// Register serves the KV and Admin services for a backend on a gRPC server. Call Close on the
-// result to release its resources.
+// Register serves all client services for a backend on a gRPC server. Call Close on the result
+// to release its resources.
 func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
@@ -84,9 +90,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	kvpb.RegisterAdminServer(s.port.Registrar(g), &adminService{server: s})
 	s.policies = s.followPolicy()
 	s.tracker = s.trackCluster()
-	if r, ok := g.(reflection.GRPCServer); ok && o.Dev {
-		reflection.Register(r)
-	}
+	s.serveAPI(g, o)
 	return s
 }
 
@@ -96,7 +100,10 @@ func (s *Server) Router() *router.Router { return s.router }
 
 // Protocols returns the protocols other than gRPC that the server serves on the same port.
 func (s *Server) Protocols() mux.Protocols {
-	return mux.Protocols{wire.PipeMagic: {Serve: s.servePipe, ConnsMax: PipesMax, Clients: true, Refuse: refusePipe}}
+	return mux.Protocols{
+		wire.PipeMagic: {Serve: s.servePipe, ConnsMax: PipesMax, Clients: true, Refuse: refusePipe},
+		mux.HTTP:       s.http.Protocol(),
+	}
 }
 
 // refusePipe tells a client why its pipe connection is rejected.
@@ -139,6 +146,8 @@ func (s *Server) servePipe(conn net.Conn) {
 func (s *Server) Close() error {
 	s.closing.Do(func() {
 		close(s.stop)
+		s.http.Close()
+		s.api.Close()
 		s.policies.close()
 		s.tracker.stop()
 		_ = s.router.Close() // never fails

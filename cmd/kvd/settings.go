@@ -24,6 +24,7 @@ type config struct {
 	logFormat    string
 	logLevel     string
 	dev          bool
+	httpHosts    []string
 	gcPercent    int
 	memoryLimit  int64
 	listeners    listeners
@@ -63,9 +64,13 @@ var settings = []setting{
 	{key: "leaders", def: "gather", example: "MODE", help: "leader placement: gather moves the leaders of partitions with writes to the node that gets timestamps fastest, while it has spare CPU; spread gives each node equally many. The value on the core's leader applies", apply: applyLeaders},
 	{key: "certs", example: "DIR", help: "directory with the node's certificates, as created by kvd cert node; enables TLS and user authorization", apply: applyCerts},
 	flag("insecure", "accept unencrypted connections, which have full access, on non-loopback addresses, or alongside TLS while a cluster migrates to certificates", func(c *config) *bool { return &c.host.Network.Insecure }),
+	list("http-hosts", "NAME,...", "further host names by which HTTP clients may address this node without TLS, such as that of a load balancer; other names are refused, to keep web pages out", func(c *config, name string) error {
+		c.httpHosts = append(c.httpHosts, name)
+		return nil
+	}),
 	text("log-format", "text", "FORMAT", "format of log messages: text or json", func(c *config) *string { return &c.logFormat }),
 	text("log-level", "info", "LEVEL", "minimum level of log messages: trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
-	flag("dev", "enable gRPC reflection, for tools that explore the API", func(c *config) *bool { return &c.dev }),
+	flag("dev", "has no effect, because gRPC reflection is always on", func(c *config) *bool { return &c.dev }),
 	number("requests-max", host.RequestsMaxDefault, "maximum number of in-flight requests on this node", func(c *config, n int64) { c.host.Limits.RequestsMax = int(n) }),
 	size("request-bytes-max", host.RequestBytesMaxDefault, "maximum total size of in-flight writes on this node", func(c *config, n int64) { c.host.Limits.RequestBytesMax = n }),
 	sizeOrOff("partition-size", core.PartitionBytesDefault, "size above which a partition is split automatically, at least 64KiB; \"off\" allows only manual splits. The value on the core's leader applies", func(c *config, n int64) { c.host.Timing.Core.PartitionBytes = n }),

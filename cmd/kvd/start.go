@@ -109,7 +109,7 @@ func start(cfg *config, out *logWriter) error {
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
 	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev})
+		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev, Hosts: &cfg.httpHosts})
 		n.console.Register(r)
 		return n.clients.Protocols()
 	}

@@ -84,11 +84,15 @@ func (r release) write(platforms []string) error {
 	return os.WriteFile(filepath.Join(r.out, "SHA256SUMS"), sums, 0o644)
 }
 
-// documentation returns README.md and every file that is reachable from it through relative links,
-// so that all links work in the unpacked archive. A link to a directory stands for its README.md.
+// apiFiles describe the APIs from which clients in other languages are generated.
+var apiFiles = []string{"proto/apipb/api.proto", "proto/apipb/openapi.json", "proto/kvpb/kvpb.proto"}
+
+// documentation returns apiFiles, README.md and every file that is reachable from it through
+// relative links, so that all links work in the unpacked archive. A link to a directory stands for
+// its README.md.
 func documentation() ([]file, error) {
 	var files []file
-	for queue := []string{"README.md"}; len(queue) > 0; queue = queue[1:] {
+	for queue := append([]string{"README.md"}, apiFiles...); len(queue) > 0; queue = queue[1:] {
 		name := queue[0]
 		if info, err := os.Stat(name); err == nil && info.IsDir() {
 			name = path.Join(name, "README.md")

@@ -5,7 +5,8 @@
 // source: proto/kvpb/kvpb.proto
 
 // The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
-// to the responsible leader.
+// to the responsible leader. New programs should use proto/apipb/api.proto for keys, which adds
+// watches, TTLs, leases, locks and groups. In service KV, an empty keyspace name means "default".
 //
 // A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
 // byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the
@@ -36,6 +37,181 @@ const (
 	// Verify that runtime/protoimpl is sufficiently up-to-date.
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
+
+// The kinds of error. Those below 100 have the same numbers as Error.kind.
+type ErrorKind int32
+
+const (
+	ErrorKind_ERROR_KIND_UNSPECIFIED        ErrorKind = 0
+	ErrorKind_ERROR_KIND_INTERNAL           ErrorKind = 1
+	ErrorKind_ERROR_KIND_INVALID            ErrorKind = 2
+	ErrorKind_ERROR_KIND_NOT_FOUND          ErrorKind = 3
+	ErrorKind_ERROR_KIND_EXISTS             ErrorKind = 4
+	ErrorKind_ERROR_KIND_LIMIT              ErrorKind = 5
+	ErrorKind_ERROR_KIND_NOT_LEADER         ErrorKind = 6
+	ErrorKind_ERROR_KIND_WRONG_PARTITION    ErrorKind = 7
+	ErrorKind_ERROR_KIND_STALE_TERM         ErrorKind = 8
+	ErrorKind_ERROR_KIND_CONFLICT           ErrorKind = 9
+	ErrorKind_ERROR_KIND_EXPECTATION_FAILED ErrorKind = 10
+	ErrorKind_ERROR_KIND_EXPIRED            ErrorKind = 11
+	ErrorKind_ERROR_KIND_ABORTED            ErrorKind = 12
+	ErrorKind_ERROR_KIND_UNAVAILABLE        ErrorKind = 13
+	ErrorKind_ERROR_KIND_AMBIGUOUS          ErrorKind = 14
+	ErrorKind_ERROR_KIND_TOO_OLD            ErrorKind = 15
+	ErrorKind_ERROR_KIND_FUTURE             ErrorKind = 16
+	ErrorKind_ERROR_KIND_CORRUPTION         ErrorKind = 17
+	ErrorKind_ERROR_KIND_TIMEOUT            ErrorKind = 18
+	ErrorKind_ERROR_KIND_CANCELED           ErrorKind = 19
+	ErrorKind_ERROR_KIND_DENIED             ErrorKind = 20
+	ErrorKind_ERROR_KIND_DISK_FULL          ErrorKind = 21
+	ErrorKind_ERROR_KIND_CLOSED             ErrorKind = 22
+	ErrorKind_ERROR_KIND_TOO_NEW            ErrorKind = 23
+	ErrorKind_ERROR_KIND_NO_LEASE           ErrorKind = 24
+	ErrorKind_ERROR_KIND_KEY_NOT_FOUND      ErrorKind = 100 // the key does not exist; Error.kind is "not found"
+	ErrorKind_ERROR_KIND_FENCED             ErrorKind = 101 // a later owner has passed the fence; Error.kind is "expectation failed"
+)
+
+// Enum value maps for ErrorKind.
+var (
+	ErrorKind_name = map[int32]string{
+		0:   "ERROR_KIND_UNSPECIFIED",
+		1:   "ERROR_KIND_INTERNAL",
+		2:   "ERROR_KIND_INVALID",
+		3:   "ERROR_KIND_NOT_FOUND",
+		4:   "ERROR_KIND_EXISTS",
+		5:   "ERROR_KIND_LIMIT",
+		6:   "ERROR_KIND_NOT_LEADER",
+		7:   "ERROR_KIND_WRONG_PARTITION",
+		8:   "ERROR_KIND_STALE_TERM",
+		9:   "ERROR_KIND_CONFLICT",
+		10:  "ERROR_KIND_EXPECTATION_FAILED",
+		11:  "ERROR_KIND_EXPIRED",
+		12:  "ERROR_KIND_ABORTED",
+		13:  "ERROR_KIND_UNAVAILABLE",
+		14:  "ERROR_KIND_AMBIGUOUS",
+		15:  "ERROR_KIND_TOO_OLD",
+		16:  "ERROR_KIND_FUTURE",
+		17:  "ERROR_KIND_CORRUPTION",
+		18:  "ERROR_KIND_TIMEOUT",
+		19:  "ERROR_KIND_CANCELED",
+		20:  "ERROR_KIND_DENIED",
+		21:  "ERROR_KIND_DISK_FULL",
+		22:  "ERROR_KIND_CLOSED",
+		23:  "ERROR_KIND_TOO_NEW",
+		24:  "ERROR_KIND_NO_LEASE",
+		100: "ERROR_KIND_KEY_NOT_FOUND",
+		101: "ERROR_KIND_FENCED",
+	}
+	ErrorKind_value = map[string]int32{
+		"ERROR_KIND_UNSPECIFIED":        0,
+		"ERROR_KIND_INTERNAL":           1,
+		"ERROR_KIND_INVALID":            2,
+		"ERROR_KIND_NOT_FOUND":          3,
+		"ERROR_KIND_EXISTS":             4,
+		"ERROR_KIND_LIMIT":              5,
+		"ERROR_KIND_NOT_LEADER":         6,
+		"ERROR_KIND_WRONG_PARTITION":    7,
+		"ERROR_KIND_STALE_TERM":         8,
+		"ERROR_KIND_CONFLICT":           9,
+		"ERROR_KIND_EXPECTATION_FAILED": 10,
+		"ERROR_KIND_EXPIRED":            11,
+		"ERROR_KIND_ABORTED":            12,
+		"ERROR_KIND_UNAVAILABLE":        13,
+		"ERROR_KIND_AMBIGUOUS":          14,
+		"ERROR_KIND_TOO_OLD":            15,
+		"ERROR_KIND_FUTURE":             16,
+		"ERROR_KIND_CORRUPTION":         17,
+		"ERROR_KIND_TIMEOUT":            18,
+		"ERROR_KIND_CANCELED":           19,
+		"ERROR_KIND_DENIED":             20,
+		"ERROR_KIND_DISK_FULL":          21,
+		"ERROR_KIND_CLOSED":             22,
+		"ERROR_KIND_TOO_NEW":            23,
+		"ERROR_KIND_NO_LEASE":           24,
+		"ERROR_KIND_KEY_NOT_FOUND":      100,
+		"ERROR_KIND_FENCED":             101,
+	}
+)
+
+func (x ErrorKind) Enum() *ErrorKind {
+	p := new(ErrorKind)
+	*p = x
+	return p
+}
+
+func (x ErrorKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_kvpb_kvpb_proto_enumTypes[0].Descriptor()
+}
+
+func (ErrorKind) Type() protoreflect.EnumType {
+	return &file_proto_kvpb_kvpb_proto_enumTypes[0]
+}
+
+func (x ErrorKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ErrorKind.Descriptor instead.
+func (ErrorKind) EnumDescriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{0}
+}
+
+// How a keyspace is divided into partitions. The numbers are those of the fields named scheme.
+type Scheme int32
+
+const (
+	Scheme_SCHEME_UNSPECIFIED Scheme = 0
+	Scheme_SCHEME_RANGE       Scheme = 1
+	Scheme_SCHEME_HASH        Scheme = 2
+	Scheme_SCHEME_REVISIONED  Scheme = 3 // for etcd clients
+)
+
+// Enum value maps for Scheme.
+var (
+	Scheme_name = map[int32]string{
+		0: "SCHEME_UNSPECIFIED",
+		1: "SCHEME_RANGE",
+		2: "SCHEME_HASH",
+		3: "SCHEME_REVISIONED",
+	}
+	Scheme_value = map[string]int32{
+		"SCHEME_UNSPECIFIED": 0,
+		"SCHEME_RANGE":       1,
+		"SCHEME_HASH":        2,
+		"SCHEME_REVISIONED":  3,
+	}
+)
+
+func (x Scheme) Enum() *Scheme {
+	p := new(Scheme)
+	*p = x
+	return p
+}
+
+func (x Scheme) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Scheme) Descriptor() protoreflect.EnumDescriptor {
+	return file_proto_kvpb_kvpb_proto_enumTypes[1].Descriptor()
+}
+
+func (Scheme) Type() protoreflect.EnumType {
+	return &file_proto_kvpb_kvpb_proto_enumTypes[1]
+}
+
+func (x Scheme) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Scheme.Descriptor instead.
+func (Scheme) EnumDescriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{1}
+}
 
 type OutcomeResponse_Outcome int32
 
@@ -70,11 +246,11 @@ func (x OutcomeResponse_Outcome) String() string {
 }
 
 func (OutcomeResponse_Outcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_proto_kvpb_kvpb_proto_enumTypes[0].Descriptor()
+	return file_proto_kvpb_kvpb_proto_enumTypes[2].Descriptor()
 }
 
 func (OutcomeResponse_Outcome) Type() protoreflect.EnumType {
-	return &file_proto_kvpb_kvpb_proto_enumTypes[0]
+	return &file_proto_kvpb_kvpb_proto_enumTypes[2]
 }
 
 func (x OutcomeResponse_Outcome) Number() protoreflect.EnumNumber {
@@ -331,8 +507,12 @@ type GetResponse struct {
 	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
 	Pair  *Pair                  `protobuf:"bytes,2,opt,name=pair,proto3" json:"pair,omitempty"` // set if found
 	// The timestamp at which the key was read. For a read of the newest value, it is the version of
-	// that value, or 0 if there is none.
-	Timestamp     uint64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// that value, or 0 if there is none. Do not pass it to another read, which would then read the
+	// past; pass read_timestamp.
+	Timestamp uint64 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// The timestamp for further reads of the same state, and for CommitRequest.read_timestamp. It is
+	// 0 unless the request has stamped, timestamp or not_before.
+	ReadTimestamp uint64 `protobuf:"varint,4,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -384,6 +564,13 @@ func (x *GetResponse) GetPair() *Pair {
 func (x *GetResponse) GetTimestamp() uint64 {
 	if x != nil {
 		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *GetResponse) GetReadTimestamp() uint64 {
+	if x != nil {
+		return x.ReadTimestamp
 	}
 	return 0
 }
@@ -1397,7 +1584,7 @@ type CommitRequest struct {
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // the timestamp of the reads and ranges; 0 if there are none
 	Reads         [][]byte               `protobuf:"bytes,3,rep,name=reads,proto3" json:"reads,omitempty"`                                       // the keys that were read
-	Ranges        []*KeyRange            `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`                                     // the ranges that were read; not allowed in a hash keyspace
+	Ranges        []*KeyRange            `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`                                     // the ranges that were read
 	Writes        []*Write               `protobuf:"bytes,5,rep,name=writes,proto3" json:"writes,omitempty"`                                     // each key at most once
 	Name          *CommitName            `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
 	// At most one part for each partition. If there are parts, writes must not be empty.
@@ -1750,7 +1937,12 @@ type Error struct {
 	Timing []byte `protobuf:"bytes,13,opt,name=timing,proto3" json:"timing,omitempty"`  // in the layout of FORMAT.md, if the request asked for timing
 	Oldest uint64 `protobuf:"varint,14,opt,name=oldest,proto3" json:"oldest,omitempty"` // for too old, the oldest readable timestamp
 	// For not leader: the timestamp up to which this replica can serve follower reads, or 0.
-	Closed        uint64 `protobuf:"varint,15,opt,name=closed,proto3" json:"closed,omitempty"`
+	Closed uint64 `protobuf:"varint,15,opt,name=closed,proto3" json:"closed,omitempty"`
+	// The kind by name. Unlike kind, it tells the errors from 100 on apart from the others. It is set
+	// in gRPC statuses, except by older releases.
+	NamedKind ErrorKind `protobuf:"varint,16,opt,name=named_kind,json=namedKind,proto3,enum=kvd.v1.ErrorKind" json:"named_kind,omitempty"`
+	// For ambiguous in kvd.api.v1, if the write had no idempotency key: the token for Keys.Outcome.
+	CommitToken   string `protobuf:"bytes,17,opt,name=commit_token,json=commitToken,proto3" json:"commit_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1888,6 +2080,20 @@ func (x *Error) GetClosed() uint64 {
 		return x.Closed
 	}
 	return 0
+}
+
+func (x *Error) GetNamedKind() ErrorKind {
+	if x != nil {
+		return x.NamedKind
+	}
+	return ErrorKind_ERROR_KIND_UNSPECIFIED
+}
+
+func (x *Error) GetCommitToken() string {
+	if x != nil {
+		return x.CommitToken
+	}
+	return ""
 }
 
 // The copy of a partition on one node.
@@ -2052,7 +2258,8 @@ type CreateKeyspaceRequest struct {
 	SplitAt    [][]byte               `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"` // for a range keyspace, the partition boundaries: user keys, ascending
 	// The minimum time for which overwritten versions stay readable, at least 10 minutes. 0 means the
 	// nodes' configured default.
-	RetentionNanos int64 `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
+	RetentionNanos int64  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
+	NamedScheme    Scheme `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // an alternative to scheme; if both are set, they must agree
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2120,6 +2327,13 @@ func (x *CreateKeyspaceRequest) GetRetentionNanos() int64 {
 		return x.RetentionNanos
 	}
 	return 0
+}
+
+func (x *CreateKeyspaceRequest) GetNamedScheme() Scheme {
+	if x != nil {
+		return x.NamedScheme
+	}
+	return Scheme_SCHEME_UNSPECIFIED
 }
 
 type CreateKeyspaceResponse struct {
@@ -2802,6 +3016,7 @@ type Keyspace struct {
 	Scheme         uint32                 `protobuf:"varint,3,opt,name=scheme,proto3" json:"scheme,omitempty"`
 	Partitions     uint32                 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	RetentionNanos int64                  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
+	NamedScheme    Scheme                 `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // the same as scheme; older releases do not set it
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -2869,6 +3084,13 @@ func (x *Keyspace) GetRetentionNanos() int64 {
 		return x.RetentionNanos
 	}
 	return 0
+}
+
+func (x *Keyspace) GetNamedScheme() Scheme {
+	if x != nil {
+		return x.NamedScheme
+	}
+	return Scheme_SCHEME_UNSPECIFIED
 }
 
 // A partition with its last known leader and size.
@@ -6474,11 +6696,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\astamped\x18\x04 \x01(\bR\astamped\x12\x1a\n" +
 	"\bfollower\x18\x05 \x01(\bR\bfollower\x12\x1d\n" +
 	"\n" +
-	"not_before\x18\x06 \x01(\x04R\tnotBefore\"c\n" +
+	"not_before\x18\x06 \x01(\x04R\tnotBefore\"\x8a\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12 \n" +
 	"\x04pair\x18\x02 \x01(\v2\f.kvd.v1.PairR\x04pair\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"\x99\x01\n" +
+	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12%\n" +
+	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\"\x99\x01\n" +
 	"\x0eGetManyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x1c\n" +
@@ -6586,7 +6809,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\aOutcome\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\r\n" +
 	"\tCOMMITTED\x10\x01\x12\v\n" +
-	"\aABORTED\x10\x02\"\x8c\x03\n" +
+	"\aABORTED\x10\x02\"\xe1\x03\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
@@ -6604,7 +6827,10 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x02id\x18\f \x01(\fR\x02id\x12\x16\n" +
 	"\x06timing\x18\r \x01(\fR\x06timing\x12\x16\n" +
 	"\x06oldest\x18\x0e \x01(\x04R\x06oldest\x12\x16\n" +
-	"\x06closed\x18\x0f \x01(\x04R\x06closed\"A\n" +
+	"\x06closed\x18\x0f \x01(\x04R\x06closed\x120\n" +
+	"\n" +
+	"named_kind\x18\x10 \x01(\x0e2\x11.kvd.v1.ErrorKindR\tnamedKind\x12!\n" +
+	"\fcommit_token\x18\x11 \x01(\tR\vcommitToken\"A\n" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
@@ -6619,7 +6845,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12+\n" +
 	"\breplicas\x18\x06 \x03(\v2\x0f.kvd.v1.ReplicaR\breplicas\x12!\n" +
-	"\fnext_replica\x18\a \x01(\x04R\vnextReplica\"\xa7\x01\n" +
+	"\fnext_replica\x18\a \x01(\x04R\vnextReplica\"\xda\x01\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06scheme\x18\x02 \x01(\rR\x06scheme\x12\x1e\n" +
@@ -6627,7 +6853,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"partitions\x18\x03 \x01(\rR\n" +
 	"partitions\x12\x19\n" +
 	"\bsplit_at\x18\x04 \x03(\fR\asplitAt\x12'\n" +
-	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\"\x18\n" +
+	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
+	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\"\x18\n" +
 	"\x16CreateKeyspaceResponse\"h\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -6674,7 +6901,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
 	"\tTimeRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\x8f\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xc2\x01\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -6682,7 +6909,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x12'\n" +
-	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\"\xfc\x01\n" +
+	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
+	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\"\xfc\x01\n" +
 	"\rPartitionInfo\x120\n" +
 	"\tpartition\x18\x01 \x01(\v2\x12.kvd.v1.DescriptorR\tpartition\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
@@ -6969,7 +7197,41 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
 	"\tbytes_max\x18\x02 \x01(\x03R\bbytesMax\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x1c\n" +
-	"\tpartition\x18\x04 \x01(\x04R\tpartition2\xec\x04\n" +
+	"\tpartition\x18\x04 \x01(\x04R\tpartition*\xc0\x05\n" +
+	"\tErrorKind\x12\x1a\n" +
+	"\x16ERROR_KIND_UNSPECIFIED\x10\x00\x12\x17\n" +
+	"\x13ERROR_KIND_INTERNAL\x10\x01\x12\x16\n" +
+	"\x12ERROR_KIND_INVALID\x10\x02\x12\x18\n" +
+	"\x14ERROR_KIND_NOT_FOUND\x10\x03\x12\x15\n" +
+	"\x11ERROR_KIND_EXISTS\x10\x04\x12\x14\n" +
+	"\x10ERROR_KIND_LIMIT\x10\x05\x12\x19\n" +
+	"\x15ERROR_KIND_NOT_LEADER\x10\x06\x12\x1e\n" +
+	"\x1aERROR_KIND_WRONG_PARTITION\x10\a\x12\x19\n" +
+	"\x15ERROR_KIND_STALE_TERM\x10\b\x12\x17\n" +
+	"\x13ERROR_KIND_CONFLICT\x10\t\x12!\n" +
+	"\x1dERROR_KIND_EXPECTATION_FAILED\x10\n" +
+	"\x12\x16\n" +
+	"\x12ERROR_KIND_EXPIRED\x10\v\x12\x16\n" +
+	"\x12ERROR_KIND_ABORTED\x10\f\x12\x1a\n" +
+	"\x16ERROR_KIND_UNAVAILABLE\x10\r\x12\x18\n" +
+	"\x14ERROR_KIND_AMBIGUOUS\x10\x0e\x12\x16\n" +
+	"\x12ERROR_KIND_TOO_OLD\x10\x0f\x12\x15\n" +
+	"\x11ERROR_KIND_FUTURE\x10\x10\x12\x19\n" +
+	"\x15ERROR_KIND_CORRUPTION\x10\x11\x12\x16\n" +
+	"\x12ERROR_KIND_TIMEOUT\x10\x12\x12\x17\n" +
+	"\x13ERROR_KIND_CANCELED\x10\x13\x12\x15\n" +
+	"\x11ERROR_KIND_DENIED\x10\x14\x12\x18\n" +
+	"\x14ERROR_KIND_DISK_FULL\x10\x15\x12\x15\n" +
+	"\x11ERROR_KIND_CLOSED\x10\x16\x12\x16\n" +
+	"\x12ERROR_KIND_TOO_NEW\x10\x17\x12\x17\n" +
+	"\x13ERROR_KIND_NO_LEASE\x10\x18\x12\x1c\n" +
+	"\x18ERROR_KIND_KEY_NOT_FOUND\x10d\x12\x15\n" +
+	"\x11ERROR_KIND_FENCED\x10e*Z\n" +
+	"\x06Scheme\x12\x16\n" +
+	"\x12SCHEME_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fSCHEME_RANGE\x10\x01\x12\x0f\n" +
+	"\vSCHEME_HASH\x10\x02\x12\x15\n" +
+	"\x11SCHEME_REVISIONED\x10\x032\xec\x04\n" +
 	"\x02KV\x12.\n" +
 	"\x03Get\x12\x12.kvd.v1.GetRequest\x1a\x13.kvd.v1.GetResponse\x12:\n" +
 	"\aGetMany\x12\x16.kvd.v1.GetManyRequest\x1a\x17.kvd.v1.GetManyResponse\x12/\n" +
@@ -7023,230 +7285,235 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 	return file_proto_kvpb_kvpb_proto_rawDescData
 }
 
-var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
+var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
-	(OutcomeResponse_Outcome)(0),     // 0: kvd.v1.OutcomeResponse.Outcome
-	(*OpBatch)(nil),                  // 1: kvd.v1.OpBatch
-	(*ReplyBatch)(nil),               // 2: kvd.v1.ReplyBatch
-	(*Pair)(nil),                     // 3: kvd.v1.Pair
-	(*GetRequest)(nil),               // 4: kvd.v1.GetRequest
-	(*GetResponse)(nil),              // 5: kvd.v1.GetResponse
-	(*GetManyRequest)(nil),           // 6: kvd.v1.GetManyRequest
-	(*GetManyResponse)(nil),          // 7: kvd.v1.GetManyResponse
-	(*ScanRequest)(nil),              // 8: kvd.v1.ScanRequest
-	(*ScanPage)(nil),                 // 9: kvd.v1.ScanPage
-	(*CommitName)(nil),               // 10: kvd.v1.CommitName
-	(*PutRequest)(nil),               // 11: kvd.v1.PutRequest
-	(*DeleteRequest)(nil),            // 12: kvd.v1.DeleteRequest
-	(*CompareAndSetRequest)(nil),     // 13: kvd.v1.CompareAndSetRequest
-	(*AddRequest)(nil),               // 14: kvd.v1.AddRequest
-	(*Expectation)(nil),              // 15: kvd.v1.Expectation
-	(*Write)(nil),                    // 16: kvd.v1.Write
-	(*KeyRange)(nil),                 // 17: kvd.v1.KeyRange
-	(*CommitPart)(nil),               // 18: kvd.v1.CommitPart
-	(*CommitRequest)(nil),            // 19: kvd.v1.CommitRequest
-	(*CommitResponse)(nil),           // 20: kvd.v1.CommitResponse
-	(*NameCommitRequest)(nil),        // 21: kvd.v1.NameCommitRequest
-	(*OutcomeRequest)(nil),           // 22: kvd.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),          // 23: kvd.v1.OutcomeResponse
-	(*Error)(nil),                    // 24: kvd.v1.Error
-	(*Replica)(nil),                  // 25: kvd.v1.Replica
-	(*Descriptor)(nil),               // 26: kvd.v1.Descriptor
-	(*CreateKeyspaceRequest)(nil),    // 27: kvd.v1.CreateKeyspaceRequest
-	(*CreateKeyspaceResponse)(nil),   // 28: kvd.v1.CreateKeyspaceResponse
-	(*DropKeyspaceRequest)(nil),      // 29: kvd.v1.DropKeyspaceRequest
-	(*DropKeyspaceResponse)(nil),     // 30: kvd.v1.DropKeyspaceResponse
-	(*SetKeyspaceRequest)(nil),       // 31: kvd.v1.SetKeyspaceRequest
-	(*SetKeyspaceResponse)(nil),      // 32: kvd.v1.SetKeyspaceResponse
-	(*HoldRequest)(nil),              // 33: kvd.v1.HoldRequest
-	(*HoldResponse)(nil),             // 34: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),          // 35: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),         // 36: kvd.v1.TopologyResponse
-	(*ClusterTime)(nil),              // 37: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 38: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 39: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 40: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 41: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 42: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 43: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 44: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 45: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 46: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 47: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 48: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 49: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 50: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 51: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 52: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 53: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 54: kvd.v1.Losses
-	(*NodeReport)(nil),               // 55: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 56: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 57: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 58: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),              // 59: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 60: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 61: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 62: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 63: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 64: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 65: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 66: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 67: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 68: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 69: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 70: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 71: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 72: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 73: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 74: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 75: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 76: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),         // 77: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 78: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 79: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 80: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 81: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 82: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 83: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 84: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 85: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 86: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 87: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 88: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 89: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 90: kvd.v1.User
-	(*Grant)(nil),                    // 91: kvd.v1.Grant
-	(*Quota)(nil),                    // 92: kvd.v1.Quota
+	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
+	(Scheme)(0),                      // 1: kvd.v1.Scheme
+	(OutcomeResponse_Outcome)(0),     // 2: kvd.v1.OutcomeResponse.Outcome
+	(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
+	(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
+	(*Pair)(nil),                     // 5: kvd.v1.Pair
+	(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
+	(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
+	(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
+	(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
+	(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
+	(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
+	(*CommitName)(nil),               // 12: kvd.v1.CommitName
+	(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
+	(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
+	(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
+	(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
+	(*Expectation)(nil),              // 17: kvd.v1.Expectation
+	(*Write)(nil),                    // 18: kvd.v1.Write
+	(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
+	(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
+	(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
+	(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
+	(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
+	(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
+	(*Error)(nil),                    // 26: kvd.v1.Error
+	(*Replica)(nil),                  // 27: kvd.v1.Replica
+	(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
+	(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
+	(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
+	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
+	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
+	(*HoldRequest)(nil),              // 35: kvd.v1.HoldRequest
+	(*HoldResponse)(nil),             // 36: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 37: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 38: kvd.v1.TopologyResponse
+	(*ClusterTime)(nil),              // 39: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 40: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 41: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 42: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 43: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 44: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 45: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 46: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 47: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 48: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 49: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 50: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 51: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 52: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 53: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 54: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 55: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 56: kvd.v1.Losses
+	(*NodeReport)(nil),               // 57: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 58: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 59: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 60: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 61: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 62: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 63: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 64: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 65: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 66: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 67: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 68: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 69: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 70: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 71: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 72: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 73: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 74: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 75: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 76: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 77: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 78: kvd.v1.SetDutyResponse
+	(*OperatorsRequest)(nil),         // 79: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 80: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 81: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 82: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 83: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 84: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 85: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 86: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 87: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 88: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 89: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 90: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 91: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 92: kvd.v1.User
+	(*Grant)(nil),                    // 93: kvd.v1.Grant
+	(*Quota)(nil),                    // 94: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
-	3,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
-	5,  // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
-	3,  // 2: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
-	10, // 3: kvd.v1.PutRequest.name:type_name -> kvd.v1.CommitName
-	10, // 4: kvd.v1.DeleteRequest.name:type_name -> kvd.v1.CommitName
-	15, // 5: kvd.v1.CompareAndSetRequest.expect:type_name -> kvd.v1.Expectation
-	10, // 6: kvd.v1.CompareAndSetRequest.name:type_name -> kvd.v1.CommitName
-	10, // 7: kvd.v1.AddRequest.name:type_name -> kvd.v1.CommitName
-	15, // 8: kvd.v1.Write.expect:type_name -> kvd.v1.Expectation
-	17, // 9: kvd.v1.CommitPart.ranges:type_name -> kvd.v1.KeyRange
-	16, // 10: kvd.v1.CommitPart.writes:type_name -> kvd.v1.Write
-	17, // 11: kvd.v1.CommitRequest.ranges:type_name -> kvd.v1.KeyRange
-	16, // 12: kvd.v1.CommitRequest.writes:type_name -> kvd.v1.Write
-	10, // 13: kvd.v1.CommitRequest.name:type_name -> kvd.v1.CommitName
-	18, // 14: kvd.v1.CommitRequest.parts:type_name -> kvd.v1.CommitPart
-	10, // 15: kvd.v1.CommitResponse.name:type_name -> kvd.v1.CommitName
-	10, // 16: kvd.v1.OutcomeRequest.name:type_name -> kvd.v1.CommitName
-	0,  // 17: kvd.v1.OutcomeResponse.outcome:type_name -> kvd.v1.OutcomeResponse.Outcome
-	26, // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
-	3,  // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
-	25, // 20: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
-	40, // 21: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	41, // 22: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	43, // 23: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	37, // 24: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
-	38, // 25: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
-	39, // 26: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
-	26, // 27: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	42, // 28: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	43, // 29: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	55, // 30: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	56, // 31: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	53, // 32: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	54, // 33: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	37, // 34: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	52, // 35: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	48, // 36: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	43, // 37: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	43, // 38: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	61, // 39: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	60, // 40: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	59, // 41: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	66, // 42: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	72, // 43: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	71, // 44: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	73, // 45: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	79, // 46: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	82, // 47: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	90, // 48: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	40, // 49: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	92, // 50: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	88, // 51: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	91, // 52: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	4,  // 53: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	6,  // 54: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	8,  // 55: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	11, // 56: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	12, // 57: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	13, // 58: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	14, // 59: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	19, // 60: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	21, // 61: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	22, // 62: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	1,  // 63: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	27, // 64: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	29, // 65: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	31, // 66: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35, // 67: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	44, // 68: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	46, // 69: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	57, // 70: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	62, // 71: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	64, // 72: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	67, // 73: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	69, // 74: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	33, // 75: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	74, // 76: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	75, // 77: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	50, // 78: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	48, // 79: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	77, // 80: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	80, // 81: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	83, // 82: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	84, // 83: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	86, // 84: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	87, // 85: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	85, // 86: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	5,  // 87: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	7,  // 88: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	9,  // 89: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	20, // 90: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	20, // 91: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	20, // 92: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	20, // 93: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	20, // 94: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	10, // 95: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	23, // 96: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	2,  // 97: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	28, // 98: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	30, // 99: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	32, // 100: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	36, // 101: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	45, // 102: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	47, // 103: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	58, // 104: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	63, // 105: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	65, // 106: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	68, // 107: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	70, // 108: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	34, // 109: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	36, // 110: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	76, // 111: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	51, // 112: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	49, // 113: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	78, // 114: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	81, // 115: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	89, // 116: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	89, // 117: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	89, // 118: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	89, // 119: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	89, // 120: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	87, // [87:121] is the sub-list for method output_type
-	53, // [53:87] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	5,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
+	7,  // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
+	5,  // 2: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
+	12, // 3: kvd.v1.PutRequest.name:type_name -> kvd.v1.CommitName
+	12, // 4: kvd.v1.DeleteRequest.name:type_name -> kvd.v1.CommitName
+	17, // 5: kvd.v1.CompareAndSetRequest.expect:type_name -> kvd.v1.Expectation
+	12, // 6: kvd.v1.CompareAndSetRequest.name:type_name -> kvd.v1.CommitName
+	12, // 7: kvd.v1.AddRequest.name:type_name -> kvd.v1.CommitName
+	17, // 8: kvd.v1.Write.expect:type_name -> kvd.v1.Expectation
+	19, // 9: kvd.v1.CommitPart.ranges:type_name -> kvd.v1.KeyRange
+	18, // 10: kvd.v1.CommitPart.writes:type_name -> kvd.v1.Write
+	19, // 11: kvd.v1.CommitRequest.ranges:type_name -> kvd.v1.KeyRange
+	18, // 12: kvd.v1.CommitRequest.writes:type_name -> kvd.v1.Write
+	12, // 13: kvd.v1.CommitRequest.name:type_name -> kvd.v1.CommitName
+	20, // 14: kvd.v1.CommitRequest.parts:type_name -> kvd.v1.CommitPart
+	12, // 15: kvd.v1.CommitResponse.name:type_name -> kvd.v1.CommitName
+	12, // 16: kvd.v1.OutcomeRequest.name:type_name -> kvd.v1.CommitName
+	2,  // 17: kvd.v1.OutcomeResponse.outcome:type_name -> kvd.v1.OutcomeResponse.Outcome
+	28, // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
+	5,  // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
+	0,  // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
+	27, // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
+	1,  // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
+	42, // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	43, // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	45, // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	39, // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	40, // 27: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	41, // 28: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	1,  // 29: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
+	28, // 30: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	44, // 31: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	45, // 32: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	57, // 33: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	58, // 34: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	55, // 35: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	56, // 36: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	39, // 37: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	54, // 38: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	50, // 39: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	45, // 40: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	45, // 41: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	63, // 42: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	62, // 43: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	61, // 44: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	68, // 45: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	74, // 46: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	73, // 47: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	75, // 48: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	81, // 49: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	84, // 50: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	92, // 51: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	42, // 52: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	94, // 53: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	90, // 54: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	93, // 55: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,  // 56: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,  // 57: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10, // 58: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13, // 59: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14, // 60: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15, // 61: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16, // 62: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21, // 63: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23, // 64: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24, // 65: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,  // 66: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29, // 67: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31, // 68: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33, // 69: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	37, // 70: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	46, // 71: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	48, // 72: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	59, // 73: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	64, // 74: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	66, // 75: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	69, // 76: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	71, // 77: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	35, // 78: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	76, // 79: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	77, // 80: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	52, // 81: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	50, // 82: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	79, // 83: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	82, // 84: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	85, // 85: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	86, // 86: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	88, // 87: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	89, // 88: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	87, // 89: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	7,  // 90: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,  // 91: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11, // 92: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22, // 93: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22, // 94: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22, // 95: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22, // 96: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22, // 97: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12, // 98: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25, // 99: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,  // 100: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30, // 101: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32, // 102: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34, // 103: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	38, // 104: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	47, // 105: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	49, // 106: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	60, // 107: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	65, // 108: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	67, // 109: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	70, // 110: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	72, // 111: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	36, // 112: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38, // 113: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	78, // 114: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	53, // 115: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	51, // 116: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	80, // 117: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	83, // 118: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	91, // 119: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	91, // 120: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	91, // 121: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	91, // 122: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	91, // 123: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	90, // [90:124] is the sub-list for method output_type
+	56, // [56:90] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -7269,7 +7536,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
-			NumEnums:      1,
+			NumEnums:      3,
 			NumMessages:   92,
 			NumExtensions: 0,
 			NumServices:   2,

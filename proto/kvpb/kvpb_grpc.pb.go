@@ -5,7 +5,8 @@
 // source: proto/kvpb/kvpb.proto
 
 // The gRPC API of kvd for clients in any language. A call may be sent to any node, which routes it
-// to the responsible leader.
+// to the responsible leader. New programs should use proto/apipb/api.proto for keys, which adds
+// watches, TTLs, leases, locks and groups. In service KV, an empty keyspace name means "default".
 //
 // A keyspace is a named set of keys, divided into partitions. Keys in service KV are user keys of 1
 // byte to 8 KiB; values are limited to 8 MiB. Fields described as full keys have a prefix: the

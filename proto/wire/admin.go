@@ -40,7 +40,7 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 
 func keyspaceMessages(all []kv.Keyspace) (ms []*kvpb.Keyspace) {
 	for _, k := range all {
-		ms = append(ms, &kvpb.Keyspace{Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions), RetentionNanos: int64(k.Retention)})
+		ms = append(ms, &kvpb.Keyspace{Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions), RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme)})
 	}
 	return ms
 }

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"time"
@@ -100,7 +101,7 @@ func CreateKeyspaceMessage(q *kv.CreateKeyspace) *kvpb.CreateKeyspaceRequest {
 // CreateKeyspaceOf is the inverse of CreateKeyspaceMessage.
 func CreateKeyspaceOf(m *kvpb.CreateKeyspaceRequest) *kv.CreateKeyspace {
 	return &kv.CreateKeyspace{
-		Name: m.GetName(), Scheme: kv.Scheme(min(m.GetScheme(), math.MaxUint8)), Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
+		Name: m.GetName(), Scheme: kv.Scheme(min(cmp.Or(m.GetScheme(), uint32(m.GetNamedScheme())), math.MaxUint8)), Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
 		Retention: time.Duration(m.GetRetentionNanos()),
 	}
 }

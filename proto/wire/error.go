@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -59,14 +60,20 @@ func Code(k kv.Kind) codes.Code {
 // Status converts e to the error of a unary call: a gRPC status whose details are a kvpb.Error
 // followed by the messages in more.
 func Status(e *kv.Error, more ...protoadapt.MessageV1) error {
-	m := ErrorMessage(e)
+	return MessageStatus(ErrorMessage(e), more...)
+}
+
+// MessageStatus is like Status, for an error that is already a message. It modifies m.
+func MessageStatus(m *kvpb.Error, more ...protoadapt.MessageV1) error {
+	e := &kv.Error{Kind: kv.Kind(m.Kind), Message: m.Message}
+	m.NamedKind = cmp.Or(m.NamedKind, kvpb.ErrorKind(m.Kind))
 	if m.GetActual() != nil && len(m.Actual.Value) > detailValueBytesMax {
 		m.Actual.Value = nil
 	}
 	if len(m.Descriptors) > detailDescriptorsMax {
 		m.Descriptors = m.Descriptors[:detailDescriptorsMax]
 	}
-	s := status.New(Code(e.Kind), strings.ToValidUTF8(e.Error(), "?"))
+	s := status.New(Code(e.Kind), e.Error())
 	// WithDetails cannot fail: the code is not OK, and the messages have known types.
 	if with, err := s.WithDetails(append([]protoadapt.MessageV1{protoadapt.MessageV1Of(m)}, more...)...); err == nil {
 		s = with

@@ -1,0 +1,278 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
+)
+
+// transaction is a CommitRequest that is being executed.
+type transaction struct {
+	*Service
+	request *apipb.CommitRequest
+	leases  map[int64]*client.Lease // one handle for each lease, so that it is marked only once
+	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
+	// so a small request can stand for a very large commit.
+	items, spanBytes int
+}
+
+// Commit implements apipb.KeysServer.
+func (h handlers) Commit(ctx context.Context, m *apipb.CommitRequest) (*apipb.CommitResponse, error) {
+	t := &transaction{Service: h.Service, request: m, leases: map[int64]*client.Lease{}}
+	if err := t.check(ctx); err != nil {
+		return nil, err
+	}
+	if t.spanBytes > memory.SmallBytesMax {
+		spans := h.port.Budget.Open(memory.Bulk)
+		defer spans.Release()
+		if err := spans.Grow(int64(t.spanBytes)); err != nil {
+			return nil, err
+		}
+	}
+	run := t.runPlain
+	if m.IdempotencyKey != "" {
+		run = t.runOnce
+	}
+	at, err := run(ctx)
+	return &apipb.CommitResponse{Timestamp: uint64(at)}, err
+}
+
+func (t *transaction) keyspaceOf(name string) string {
+	return cmp.Or(name, t.request.Keyspace, client.KeyspaceDefault)
+}
+
+// check rejects a request that is malformed or too large, or that names a missing keyspace.
+func (t *transaction) check(ctx context.Context) error {
+	m := t.request
+	switch {
+	case len(m.Writes)+len(m.Fences) == 0:
+		return invalid("a commit must have a write or a fence: a transaction that only reads needs no commit")
+	case m.ReadTimestamp == 0 && len(m.Reads)+len(m.Ranges) > 0:
+		return invalid("a commit with reads or ranges must have the read_timestamp at which they were read")
+	}
+	for _, k := range m.Reads {
+		if err := t.count(ctx, k.Keyspace, nil); err != nil {
+			return err
+		}
+	}
+	for _, f := range m.Fences {
+		if err := t.count(ctx, f.Keyspace, nil); err != nil {
+			return err
+		}
+	}
+	for _, r := range m.Ranges {
+		if err := t.count(ctx, r.Keyspace, r); err != nil {
+			return err
+		}
+	}
+	for i, w := range m.Writes {
+		if why := malformed(w); why != "" {
+			return invalid("write %d: %s", i+1, why)
+		}
+		if err := t.count(ctx, keyspaceOfWrite(w), w.GetDeleteRange()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func keyspaceOfWrite(w *apipb.Write) string {
+	return cmp.Or(w.GetDeleteRange().GetKeyspace(), w.Keyspace)
+}
+
+// count adds a key, or a range if r is set, to the size of the commit.
+func (t *transaction) count(ctx context.Context, keyspace string, r *apipb.Range) error {
+	ks, err := t.keyspace(ctx, t.keyspaceOf(keyspace))
+	if err != nil {
+		return err
+	}
+	if t.items++; r != nil {
+		keys, err := rangeOf(r)
+		if err != nil {
+			return err
+		}
+		if ks.Scheme == kv.SchemeHash {
+			t.items += ks.Partitions - 1
+			t.spanBytes += ks.Partitions * int(memory.RowCost(len(keys.Start)+len(keys.End)))
+		}
+	}
+	if t.items > kv.CommitKeysMax {
+		return kv.LimitError("keys and ranges of one commit", kv.CommitKeysMax, int64(t.items), "read and write less in one transaction")
+	}
+	return nil
+}
+
+// malformed returns what is wrong with a write, or "" if nothing is.
+func malformed(w *apipb.Write) string {
+	expires := w.Ttl != nil || w.Lease != 0 || w.KeepTtl
+	switch op := w.Op.(type) {
+	case *apipb.Write_Value, *apipb.Write_Add:
+		expires = false
+	case *apipb.Write_Delete:
+		if !op.Delete {
+			return "delete must be true if it is set"
+		}
+	case *apipb.Write_DeleteRange:
+		if len(w.Key) > 0 || w.Expect != nil {
+			return "delete_range takes no key and no expect"
+		}
+	case nil:
+		if w.Expect == nil {
+			return "give value, delete, add, delete_range or expect"
+		}
+	}
+	switch {
+	case expires:
+		return "ttl, lease and keep_ttl apply only to value and add"
+	case w.Expect != nil && w.Expect.Is == nil:
+		return "expect must have exists, version or value"
+	}
+	return ""
+}
+
+func (t *transaction) runPlain(ctx context.Context) (client.Timestamp, error) {
+	return t.run(ctx, func(*client.Tx) {})
+}
+
+// run commits the transaction, together with what extra writes.
+func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.Timestamp, error) {
+	var options []client.TxOption
+	if t.request.ReadTimestamp != 0 { // after a conflict, only the caller can read again
+		options = append(options, client.WithMaxAttempts(1))
+	}
+	done, err := t.in(t.request.Keyspace).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		for _, step := range []func(context.Context, *client.Tx) error{t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
+			if err := step(ctx, tx); err != nil {
+				return err
+			}
+		}
+		extra(tx)
+		return nil
+	}, options...)
+	return done.Timestamp, err
+}
+
+func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
+	t.client.Resume(tx, client.Timestamp(t.request.ReadTimestamp))
+	for _, k := range t.request.Reads {
+		if err := t.client.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
+			return err
+		}
+	}
+	for _, m := range t.request.Ranges {
+		r, _ := rangeOf(m) // already checked
+		t.client.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
+	}
+	return nil
+}
+
+// checkExpectations evaluates the conditions as reads of the transaction, which the commit then
+// validates.
+func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
+	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil })
+	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
+	for i, p := range pairs {
+		if holds(conditional[i].Expect, p) {
+			continue
+		}
+		failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
+		if p.Version != 0 {
+			failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
+			failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
+		}
+		return failed
+	}
+	return err
+}
+
+func holds(e *apipb.Expect, p client.Pair) bool {
+	switch is := e.Is.(type) {
+	case *apipb.Expect_Exists:
+		return is.Exists == (p.Version != 0)
+	case *apipb.Expect_Version:
+		return is.Version == uint64(p.Version)
+	}
+	return p.Version != 0 && bytes.Equal(e.GetValue(), p.Value)
+}
+
+func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
+	for _, f := range t.request.Fences {
+		if f.Token == 0 {
+			return invalid("the fence %q has no token: pass the token of an acquired lock or leadership", f.Key)
+		}
+		if err := tx.In(t.keyspaceOf(f.Keyspace)).Fence(ctx, f.Key, f.Token); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
+	for _, w := range t.request.Writes {
+		tx := whole.In(t.keyspaceOf(keyspaceOfWrite(w)))
+		switch op := w.Op.(type) {
+		case *apipb.Write_Value:
+			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
+		case *apipb.Write_Add:
+			if err := t.client.AddIn(ctx, tx, w.Key, op.Add, lifetimeOf(w, t.lease(w.Lease))...); err != nil {
+				return err
+			}
+		case *apipb.Write_Delete:
+			tx.Delete(w.Key)
+		case *apipb.Write_DeleteRange:
+			if ctx.Err() != nil { // each range takes time that grows with the writes before it
+				return ctx.Err()
+			}
+			r, _ := rangeOf(op.DeleteRange) // already checked
+			tx.DeleteRange(r)
+		}
+	}
+	return nil
+}
+
+// lease returns the handle of a lease, or nil for 0.
+func (t *transaction) lease(id int64) *client.Lease {
+	if id != 0 && t.leases[id] == nil {
+		t.leases[id] = t.client.Lease(client.LeaseID(id))
+	}
+	return t.leases[id]
+}
+
+// lifetimeOf returns the options that make the key of w expire. lease may be nil.
+func lifetimeOf(w *apipb.Write, lease *client.Lease) (options []client.WriteOption) {
+	if w.Ttl != nil {
+		options = append(options, client.WithTTL(w.Ttl.AsDuration()))
+	}
+	if w.KeepTtl {
+		options = append(options, client.KeepTTL())
+	}
+	if lease != nil {
+		options = append(options, client.WithLease(lease))
+	}
+	return options
+}
+
+// checkOwners verifies that the tokens of the fences that name an owner are still current.
+func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
+	for _, f := range t.request.Fences {
+		if f.Owner == nil {
+			continue
+		}
+		name := f.GetLock() + f.GetLeaderOf()
+		token, _, err := t.client.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
+		if err != nil {
+			return err
+		}
+		if token != f.Token {
+			return kv.Errorf(kv.NoLease, "token %d no longer owns %q, so nothing was written: acquire it again", f.Token, name)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,18 @@
+// Package api implements the services of proto/apipb on the Go client, inside a node. gRPC
+// (grpc.go) and package httpapi call the same handlers. docs/api.md is the manual.
+//
+//	gRPC ─┐                                                            ┌─► this node
+//	      ├─► Method ─► handler ─► client.Delegate ─► router ─► gate ──┤
+//	HTTP ─┘  (call.go)                                        (gate.go)└─► another node's pipe
+//
+// All callers share one client, which other nodes trust as they trust this node. The handlers
+// therefore authorize nothing. The gate checks every request of that client against the caller in
+// the request's context, and reviews every response, as a node does for a pipe connection.
+//
+// Invariants:
+//   - A request whose context has no caller is denied, unless it compacts the lease keyspace.
+//   - No state of a caller outlives its call, so its next call may go to another node.
+//   - A call that can wait indefinitely ends when its grant is revoked or the node drains, and its
+//     memory is charged to class memory.Standing or, for large responses, memory.Bulk.
+//   - A write with an idempotency key and its record commit together or not at all.
+package api

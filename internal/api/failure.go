@@ -1,0 +1,74 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+// Failure is the error of a call, in the form that both transports send.
+type Failure struct{ Detail *kvpb.Error }
+
+// Error implements the error interface.
+func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
+
+// GRPCStatus returns the status that gRPC sends for f.
+func (f *Failure) GRPCStatus() *status.Status {
+	return status.Convert(wire.MessageStatus(proto.CloneOf(f.Detail)))
+}
+
+// actualBytesMax is the longest value that an error includes. Errors are not charged to the memory
+// budget.
+const actualBytesMax = 1 << 10
+
+// Fail converts an error to a *Failure. It returns nil for nil, and a gRPC status unchanged.
+func Fail(err error) error {
+	if _, ok := status.FromError(err); ok {
+		return err
+	}
+	var (
+		fenced    *client.FencedError
+		ambiguous *client.AmbiguousError
+	)
+	e, named, token := *kv.AsError(err), kvpb.ErrorKind(0), ""
+	switch {
+	case errors.As(err, &fenced):
+		e, named = kv.Error{Kind: kv.Expectation, Key: fenced.Key}, kvpb.ErrorKind_ERROR_KIND_FENCED
+		e.Message = fmt.Sprintf("token %d is outdated at fence %q, which has seen token %d: another owner has taken over", fenced.Token, fenced.Key, fenced.Newest)
+	case errors.As(err, &ambiguous):
+		token = ambiguous.Token
+	case errors.Is(err, client.ErrNotFound):
+		e, named = kv.Error{Kind: kv.NotFound, Message: "the key does not exist"}, kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND
+	case err == context.Canceled:
+		e.Kind = kv.Canceled
+	case err == context.DeadlineExceeded:
+		e.Kind = kv.Timeout
+	}
+	switch e.Kind {
+	case kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Closed: // routing is the node's concern
+		e = kv.Error{Kind: kv.Unavailable, Message: e.Message}
+	case kv.Conflict, kv.Expectation:
+	default:
+		e.Key = nil // it may be a full key
+	}
+	m := wire.ErrorMessage(&e)
+	if m.NamedKind, m.CommitToken = named, token; named == 0 {
+		m.NamedKind = kvpb.ErrorKind(m.Kind)
+	}
+	if a := m.Actual; a != nil && len(a.Value) > actualBytesMax {
+		a.Value = nil
+	} else if a != nil {
+		a.Value = append([]byte{}, a.Value...) // empty, unlike omitted, is not nil
+	}
+	return &Failure{m}
+}
+
+func invalid(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }

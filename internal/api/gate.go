@@ -1,0 +1,125 @@
+package api
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// gate authorizes each request of the shared client as the caller in the request's context.
+type gate struct{}
+
+// recordKey is the context key of the full key under which a write's outcome is recorded.
+type recordKey struct{}
+
+var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
+
+// Admit implements router.Gate.
+func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (router.Pass, *kv.Error) {
+	c := callOf(ctx)
+	if c == nil {
+		// The client compacts the lease keyspace in the background, which every user may do.
+		if r := q.Revised; r != nil && (r.Compact != nil || r.State != nil && *r.State == kv.StateQuery{Gaps: r.State.Gaps}) {
+			return upkeep{q}, nil
+		}
+		return nil, errNoCaller
+	}
+	p := &pass{call: c}
+	p.record, _ = ctx.Value(recordKey{}).(kv.Key)
+	rights := p.rights()
+	if q.Revised != nil && !rights.All() {
+		q = copyForLease(q)
+		rights.NameLease(q.Revised, keyspace)
+	}
+	p.permit = access.Permit{Rights: rights, Request: q, Revisioned: keyspace}
+	if err := c.guard.Refused(rights.Request(q, keyspace)); err != nil {
+		return nil, err
+	}
+	if c.lasting != nil && q.IsLongPoll() {
+		if err := c.lasting.beginPoll(p); err != nil {
+			return nil, err
+		}
+		p.polls = true
+	}
+	return p, nil
+}
+
+// AdmitAdmin implements router.Gate. It allows what package access allows a user at service Admin,
+// and the creation of the keyspace of idempotency keys.
+func (gate) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
+	c := callOf(ctx)
+	switch {
+	case q.Hold != nil: // renewed in the background, for all open snapshots together
+		return nil
+	case c == nil:
+		return errNoCaller
+	}
+	var err *kv.Error
+	switch rights, create := c.caller.Rights(), q.CreateKeyspace; {
+	case q.Lifetime != nil:
+		err = rights.Key(kv.VerbRead, q.Lifetime.Key)
+	case q.Topology != nil && !q.Topology.Detail, create != nil && kv.Keyspace{Name: create.Name, Scheme: create.Scheme}.Own():
+		err = rights.Known()
+	default:
+		err = rights.Admin("this request")
+	}
+	return c.guard.Refused(err)
+}
+
+// copyForLease copies the parts of a revisioned request that Rights.NameLease modifies.
+func copyForLease(q *kv.Request) *kv.Request {
+	request, revised := *q, *q.Revised
+	request.Revised = &revised
+	if l := revised.Lease; l != nil && l.Grant != nil {
+		grant := *l.Grant
+		revised.Lease = &kv.LeaseRequest{Grant: &grant}
+	}
+	return &request
+}
+
+// pass is an attempt that a caller's rights allowed.
+type pass struct {
+	call   *call
+	record kv.Key
+	permit access.Permit
+	polls  bool // the attempt is registered as a long poll
+}
+
+// rights returns the caller's current rights.
+func (p *pass) rights() *access.Rights {
+	if p.record != nil {
+		return p.call.caller.Rights().WithRecord(p.record)
+	}
+	return p.call.caller.Rights()
+}
+
+// Request implements router.Pass.
+func (p *pass) Request() *kv.Request { return p.permit.Request }
+
+// Review implements router.Pass.
+func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	a, err = p.rights().Review(p.permit, a, err)
+	if l := p.call.lasting; l != nil && err == nil {
+		// The response to a write is small and is never refused (rule M2).
+		if refusal := l.receive(a); refusal != nil && !p.permit.Request.Writes() {
+			return nil, refusal
+		}
+	}
+	return a, err
+}
+
+// End implements router.Pass.
+func (p *pass) End() {
+	if p.polls {
+		p.call.lasting.endPoll(p)
+	}
+}
+
+// upkeep is an attempt that the client makes for itself. No caller sees its result.
+type upkeep struct{ request *kv.Request }
+
+func (u upkeep) Request() *kv.Request                                         { return u.request }
+func (upkeep) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) { return a, err }
+func (upkeep) End()                                                           {}

@@ -1,0 +1,211 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"iter"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
+	"github.com/kvd-db/kvd/proto/apipb"
+)
+
+const (
+	pageItemsDefault = 1000
+	pageItemsMax     = 10_000
+	// pageBytes is the size after which a page ends. Unless one value is large, a page then stays
+	// below the 4 MiB that gRPC clients accept by default.
+	pageBytes = 1 << 20
+)
+
+// position is the content of a page token. It grants nothing: the next page is authorized like the
+// first.
+type position struct {
+	keyspace kv.KeyspaceID // otherwise a recreated keyspace would look like the end of the range
+	at       uint64        // the timestamp to continue at
+	last     []byte        // the last key that was returned
+}
+
+const pageTokenVersion = 1
+
+func (p position) token() *string {
+	b := binary.AppendUvarint([]byte{pageTokenVersion}, uint64(p.keyspace))
+	token := base64.RawURLEncoding.EncodeToString(append(binary.AppendUvarint(b, p.at), p.last...))
+	return &token
+}
+
+// parsePageToken is the inverse of position.token.
+func parsePageToken(token string) (p position, err error) {
+	b, err := base64.RawURLEncoding.DecodeString(token)
+	if err == nil && len(b) > 0 {
+		r := codec.NewReader(b[1:])
+		p = position{keyspace: kv.KeyspaceID(r.Uvarint()), at: r.Uvarint(), last: r.Rest()}
+		if !r.Failed() && p.at != 0 && len(p.last) > 0 && len(p.last) <= kv.KeyBytesMax && *p.token() == token {
+			return p, nil
+		}
+	}
+	return position{}, invalid("%.64q is not a page token: pass the next_page_token of the previous page", token)
+}
+
+// paged is a request for one page.
+type paged interface {
+	GetKeyspace() string
+	GetAt() uint64
+	GetLimit() uint32
+	GetPageToken() string
+	GetKeysOnly() bool
+}
+
+// page is one page that is being read.
+type page struct {
+	position
+	limit   int
+	options []client.ScanOption
+	more    bool // the page is full, and another item follows
+}
+
+// openPage validates a request and returns where its page starts.
+func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, err error) {
+	p = page{position: position{at: m.GetAt()}, limit: int(min(cmp.Or(m.GetLimit(), pageItemsDefault), pageItemsMax))}
+	p.options = []client.ScanOption{client.Limit(p.limit + 1)}
+	if m.GetKeysOnly() {
+		p.options = append(p.options, client.KeysOnly())
+	}
+	if reverse {
+		p.options = append(p.options, client.Reverse())
+	}
+	if m.GetPageToken() == "" {
+		return p, nil
+	}
+	if p.position, err = parsePageToken(m.GetPageToken()); err != nil {
+		return p, err
+	}
+	if ks, err := s.keyspace(ctx, m.GetKeyspace()); err == nil && ks.ID != p.keyspace {
+		_ = s.router.Refresh(ctx, ks.Name) // another node may know a newer keyspace; checkKeyspace decides
+	}
+	return p, nil
+}
+
+// checkKeyspace verifies that the page was read in the same keyspace as the previous one.
+func (s *Service) checkKeyspace(ctx context.Context, m paged, p *page) error {
+	ks, err := s.keyspace(ctx, m.GetKeyspace())
+	if err == nil && p.keyspace != 0 && ks.ID != p.keyspace {
+		return invalid("the page token belongs to another keyspace, or keyspace %q was dropped and created again: start from the first page", ks.Name)
+	}
+	p.keyspace = ks.ID
+	return err
+}
+
+// fill collects the items of a page, as the messages that convert returns with their sizes.
+func fill[T, M any](p *page, items iter.Seq2[T, error], convert func(T) (M, int)) (all []M, _ error) {
+	size := 0
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		if p.more = len(all) == p.limit || size >= pageBytes; p.more {
+			break
+		}
+		m, n := convert(item)
+		all, size = append(all, m), size+n
+	}
+	return all, nil
+}
+
+// Scan implements apipb.KeysServer.
+func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanResponse, error) {
+	r, err := rangeOf(m)
+	if err != nil {
+		return nil, err
+	}
+	p, err := h.openPage(ctx, m, m.Reverse)
+	switch {
+	case err != nil:
+		return nil, err
+	case p.last == nil:
+	case m.Reverse:
+		r = intersect(r, client.Range{End: p.last})
+	default:
+		r = intersect(r, client.Range{Start: kv.Key(p.last).Next()})
+	}
+	a := &apipb.ScanResponse{}
+	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+		a.Pairs, err = fill(&p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {
+			return pairMessage(x, m.KeysOnly), len(x.Key) + len(x.Value)
+		})
+		return err
+	})
+	if err == nil {
+		err = h.checkKeyspace(ctx, m, &p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.more {
+		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Pairs[len(a.Pairs)-1].Key}.token()
+	}
+	return a, nil
+}
+
+// List implements apipb.KeysServer.
+func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListResponse, error) {
+	if _, err := rangeOf(&apipb.Range{Prefix: m.Prefix}); err != nil {
+		return nil, err
+	}
+	p, err := h.openPage(ctx, m, m.Reverse)
+	if err != nil {
+		return nil, err
+	}
+	delimiter := m.Delimiter
+	if len(delimiter) == 0 {
+		delimiter = []byte("/")
+	}
+	a := &apipb.ListResponse{}
+	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
+		a.Entries, err = fill(&p, entries, func(e client.Entry) (*apipb.Entry, int) {
+			value := valueIf(!e.IsPrefix && !m.KeysOnly, e.Value)
+			return &apipb.Entry{Key: e.Key, Value: value, Version: uint64(e.Version), IsPrefix: e.IsPrefix}, len(e.Key) + len(e.Value)
+		})
+		return err
+	})
+	if err == nil {
+		err = h.checkKeyspace(ctx, m, &p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.more {
+		a.NextPageToken = position{p.keyspace, a.ReadTimestamp, a.Entries[len(a.Entries)-1].Key}.token()
+	}
+	return a, nil
+}
+
+// History implements apipb.KeysServer.
+func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.HistoryResponse, error) {
+	p, err := h.openPage(ctx, m, false)
+	if err != nil {
+		return nil, err
+	}
+	a := &apipb.HistoryResponse{}
+	err = fresh(func() (err error) {
+		versions := h.in(m.Keyspace).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
+		a.Versions, err = fill(&p, versions, func(v client.Version) (*apipb.Version, int) {
+			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted && !m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
+		})
+		return err
+	})
+	if err == nil {
+		err = h.checkKeyspace(ctx, m, &p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if p.more {
+		a.NextPageToken = position{p.keyspace, a.Versions[len(a.Versions)-1].Version - 1, m.Key}.token()
+	}
+	return a, nil
+}

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"strconv"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
+)
+
+// Each single write is a transaction with one step.
+
+func (h handlers) commitOne(ctx context.Context, keyspace, idempotencyKey string, w *apipb.Write) (*apipb.CommitResponse, error) {
+	return h.Commit(ctx, &apipb.CommitRequest{Keyspace: keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: idempotencyKey})
+}
+
+// Put implements apipb.KeysServer.
+func (h handlers) Put(ctx context.Context, m *apipb.PutRequest) (*apipb.CommitResponse, error) {
+	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{
+		Key: m.Key, Op: &apipb.Write_Value{Value: m.Value}, Expect: m.Expect, Ttl: m.Ttl, Lease: m.Lease, KeepTtl: m.KeepTtl,
+	})
+}
+
+// Delete implements apipb.KeysServer.
+func (h handlers) Delete(ctx context.Context, m *apipb.DeleteRequest) (*apipb.CommitResponse, error) {
+	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{Key: m.Key, Op: &apipb.Write_Delete{Delete: true}, Expect: m.Expect})
+}
+
+// DeleteRange implements apipb.KeysServer.
+func (h handlers) DeleteRange(ctx context.Context, m *apipb.DeleteRangeRequest) (*apipb.CommitResponse, error) {
+	if whole := len(m.Start)+len(m.End)+len(m.Prefix) == 0; whole != m.All {
+		return nil, invalid("give start, end or prefix to delete a range, or only all to delete every key")
+	}
+	r := &apipb.Range{Start: m.Start, End: m.End, Prefix: m.Prefix}
+	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{Op: &apipb.Write_DeleteRange{DeleteRange: r}})
+}
+
+// Add implements apipb.KeysServer.
+func (h handlers) Add(ctx context.Context, m *apipb.AddRequest) (*apipb.AddResponse, error) {
+	delta := int64(1)
+	if m.Delta != nil {
+		delta = *m.Delta
+	}
+	c, w := h.in(m.Keyspace), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
+	if m.IdempotencyKey == "" {
+		sum, done, err := c.Add(ctx, m.Key, delta, lifetimeOf(w, nil)...)
+		return &apipb.AddResponse{Sum: sum, Timestamp: uint64(done.Timestamp)}, err
+	}
+	done, err := h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, w)
+	if err != nil {
+		return nil, err
+	}
+	a := &apipb.AddResponse{Timestamp: done.Timestamp}
+	p, err := c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp)))
+	if errors.Is(err, client.ErrNotFound) { // the key's time was up, so keep_ttl deleted it
+		p, err = c.Get(ctx, m.Key, client.WithBound(boundAt(done.Timestamp-1)))
+		a.Sum = delta
+	}
+	if err == nil {
+		var stored int64
+		stored, err = strconv.ParseInt(string(p.Value), 10, 64)
+		a.Sum += stored
+	}
+	if err != nil { // any other kind would claim that nothing was written
+		return nil, kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %v", done.Timestamp, err)
+	}
+	return a, nil
+}
+
+// RenewTTL implements apipb.KeysServer.
+func (h handlers) RenewTTL(ctx context.Context, m *apipb.RenewTTLRequest) (*apipb.CommitResponse, error) {
+	if m.Ttl == nil {
+		return nil, invalid("give the new ttl of the key")
+	}
+	done, err := h.in(m.Keyspace).Renew(ctx, m.Key, m.Ttl.AsDuration())
+	return &apipb.CommitResponse{Timestamp: uint64(done.Timestamp)}, err
+}

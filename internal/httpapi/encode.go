@@ -1,0 +1,120 @@
+package httpapi
+
+import (
+	"bufio"
+	"encoding/base64"
+	"io"
+	"strconv"
+	"sync"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 16<<10) }}
+
+// encode writes a message as one line of JSON. It never holds the whole text, which can be six
+// times the size of the message.
+func encode(w io.Writer, m proto.Message) error {
+	e := encoder{writers.Get().(*bufio.Writer)}
+	e.Reset(w)
+	defer writers.Put(e.Writer)
+	defer e.Reset(nil)
+	e.message(m.ProtoReflect())
+	e.raw("\n")
+	return e.Flush()
+}
+
+// encoder ignores the errors of its writes, because Flush returns the first of them.
+type encoder struct{ *bufio.Writer }
+
+func (e encoder) raw(s string) { _, _ = e.WriteString(s) }
+
+// message writes every field, except for those that can be absent and are.
+func (e encoder) message(m protoreflect.Message) {
+	e.raw("{")
+	fields, separator := m.Descriptor().Fields(), `"`
+	for i := range fields.Len() {
+		f := fields.Get(i)
+		if f.HasPresence() && !m.Has(f) {
+			continue
+		}
+		e.raw(separator)
+		e.raw(string(f.Name()))
+		separator = `,"`
+		v := m.Get(f)
+		if f.Kind() == protoreflect.BytesKind && !utf8.Valid(v.Bytes()) {
+			e.raw(base64Suffix + `":"`)
+			out := base64.NewEncoder(base64.StdEncoding, e)
+			_, _ = out.Write(v.Bytes())
+			_ = out.Close()
+			e.raw(`"`)
+			continue
+		}
+		e.raw(`":`)
+		e.value(v)
+	}
+	e.raw("}")
+}
+
+func (e encoder) value(v protoreflect.Value) {
+	switch x := v.Interface().(type) {
+	case protoreflect.List:
+		e.raw("[")
+		for i := range x.Len() {
+			if i > 0 {
+				e.raw(",")
+			}
+			e.value(x.Get(i))
+		}
+		e.raw("]")
+	case protoreflect.Message:
+		switch m := x.Interface().(type) {
+		case *durationpb.Duration:
+			e.text([]byte(strconv.FormatFloat(m.AsDuration().Seconds(), 'f', -1, 64) + "s"))
+		case *timestamppb.Timestamp:
+			e.text([]byte(m.AsTime().Format("2006-01-02T15:04:05.000Z")))
+		default:
+			e.message(x)
+		}
+	case []byte:
+		e.text(x)
+	case string, int64, uint64: // JavaScript's numbers have only 53 bits
+		e.text([]byte(v.String()))
+	default:
+		e.raw(v.String())
+	}
+}
+
+// text writes valid UTF-8 as a string. It escapes all characters that any language takes for the
+// end of a line, so that a stream can be split into lines.
+func (e encoder) text(s []byte) {
+	e.raw(`"`)
+	plain := 0
+	for i := 0; i < len(s); {
+		r, n := rune(s[i]), 1
+		if r >= utf8.RuneSelf {
+			r, n = utf8.DecodeRune(s[i:])
+		}
+		if i += n; r >= ' ' && r != '"' && r != '\\' && (r < 0x7f || r > 0x9f) && r != '\u2028' && r != '\u2029' {
+			continue
+		}
+		_, _ = e.Write(s[plain : i-n])
+		switch plain = i; r {
+		case '"', '\\':
+			e.raw(`\` + string(r))
+		case '\n':
+			e.raw(`\n`)
+		case '\t':
+			e.raw(`\t`)
+		default:
+			const hex = "0123456789abcdef"
+			_, _ = e.Write(append(e.AvailableBuffer(), '\\', 'u', hex[r>>12], hex[r>>8&15], hex[r>>4&15], hex[r&15]))
+		}
+	}
+	_, _ = e.Write(s[plain:])
+	e.raw(`"`)
+}

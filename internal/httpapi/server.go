@@ -1,0 +1,163 @@
+package httpapi
+
+import (
+	"context"
+	"crypto/tls"
+	"log"
+	"mime"
+	"net/http"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+
+	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/api"
+	"github.com/kvd-db/kvd/internal/hostname"
+	"github.com/kvd-db/kvd/internal/origin"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/proto/wire"
+)
+
+const (
+	connsMax = 16 << 10 // as for gRPC; the limit for all clients together applies too
+	// headerBytesMax limits the request line and the headers. It allows for two keys of the maximum
+	// length with every byte escaped.
+	headerBytesMax = 64 << 10
+	headerTimeout  = 30 * time.Second
+	// idleTimeout is longer than the time for which clients and proxies usually keep an unused
+	// connection, so that the node does not close one just as a request is sent.
+	idleTimeout = 5 * time.Minute
+)
+
+// Options configures a Server.
+type Options struct {
+	Guard *access.Guard
+	// Names returns the host names by which the node may be addressed without TLS.
+	Names func() []string
+	Log   *log.Logger // for errors of net/http
+}
+
+// Server serves the HTTP API of one node.
+type Server struct {
+	options Options
+	port    *admission.Port
+	methods map[string]api.Method
+	http    *mux.HTTPServer
+}
+
+// New returns a Server for the methods of a service. The caller must close it.
+func New(service *api.Service, o Options) *Server {
+	s := &Server{options: o, port: service.Port(), methods: service.Methods()}
+	s.http = mux.NewHTTPServer(&http.Server{
+		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, ErrorLog: o.Log,
+	})
+	return s
+}
+
+// Protocol returns the entry for mux.HTTP.
+func (s *Server) Protocol() mux.Protocol {
+	return mux.Protocol{Serve: s.http.ServeConn, ConnsMax: connsMax, Clients: true, Refuse: refuse}
+}
+
+// Drain closes each connection once it is idle. It returns when all are closed or ctx is done.
+func (s *Server) Drain(ctx context.Context) { _ = s.http.Shutdown(ctx) } // fails only if ctx is done
+
+// Close closes all connections.
+func (s *Server) Close() { _ = s.http.Close() } // fails only if a listener does, which these never do
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	x := &exchange{server: s, w: w, r: r, control: http.NewResponseController(w)}
+	protect(w.Header())
+	if r.ContentLength != 0 { // net/http reads the rest of a body even if the request is refused
+		_ = x.control.SetReadDeadline(transferDeadline(0))
+	}
+	ctx := callContext(r)
+	if status, err := s.admit(ctx, r); err != nil {
+		w.Header().Set("Connection", "close")
+		x.failWith(status, err)
+		return
+	}
+	if r.Method == http.MethodGet && r.URL.Path == "/v1/openapi.json" {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(apipb.OpenAPI)) // fails only if the client has disconnected
+		return
+	}
+	var allowed []string
+	switch x.route, x.parameters, allowed = findRoute(r); {
+	case x.route != nil:
+		x.run(ctx)
+	case allowed != nil:
+		w.Header().Set("Allow", strings.Join(allowed, ", "))
+		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), r.Method))
+	default:
+		x.failWith(http.StatusNotFound, kv.Errorf(kv.Invalid,
+			"%.128q is not a path of the API: keys are at /v1/KEYSPACE/keys/KEY, and /v1/openapi.json lists all paths; the console and the metrics are on the admin port", r.URL.Path))
+	}
+}
+
+// protect sets the headers that keep a browser from running a response, from caching it, and from
+// giving it to a page of another origin.
+func protect(h http.Header) {
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; sandbox")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Cache-Control", "no-store")
+}
+
+// callContext returns a context that presents the caller of r as that of a gRPC call does.
+func callContext(r *http.Request) context.Context {
+	conn := mux.ConnOf(r)
+	p := &peer.Peer{Addr: conn.RemoteAddr(), LocalAddr: conn.LocalAddr()}
+	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
+		p.AuthInfo = credentials.TLSInfo{State: t.ConnectionState()}
+	}
+	return metadata.NewIncomingContext(peer.NewContext(r.Context(), p), metadata.MD{wire.TokenHeader: r.Header.Values(wire.TokenHeader)})
+}
+
+// admit decides whether a request is served at all. It returns the status of a refusal, or 0 for
+// the usual status of the error's kind.
+func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.Error) {
+	guard := s.options.Guard
+	if err := checkNotFromPage(r); err != nil {
+		return 0, guard.Refused(err)
+	}
+	// With TLS, a browser itself refuses a name that is not in the node's certificate.
+	if !certs.PeerOfCall(ctx).Encrypted && !hostname.Known(r.Host, s.options.Names()) {
+		return 0, guard.Refused(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts"))
+	}
+	switch err := guard.Refused(guard.CallerOf(ctx).Rights().Known()); {
+	case err != nil && err.Kind == kv.Denied:
+		return http.StatusUnauthorized, err
+	case err != nil:
+		return 0, err
+	case !mux.Admit(mux.ConnOf(r).RemoteAddr(), false):
+		return 0, kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
+	}
+	return 0, nil
+}
+
+func denial(why string) *kv.Error { return &kv.Error{Kind: kv.Denied, Message: why, What: why} }
+
+// checkNotFromPage refuses a request that a browser sends for a web page. The node serves no pages,
+// so every page is foreign.
+func checkNotFromPage(r *http.Request) *kv.Error {
+	// A page's images, scripts and links have no Origin header. "none" is an address that the user
+	// has typed.
+	site := r.Header.Get("Sec-Fetch-Site")
+	if origin.Check(r, nil) != nil || site != "" && site != "none" {
+		return denial("requests from web pages are refused: call kvd from your server instead")
+	}
+	// Old browsers post forms with neither header. Other clients, such as curl, use the same types.
+	kind, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
+	if r.Method == http.MethodPost && kind != "application/json" && strings.HasPrefix(r.UserAgent(), "Mozilla/") {
+		return denial("a POST from a browser could be a web page's form: send it with Content-Type: application/json")
+	}
+	return nil
+}

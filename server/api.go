@@ -1,0 +1,31 @@
+package server
+
+import (
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/host/logging"
+	"github.com/kvd-db/kvd/internal/api"
+	"github.com/kvd-db/kvd/internal/httpapi"
+)
+
+// serveAPI serves the API for other languages, with gRPC and with HTTP.
+func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
+	options := api.Options{Local: localBackend{s.backend, s}, Certs: o.Certs, Guard: s.guard, Port: *s.port, Log: logging.Slog(o.Log)}
+	if h, ok := s.backend.(interface{ Ready() error }); ok {
+		options.Ready = h.Ready
+	}
+	s.api = api.New(options)
+	s.api.Register(g)
+	names := func() (all []string) {
+		if h, ok := s.backend.(interface{ Names() []string }); ok {
+			all = h.Names()
+		}
+		if o.Hosts != nil {
+			all = append(all, *o.Hosts...)
+		}
+		return all
+	}
+	log := o.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
+	s.http = httpapi.New(s.api, httpapi.Options{Guard: s.guard, Names: names, Log: log})
+}
