@@ -129,6 +129,7 @@ const ttlDefault = 10 * time.Second
 
 func newElect(c *invocation) *cobra.Command {
 	var ttl time.Duration
+	var follow bool
 	cmd := &cobra.Command{
 		Use:   "elect NAME [VALUE]",
 		Short: "Become the leader of a group until interrupted, or show the current leader",
@@ -139,7 +140,12 @@ read VALUE, which might be the leader's address.
 Without VALUE, elect only prints the current leader. The exit code is 3 if the group has no leader.`,
 		Args: between(1, "NAME", "[VALUE]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 {
+			switch {
+			case follow && len(args) > 1:
+				return usage("--follow only watches the leader: omit VALUE")
+			case follow:
+				return followLeader(cmd.Context(), c, args[0])
+			case len(args) == 1:
 				return c.leader(cmd, args[0])
 			}
 			value, err := c.parseInline(args[1])
@@ -152,6 +158,7 @@ Without VALUE, elect only prints the current leader. The exit code is 3 if the g
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
+	cmd.Flags().BoolVarP(&follow, "follow", "f", false, "keep running, and print the leader whenever it or its value changes")
 	return cmd
 }
 

@@ -62,7 +62,7 @@ func versionOf(t kv.Timestamp) any {
 }
 
 func newPut(c *invocation) *cobra.Command {
-	var ttl time.Duration
+	var flags lifetimeFlags
 	cmd := &cobra.Command{
 		Use:               "put KEY VALUE",
 		Short:             "Set the value of a key",
@@ -73,15 +73,15 @@ func newPut(c *invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			expires := cmd.Flags().Changed("ttl")
-			if expires && (ttl <= 0 || ttl > kv.TTLMax) {
-				return usage("--ttl %v: must be greater than 0 and at most %v; omit the flag for a key that never expires", ttl, kv.TTLMax)
+			if err := flags.check(cmd); err != nil {
+				return err
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
 				var done store.Commit
-				if expires {
-					done, err = d.PutFor(ctx, words[0], words[1], store.Lifetime{TTL: ttl})
-				} else {
+				life, err := flags.lifetime(ctx, c)
+				if err == nil && flags.given() {
+					done, err = d.PutFor(ctx, words[0], words[1], life)
+				} else if err == nil {
 					done, err = d.Put(ctx, words[0], words[1])
 				}
 				if err != nil {
@@ -91,7 +91,7 @@ func newPut(c *invocation) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().DurationVar(&ttl, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 7d, unless it is written again")
+	flags.add(cmd)
 	return cmd
 }
 
@@ -99,6 +99,11 @@ func newPut(c *invocation) *cobra.Command {
 type boundFlags struct {
 	at                string
 	staleBy, maxStale time.Duration
+	peek              bool
+}
+
+func (b *boundFlags) addPeek(f *pflag.FlagSet) {
+	f.BoolVar(&b.peek, "peek", false, "in a transaction, read without conflicts: the commit succeeds even if this data changes")
 }
 
 func (b *boundFlags) add(f *pflag.FlagSet) {
@@ -120,7 +125,7 @@ func (b *boundFlags) bound() (store.Bound, error) {
 	if b.staleBy < 0 || b.maxStale < 0 {
 		return store.Bound{}, usage("cannot read a state in the future: --stale-by and --max-stale must not be negative")
 	}
-	bound := store.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale}
+	bound := store.Bound{StaleBy: b.staleBy, MaxStale: b.maxStale, Peek: b.peek}
 	if ago, ok := parseAgo(b.at); ok {
 		bound.StaleBy = ago
 	} else if b.at != "" {
@@ -209,10 +214,12 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 }
 
 func newAdd(c *invocation) *cobra.Command {
-	return &cobra.Command{
+	var flags lifetimeFlags
+	cmd := &cobra.Command{
 		Use:   "add KEY N",
 		Short: "Add N to a key that holds a decimal integer; a missing key counts as 0",
 		Long: `add adds N to the decimal integer stored in KEY and prints the sum. A missing key counts as 0.
+With --keep-ttl and --ttl, the key counts within a fixed window of time, as a rate limiter does.
 
 In a transaction, add does not read the key, so transactions that only add to it do not conflict. It
 therefore prints no sum, and the commit fails if the stored value is not an integer.`,
@@ -224,11 +231,14 @@ therefore prints no sum, and the commit fails if the stored value is not an inte
 				return usage("%q is not an integer between -2^63 and 2^63-1", args[1])
 			}
 			words, err := c.parse(args[0])
+			if err == nil {
+				err = flags.check(cmd)
+			}
 			if err != nil {
 				return err
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				sum, done, err := d.Add(ctx, words[0], n)
+				sum, done, err := flags.addTo(ctx, c, d, words[0], n)
 				if err != nil {
 					return err
 				}
@@ -239,6 +249,8 @@ therefore prints no sum, and the commit fails if the stored value is not an inte
 			})
 		},
 	}
+	flags.add(cmd)
+	return cmd
 }
 
 func newOutcome(c *invocation) *cobra.Command {

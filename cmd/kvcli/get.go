@@ -49,6 +49,7 @@ func newGet(c *invocation) *cobra.Command {
 		},
 	}
 	bound.add(cmd.Flags())
+	bound.addPeek(cmd.Flags())
 	cmd.Flags().StringVar(&out, "out", "", "`FILE` write only the exact bytes of the value to this file (- for standard output)")
 	return cmd
 }

@@ -41,6 +41,7 @@ holder, check the fencing token, which increases with each holder. CMD receives 
 
 func newLock(c *invocation) *cobra.Command {
 	var ttl, wait, killAfter time.Duration
+	var try bool
 	cmd := &cobra.Command{
 		Use:   "lock NAME [-- CMD ARGS...]",
 		Short: "Run a program while holding a lock",
@@ -55,6 +56,9 @@ func newLock(c *invocation) *cobra.Command {
 			if killAfter < 0 {
 				return usage("--kill-after %v: must be 0 or more", killAfter)
 			}
+			if try && wait != 0 {
+				return usage("--try and --wait are mutually exclusive")
+			}
 			args = c.texts(args)
 			waitLimit := func(ctx context.Context) (context.Context, context.CancelFunc) {
 				if wait == 0 {
@@ -63,6 +67,16 @@ func newLock(c *invocation) *cobra.Command {
 				return context.WithTimeoutCause(ctx, wait, kv.Errorf(kv.Timeout, "the lock %q did not become free within %v", args[0], wait))
 			}
 			take := func(ctx context.Context, s store.Store) (store.Held, error) { return s.Lock(ctx, args[0], ttl) }
+			if try {
+				waitLimit = c.within
+				take = func(ctx context.Context, _ store.Store) (store.Held, error) {
+					s, err := storeAs[store.Groups](ctx, c)
+					if err != nil {
+						return store.Held{}, err
+					}
+					return s.TryLock(ctx, args[0], ttl)
+				}
+			}
 			what := "the lock " + args[0]
 			if len(args) == 1 {
 				return c.hold(cmd.Context(), what, waitLimit, take, func(h store.Held) output.Record {
@@ -84,6 +98,7 @@ func newLock(c *invocation) *cobra.Command {
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", ttlDefault, ttlUsage)
 	cmd.Flags().DurationVar(&wait, "wait", 0, "maximum time to wait for the lock; 0 waits forever")
+	cmd.Flags().BoolVar(&try, "try", false, "do not wait; exit code 4 if the lock is held")
 	cmd.Flags().DurationVar(&killAfter, "kill-after", killAfterDefault, "delay between SIGTERM and SIGKILL when terminating the job; shortened if the lock would expire first")
 	return cmd
 }

@@ -58,10 +58,11 @@ func newRoot(c *invocation) *cobra.Command {
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
 	root.CompletionOptions.DisableDefaultCmd = c.app.mode != modeOnce
-	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newCount(c), newWatch(c))
+	addGroup(root, dataGroup, "Keys and values:", newPut(c), newGet(c), newDel(c), newCas(c), newAdd(c), newScan(c), newList(c), newCount(c), newHistory(c),
+		newTTL(c), newRenew(c), newWatch(c))
 	addGroup(root, "transactions", "Transactions (begin, commit, rollback and retry need a prompt or script):", newBegin(c), newCommit(c), newRollback(c), newRetry(c),
 		newOutcome(c), newTxs(c), newLocks(c), newExplain(c))
-	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c), newLock(c), newElect(c), newMembers(c))
+	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c), newLock(c), newElect(c), newJoin(c), newMembers(c))
 	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newSlow(c), newCheck(c), newMoveLeader(c),
 		newMoveReplica(c), newSplit(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
 	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))

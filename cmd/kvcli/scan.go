@@ -79,6 +79,7 @@ func newScan(c *invocation) *cobra.Command {
 		ValidArgsFunction: c.completeKey,
 	}
 	flags.add(cmd)
+	flags.bound.addPeek(cmd.Flags())
 	f := cmd.Flags()
 	f.IntVar(&limit, "limit", 0, "`N` maximum number of rows to list; 0 lists all")
 	f.BoolVar(&reverse, "reverse", false, "list in descending key order")
@@ -96,31 +97,11 @@ func newScan(c *invocation) *cobra.Command {
 		defer cancel()
 		d, err := c.data(ctx)
 		if err == nil {
-			err = c.scan(ctx, d, r, touch)
+			err = printAll(c, d.Scan(ctx, r), func(p store.Pair) output.Record { return c.rowOf(p, keysOnly) }, touch)
 		}
 		return cause(ctx, err)
 	}
 	return cmd
-}
-
-// scan prints rows as they arrive, so rows received before an error are still printed.
-func (c *invocation) scan(ctx context.Context, d store.Data, r store.Range, touch func()) error {
-	l := c.list().Like(c.rowOf(store.Pair{}, r.KeysOnly))
-	var failed error
-	for p, err := range d.Scan(ctx, r) {
-		if err == nil {
-			touch()
-			err = l.Row(c.rowOf(p, r.KeysOnly))
-		}
-		if err != nil {
-			failed = err
-			break
-		}
-	}
-	if err := c.listed(l); failed == nil {
-		failed = err
-	}
-	return failed
 }
 
 // rowOf returns the output row for one pair of a scan. The raw format omits the version.
@@ -159,5 +140,6 @@ func newCount(c *invocation) *cobra.Command {
 		},
 	}
 	flags.add(cmd)
+	flags.bound.addPeek(cmd.Flags())
 	return cmd
 }

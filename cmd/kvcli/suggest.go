@@ -13,7 +13,7 @@ import (
 var otherNames = map[string][]string{
 	"set": {"put"}, "insert": {"put"}, "write": {"put"}, "read": {"get"}, "cat": {"get"}, "incr": {"add"},
 	"delete": {"del", "drop", "revoke"}, "rm": {"del", "drop", "revoke"}, "remove": {"del", "drop", "revoke"}, "del": {"drop", "revoke"},
-	"ls": {"scan", "list"}, "list": {"scan"}, "keys": {"scan"},
+	"ls": {"scan", "list"}, "expire": {"renew"}, "keys": {"scan"},
 }
 
 // suggestion returns a clause that names the subcommands of parent that the user may have meant by

@@ -47,7 +47,7 @@ func (d *data) room() error {
 
 // readable returns an error if a read with the bound b cannot run in the transaction.
 func (d *data) readable(b store.Bound) error {
-	if b != (store.Bound{}) {
+	if b != (store.Bound{Peek: b.Peek}) {
 		return kv.Errorf(kv.Invalid, "a transaction reads a single snapshot: omit --at, --stale-by and --max-stale; to read an older snapshot, use begin ro at -5s")
 	}
 	return d.room()
@@ -66,6 +66,9 @@ func (d *data) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, 
 	if err := d.readable(b); err != nil {
 		return store.Pair{}, err
 	}
+	if r, ok := d.peeker(b); ok {
+		return r.Get(ctx, key)
+	}
 	p, err := d.reader().Get(ctx, key)
 	if first, bad := shownValue(p, err); bad == nil {
 		d.note(step{name: "get " + literal.Format(key), first: first, run: func(ctx context.Context, tx store.Tx) (shown, error) {
@@ -78,6 +81,9 @@ func (d *data) Get(ctx context.Context, key []byte, b store.Bound) (store.Pair, 
 // Scan implements store.Data. An interrupted scan is recorded as a scan limited to the rows that it
 // returned.
 func (d *data) Scan(ctx context.Context, r store.Range) iter.Seq2[store.Pair, error] {
+	if from, ok := d.peeker(r.Bound); ok && d.readable(r.Bound) == nil {
+		return from.Scan(ctx, r)
+	}
 	return func(yield func(store.Pair, error) bool) {
 		if err := d.readable(r.Bound); err != nil {
 			yield(store.Pair{}, err)
@@ -134,6 +140,9 @@ func (d *data) Count(ctx context.Context, r store.Range) (int64, error) {
 		return 0, err
 	}
 	r.KeysOnly, r.Limit, r.Reverse = true, 0, false
+	if from, ok := d.peeker(r.Bound); ok {
+		return count(ctx, from, r)
+	}
 	n, err := count(ctx, d.reader(), r)
 	if err == nil {
 		d.note(step{name: name("count", r), first: shownCount(n), run: func(ctx context.Context, tx store.Tx) (shown, error) {
@@ -288,4 +297,13 @@ func refusal(key []byte, p store.Pair, found bool, want kv.Expect) error {
 		e.Actual = &kv.Row{Key: key, Value: slices.Clone(p.Value), Version: p.Version}
 	}
 	return e
+}
+
+// peeker returns the reader for a read that must not conflict, or false for an ordinary read. Such
+// a read is not a step, because a retry may see other data.
+func (d *data) peeker(b store.Bound) (store.Reader, bool) {
+	if p, ok := d.reader().(store.Peeker); ok && b.Peek {
+		return p.Peek(), true
+	}
+	return nil, false
 }

@@ -87,11 +87,10 @@ func translate(key []byte, err error) error {
 	return e
 }
 
-// fixed returns the read option for b, or nil to read the newest state. The newest state also
-// satisfies MaxStale.
-func (b Bound) fixed() client.ReadOption {
-	if b.At == 0 && b.StaleBy == 0 {
-		return nil
+// option returns the read option for b.
+func (b Bound) option() client.ReadOption {
+	if b.MaxStale != 0 {
+		return client.WithBound(client.AtMostStale(b.MaxStale))
 	}
 	return client.WithBound(b.snapshot())
 }
@@ -109,19 +108,12 @@ func (b Bound) snapshot() client.FixedBound {
 
 // Get reads a key at the timestamp that b selects. A missing key is a kv.NotFound error.
 func (c *Client) Get(ctx context.Context, key []byte, b Bound) (Pair, error) {
-	var opts []client.ReadOption
-	if o := b.fixed(); o != nil {
-		opts = append(opts, o)
-	}
-	p, err := c.client.Get(ctx, key, opts...)
+	p, err := c.client.Get(ctx, key, b.option())
 	return Pair(p), translate(key, err)
 }
 
 func (r Range) options() []client.ScanOption {
-	var opts []client.ScanOption
-	if o := r.Bound.fixed(); o != nil {
-		opts = append(opts, o)
-	}
+	opts := []client.ScanOption{r.Bound.option()}
 	if r.Limit > 0 {
 		opts = append(opts, client.Limit(r.Limit))
 	}
@@ -165,7 +157,7 @@ func (c *Client) Put(ctx context.Context, key, value []byte) (Commit, error) {
 
 // PutFor sets a key that expires after the lifetime l.
 func (c *Client) PutFor(ctx context.Context, key, value []byte, l Lifetime) (Commit, error) {
-	d, err := c.client.Put(ctx, key, value, l.option())
+	d, err := c.client.Put(ctx, key, value, l.options()...)
 	return commitOf(d), translate(key, err)
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"iter"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Member is a process that has joined a group.
@@ -86,7 +88,10 @@ func (c *Client) Leases(ctx context.Context) ([]Lease, error) {
 
 // Lock blocks until it acquires the named lock.
 func (c *Client) Lock(ctx context.Context, name string, ttl time.Duration) (Held, error) {
-	l, err := c.client.Group(name).Lock(ctx, ttl)
+	return heldLock(c.client.Group(name).Lock(ctx, ttl))
+}
+
+func heldLock(l *client.Lock, err error) (Held, error) {
 	if err != nil {
 		return Held{}, translate(nil, err)
 	}
@@ -130,11 +135,46 @@ func (c *Client) Leader(ctx context.Context, group string) (*Member, error) {
 
 // Members yields the current members of a group, and yields again after each change.
 func (c *Client) Members(ctx context.Context, group string) iter.Seq2[[]Member, error] {
-	return func(yield func([]Member, error) bool) {
-		for all, err := range c.client.Group(group).Watch(ctx) {
-			if !yield(all, translate(nil, err)) {
-				return
-			}
-		}
+	return translated(c.client.Group(group).Watch(ctx))
+}
+
+// Groups is a Store with further calls on groups.
+type Groups interface {
+	// TryLock is like Lock, but fails with kv.Exists instead of waiting.
+	TryLock(ctx context.Context, name string, ttl time.Duration) (Held, error)
+	// Join makes this process a member of a group.
+	Join(ctx context.Context, group string, m Member, ttl time.Duration) (Joined, error)
+	// WatchLeader yields the leader of a group, or nil, and yields again after each change.
+	WatchLeader(ctx context.Context, group string) iter.Seq2[*Member, error]
+}
+
+// Joined is a membership that this process holds. Its Token is the member's epoch.
+type Joined struct {
+	Held
+	Lease  client.LeaseID
+	Update func(ctx context.Context, data []byte) error
+}
+
+// TryLock implements Groups.
+func (c *Client) TryLock(ctx context.Context, name string, ttl time.Duration) (Held, error) {
+	l, err := c.client.Group(name).TryLock(ctx, ttl)
+	if errors.Is(err, client.ErrLocked) {
+		return Held{}, kv.Errorf(kv.Exists, "the lock %q is held by another process", name)
 	}
+	return heldLock(l, err)
+}
+
+// Join implements Groups.
+func (c *Client) Join(ctx context.Context, group string, member Member, ttl time.Duration) (Joined, error) {
+	m, err := c.client.Group(group).Join(ctx, member, ttl)
+	if err != nil {
+		return Joined{}, translate(nil, err)
+	}
+	update := func(ctx context.Context, data []byte) error { return translate(nil, m.Update(ctx, data)) }
+	return Joined{Held: held(m.Member().Epoch, m.Context(), m.Leave), Lease: m.Lease().ID(), Update: update}, nil
+}
+
+// WatchLeader implements Groups.
+func (c *Client) WatchLeader(ctx context.Context, group string) iter.Seq2[*Member, error] {
+	return translated(c.client.Group(group).WatchLeader(ctx))
 }

@@ -49,6 +49,7 @@ type Bound struct {
 	At       kv.Timestamp  // exactly at this timestamp
 	StaleBy  time.Duration // exactly this long ago
 	MaxStale time.Duration // at most this long ago
+	Peek     bool          // in a transaction: the commit does not check that the data is unchanged
 }
 
 // Range selects the keys in [Start, End) and how to scan them. An empty End means no upper bound.
@@ -61,9 +62,24 @@ type Range struct {
 }
 
 // Lifetime specifies how long a key lives before it expires.
-type Lifetime struct{ TTL time.Duration }
+type Lifetime struct {
+	TTL   time.Duration
+	Keep  bool          // as client.KeepTTL
+	Lease *client.Lease // optional
+}
 
-func (l Lifetime) option() client.WriteOption { return client.WithTTL(l.TTL) }
+func (l Lifetime) options() (opts []client.WriteOption) {
+	if l.Keep {
+		opts = append(opts, client.KeepTTL())
+	}
+	if l.Lease != nil {
+		opts = append(opts, client.WithLease(l.Lease))
+	}
+	if l.TTL != 0 || opts == nil {
+		opts = append(opts, client.WithTTL(l.TTL))
+	}
+	return opts
+}
 
 // Exporter reads keys with the metadata needed to import them again.
 type Exporter interface {

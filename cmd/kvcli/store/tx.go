@@ -105,9 +105,13 @@ func (t clientTx) In(keyspace string) Tx {
 	return clientTx{clientReader{in}, in}
 }
 
+// Peeker is a Tx that also has reads that do not conflict.
+type Peeker interface{ Peek() Reader }
+
+func (t clientTx) Peek() Reader                         { return clientReader{t.tx.Peek()} }
 func (t clientTx) ID() kv.TxID                          { return t.tx.ID() }
 func (t clientTx) Put(key, value []byte)                { t.tx.Put(key, value) }
-func (t clientTx) PutFor(key, value []byte, l Lifetime) { t.tx.Put(key, value, l.option()) }
+func (t clientTx) PutFor(key, value []byte, l Lifetime) { t.tx.Put(key, value, l.options()...) }
 func (t clientTx) Delete(key []byte)                    { t.tx.Delete(key) }
 func (t clientTx) Add(key []byte, delta int64)          { t.tx.Add(key, delta) }
 

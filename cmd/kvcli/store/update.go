@@ -73,6 +73,13 @@ func pairsOf(found []client.Pair) []Pair {
 
 // View reads keys at one timestamp. It returns one Pair per key, with Version 0 for a missing key.
 func (c *Client) View(ctx context.Context, keys [][]byte, b Bound) (at kv.Timestamp, found []Pair, err error) {
+	if b.MaxStale != 0 {
+		pairs, err := c.client.GetMany(ctx, keys, b.option())
+		for _, p := range pairs {
+			at = max(at, p.Version)
+		}
+		return at, pairsOf(pairs), translate(nil, err)
+	}
 	var s *client.Snapshot
 	err = c.client.View(ctx, func(ctx context.Context, snapshot *client.Snapshot) error {
 		s = snapshot
