@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -25,6 +25,10 @@ install: build ## install kvd and kvcli in PREFIX/bin (default /usr/local/bin)
 
 demo: build ## start a three-node cluster and kill a node under load; Ctrl-C stops it, ARGS=--once exits when done
 	$(BIN)/kvd demo $(ARGS)
+
+brokers: build ## run a Kafka-style control plane, and kill a broker, the controller and a node; ARGS=--once exits when done
+	$(GO) build -trimpath -o $(BIN)/controlplane ./examples/controlplane
+	$(BIN)/controlplane --kvd $(BIN)/kvd $(ARGS)
 
 CORES = $(shell getconf _NPROCESSORS_ONLN)
 TEST  = $(GO) test -tags invariants -vet=off

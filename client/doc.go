@@ -6,6 +6,8 @@
 //	_, err = c.Put(ctx, []byte("session"), []byte("v"), client.WithTTL(time.Hour)) // expires
 //	p, err := c.Get(ctx, []byte("k"))
 //	for p, err := range c.Scan(ctx, client.Prefix([]byte("a/"))) { ... }
+//	for e, err := range c.List(ctx, []byte("a/"), []byte("/")) { ... } // one level
+//	for v, err := range c.History(ctx, []byte("k")) { ... }
 //	_, err = c.Update(ctx, func(ctx context.Context, tx *client.Tx) error { ... })
 //	err = c.View(ctx, func(ctx context.Context, s *client.Snapshot) error { ... })
 //	for e, err := range c.Watch(ctx, client.Prefix([]byte("a/"))) { ... }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -37,8 +38,8 @@ func Example_counter() {
 	// Output: 10 <nil>
 }
 
-// This example shows a FIFO queue. If two consumers take the same item, one of them retries and
-// takes the next.
+// This example shows a queue whose consumers rarely conflict. Each peeks at the oldest items and
+// takes one at random. The package examples/queue extends it to work that takes a while.
 func Example_queue() {
 	c, stop := connect()
 	defer stop()
@@ -51,14 +52,19 @@ func Example_queue() {
 		orDie(err)
 	}
 	pop := func(ctx context.Context, tx *client.Tx) (string, error) {
-		for p, err := range tx.Scan(ctx, queue.Range(), client.Limit(1)) {
+		var oldest [][]byte
+		for p, err := range tx.Peek().Scan(ctx, queue.Range(), client.Limit(32), client.KeysOnly()) {
 			if err != nil {
 				return "", err
 			}
-			tx.Delete(p.Key) // the item's results can be written in the same transaction
-			return string(p.Value), nil
+			oldest = append(oldest, p.Key)
 		}
-		return "(empty)", nil
+		if len(oldest) == 0 {
+			return "(empty)", nil
+		}
+		p, err := tx.Get(ctx, oldest[rand.IntN(len(oldest))]) // the only read that can conflict
+		tx.Delete(p.Key)                                      // the item's results can be written in the same transaction
+		return string(p.Value), err
 	}
 	push("wash")
 	push("dry")
@@ -67,7 +73,7 @@ func Example_queue() {
 		orDie(err)
 		fmt.Println(item)
 	}
-	// Output:
+	// Unordered output:
 	// wash
 	// dry
 	// (empty)

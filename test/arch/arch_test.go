@@ -90,7 +90,7 @@ func row(pkg string) (imports []string, deterministic, ok bool) {
 
 func TestImports(t *testing.T) {
 	for _, s := range sources(t) {
-		top := strings.HasPrefix(s.pkg, "cmd/") || strings.HasPrefix(s.pkg, "test")
+		top := strings.HasPrefix(s.pkg, "cmd/") || strings.HasPrefix(s.pkg, "examples/") || strings.HasPrefix(s.pkg, "test")
 		allowed, _, ok := row(s.pkg)
 		if !ok && !top {
 			t.Errorf("%s: package %s is not in the table of floors", s.path, s.pkg)

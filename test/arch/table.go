@@ -86,7 +86,7 @@ var floors = []struct {
 	{7, "bench/machine", nil, false},
 	{7, "bench/ycsb", nil, false},
 	{7, "packaging/pack", []string{"internal/doclink"}, false},
-	// Everything below cmd and test is on floor 7 and may import what it assembles.
+	// Everything below cmd, examples and test is on floor 7 and may import what it assembles.
 }
 
 // Size ratchets: they may only shrink.
