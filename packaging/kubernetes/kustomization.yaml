@@ -5,6 +5,8 @@ resources:
   - services.yaml
   - statefulset.yaml
   - disruptionbudget.yaml
+  # Enable this once the secret kvd-backup exists.
+  # - backup.yaml
 images:
   # Set this to the image that you built from packaging/Containerfile.
   - name: kvd

@@ -119,8 +119,10 @@ func documentation() ([]file, error) {
 func (r release) files(platform string) []file {
 	return []file{
 		{"LICENSE", "LICENSE", 0o644},
+		{"backup.env", "packaging/systemd/backup.env", 0o644},
 		{"kvcli", filepath.Join(r.bin, platform, "kvcli"), 0o755},
 		{"kvd", filepath.Join(r.bin, platform, "kvd"), 0o755},
+		{"kvd-backup.service", "packaging/systemd/kvd-backup.service", 0o644},
 		{"kvd.service", "packaging/systemd/kvd.service", 0o644},
 		{"kvd.toml", "packaging/systemd/kvd.toml", 0o644},
 	}

@@ -64,8 +64,10 @@ func TestUnitVerifies(t *testing.T) {
 	need(t, "systemd-analyze")
 	path := filepath.Join(t.TempDir(), "kvd.service")
 	write(t, path, string(readUnit(t)), 0o644)
+	backup := filepath.Join(t.TempDir(), "kvd-backup.service")
+	write(t, backup, strings.ReplaceAll(read(t, repository, "packaging/systemd/kvd-backup.service"), "/usr/local/bin/kvcli", binary(t, "kvcli")), 0o644)
 	// A misspelt key is only a warning, so the exit code is not enough.
-	if out, err := exec.Command("systemd-analyze", "verify", path).CombinedOutput(); err != nil || len(out) > 0 {
+	if out, err := exec.Command("systemd-analyze", "verify", path, backup).CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -1,0 +1,57 @@
+# The continuous backup. It needs the secret kvd-backup: see docs/packages.md.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: kvd-backup
+  labels:
+    app.kubernetes.io/name: kvd-backup
+spec:
+  # Two followers may overlap during a rollout, which does no harm.
+  replicas: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: kvd-backup
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: kvd-backup
+    spec:
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: backup
+          image: kvd
+          command: [/usr/local/bin/kvcli]
+          args: [backup, --follow, $(BACKUP_DESTINATION), --keep, $(BACKUP_KEEP)]
+          envFrom:
+            - secretRef: {name: kvd-backup}
+          env:
+            - name: POD_NAMESPACE
+              valueFrom:
+                fieldRef: {fieldPath: metadata.namespace}
+            - {name: KVD_TARGET, value: "kvd.$(POD_NAMESPACE).svc:7411"}
+            - {name: KVD_CERTS, value: /certs}
+          resources:
+            requests: {cpu: 100m, memory: 512Mi}
+            limits: {memory: 1Gi}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: certs, mountPath: /certs, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - name: certs
+          secret:
+            secretName: kvd-certs
+            defaultMode: 288 # 0440
+        - {name: tmp, emptyDir: {}}
