@@ -77,6 +77,9 @@ func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
 		if pem, err := os.ReadFile(file); err != nil || !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
 			return nil, kv.Errorf(kv.Invalid, "cannot read a certificate from %s: check AWS_CA_BUNDLE", file)
 		}
+	} else if secure && t.TLSClientConfig.RootCAs == nil {
+		system, _ := x509.SystemCertPool() // nil if there is none
+		t.TLSClientConfig.RootCAs = publicRoots(system)
 	}
 	return t, nil
 }
