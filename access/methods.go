@@ -62,6 +62,8 @@ var rules = map[string]rule{
 	"/kvd.v1.Admin/Transactions":      {who: admins},
 	"/kvd.v1.Admin/Operators":         {who: admins},
 	"/kvd.v1.Admin/Events":            {who: admins},
+	"/kvd.v1.Admin/Members":           {who: admins},
+	"/kvd.v1.Admin/ChangeMember":      {who: nodes}, // the etcd port audits its caller
 	"/kvd.v1.Admin/Join":              {who: nodes},
 
 	"/kvd.console.v1.Console/Activity":  {who: admins},

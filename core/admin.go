@@ -39,6 +39,8 @@ type pendingRequest struct {
 	delay    string                      // Split: timeout message that describes the progress
 	policy   bool                        // set for a Policy request
 	holds    bool                        // set for a Hold request
+	// respond, if set, builds the response from the result of the applied command.
+	respond func(result) *kv.AdminResponse
 }
 
 // Admin handles an admin request. It replies through Sink.Reply exactly once, either immediately or
@@ -84,6 +86,10 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.lead.admin.changeReplicas(id, req.ChangeReplicas)
 	case req.Split != nil:
 		m.lead.splits.request(id, req.Split)
+	case req.Members != nil:
+		m.sink.Reply(id, &kv.AdminResponse{Members: m.Members()}, nil)
+	case req.ChangeMember != nil:
+		m.lead.roster.change(id, req.ChangeMember)
 	case req.SetDuty != nil:
 		m.lead.admin.setDuty(id, req.SetDuty)
 	case req.Backup != nil:
@@ -223,6 +229,8 @@ func (ar *adminRequests) commandApplied(number uint64, res result) {
 	switch {
 	case res.err != nil:
 		ar.reply(w, nil, res.err)
+	case w.respond != nil:
+		ar.reply(w, w.respond(res), nil)
 	case w.keyspace != "":
 		w.leaders = map[kv.PartitionID]struct{}{}
 		for _, p := range res.touched {

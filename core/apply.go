@@ -47,8 +47,8 @@ func (c *initCluster) check() *kv.Error {
 
 // apply identifies a node by its nonce. An unknown nonce at a known address means that the node's
 // disk was wiped: the node gets a new ID, and the old ID can never return. A registry entry without
-// a nonce belongs to a founder whose nonce was not collected; the first node to join from that
-// address takes the entry.
+// a nonce belongs to an added member, or to a founder whose nonce was not collected; the first node
+// to join from that address takes the entry.
 func (c *join) apply(s *state) result {
 	if s.cluster == nil {
 		return result{err: notInitialized()}
@@ -57,7 +57,7 @@ func (c *join) apply(s *state) result {
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Nonce == c.Nonce {
 			same = &n
-		} else if n.Address == c.Address && !n.Replaced {
+		} else if !n.Replaced && (n.Address == c.Address || n.Nonce == 0 && s.reachedAt(n, c.Address)) {
 			sameAddress = &n
 		}
 		return true
@@ -77,6 +77,9 @@ func (c *join) apply(s *state) result {
 		changed.Address, changed.Locality, changed.Nonce = c.Address, c.Locality, c.Nonce
 		if changed != *same {
 			s.putNode(changed)
+		}
+		if _, added := s.roster[same.ID]; added && same.Nonce == 0 {
+			s.fitVoters(false)
 		}
 		return result{node: same.ID}
 	}

@@ -41,6 +41,7 @@ const (
 	kindSetCompaction  kind = 25
 	kindRecordBackup   kind = 26
 	kindChangeEtcdAuth kind = 27
+	kindChangeMember   kind = 28
 )
 
 // command is a replicated change to the applied state.
@@ -58,7 +59,8 @@ type result struct {
 	node     kv.NodeID
 	keyspace kv.KeyspaceID
 	touched  []kv.PartitionID // partitions whose orders may have changed
-	born     kv.PartitionID   // partition created by a split of touched[0]
+	member   kv.MemberOutcome
+	born     kv.PartitionID // partition created by a split of touched[0]
 }
 
 // proposed is a command with the number by which its leader finds the pending request. The number
@@ -131,6 +133,8 @@ func newCommand(k kind) command {
 		return &recordBackup{}
 	case kindChangeEtcdAuth:
 		return &changeEtcdAuth{}
+	case kindChangeMember:
+		return &changeMember{}
 	case kindRecordTime:
 		return &recordTime{}
 	case kindSealKeyspace:

@@ -33,6 +33,7 @@
 //	splits          split.go       splits partitions; the records are in split_state.go
 //	drops           drop.go        drains dropped keyspaces; also unresolved.go
 //	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
+//	roster          roster.go      serves etcd's member API; the records are in roster_state.go
 //	versions        version.go     raises the cluster version
 //	eventLog        events.go      records decisions for administrators
 //	adminRequests   admin.go       tracks admin requests until they have a reply
@@ -47,7 +48,8 @@
 //   - Node, keyspace and partition IDs are never reused.
 //   - The core targets 1, 3 or 5 voters, and grows when enough nodes are steadily live (grow.go).
 //     It shrinks from 5 to 3 only when nodes are decommissioned (duty.go), or when five voters do
-//     not fit the failure domains. The target for data partitions never decreases.
+//     not fit the failure domains. The target for data partitions never decreases. Only
+//     etcd's member API sets targets of 2, or lowers targets below 3 (roster_state.go).
 //   - A registry entry is deleted only if its node was replaced or removed (forget.go).
 //   - After every command, the partition records of a keyspace cover it without gaps or overlaps.
 //   - A partition has a record or a reserved ID from before its first replica is created until its

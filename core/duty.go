@@ -55,6 +55,7 @@ func (c *setDuty) apply(s *state) result {
 		s.removeNode(n)
 	default:
 		s.putDuty(n.ID, c.Duty)
+		s.cancelRemoval(n.ID)
 	}
 	if cluster := *s.cluster; out && cluster.Voters > max(s.remainingNodes(), coreVotersKept) {
 		cluster.Voters = coreVotersKept
@@ -132,10 +133,10 @@ func voters(d *kv.Descriptor) (n int) {
 	return n
 }
 
-// registered returns the number of nodes that were neither replaced nor removed.
+// registered returns the number of nodes that count toward the numbers of voters.
 func (s *state) registered() (n int) {
 	s.nodes.Ascend(func(i kv.NodeInfo) bool {
-		if !i.Replaced {
+		if s.counts(i) {
 			n++
 		}
 		return true
@@ -143,11 +144,11 @@ func (s *state) registered() (n int) {
 	return n
 }
 
-// registeredNodes returns the nodes that were neither replaced nor removed, sorted by ID. It sets
+// registeredNodes returns the nodes that count toward the numbers of voters, sorted by ID. It sets
 // only fields that are known from the applied state.
 func (s *state) registeredNodes() (all []placement.Node) {
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if !n.Replaced {
+		if s.counts(n) {
 			c := placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: s.replicas[n.ID]}
 			all = append(all, placement.Node{Candidate: c, Leaving: s.duties[n.ID] == kv.DutyLeaving})
 		}
@@ -159,8 +160,8 @@ func (s *state) registeredNodes() (all []placement.Node) {
 // remainingNodes returns the number of registered nodes that are not leaving.
 func (s *state) remainingNodes() int {
 	n := s.registered()
-	for _, duty := range s.duties {
-		if duty == kv.DutyLeaving {
+	for id, duty := range s.duties {
+		if info, _ := s.node(id); duty == kv.DutyLeaving && s.counts(info) {
 			n--
 		}
 	}
@@ -230,10 +231,11 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
 }
 
-// draining reports whether a node should lead no partitions and receive no replicas, either because
-// of its duty or because it is shutting down.
+// draining reports whether a node should lead no partitions and receive no replicas, because of its
+// duty, because it is shutting down, or because it is an etcd member that does not vote.
 func (m *members) draining(n kv.NodeID) bool {
-	return m.state.duties[n] != kv.DutyActive || m.node(n).draining()
+	info, _ := m.state.node(n)
+	return m.state.duties[n] != kv.DutyActive || m.node(n).draining() || !info.Replaced && !m.state.counts(info)
 }
 
 // retireNodes proposes to remove the leaving nodes that have no replicas left. It waits for a live

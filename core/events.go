@@ -140,6 +140,8 @@ func (el *eventLog) addNodeChange(c command, res result) {
 	switch c := c.(type) {
 	case *join:
 		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d joined at %s", res.node, c.Address)})
+	case *changeMember:
+		el.add(c.event(res))
 	case *retireNode:
 		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was removed after all its replicas had moved", c.Node)})
 	case *setDuty:

@@ -62,7 +62,7 @@ func (m *members) resizeCore() {
 		// A drained node keeps its voter, but does not receive a new one.
 		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core
 		switch {
-		case m.liveness(n.ID) != kv.NodeLive || !votes || ns.draining() || ns.full():
+		case m.liveness(n.ID) != kv.NodeLive || !votes || !m.state.counts(n) || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
 			ns.steady, ns.steadySince = true, m.env.listened

@@ -30,6 +30,7 @@ const (
 	prefixNewborn    = "newborn/"
 	prefixEvent      = "event/"
 	prefixDuty       = "duty/"
+	prefixMember     = "member/"
 	prefixQuota      = "quota/"
 	prefixCompaction = "compaction/"
 	prefixEtcdAuth   = "etcdauth/"
@@ -40,7 +41,7 @@ const (
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -203,6 +204,8 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
 	case prefixDuty:
 		s.duties[kv.NodeID(id)] = decodeDuty(d)
+	case prefixMember:
+		s.roster[kv.NodeID(id)] = decodeMemberRecord(d)
 	case prefixQuota:
 		s.quotas[kv.KeyspaceID(id)] = int64(d.Uvarint(math.MaxInt64))
 	case prefixCompaction:

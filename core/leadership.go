@@ -25,6 +25,7 @@ type leadership struct {
 	plans      plans
 	holds      holds
 	reports    reports
+	roster     roster
 	admin      adminRequests
 }
 
@@ -90,6 +91,11 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.reports = reports{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
+	}
+	l.roster = roster{
+		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
+		plans: &l.plans, admin: &l.admin,
+		askedAt: map[kv.NodeID]kv.Instant{},
 	}
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,

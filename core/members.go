@@ -55,14 +55,14 @@ func (m *members) node(n kv.NodeID) *nodeState {
 }
 
 // liveness classifies a node by the time since its last report. Unregistered and replaced nodes are
-// dead.
+// dead, and so is an unresponsive etcd member that is being removed.
 func (m *members) liveness(n kv.NodeID) kv.Liveness {
 	info, ok := m.state.node(n)
 	if !ok || info.Replaced {
 		return kv.NodeDead
 	}
 	switch silent := m.silence(n); {
-	case silent >= m.env.opts.DeadAfter:
+	case silent >= m.env.opts.DeadAfter, silent >= m.env.opts.SuspectAfter && m.state.roster[n].stage == stageRemoving:
 		return kv.NodeDead
 	case silent >= m.env.opts.SuspectAfter:
 		return kv.NodeSuspected
@@ -80,7 +80,7 @@ func (m *members) silence(n kv.NodeID) time.Duration {
 // replicas.
 func (m *members) candidates() (all []placement.Candidate, live int) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if n.Replaced {
+		if !m.state.counts(n) {
 			return true
 		}
 		ns := m.node(n.ID)

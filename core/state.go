@@ -50,8 +50,9 @@ type descriptors struct {
 type departures struct {
 	duties   map[kv.NodeID]kv.Duty      // only nodes that are not active
 	replaced map[kv.NodeID]kv.Timestamp // the oracle's timestamp bound when each node was replaced
+	roster   map[kv.NodeID]memberRecord // only nodes that etcd's member API has changed
 	// votersMin is the lower limit for the target number of voters of a data partition. It is the
-	// target that applied when a node was last removed.
+	// target that applied when a node was last removed, or that fitVoters has set.
 	votersMin int
 }
 
@@ -113,7 +114,7 @@ func newState() *state {
 		version:       kv.VersionOldest,
 		splits:        newSplitRecords(),
 		drops:         dropRecords{isLost: map[lostWriteID]bool{}},
-		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}},
+		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}, roster: map[kv.NodeID]memberRecord{}},
 		policyRecords: newPolicyRecords(),
 	}
 }
@@ -175,6 +176,10 @@ func (s *state) deleteNode(n kv.NodeInfo) {
 	s.del(nodeKey(n.ID))
 	s.putDuty(n.ID, kv.DutyActive)
 	delete(s.replicas, n.ID)
+	if _, had := s.roster[n.ID]; had {
+		delete(s.roster, n.ID)
+		s.del(idKey(prefixMember, n.ID))
+	}
 	if _, had := s.replaced[n.ID]; had {
 		delete(s.replaced, n.ID)
 		s.del(replacedKey(n.ID))

@@ -17,7 +17,12 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(33) {
+	switch rng.IntN(37) {
+	case 33, 34, 35, 36:
+		return &changeMember{
+			action: kv.MemberAction(1 + rng.IntN(4)), node: kv.NodeID(1 + rng.IntN(8)), learnersMax: rng.IntN(3),
+			record: memberRecord{stage: stagePromoting * stage(rng.IntN(2)), peerURLs: []string{fmt.Sprintf("http://n%d", rng.IntN(6))}},
+		}
 	case 30, 31, 32:
 		return &changeEtcdAuth{
 			Keyspace: keyspace, Action: kv.EtcdAuthAction(1 + rng.IntN(12)), ByAdmin: true, User: kv.EtcdRoot, Role: kv.EtcdRoot,
@@ -189,6 +194,9 @@ func dump(s *state) map[string]string {
 	for p, next := range s.splits.newborn {
 		keys[idKey(prefixNewborn, p)] = string(appendNumber(nil, uint64(next)))
 	}
+	for n, r := range s.roster {
+		keys[idKey(prefixMember, n)] = string(appendMemberRecord([]byte{valueFormat}, r))
+	}
 	for n, duty := range s.duties {
 		keys[idKey(prefixDuty, n)] = string(appendNumber(nil, uint64(duty)))
 	}
@@ -293,6 +301,7 @@ func sampleCommands() []command {
 				Roles: []kv.EtcdRole{{Name: "r", Permissions: []kv.EtcdPermission{{Key: []byte("k")}}}},
 			},
 		},
+		&changeMember{action: kv.MemberAdd, node: 300, learnersMax: 2, record: memberRecord{stage: stageLearner, name: "n", peerURLs: []string{"u"}}},
 	}
 }
 
@@ -332,6 +341,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x1a\x18\x08s3://b/p\x80\x80\x80\x80\x80\x80\x80\x02\x01",
 		"\x1b\x19\x01\x01\x01a\x01u\x01r\x01h\x01\x01\x01k\x01l\xac\x02\x01" + string(make([]byte, 31)) +
 			"\x01\xac\x02\x01\x01u\x01h\x00\x01\x01r\x01\x01r\x01\x00\x01k\x00",
+		"\x1c\x1a\x01\xac\x02\x02\x01\x01n\x01\x01u",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

@@ -40,8 +40,8 @@ func TestMembers(t *testing.T) {
 		}
 		break
 	}
-	if _, err := pb.NewClusterClient(c).MemberAdd(t.Context(), &pb.MemberAddRequest{}); grpcstatus.Code(err) != codes.Unimplemented {
-		t.Errorf("a member is added: %v", err)
+	if _, err := pb.NewClusterClient(c).MemberAdd(t.Context(), &pb.MemberAddRequest{PeerURLs: []string{"http://new:7400"}}); grpcstatus.Code(err) != codes.Unimplemented {
+		t.Errorf("a member is added without Options.Membership: %v", err)
 	}
 }
 

@@ -29,7 +29,7 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 		Header: h, Version: Version, StorageVersion: clusterVersion,
 		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(state.Index), RaftAppliedIndex: uint64(state.Index),
 		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by DbSize
-		DowngradeInfo: &pb.DowngradeInfo{},
+		DowngradeInfo: &pb.DowngradeInfo{}, IsLearner: s.server.isLearner(ctx),
 	}
 	if state.Leader == 0 {
 		r.Errors = []string{rpctypes.ErrNoLeader.Error()}

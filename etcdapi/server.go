@@ -103,6 +103,19 @@ type Options struct {
 	// DisarmAlarms makes the list of alarms behave as in etcd: NOSPACE stays listed for a while
 	// after there is space again, and a disarm removes it until the next rejected write.
 	DisarmAlarms bool
+
+	// Membership serves the member API from cluster version 9 on. If it is nil, members can only be
+	// listed.
+	Membership Membership
+	// Name is this member's name. If it is set, the member list shows PeerURLs, which are then
+	// required, and ClientURLs. Otherwise it shows "node" with the ID, the node's address, and URL.
+	Name                 string
+	ClientURLs, PeerURLs []string
+	// StrictReconfig refuses the member changes that etcd's --strict-reconfig-check refuses. A
+	// removal that would break a quorum is always refused.
+	StrictReconfig bool
+	// LearnersMax limits the number of learners. Zero selects 1, as in etcd.
+	LearnersMax int
 }
 
 func (o *Options) setDefaults() {
@@ -127,6 +140,7 @@ type Server struct {
 	hub     *hub
 	opening throttle
 	leader  *leaderMonitor
+	roster  roster
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
 
@@ -165,7 +179,11 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	s.health = health.NewServer()
 	healthpb.RegisterHealthServer(services, s.health)
 	s.calls.register(s.grpc)
-	s.group.Go(func() { s.announce(ctx) })
+	s.roster.since, s.roster.announced = time.Now(), make(chan struct{})
+	s.group.Go(func() {
+		defer close(s.roster.announced)
+		s.announce(ctx)
+	})
 	s.group.Go(func() { s.leader.run(ctx, &s.options) })
 	return s
 }

@@ -143,6 +143,18 @@ const GatherBlind Mutant = "GatherBlind"
 // ignoring their failure domains.
 const CoreInOneZone Mutant = "CoreInOneZone"
 
+// LearnerVotes gives an etcd learner votes before it is promoted.
+const LearnerVotes Mutant = "LearnerVotes"
+
+// PromotedEarly reports a promotion before the partitions have their voters.
+const PromotedEarly Mutant = "PromotedEarly"
+
+// RemovedEarly reports the removal of a member that still has replicas.
+const RemovedEarly Mutant = "RemovedEarly"
+
+// RemovalOnOldReports removes a member without waiting for new reports from the other members.
+const RemovalOnOldReports Mutant = "RemovalOnOldReports"
+
 // TwinsHeard accepts messages from two clones of a node alternately, and treats them as one node
 // that has the data of both.
 const TwinsHeard Mutant = "TwinsHeard"

@@ -24,6 +24,8 @@ type AdminRequest struct {
 	Policy         *PolicyRequest
 	Backup         *BackupReport
 	Lifetime       *LifetimeQuery // to any node
+	Members        *MembersQuery
+	ChangeMember   *MemberChange
 }
 
 // CreateKeyspace creates a keyspace. A name consists of letters, digits, dots, underscores and
@@ -131,6 +133,7 @@ type AdminResponse struct {
 	Events       *EventsAnswer
 	Policy       *PolicyAnswer
 	Lifetime     *Lifetime
+	Members      *MembersAnswer
 }
 
 // Topology is all or part of the cluster's map of keyspaces, partitions and nodes.

@@ -119,8 +119,8 @@ type Event struct {
 	Seq uint64 // consecutive, starting at 1
 	At  Timestamp
 	// Kind is an OperatorStatus.Kind or one of node-joined, node-silent, node-frozen,
-	// node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota
-	// and compaction.
+	// node-restarted, node-dead, node-back, node-duty, node-removed, skew, given-up, user, quota,
+	// compaction and member.
 	Kind      string
 	Partition PartitionID
 	Node      NodeID

@@ -150,6 +150,8 @@ func adminCases() map[string]adminCase {
 		"split":           {AdminRequest{Split: &Split{}}, 0, true},
 		"backup":          {AdminRequest{Backup: &BackupReport{}}, 0, true},
 		"lifetime":        {AdminRequest{Lifetime: &LifetimeQuery{}}, 0, true},
+		"members":         {AdminRequest{Members: &MembersQuery{}}, 0, true},
+		"change member":   {AdminRequest{ChangeMember: &MemberChange{}}, 0, false},
 		"set duty":        {AdminRequest{SetDuty: &SetDuty{}}, 0, true},
 		"events":          {AdminRequest{Events: &EventsQuery{}}, 0, true},
 		"policy":          {AdminRequest{Policy: &PolicyRequest{Known: 1, Enforce: 2}}, 0, true},

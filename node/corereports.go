@@ -109,7 +109,10 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	if p.loop.id.Version() >= kv.VersionFindings {
 		l.History = r.sizing.found.OldBytes
 	}
-	if d := g.Descriptor(); d.Generation != r.generation {
+	// In a joint configuration, a partition that grows to three voters still needs both old ones,
+	// although its descriptor already lists three (rule N2).
+	growing := len(g.Conf().VotersOutgoing) == 2 && len(g.Conf().Voters) == 3
+	if d := g.Descriptor(); d.Generation != r.generation && !growing {
 		l.Descriptor = d
 		r.generation = d.Generation
 	}

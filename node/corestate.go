@@ -2,10 +2,10 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// CoreState returns the topology and the given number of most recent events from this loop's
-// replica of the core, or nil if there is no such replica. It works without a leader. The replica
-// may be far behind, or may have been removed without its knowledge, so the topology's Heard field
-// is set to the time of the applied state.
+// CoreState returns the topology, the members and the given number of most recent events from this
+// loop's replica of the core, or nil if there is no such replica. It works without a leader. The
+// replica may be far behind, or may have been removed without its knowledge, so the topology's
+// Heard field is set to the time of the applied state.
 func (n *Node) CoreState(events int) *kv.AdminResponse {
 	m := n.core.replica.machine
 	if !n.core.replica.hasReplica() || !m.Initialized() {
@@ -13,5 +13,5 @@ func (n *Node) CoreState(events int) *kv.AdminResponse {
 	}
 	t := m.Topology("")
 	t.Heard, t.CoreLeader = m.Time(), n.core.locator.leader()
-	return &kv.AdminResponse{Topology: t, Events: m.Events(&kv.EventsQuery{Limit: events})}
+	return &kv.AdminResponse{Topology: t, Members: m.Members(), Events: m.Events(&kv.EventsQuery{Limit: events})}
 }

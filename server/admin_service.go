@@ -144,6 +144,18 @@ func (svc *adminService) ReportBackup(ctx context.Context, m *kvpb.BackupReport)
 	return callAdmin(ctx, svc, &kv.AdminRequest{Backup: wire.BackupReportOf(m)}, pickEmpty[kvpb.ReportBackupResponse])
 }
 
+// Members implements kvpb.AdminServer.
+func (svc *adminService) Members(ctx context.Context, _ *kvpb.MembersRequest) (*kvpb.MembersResponse, error) {
+	return callAdmin(ctx, svc, &kv.AdminRequest{Members: &kv.MembersQuery{}}, pickMembers)
+}
+
+// ChangeMember implements kvpb.AdminServer.
+func (svc *adminService) ChangeMember(ctx context.Context, m *kvpb.ChangeMemberRequest) (*kvpb.MembersResponse, error) {
+	return callAdmin(ctx, svc, &kv.AdminRequest{ChangeMember: wire.MemberChangeOf(m)}, pickMembers)
+}
+
+var pickMembers = pickField(func(r *kv.AdminResponse) *kv.MembersAnswer { return r.Members }, wire.MembersMessage)
+
 // Operators implements kvpb.AdminServer.
 func (svc *adminService) Operators(ctx context.Context, _ *kvpb.OperatorsRequest) (*kvpb.OperatorsResponse, error) {
 	q := &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}

@@ -31,7 +31,9 @@ func (w *World) form() {
 	w.net = newNetwork(w, w.cfg.Nodes, w.cfg.Network)
 	w.net.quiet = true
 	for _, m := range w.machines {
-		m.start()
+		if m.dead = !m.founder(); !m.dead {
+			m.start()
+		}
 	}
 	ready := false
 	w.create(w.keyspacesToMake(), func() { w.learn(func() { ready = true }) })
@@ -147,7 +149,9 @@ func (w *World) populate() {
 	}
 	w.recorders()
 	for _, m := range w.machines {
-		m.process.startSweeper()
+		if m.founder() {
+			m.process.startSweeper()
+		}
 	}
 }
 

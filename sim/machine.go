@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -26,7 +27,7 @@ type machine struct {
 	down        ns // until then, if nothing runs
 	program     program
 	stranger    kv.NodeID // it has no address of this node until a registry names it
-	dead        bool      // it failed for good, as a fault of this run wanted
+	dead        bool      // it failed for good, as a fault of this run wanted, or has not joined yet
 }
 
 const (
@@ -54,6 +55,8 @@ func (m *machine) info() kv.NodeInfo {
 	return kv.NodeInfo{ID: m.id, Address: fmt.Sprintf("node%d:7400", m.id), Nonce: uint64(m.id), Locality: "zone=" + zone}
 }
 
+func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= m.w.cfg.Founders }
+
 // start runs a process on what the disks hold (rule 52).
 func (m *machine) start() {
 	w := m.w
@@ -78,9 +81,13 @@ func (m *machine) start() {
 	}
 	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, Versions: m.program.store}
 	for _, o := range w.machines {
-		id.Peers = append(id.Peers, o.info())
+		if o.founder() || o.incarnation > 0 {
+			id.Peers = append(id.Peers, o.info())
+		}
 	}
-	id.Founders = core.ChooseCore(id.Peers)
+	if m.founder() {
+		id.Founders = core.ChooseCore(id.Peers[:cmp.Or(w.cfg.Founders, len(id.Peers))])
+	}
 	id.Peers = slices.DeleteFunc(id.Peers, func(n kv.NodeInfo) bool { return n.ID == m.stranger })
 	p.low = node.NewLowWater(id.Loops)
 	for id.Loop = range id.Loops {

@@ -34,6 +34,7 @@ type Script struct {
 // Shape is the cluster of a scenario.
 type Shape struct {
 	Nodes, Partitions int
+	Founders          int    // nodes that found the cluster; a script lets the others join. 0: all
 	Zones             string // one letter for each node; "": each node has a zone of its own
 	HashPartitions    int    // of a second keyspace, 0 = none
 	Revisioned        int    // revisioned keyspaces beside them

@@ -58,6 +58,11 @@ type Options struct {
 	TxnOpsMax, RequestBytesMax                            int
 	KeepaliveInterval, KeepaliveTimeout, KeepaliveMinTime time.Duration
 	AlarmsFailHealth, DisarmAlarms, NoGateway             bool
+
+	Name                 string
+	ClientURLs, PeerURLs []string
+	StrictReconfig       bool
+	LearnersMax          int
 }
 
 // Node holds the parts of a started node that a Port uses.
@@ -134,11 +139,17 @@ func (p *Port) Open(n Node) {
 	}
 }
 
-// Await blocks until the port serves requests or ctx is done.
+// Await blocks until the port serves requests and is in the member list, or until ctx is done.
 func (p *Port) Await(ctx context.Context) {
 	select {
 	case <-p.opened:
 	case <-ctx.Done():
+	}
+	if s := p.server.Load(); s != nil {
+		select {
+		case <-s.Announced():
+		case <-ctx.Done():
+		}
 	}
 }
 
@@ -241,6 +252,9 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
 		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
 		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
+
+		Membership: membership{n}, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.opts.PeerURLs,
+		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax,
 	}))
 	p.server.Store(s)
 	p.monitor.Store(new(s.Monitoring()))

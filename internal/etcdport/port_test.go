@@ -3,6 +3,7 @@ package etcdport
 import (
 	"context"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -20,6 +21,14 @@ import (
 // startNode starts a one-node cluster with a Port for the keyspace "etcd", and returns the addresses
 // of the node and the port. configure may be nil.
 func startNode(t *testing.T, configure func(*host.Options)) (node, port string) {
+	t.Helper()
+	node, port, _ = startMember(t, configure, func(string) Options { return Options{} })
+	return node, port
+}
+
+// startMember is like startNode, but gets the port's options from a function that is called with
+// the node's address before the node starts. stop ends the node before the test does.
+func startMember(t *testing.T, configure func(*host.Options), options func(address string) Options) (node, port string, stop func()) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("it starts a node, and waits until that can create revisioned keyspaces")
@@ -41,13 +50,16 @@ func startNode(t *testing.T, configure func(*host.Options)) (node, port string) 
 	var err error
 	n.Host, err = host.Open(o)
 	noError(t, err)
-	t.Cleanup(func() {
+	closeNode := sync.OnceFunc(func() {
 		if n.Clients != nil {
 			_ = n.Clients.Close() // it never fails
 		}
 		noError(t, n.Host.Close())
 	})
-	p, err := Listen(Options{Keyspace: "etcd", Addresses: []string{"127.0.0.1:0"}, ScratchDir: o.Data})
+	t.Cleanup(closeNode)
+	po := options(n.Host.Address())
+	po.Keyspace, po.Addresses, po.ScratchDir = "etcd", []string{"127.0.0.1:0"}, o.Data
+	p, err := Listen(po)
 	noError(t, err)
 	t.Cleanup(p.Close)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -56,17 +68,25 @@ func startNode(t *testing.T, configure func(*host.Options)) (node, port string) 
 	p.Open(n)
 	p.Await(ctx)
 	noError(t, ctx.Err())
-	return n.Host.Address(), p.Addresses()[0]
+	return n.Host.Address(), p.Addresses()[0], func() {
+		p.Close()
+		closeNode()
+	}
 }
 
 // startWithEtcdPort returns the address of a new node, and a connection to its etcd port.
 func startWithEtcdPort(t *testing.T, configure func(*host.Options)) (string, *grpc.ClientConn) {
 	t.Helper()
 	node, port := startNode(t, configure)
+	return node, dial(t, port)
+}
+
+func dial(t *testing.T, port string) *grpc.ClientConn {
+	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	noError(t, err)
 	t.Cleanup(func() { _ = conn.Close() })
-	return node, conn
+	return conn
 }
 
 func TestListenReportsAnAddressInUse(t *testing.T) {

@@ -5656,6 +5656,270 @@ func (*SetDutyResponse) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
+type MembersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembersRequest) Reset() {
+	*x = MembersRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembersRequest) ProtoMessage() {}
+
+func (x *MembersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
+func (*MembersRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+}
+
+type ChangeMemberRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Action        uint32                 `protobuf:"varint,1,opt,name=action,proto3" json:"action,omitempty"` // the number of a kv.MemberAction: 1 add, 2 describe, 3 promote, 4 remove
+	Node          uint64                 `protobuf:"varint,2,opt,name=node,proto3" json:"node,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	PeerUrls      []string               `protobuf:"bytes,4,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	LearnersMax   uint32                 `protobuf:"varint,5,opt,name=learners_max,json=learnersMax,proto3" json:"learners_max,omitempty"` // add: 0 adds a voter; otherwise the limit on learners
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeMemberRequest) Reset() {
+	*x = ChangeMemberRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeMemberRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeMemberRequest) ProtoMessage() {}
+
+func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
+func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *ChangeMemberRequest) GetAction() uint32 {
+	if x != nil {
+		return x.Action
+	}
+	return 0
+}
+
+func (x *ChangeMemberRequest) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *ChangeMemberRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ChangeMemberRequest) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
+}
+
+func (x *ChangeMemberRequest) GetLearnersMax() uint32 {
+	if x != nil {
+		return x.LearnersMax
+	}
+	return 0
+}
+
+type MembersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Members       []*EtcdMember          `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
+	Outcome       uint32                 `protobuf:"varint,2,opt,name=outcome,proto3" json:"outcome,omitempty"` // the number of a kv.MemberOutcome: 0 done, 1 pending, others refused
+	Added         uint64                 `protobuf:"varint,3,opt,name=added,proto3" json:"added,omitempty"`     // the ID of the added member
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MembersResponse) Reset() {
+	*x = MembersResponse{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MembersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MembersResponse) ProtoMessage() {}
+
+func (x *MembersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
+func (*MembersResponse) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+}
+
+func (x *MembersResponse) GetMembers() []*EtcdMember {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *MembersResponse) GetOutcome() uint32 {
+	if x != nil {
+		return x.Outcome
+	}
+	return 0
+}
+
+func (x *MembersResponse) GetAdded() uint64 {
+	if x != nil {
+		return x.Added
+	}
+	return 0
+}
+
+type EtcdMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Address       string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"`
+	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	PeerUrls      []string               `protobuf:"bytes,4,rep,name=peer_urls,json=peerUrls,proto3" json:"peer_urls,omitempty"`
+	Learner       bool                   `protobuf:"varint,5,opt,name=learner,proto3" json:"learner,omitempty"`
+	Joined        bool                   `protobuf:"varint,6,opt,name=joined,proto3" json:"joined,omitempty"` // false for an added member whose node has not started yet
+	Live          bool                   `protobuf:"varint,7,opt,name=live,proto3" json:"live,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdMember) Reset() {
+	*x = EtcdMember{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdMember) ProtoMessage() {}
+
+func (x *EtcdMember) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
+func (*EtcdMember) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *EtcdMember) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *EtcdMember) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *EtcdMember) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *EtcdMember) GetPeerUrls() []string {
+	if x != nil {
+		return x.PeerUrls
+	}
+	return nil
+}
+
+func (x *EtcdMember) GetLearner() bool {
+	if x != nil {
+		return x.Learner
+	}
+	return false
+}
+
+func (x *EtcdMember) GetJoined() bool {
+	if x != nil {
+		return x.Joined
+	}
+	return false
+}
+
+func (x *EtcdMember) GetLive() bool {
+	if x != nil {
+		return x.Live
+	}
+	return false
+}
+
 type OperatorsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -5664,7 +5928,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5676,7 +5940,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5689,7 +5953,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 type OperatorsResponse struct {
@@ -5701,7 +5965,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5713,7 +5977,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5726,7 +5990,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -5752,7 +6016,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5764,7 +6028,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5777,7 +6041,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -5841,7 +6105,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5853,7 +6117,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5866,7 +6130,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -5892,7 +6156,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5904,7 +6168,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5917,7 +6181,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5942,7 +6206,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5954,7 +6218,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5967,7 +6231,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -6027,7 +6291,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6039,7 +6303,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6052,7 +6316,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -6093,7 +6357,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6105,7 +6369,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6118,7 +6382,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -6179,7 +6443,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6191,7 +6455,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6204,7 +6468,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -6224,7 +6488,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6236,7 +6500,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6249,7 +6513,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -6279,7 +6543,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6291,7 +6555,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6304,7 +6568,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -6340,7 +6604,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6352,7 +6616,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6365,7 +6629,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -6407,7 +6671,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6419,7 +6683,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6432,7 +6696,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -6495,7 +6759,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6507,7 +6771,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6520,7 +6784,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *User) GetName() string {
@@ -6556,7 +6820,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6568,7 +6832,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6581,7 +6845,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -6618,7 +6882,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6630,7 +6894,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6643,7 +6907,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -7127,7 +7391,27 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0eSetDutyRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04duty\x18\x02 \x01(\rR\x04duty\"\x11\n" +
-	"\x0fSetDutyResponse\"\x12\n" +
+	"\x0fSetDutyResponse\"\x10\n" +
+	"\x0eMembersRequest\"\x95\x01\n" +
+	"\x13ChangeMemberRequest\x12\x16\n" +
+	"\x06action\x18\x01 \x01(\rR\x06action\x12\x12\n" +
+	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
+	"\tpeer_urls\x18\x04 \x03(\tR\bpeerUrls\x12!\n" +
+	"\flearners_max\x18\x05 \x01(\rR\vlearnersMax\"o\n" +
+	"\x0fMembersResponse\x12,\n" +
+	"\amembers\x18\x01 \x03(\v2\x12.kvd.v1.EtcdMemberR\amembers\x12\x18\n" +
+	"\aoutcome\x18\x02 \x01(\rR\aoutcome\x12\x14\n" +
+	"\x05added\x18\x03 \x01(\x04R\x05added\"\xad\x01\n" +
+	"\n" +
+	"EtcdMember\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
+	"\x04name\x18\x03 \x01(\tR\x04name\x12\x1b\n" +
+	"\tpeer_urls\x18\x04 \x03(\tR\bpeerUrls\x12\x18\n" +
+	"\alearner\x18\x05 \x01(\bR\alearner\x12\x16\n" +
+	"\x06joined\x18\x06 \x01(\bR\x06joined\x12\x12\n" +
+	"\x04live\x18\a \x01(\bR\x04live\"\x12\n" +
 	"\x10OperatorsRequest\"I\n" +
 	"\x11OperatorsResponse\x124\n" +
 	"\toperators\x18\x01 \x03(\v2\x16.kvd.v1.OperatorStatusR\toperators\"\xaf\x01\n" +
@@ -7244,7 +7528,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xe7\v\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xe9\f\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -7263,7 +7547,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
 	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12=\n" +
 	"\bLifetime\x12\x17.kvd.v1.LifetimeRequest\x1a\x18.kvd.v1.LifetimeResponse\x12B\n" +
-	"\fReportBackup\x12\x14.kvd.v1.BackupReport\x1a\x1c.kvd.v1.ReportBackupResponse\x12@\n" +
+	"\fReportBackup\x12\x14.kvd.v1.BackupReport\x1a\x1c.kvd.v1.ReportBackupResponse\x12:\n" +
+	"\aMembers\x12\x16.kvd.v1.MembersRequest\x1a\x17.kvd.v1.MembersResponse\x12D\n" +
+	"\fChangeMember\x12\x1b.kvd.v1.ChangeMemberRequest\x1a\x17.kvd.v1.MembersResponse\x12@\n" +
 	"\tOperators\x12\x18.kvd.v1.OperatorsRequest\x1a\x19.kvd.v1.OperatorsResponse\x127\n" +
 	"\x06Events\x12\x15.kvd.v1.EventsRequest\x1a\x16.kvd.v1.EventsResponse\x127\n" +
 	"\x06Policy\x12\x15.kvd.v1.PolicyRequest\x1a\x16.kvd.v1.PolicyResponse\x12?\n" +
@@ -7286,7 +7572,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 92)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
 	(Scheme)(0),                      // 1: kvd.v1.Scheme
@@ -7367,22 +7653,26 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*SplitRequest)(nil),             // 76: kvd.v1.SplitRequest
 	(*SetDutyRequest)(nil),           // 77: kvd.v1.SetDutyRequest
 	(*SetDutyResponse)(nil),          // 78: kvd.v1.SetDutyResponse
-	(*OperatorsRequest)(nil),         // 79: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 80: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 81: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 82: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 83: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 84: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 85: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 86: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 87: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 88: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 89: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 90: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 91: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 92: kvd.v1.User
-	(*Grant)(nil),                    // 93: kvd.v1.Grant
-	(*Quota)(nil),                    // 94: kvd.v1.Quota
+	(*MembersRequest)(nil),           // 79: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 80: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 81: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 82: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 83: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 84: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 85: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 86: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 87: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 88: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 89: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 90: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 91: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 92: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 93: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 94: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 95: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 96: kvd.v1.User
+	(*Grant)(nil),                    // 97: kvd.v1.Grant
+	(*Quota)(nil),                    // 98: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -7434,86 +7724,91 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	74, // 46: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
 	73, // 47: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
 	75, // 48: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	81, // 49: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	84, // 50: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	92, // 51: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	42, // 52: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	94, // 53: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	90, // 54: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	93, // 55: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,  // 56: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,  // 57: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10, // 58: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13, // 59: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14, // 60: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15, // 61: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16, // 62: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21, // 63: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23, // 64: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24, // 65: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,  // 66: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29, // 67: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31, // 68: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33, // 69: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	37, // 70: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	46, // 71: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	48, // 72: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	59, // 73: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	64, // 74: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	66, // 75: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	69, // 76: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	71, // 77: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	35, // 78: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	76, // 79: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	77, // 80: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	52, // 81: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	50, // 82: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	79, // 83: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	82, // 84: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	85, // 85: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	86, // 86: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	88, // 87: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	89, // 88: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	87, // 89: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	7,  // 90: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,  // 91: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11, // 92: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22, // 93: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22, // 94: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22, // 95: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22, // 96: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22, // 97: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12, // 98: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25, // 99: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,  // 100: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30, // 101: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32, // 102: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34, // 103: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	38, // 104: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	47, // 105: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	49, // 106: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	60, // 107: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	65, // 108: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	67, // 109: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	70, // 110: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	72, // 111: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	36, // 112: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38, // 113: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	78, // 114: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	53, // 115: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	51, // 116: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	80, // 117: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	83, // 118: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	91, // 119: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	91, // 120: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	91, // 121: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	91, // 122: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	91, // 123: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	90, // [90:124] is the sub-list for method output_type
-	56, // [56:90] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	82, // 49: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	85, // 50: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	88, // 51: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	96, // 52: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	42, // 53: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	98, // 54: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	94, // 55: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	97, // 56: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,  // 57: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,  // 58: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10, // 59: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13, // 60: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14, // 61: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15, // 62: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16, // 63: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21, // 64: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23, // 65: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24, // 66: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,  // 67: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29, // 68: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31, // 69: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33, // 70: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	37, // 71: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	46, // 72: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	48, // 73: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	59, // 74: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	64, // 75: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	66, // 76: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	69, // 77: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	71, // 78: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	35, // 79: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	76, // 80: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	77, // 81: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	52, // 82: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	50, // 83: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	79, // 84: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	80, // 85: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	83, // 86: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	86, // 87: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	89, // 88: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	90, // 89: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	92, // 90: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	93, // 91: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	91, // 92: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	7,  // 93: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,  // 94: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11, // 95: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22, // 96: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22, // 97: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22, // 98: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22, // 99: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22, // 100: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12, // 101: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25, // 102: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,  // 103: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30, // 104: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32, // 105: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34, // 106: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	38, // 107: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	47, // 108: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	49, // 109: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	60, // 110: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	65, // 111: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	67, // 112: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	70, // 113: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	72, // 114: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	36, // 115: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38, // 116: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	78, // 117: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	53, // 118: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	51, // 119: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	81, // 120: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	81, // 121: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	84, // 122: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	87, // 123: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	95, // 124: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	95, // 125: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	95, // 126: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	95, // 127: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	95, // 128: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	93, // [93:129] is the sub-list for method output_type
+	57, // [57:93] is the sub-list for method input_type
+	57, // [57:57] is the sub-list for extension type_name
+	57, // [57:57] is the sub-list for extension extendee
+	0,  // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -7537,7 +7832,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   92,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -572,6 +572,8 @@ const (
 	Admin_SetDuty_FullMethodName           = "/kvd.v1.Admin/SetDuty"
 	Admin_Lifetime_FullMethodName          = "/kvd.v1.Admin/Lifetime"
 	Admin_ReportBackup_FullMethodName      = "/kvd.v1.Admin/ReportBackup"
+	Admin_Members_FullMethodName           = "/kvd.v1.Admin/Members"
+	Admin_ChangeMember_FullMethodName      = "/kvd.v1.Admin/ChangeMember"
 	Admin_Operators_FullMethodName         = "/kvd.v1.Admin/Operators"
 	Admin_Events_FullMethodName            = "/kvd.v1.Admin/Events"
 	Admin_Policy_FullMethodName            = "/kvd.v1.Admin/Policy"
@@ -624,6 +626,11 @@ type AdminClient interface {
 	Lifetime(ctx context.Context, in *LifetimeRequest, opts ...grpc.CallOption) (*LifetimeResponse, error)
 	// ReportBackup records a restorable point. Status shows the newest one.
 	ReportBackup(ctx context.Context, in *BackupReport, opts ...grpc.CallOption) (*ReportBackupResponse, error)
+	// Members lists the nodes as etcd's member API shows them.
+	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
+	// ChangeMember adds, describes, promotes or removes a member for etcd's member API. It does not
+	// wait for replicas to move; repeat the call while its outcome is pending.
+	ChangeMember(ctx context.Context, in *ChangeMemberRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error)
 	// Events returns the history of the core's decisions and observations.
@@ -812,6 +819,26 @@ func (c *adminClient) ReportBackup(ctx context.Context, in *BackupReport, opts .
 	return out, nil
 }
 
+func (c *adminClient) Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MembersResponse)
+	err := c.cc.Invoke(ctx, Admin_Members_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ChangeMember(ctx context.Context, in *ChangeMemberRequest, opts ...grpc.CallOption) (*MembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MembersResponse)
+	err := c.cc.Invoke(ctx, Admin_ChangeMember_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Operators(ctx context.Context, in *OperatorsRequest, opts ...grpc.CallOption) (*OperatorsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OperatorsResponse)
@@ -925,6 +952,11 @@ type AdminServer interface {
 	Lifetime(context.Context, *LifetimeRequest) (*LifetimeResponse, error)
 	// ReportBackup records a restorable point. Status shows the newest one.
 	ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error)
+	// Members lists the nodes as etcd's member API shows them.
+	Members(context.Context, *MembersRequest) (*MembersResponse, error)
+	// ChangeMember adds, describes, promotes or removes a member for etcd's member API. It does not
+	// wait for replicas to move; repeat the call while its outcome is pending.
+	ChangeMember(context.Context, *ChangeMemberRequest) (*MembersResponse, error)
 	// Operators lists the repair and balancing steps that the core has in progress.
 	Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error)
 	// Events returns the history of the core's decisions and observations.
@@ -1000,6 +1032,12 @@ func (UnimplementedAdminServer) Lifetime(context.Context, *LifetimeRequest) (*Li
 }
 func (UnimplementedAdminServer) ReportBackup(context.Context, *BackupReport) (*ReportBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReportBackup not implemented")
+}
+func (UnimplementedAdminServer) Members(context.Context, *MembersRequest) (*MembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
+}
+func (UnimplementedAdminServer) ChangeMember(context.Context, *ChangeMemberRequest) (*MembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeMember not implemented")
 }
 func (UnimplementedAdminServer) Operators(context.Context, *OperatorsRequest) (*OperatorsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Operators not implemented")
@@ -1331,6 +1369,42 @@ func _Admin_ReportBackup_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Members_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MembersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Members(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Members_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Members(ctx, req.(*MembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ChangeMember_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeMemberRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ChangeMember(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ChangeMember_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ChangeMember(ctx, req.(*ChangeMemberRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Operators_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OperatorsRequest)
 	if err := dec(in); err != nil {
@@ -1527,6 +1601,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReportBackup",
 			Handler:    _Admin_ReportBackup_Handler,
+		},
+		{
+			MethodName: "Members",
+			Handler:    _Admin_Members_Handler,
+		},
+		{
+			MethodName: "ChangeMember",
+			Handler:    _Admin_ChangeMember_Handler,
 		},
 		{
 			MethodName: "Operators",

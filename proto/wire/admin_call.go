@@ -83,6 +83,12 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 	case q.Status != nil:
 		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
 		return &kv.AdminResponse{Operators: OperatorsOf(m)}, err
+	case q.Members != nil:
+		m, err := c.Members(ctx, &kvpb.MembersRequest{}, opts...)
+		return &kv.AdminResponse{Members: membersOf(m)}, err
+	case q.ChangeMember != nil:
+		m, err := c.ChangeMember(ctx, memberChangeMessage(q.ChangeMember), opts...)
+		return &kv.AdminResponse{Members: membersOf(m)}, err
 	case q.Policy != nil:
 		m, err := callPolicy(ctx, c, q.Policy, opts)
 		return &kv.AdminResponse{Policy: PolicyOf(m)}, err

@@ -1,0 +1,127 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func (f *fakeCluster) changeMember(c kv.MemberChange) *kv.MembersAnswer {
+	f.t.Helper()
+	return f.must(f.admin(&kv.AdminRequest{ChangeMember: &c})).Members
+}
+
+// wantOutcome repeats a change while it is pending, as the etcd port does.
+func (f *fakeCluster) wantOutcome(c kv.MemberChange, want kv.MemberOutcome) {
+	f.t.Helper()
+	var got kv.MemberOutcome
+	begun := false
+	f.until(20*time.Second, "the change ends", func() bool {
+		if got = f.changeMember(c).Outcome; begun && got == kv.MemberNotFound {
+			got = kv.MemberDone
+		}
+		begun = true
+		return got != kv.MemberPending
+	})
+	if got != want {
+		f.t.Fatalf("%+v: outcome %d, want %d", c, got, want)
+	}
+}
+
+func addLearner(n int) kv.MemberChange {
+	return kv.MemberChange{Action: kv.MemberAdd, PeerURLs: []string{fmt.Sprintf("http://n%d:1", n)}, LearnersMax: 1}
+}
+
+func promote(n kv.NodeID) kv.MemberChange { return kv.MemberChange{Action: kv.MemberPromote, Node: n} }
+func remove(n kv.NodeID) kv.MemberChange  { return kv.MemberChange{Action: kv.MemberRemove, Node: n} }
+
+// wantReplicasOn checks that every partition has a voter on each given node, and no other replica.
+func (f *fakeCluster) wantReplicasOn(nodes ...kv.NodeID) {
+	f.t.Helper()
+	for _, p := range f.m.Topology("").Partitions {
+		d := p.Descriptor
+		missing := func(n kv.NodeID) bool { r, _ := d.ReplicaOn(n); return r.Role != kv.RoleVoter }
+		if len(d.Replicas) != len(nodes) || slices.ContainsFunc(nodes, missing) {
+			f.t.Fatalf("%s, want voters on %v", descriptorString(d), nodes)
+		}
+	}
+}
+
+func TestMembersGrowAndShrinkOneByOne(t *testing.T) {
+	f := newest(t, 1, Options{})
+	f.create("k", 6)
+	nodes := []kv.NodeID{1}
+	for n := 2; n <= 3; n++ {
+		f.wantOutcome(addLearner(n), kv.MemberDone)
+		f.wantOutcome(addLearner(n), kv.MemberURLTaken)
+		f.wantOutcome(addLearner(9), kv.MemberTooManyLearners)
+		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberNotStarted)
+		f.joinNode(n)
+		f.run(30 * time.Second)
+		f.create(fmt.Sprint("k", n), 2)
+		f.wantReplicasOn(nodes...)
+		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberDone)
+		nodes = append(nodes, kv.NodeID(n))
+		f.wantReplicasOn(nodes...)
+		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberNotLearner)
+		f.m = loaded(t, f.opts, f, f.keys)
+		f.elect()
+		f.run(30 * time.Second)
+		f.wantHealthy()
+	}
+	for _, n := range []kv.NodeID{2, 3} {
+		f.wantOutcome(remove(n), kv.MemberDone)
+		nodes = slices.DeleteFunc(nodes, func(o kv.NodeID) bool { return o == n })
+		f.wantReplicasOn(nodes...)
+		f.wantOutcome(remove(n), kv.MemberNotFound)
+		f.nodes[n].alive = false
+		f.run(30 * time.Second)
+		f.wantReplicasOn(nodes...)
+		f.wantHealthy()
+	}
+	f.wantOutcome(remove(1), kv.MemberLastVoter)
+}
+
+func TestRemovalKeepsTheQuorum(t *testing.T) {
+	f := newest(t, 3, Options{})
+	f.create("k", 6)
+	f.nodes[3].alive = false // it still counts as live when the request arrives
+	f.wantOutcome(remove(2), kv.MemberUnhealthy)
+	f.wantReplicasOn(1, 2, 3)
+	f.wantOutcome(remove(3), kv.MemberDone)
+	f.wantReplicasOn(1, 2)
+
+	// The address is free at once, and a voter needs no promotion.
+	address := f.m.Nodes()[2].Address
+	f.wantOutcome(kv.MemberChange{Action: kv.MemberAdd, PeerURLs: []string{"http://" + address}}, kv.MemberDone)
+	f.wantOutcome(kv.MemberChange{Action: kv.MemberDescribe, Node: 4, PeerURLs: []string{"http://a:1", "http://n4:1"}}, kv.MemberDone)
+	f.joinNode(4)
+	f.run(10 * time.Second)
+	f.wantReplicasOn(1, 2, 4)
+}
+
+func TestUndoneRemovalRestoresTheVoters(t *testing.T) {
+	f := newest(t, 3, Options{})
+	f.until(10*time.Second, "the removal begins", func() bool {
+		f.changeMember(remove(3))
+		return f.m.state.duties[3] == kv.DutyLeaving
+	})
+	f.must(f.setDuty(3, kv.DutyActive))
+	f.run(10 * time.Second)
+	f.wantReplicasOn(1, 2, 3)
+}
+
+func TestTwoFoundersWithNamesBothVote(t *testing.T) {
+	f := newest(t, 2, Options{})
+	f.wantOutcome(kv.MemberChange{Action: kv.MemberDescribe, Node: 1, Name: "a", PeerURLs: []string{"http://a:1"}}, kv.MemberDone)
+	f.run(10 * time.Second)
+	f.wantReplicasOn(1, 2)
+}
+
+func TestMemberChangesWaitForTheClusterVersion(t *testing.T) {
+	f := founded(t)
+	f.wantError(f.admin(&kv.AdminRequest{ChangeMember: new(remove(3))}), kv.Unavailable, "cluster version 9")
+}

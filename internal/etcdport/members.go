@@ -1,0 +1,41 @@
+package etcdport
+
+import (
+	"context"
+
+	"github.com/kvd-db/kvd/etcdapi"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// membership implements etcdapi.Membership with the core of a node's cluster.
+type membership struct{ node Node }
+
+// Ask sends a request to the core's leader as this node knows it. The router would try all nodes in
+// turn, including members that are down or have not started yet.
+func (m membership) Ask(ctx context.Context, q *kv.AdminRequest) (*kv.MembersAnswer, *kv.Error) {
+	a, failed := m.node.Host.Admin(ctx, q)
+	if failed == nil {
+		return a.Members, nil
+	}
+	err := kv.AsError(failed)
+	if address := m.node.Host.AddressOf(err.Leader); err.Kind == kv.NotLeader && address != "" {
+		if a, err = m.node.Clients.Router().AskNode(ctx, address, q); err == nil {
+			return a.Members, nil
+		}
+	}
+	return nil, err
+}
+
+// Local returns the members according to this node's replica of the core, or nil if it has none.
+func (m membership) Local(ctx context.Context) *kv.MembersAnswer {
+	a, err := m.node.Host.CoreState(ctx, 1)
+	if err != nil {
+		return nil
+	}
+	return a.Members
+}
+
+// Audit writes a member call to the node's audit log.
+func (m membership) Audit(ctx context.Context, call, request string, err *kv.Error) {
+	m.node.Host.Audit(ctx, etcdapi.UserOf(ctx), call, request, err)
+}

@@ -1,0 +1,138 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// memberOutage is how long a node stays down in the scenario "members". It exceeds the scenario's
+// limit on write gaps, so a partition that depends on the node is detected.
+const memberOutage = 6 * s
+
+// memberScriptMax is how long the whole script may take. A shorter run ends after its current step.
+const memberScriptMax = 55 * time.Second
+
+// members grows a cluster from one member to three and shrinks it again, as kubeadm does. A node
+// fails at the first instant at which the member API has promised that it may (rules N1 to N5).
+func members() *Scenario {
+	c := stage("members", "members are added, promoted and removed, and nodes fail at once", 4*time.Second, nil)
+	c.Nodes, c.Founders, c.Partitions = 3, 1, 3
+	c.Load.Think, c.Duration = 200*ms, memberScriptMax
+	c.Script.Act = func(w *World) {
+		x := &memberScript{w: w}
+		x.steps = []func(){
+			x.add(2), x.outage(func() kv.NodeID { return 2 }), x.promote(2),
+			x.add(3), x.promote(3), x.outage(x.anyMember),
+			x.removeBesideFailure, x.removeOne(w.chance(0.5)), x.removeOne(false),
+		}
+		x.next()
+		w.after(w.phase.endOf-w.now-ms, func() {
+			if !x.finished && w.cfg.Duration >= memberScriptMax {
+				w.violate("member changes end", "", "%d steps have not begun", len(x.steps))
+			}
+		})
+	}
+	return c
+}
+
+// memberScript runs its steps in order. Each step calls next when it has ended.
+type memberScript struct {
+	w        *World
+	steps    []func()
+	finished bool
+}
+
+func (x *memberScript) next() {
+	if x.finished = len(x.steps) == 0; !x.finished && !x.w.phase.calm {
+		step := x.steps[0]
+		x.steps = x.steps[1:]
+		step()
+	}
+}
+
+// change repeats a member change until it has one of the given outcomes.
+func (x *memberScript) change(c kv.MemberChange, then func(kv.MemberOutcome), outcomes ...kv.MemberOutcome) {
+	x.w.trace.line("member change %+v", c)
+	ends := func(a answer) bool { return a.err == nil && slices.Contains(outcomes, a.admin.Members.Outcome) }
+	x.w.admin(&kv.AdminRequest{ChangeMember: &c}, ends, func(a answer) { then(a.admin.Members.Outcome) })
+}
+
+// anyMember returns a random node that is running.
+func (x *memberScript) anyMember() kv.NodeID {
+	running := slices.DeleteFunc(slices.Clone(x.w.machines), func(m *machine) bool { return m.alive() == nil })
+	return running[x.w.rng.IntN(len(running))].id
+}
+
+// add adds a learner, lets its node join, and gives the planner time to make mistakes.
+func (x *memberScript) add(id kv.NodeID) func() {
+	w, m := x.w, x.w.machine(id)
+	join := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce}}
+	start := func(a answer) {
+		if got := a.admin.Join.Node; got != id {
+			w.violate("added members keep their IDs", "", "member %d joined as node %d", id, got)
+		}
+		m.dead = false
+		m.start()
+		w.after(3*s+w.upTo(2*s), x.next)
+	}
+	return func() {
+		x.change(kv.MemberChange{Action: kv.MemberAdd, PeerURLs: []string{"http://" + m.info().Address}, LearnersMax: 1}, func(kv.MemberOutcome) {
+			w.admin(join, func(a answer) bool { return a.err == nil }, start)
+		}, kv.MemberDone, kv.MemberURLTaken)
+	}
+}
+
+func (x *memberScript) promote(id kv.NodeID) func() {
+	return func() {
+		x.change(kv.MemberChange{Action: kv.MemberPromote, Node: id}, func(kv.MemberOutcome) { x.next() }, kv.MemberDone, kv.MemberNotLearner)
+	}
+}
+
+func (x *memberScript) outage(victim func() kv.NodeID) func() {
+	return func() {
+		x.w.machine(victim()).crash(memberOutage)
+		x.w.after(memberOutage+2*s, x.next)
+	}
+}
+
+// removeBesideFailure requests the removal of one member just after another has failed.
+func (x *memberScript) removeBesideFailure() {
+	x.w.machine(x.anyMember()).crash(memberOutage)
+	x.change(kv.MemberChange{Action: kv.MemberRemove, Node: x.anyMember()}, func(o kv.MemberOutcome) {
+		if o != kv.MemberUnhealthy {
+			x.w.violate("removals keep the quorum", "", "one of three members was removed while another was down")
+		}
+		x.w.after(memberOutage, x.next)
+	}, kv.MemberUnhealthy, kv.MemberDone, kv.MemberNotFound)
+}
+
+// removeOne removes a random member. Its machine is lost either before the request or as soon as
+// the removal is reported.
+func (x *memberScript) removeOne(lostBefore bool) func() {
+	return func() {
+		m := x.w.machine(x.anyMember())
+		lose := func() {
+			m.crash(0)
+			m.dead = true
+		}
+		if lostBefore {
+			lose()
+		}
+		x.change(kv.MemberChange{Action: kv.MemberRemove, Node: m.id}, func(kv.MemberOutcome) {
+			lose()
+			x.next()
+		}, kv.MemberDone, kv.MemberNotFound)
+	}
+}
+
+func memberMutants() []MutantCase {
+	return []MutantCase{
+		{Mutant: invariant.LearnerVotes, Scenarios: []string{"members"}, Seeds: 2},
+		{Mutant: invariant.PromotedEarly, Scenarios: []string{"members"}, Seeds: 5},
+		{Mutant: invariant.RemovedEarly, Scenarios: []string{"members"}, Seeds: 2},
+		{Mutant: invariant.RemovalOnOldReports, Scenarios: []string{"members"}, Seeds: 5},
+	}
+}
