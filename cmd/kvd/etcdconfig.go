@@ -126,6 +126,8 @@ func addEtcdServices(c *config, e *etcdflags.Config) error {
 			Origins: e.HTTP.Origins, Hosts: e.HTTP.Hosts, NoGateway: !e.HTTP.Gateway, AlarmsFailHealth: true, DisarmAlarms: true,
 			TxnOpsMax: e.Limits.TxnOpsMax, RequestBytesMax: e.Limits.RequestBytesMax, ProgressInterval: e.Limits.ProgressInterval,
 			KeepaliveInterval: e.Limits.KeepaliveInterval, KeepaliveTimeout: e.Limits.KeepaliveTimeout, KeepaliveMinTime: e.Limits.KeepaliveMinTime,
+			Name: e.Name, ClientURLs: etcdflags.Texts(s.Advertise), PeerURLs: etcdflags.Texts(e.Cluster.Advertise),
+			StrictReconfig: e.Cluster.Strict, LearnersMax: e.Cluster.LearnersMax,
 		}
 		// Each keyspace has its own root, so only that of the first may manage the members.
 		if s.Keyspace == etcdflags.Keyspace {

@@ -2,6 +2,7 @@ package etcdflags
 
 import (
 	"cmp"
+	"math"
 	"net"
 	"net/url"
 	"slices"
@@ -40,6 +41,9 @@ type Cluster struct {
 	Advertise []URL
 	Initial   []Member // empty for a single member without --initial-cluster
 	Existing  bool     // the member joins a running cluster, and never founds one
+
+	Strict      bool // --strict-reconfig-check
+	LearnersMax int
 }
 
 // Service is a keyspace with the URLs that serve it.
@@ -97,6 +101,7 @@ func (v *values) cluster(name string) Cluster {
 	c := Cluster{
 		Listen: v.urls("listen-peer-urls"), Advertise: v.urls("initial-advertise-peer-urls"), Initial: v.namedURLs("initial-cluster"),
 		Existing: v.oneOf("initial-cluster-state", "new", "existing") == "existing",
+		Strict:   v.boolean("strict-reconfig-check"), LearnersMax: int(v.number("max-learners", 1, math.MaxInt32)),
 	}
 	if v.text("initial-cluster") == "default=http://localhost:2380" { // etcd's default, which stands for this member
 		c.Initial = nil

@@ -45,6 +45,8 @@ var used = []definition{
 	{name: "initial-advertise-peer-urls", help: "URLs at which other members reach this one"},
 	{name: "initial-cluster", help: "NAME=URL pairs of all members"},
 	{name: "initial-cluster-state", def: "new", help: "new, or existing to join a running cluster"},
+	{name: "strict-reconfig-check", isBool: true, def: "true", help: "refuse the changes of members that etcd considers unsafe"},
+	{name: "max-learners", def: "1", help: "maximum number of learners"},
 
 	{name: "cert-file", help: "certificate for clients' connections"},
 	{name: "key-file", help: "key of --cert-file"},
@@ -110,7 +112,6 @@ var ignored = []struct{ reason, names string }{
 		"corrupt-check-time compact-hash-check-enabled? compact-hash-check-time"},
 	{"kvd has its own rules for the remaining time of leases", "enable-lease-checkpoint? enable-lease-checkpoint-persist?"},
 	{"kvd gives each new cluster a random ID", "initial-cluster-token"},
-	{"kvd has its own checks for changes of membership", "strict-reconfig-check? max-learners"},
 	{"kvd limits calls by their memory", "max-concurrent-streams"},
 	{"kvd chooses its socket options itself", "socket-reuse-port? socket-reuse-address? set-member-localaddr?"},
 	{"the gates select internals of etcd", "feature-gates"},

@@ -39,3 +39,14 @@ func (m membership) Local(ctx context.Context) *kv.MembersAnswer {
 func (m membership) Audit(ctx context.Context, call, request string, err *kv.Error) {
 	m.node.Host.Audit(ctx, etcdapi.UserOf(ctx), call, request, err)
 }
+
+// peerURLs returns the configured peer URLs, or one for the address that the node advertises.
+func (p *Port) peerURLs(n Node) []string {
+	switch {
+	case len(p.opts.PeerURLs) > 0:
+		return p.opts.PeerURLs
+	case n.Host.HasCerts():
+		return []string{"https://" + n.Host.Address()}
+	}
+	return []string{"http://" + n.Host.Address()}
+}

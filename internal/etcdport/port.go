@@ -253,7 +253,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		KeepaliveInterval: p.opts.KeepaliveInterval, KeepaliveTimeout: p.opts.KeepaliveTimeout, KeepaliveMinTime: p.opts.KeepaliveMinTime,
 		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
 
-		Membership: membership{n}, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.opts.PeerURLs,
+		Membership: membership{n}, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
 		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax,
 	}))
 	p.server.Store(s)
