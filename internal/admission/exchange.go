@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/internal/memory"
 )
 
 // Exchange charges a unary call that arrives by another transport than gRPC's, under the same
@@ -33,6 +35,9 @@ func (x *Exchange) ReserveRequest(bytes int) error {
 	}
 	return nil
 }
+
+// ShrinkRequest returns the memory that was reserved beyond the request's actual size.
+func (x *Exchange) ShrinkRequest(bytes int) { x.call.ShrinkBody(memory.BodyCopies * int64(bytes)) }
 
 // Run calls a method's handler inside interceptor. decode supplies the request.
 func (x *Exchange) Run(service any, handler grpc.MethodHandler, decode func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {

@@ -41,7 +41,6 @@ func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (r
 		if err := c.lasting.beginPoll(p); err != nil {
 			return nil, err
 		}
-		p.polls = true
 	}
 	return p, nil
 }
@@ -81,10 +80,10 @@ func copyForLease(q *kv.Request) *kv.Request {
 
 // pass is an attempt that a caller's rights allowed.
 type pass struct {
-	call   *call
-	record kv.Key
-	permit access.Permit
-	polls  bool // the attempt is registered as a long poll
+	call     *call
+	record   kv.Key
+	permit   access.Permit
+	answered bool
 }
 
 // rights returns the caller's current rights.
@@ -101,6 +100,7 @@ func (p *pass) Request() *kv.Request { return p.permit.Request }
 // Review implements router.Pass.
 func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	a, err = p.rights().Review(p.permit, a, err)
+	p.answered = err == nil
 	if l := p.call.lasting; l != nil && err == nil {
 		// The response to a write is small and is never refused (rule M2).
 		if refusal := l.receive(a); refusal != nil && !p.permit.Request.Writes() {
@@ -112,8 +112,8 @@ func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 
 // End implements router.Pass.
 func (p *pass) End() {
-	if p.polls {
-		p.call.lasting.endPoll(p)
+	if l := p.call.lasting; l != nil {
+		l.endAttempt(p)
 	}
 }
 

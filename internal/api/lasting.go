@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/internal/memory"
@@ -15,6 +16,9 @@ const (
 	pollBytes = 8 << 10
 	// standingBytesMax is the most that a call buffers in class memory.Standing.
 	standingBytesMax = 4 << 20
+	// A call ends once at least failuresMax attempts in a row have failed, for longer than a request
+	// may take. The node may be cut off, and its caller cannot tell that from a quiet range.
+	failuresMax = 3
 )
 
 // lasting is the state of a stream, or of a call that waits for its turn. Such a call never waits
@@ -31,6 +35,9 @@ type lasting struct {
 	small, large memory.Charge
 	base         int64
 	ended        bool
+
+	failures     int // attempts since the last response
+	failingSince time.Time
 }
 
 func newLasting(b *memory.Budget) *lasting {
@@ -83,12 +90,23 @@ func (l *lasting) beginPoll(p *pass) *kv.Error {
 	return nil
 }
 
-func (l *lasting) endPoll(p *pass) {
+// endAttempt is called when any attempt of the call is over.
+func (l *lasting) endAttempt(p *pass) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.polls, p)
 	l.polling.Shrink(pollBytes * int64(len(l.polls)))
+	switch l.failures++; {
+	case p.answered:
+		l.failures = 0
+	case l.failures == 1:
+		l.failingSince = time.Now()
+	case l.failures >= failuresMax && time.Since(l.failingSince) > kv.RequestTimeoutDefault:
+		l.cancel(errCutOff)
+	}
 }
+
+var errCutOff = kv.Errorf(kv.Unavailable, "this node has not reached a partition's leader for %v: continue at another node", kv.RequestTimeoutDefault)
 
 // recheck returns an error if rights no longer allow the call's long polls.
 func (l *lasting) recheck(rights *access.Rights) *kv.Error {

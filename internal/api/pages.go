@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -19,6 +20,9 @@ const (
 	// pageBytes is the size after which a page ends. Unless one value is large, a page then stays
 	// below the 4 MiB that gRPC clients accept by default.
 	pageBytes = 1 << 20
+	// pageCostMax is the memory after which a page ends. A call stays charged for all that it has
+	// read, and a listing reads rows that it does not return.
+	pageCostMax = 8 << 20
 )
 
 // position is the content of a page token. It grants nothing: the next page is authorized like the
@@ -100,13 +104,16 @@ func (s *Service) checkKeyspace(ctx context.Context, m paged, p *page) error {
 }
 
 // fill collects the items of a page, as the messages that convert returns with their sizes.
-func fill[T, M any](p *page, items iter.Seq2[T, error], convert func(T) (M, int)) (all []M, _ error) {
-	size := 0
+func fill[T, M any](ctx context.Context, p *page, items iter.Seq2[T, error], convert func(T) (M, int)) (all []M, _ error) {
+	size, call, costLimit := 0, memory.CallOf(ctx), int64(0)
 	for item, err := range items {
 		if err != nil {
 			return nil, err
 		}
-		if p.more = len(all) == p.limit || size >= pageBytes; p.more {
+		if all == nil { // the first item costs a page of every bucket, which no page could avoid
+			costLimit = call.Gathered() + pageCostMax
+		}
+		if p.more = len(all) == p.limit || size >= pageBytes || len(all) > 0 && call.Gathered() > costLimit; p.more {
 			break
 		}
 		m, n := convert(item)
@@ -133,7 +140,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 	}
 	a := &apipb.ScanResponse{}
 	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
-		a.Pairs, err = fill(&p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {
+		a.Pairs, err = fill(ctx, &p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {
 			return pairMessage(x, m.KeysOnly), len(x.Key) + len(x.Value)
 		})
 		return err
@@ -166,7 +173,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 	a := &apipb.ListResponse{}
 	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
 		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
-		a.Entries, err = fill(&p, entries, func(e client.Entry) (*apipb.Entry, int) {
+		a.Entries, err = fill(ctx, &p, entries, func(e client.Entry) (*apipb.Entry, int) {
 			value := valueIf(!e.IsPrefix && !m.KeysOnly, e.Value)
 			return &apipb.Entry{Key: e.Key, Value: value, Version: uint64(e.Version), IsPrefix: e.IsPrefix}, len(e.Key) + len(e.Value)
 		})
@@ -193,7 +200,7 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 	a := &apipb.HistoryResponse{}
 	err = fresh(func() (err error) {
 		versions := h.in(m.Keyspace).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
-		a.Versions, err = fill(&p, versions, func(v client.Version) (*apipb.Version, int) {
+		a.Versions, err = fill(ctx, &p, versions, func(v client.Version) (*apipb.Version, int) {
 			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted && !m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
 		})
 		return err

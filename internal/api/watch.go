@@ -45,7 +45,12 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 	if err := callOf(ctx).caller.Rights().Span(kv.VerbRead, whole.Spans()[0]); err != nil && err.Kind == kv.Denied {
 		return h.guard.Refused(err)
 	}
-	options := []client.WatchOption{client.ResumeFrom(client.ResumeToken(m.GetResumeToken())), client.FromTimestamp(client.Timestamp(m.GetAfter()))}
+	options := []client.WatchOption{
+		client.ResumeFrom(client.ResumeToken(m.GetResumeToken())), client.FromTimestamp(client.Timestamp(m.GetAfter())),
+		client.OnWait(func(why error) { // another node may reach the partition
+			w.lasting.cancel(kv.Errorf(kv.Unavailable, "a partition holds back the watch: resume it at another node (%s)", kv.AsError(why).Message))
+		}),
+	}
 	if m.GetInitial() {
 		options = append(options, client.WithInitialScan())
 	}

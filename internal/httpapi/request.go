@@ -125,34 +125,40 @@ func (x *exchange) readBody(ctx context.Context, charges *admission.Exchange) er
 		return tooLarge(x.r.ContentLength)
 	}
 	var body bytes.Buffer
-	size, complete := int(x.r.ContentLength), false
+	size := int(x.r.ContentLength)
 	if size < 0 {
-		// The length is unknown. A body that does not end within what net/http buffers anyway is
-		// charged as the largest that is allowed.
-		const probeBytes = 4 << 10
-		n, err := body.ReadFrom(io.LimitReader(x.r.Body, probeBytes))
-		if err != nil {
+		// The length is unknown. A body that is not small is charged as the largest that is allowed,
+		// until it has arrived.
+		budget := x.server.port.Budget
+		probe, bad := budget.TryTake(2 * memory.LongBodyBytes) // the buffer doubles as it grows
+		if bad != nil {
+			return bad
+		}
+		defer probe.Release()
+		if _, err := body.ReadFrom(io.LimitReader(x.r.Body, memory.LongBodyBytes+1)); err != nil {
 			return errBody(err)
 		}
-		if size, complete = int(n), n < probeBytes; !complete {
-			size = int(min(int64(limit), x.server.port.Budget.Max()/memory.BodyCopies))
+		if size = body.Len(); size > memory.LongBodyBytes {
+			size = int(min(int64(limit), budget.Max()/memory.BodyCopies))
 		}
 	}
 	if err := charges.ReserveRequest(size); err != nil {
 		return err
 	}
-	if !complete {
-		defer x.server.port.Transfer(ctx, size)()
-		_ = x.control.SetReadDeadline(transferDeadline(size)) // net/http clears it at the end of the body
-		body.Grow(int(max(x.r.ContentLength, 0)) + bytes.MinRead)
-		if _, err := body.ReadFrom(io.LimitReader(x.r.Body, int64(size+1-body.Len()))); err != nil {
-			return errBody(err)
-		}
+	defer x.server.port.Transfer(ctx, size)()
+	_ = x.control.SetReadDeadline(transferDeadline(size))
+	body.Grow(int(max(x.r.ContentLength, 0)) + bytes.MinRead)
+	if _, err := body.ReadFrom(io.LimitReader(x.r.Body, int64(size+1-body.Len()))); err != nil {
+		return errBody(err)
 	}
-	if x.body = body.Bytes(); len(x.body) > size {
-		return kv.LimitError("bytes of a body of unknown length", int64(size), int64(len(x.body)), "send less in one request")
+	switch x.body = body.Bytes(); {
+	case len(x.body) > limit:
+		return tooLarge(int64(len(x.body)))
+	case len(x.body) > size:
+		return kv.LimitError("bytes of a request that fits in the node's memory", int64(size), int64(len(x.body)), "send less in one request, or raise --memory-limit")
 	}
-	return nil
+	charges.ShrinkRequest(len(x.body))
+	return x.control.SetReadDeadline(time.Time{}) // a deadline would cancel a stream or a wait
 }
 
 func errBody(err error) error { return invalid("the body did not arrive whole: %v", err) }

@@ -57,6 +57,13 @@ func (c *Call) WaitForBody(ctx context.Context, client any, bytes int64) *kv.Err
 	return c.Bulk.Wait(ctx, client, bytes)
 }
 
+// ShrinkBody reduces the charge of WaitForBody, for a body that turned out to be smaller. It must be
+// called before any response is received.
+func (c *Call) ShrinkBody(bytes int64) {
+	c.body = min(c.body, bytes)
+	c.Bulk.Shrink(c.body)
+}
+
 // freeBytes is the total size of responses that the call's fixed overhead already covers.
 const freeBytes = 4 << 10
 
@@ -205,6 +212,9 @@ func (c *Call) End(responses *Charge) {
 
 // Gathered returns the memory cost, in bytes, of the responses received so far.
 func (c *Call) Gathered() int64 {
+	if c == nil {
+		return 0
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.responses
