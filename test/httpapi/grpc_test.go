@@ -1,0 +1,84 @@
+package httpapi
+
+import (
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/metadata"
+	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+func result[T any](s caller) func(T, error) T {
+	return func(v T, err error) T {
+		s.Helper()
+		s.ok(err)
+		return v
+	}
+}
+
+func kindOf[T any](_ T, err error) kvpb.ErrorKind {
+	for _, d := range status.Convert(err).Details() {
+		if e, ok := d.(*kvpb.Error); ok {
+			return e.NamedKind
+		}
+	}
+	return 0
+}
+
+// overGRPC covers what differs from HTTP, which runs the same handlers.
+func overGRPC(admin caller) {
+	s := admin.user("grpc", writes("default", "grpc/"), writes("hashed", "grpc/"))
+	conn, ctx := s.grpc(s.nodes[1]), metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token)
+	keys, key := apipb.NewKeysClient(conn), []byte("grpc/a")
+
+	watch := result[apipb.Keys_WatchClient](s)(keys.Watch(ctx, &apipb.WatchRequest{Prefix: []byte("grpc/")}))
+	result[*apipb.WatchResponse](s)(watch.Recv())
+	large := []byte(strings.Repeat("v", 1<<20))
+	put := result[*apipb.CommitResponse](s)(keys.Put(ctx, &apipb.PutRequest{Key: key, Value: large}))
+	for events := []*apipb.Event(nil); len(events) == 0; {
+		if events = result[*apipb.WatchResponse](s)(watch.Recv()).Events; len(events) > 0 {
+			s.equal([]any{len(events[0].Value), events[0].Version}, []any{len(large), put.Timestamp})
+		}
+	}
+	s.equal(kindOf(keys.Get(ctx, &apipb.GetRequest{Key: []byte("secret")})), kvpb.ErrorKind_ERROR_KIND_DENIED)
+	s.equal(kindOf(keys.Get(s.ctx, &apipb.GetRequest{Key: key})), kvpb.ErrorKind_ERROR_KIND_DENIED)
+	s.equal(kindOf(keys.GetTTL(ctx, &apipb.GetTTLRequest{Key: []byte("grpc/none")})), kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND)
+	s.equal(kindOf(result[apipb.Keys_WatchClient](s)(keys.Watch(ctx, &apipb.WatchRequest{Prefix: large})).Recv()), kvpb.ErrorKind_ERROR_KIND_LIMIT)
+
+	// The older service: the default keyspace, the read timestamp, and ranges of a hash keyspace.
+	old := kvpb.NewKVClient(conn)
+	s.equal(result[*kvpb.GetResponse](s)(old.Get(ctx, &kvpb.GetRequest{Key: []byte("grpc/none")})).ReadTimestamp, 0)
+	at := result[*kvpb.GetResponse](s)(old.Get(ctx, &kvpb.GetRequest{Key: key, Stamped: true})).ReadTimestamp
+	s.equal(at > put.Timestamp, true)
+	commit := &kvpb.CommitRequest{
+		Keyspace: "hashed", ReadTimestamp: at, Ranges: []*kvpb.KeyRange{{Start: []byte("grpc/"), End: []byte("grpc0")}},
+		Writes: []*kvpb.Write{{Key: key, Op: &kvpb.Write_Put{}}},
+	}
+	result[*kvpb.CommitResponse](s)(old.Commit(ctx, commit))
+	s.equal(kindOf(old.Commit(ctx, commit)), kvpb.ErrorKind_ERROR_KIND_CONFLICT)
+
+	admins := kvpb.NewAdminClient(admin.grpc(s.nodes[2]))
+	s.equal(kindOf(admins.CreateKeyspace(s.ctx, &kvpb.CreateKeyspaceRequest{Name: "named", Scheme: 1, NamedScheme: kvpb.Scheme_SCHEME_HASH})), kvpb.ErrorKind_ERROR_KIND_INVALID)
+	result[*kvpb.CreateKeyspaceResponse](s)(admins.CreateKeyspace(s.ctx, &kvpb.CreateKeyspaceRequest{Name: "named", NamedScheme: kvpb.Scheme_SCHEME_HASH, Partitions: 1}))
+	created := result[*kvpb.TopologyResponse](s)(admins.Topology(s.ctx, &kvpb.TopologyRequest{Keyspace: "named"})).Keyspaces[0]
+	s.equal([]any{created.Scheme, created.NamedScheme}, "[2 SCHEME_HASH]")
+
+	reflection := result[reflectionpb.ServerReflection_ServerReflectionInfoClient](s)(reflectionpb.NewServerReflectionClient(conn).ServerReflectionInfo(ctx))
+	s.ok(reflection.Send(&reflectionpb.ServerReflectionRequest{MessageRequest: &reflectionpb.ServerReflectionRequest_ListServices{}}))
+	services := result[*reflectionpb.ServerReflectionResponse](s)(reflection.Recv()).GetListServicesResponse().GetService()
+	s.equal(slices.ContainsFunc(services, func(x *reflectionpb.ServiceResponse) bool { return x.Name == "kvd.api.v1.Locks" }), true)
+
+	health := healthpb.NewHealthClient(conn)
+	_, err := health.Check(ctx, &healthpb.HealthCheckRequest{Service: "none"})
+	s.equal(status.Code(err), codes.NotFound)
+	states := result[healthpb.Health_WatchClient](s)(health.Watch(ctx, &healthpb.HealthCheckRequest{}))
+	for state := healthpb.HealthCheckResponse_UNKNOWN; state != healthpb.HealthCheckResponse_SERVING; {
+		state = result[*healthpb.HealthCheckResponse](s)(states.Recv()).Status
+	}
+}
