@@ -68,6 +68,7 @@ var rules = map[string]rule{
 
 	"/kvd.console.v1.Console/Activity":  {who: admins},
 	"/kvd.console.v1.Console/Samples":   {who: admins},
+	"/kvd.console.v1.Charts/Trend":      {who: admins},
 	"/kvd.console.v1.Console/CoreState": {who: admins},
 }
 

@@ -3,12 +3,15 @@ package console
 import (
 	"context"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/heat"
+	"github.com/kvd-db/kvd/internal/activity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/consolepb"
 )
@@ -36,6 +39,14 @@ type Options struct {
 	Names []string
 	// FormatKey formats a user key using only printable characters.
 	FormatKey func([]byte) string
+	// DataAccess selects the viewers who may see keys and values. See also Console.SetRouter.
+	DataAccess DataAccess
+	// Trend and Watches are the node's recorders. Without them, the node contributes nothing to the
+	// charts and to the list of watchers.
+	Trend   *activity.Trend
+	Watches *activity.Watches
+	// EtcdWatchers, if set, returns the number of watchers on the node's etcd ports, by keyspace.
+	EtcdWatchers func() map[string]int64
 }
 
 // Console serves the web page and responds to the consoles of other nodes.
@@ -46,20 +57,29 @@ type Console struct {
 	peers   *peers
 	routes  *http.ServeMux
 
-	snapshots cache[*snapshot]
-	samples   [heat.Resolutions]cache[*sampleSet]
+	snapshots     cache[*snapshot]
+	samples       [heat.Resolutions]cache[*sampleSet]
+	trends        cache[*trend]
+	coordinations cache[*coordination]
+
+	router    atomic.Pointer[router.Router] // nil until the node has started
+	dataReads chan struct{}                 // a semaphore
 }
 
 // New returns the console of a node, which need not have started yet. The console does no work
 // until it receives a request.
 func New(n Node, o Options) *Console {
-	c := &Console{node: n, options: o, service: &service{node: n, version: o.Version, started: time.Now()}, peers: &peers{dial: n.DialNode}}
+	c := &Console{node: n, options: o, service: &service{node: n, options: o, started: time.Now()}, peers: &peers{dial: n.DialNode}}
+	c.dataReads = make(chan struct{}, dataReadsMax)
 	c.routes = c.newRoutes()
 	return c
 }
 
-// Register registers the gRPC service that other nodes' consoles call.
-func (c *Console) Register(r grpc.ServiceRegistrar) { consolepb.RegisterConsoleServer(r, c.service) }
+// Register registers the gRPC services that other nodes' consoles call.
+func (c *Console) Register(r grpc.ServiceRegistrar) {
+	consolepb.RegisterConsoleServer(r, c.service)
+	consolepb.RegisterChartsServer(r, c.service)
+}
 
 // Close closes the connections to other nodes.
 func (c *Console) Close() { c.peers.close() }

@@ -5,16 +5,19 @@
 //	 page/     access.go  shared by   queries all nodes concurrently,
 //	                      all viewers for at most one second
 //
-// overview.go converts a survey into the page's data, using health.go, partitions.go and
-// activity.go. heatmap.go builds the heat map from the keys that the nodes sampled (samples.go),
-// grouped into rows by heatrows.go. keys.go formats keys.
+// overview.go converts a survey into the page's data, using health.go, partitions.go, watchers.go
+// and activity.go. trend.go merges the nodes' charts. heatmap.go builds the heat map from the keys
+// that the nodes sampled (samples.go), grouped into rows by heatrows.go. data.go guards stored data,
+// which browser.go and coordination.go read. keys.go formats keys.
 //
 // Invariants:
 //   - The console works when the core has no leader. The partition map then comes from a replica of
 //     the core, and each node reports the partitions that it leads.
 //   - The cluster is shown as healthy only if the core's leader and all nodes responded and none
 //     reported a problem.
-//   - The load on the nodes does not grow with the number of viewers.
+//   - The load on the nodes does not grow with the number of viewers. Only the key browser reads
+//     for one viewer, and its concurrent reads are limited.
+//   - Stored data is shown only to viewers who could read all of it through the node's own port.
 //   - The page renders all received data as text nodes (page/dom.js), and its content security
 //     policy forbids parsing strings as markup.
 package console

@@ -38,6 +38,10 @@ func (c *Console) newRoutes() *http.ServeMux {
 	routes.HandleFunc("GET /console/{file}", serveFile)
 	routes.HandleFunc("GET /console/overview.json", c.serveOverview)
 	routes.HandleFunc("GET /console/heat.json", c.serveHeat)
+	routes.HandleFunc("GET /console/trend.json", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, c.trend()) })
+	routes.HandleFunc("GET /console/coordination.json", c.dataHandler(c.readCoordination))
+	routes.HandleFunc("GET /console/keys.json", c.browse((*keyBrowser).list))
+	routes.HandleFunc("GET /console/history.json", c.browse((*keyBrowser).history))
 	return routes
 }
 

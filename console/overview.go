@@ -21,7 +21,8 @@ type snapshot struct {
 	overview   overview       // omits partitions, which each viewer filters
 }
 
-// overview holds all the page's data except the heat map. Times and durations are in milliseconds.
+// overview holds the page's data about the state of the cluster. Times and durations are in
+// milliseconds.
 type overview struct {
 	Node         kv.NodeID       `json:"node"` // the serving node; 0 if it has no cluster yet
 	Cluster      string          `json:"cluster"`
@@ -33,6 +34,7 @@ type overview struct {
 	Partitions   partitionList   `json:"partitions"`
 	Slow         []slowRow       `json:"slow"`
 	Transactions transactionList `json:"transactions"`
+	Watchers     watcherList     `json:"watchers"`
 	Events       []eventRow      `json:"events"`
 	Users        []userRow       `json:"users"`     // nil if unknown
 	Unchecked    bool            `json:"unchecked"` // the node accepts unencrypted connections, which bypass grants
@@ -58,7 +60,7 @@ func (c *Console) describe(s *survey) *snapshot {
 	partitions := s.partitionRows(keys)
 	o := overview{
 		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
-		Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Events: s.eventRows(),
+		Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
 		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {

@@ -29,14 +29,15 @@ const (
 // service reports this node's local state to the consoles of all nodes.
 type service struct {
 	consolepb.UnimplementedConsoleServer
+	consolepb.UnimplementedChartsServer
 	node     Node
-	version  string
+	options  Options
 	started  time.Time
 	activity cache[*consolepb.ActivityResponse]
 }
 
-// Activity returns this node's status, request rates, slow requests and transactions. The response
-// is cached for activityFresh.
+// Activity returns this node's status, request rates, slow requests, watchers and transactions. The
+// response is cached for activityFresh.
 func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consolepb.ActivityResponse, error) {
 	return s.activity.get(activityFresh, func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
 }
@@ -44,7 +45,7 @@ func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consol
 func (s *service) inspect() *consolepb.ActivityResponse {
 	ctx, cancel := context.WithTimeout(context.Background(), activityTimeout)
 	defer cancel()
-	m := &consolepb.ActivityResponse{Version: s.version, UptimeNanos: int64(time.Since(s.started))}
+	m := &consolepb.ActivityResponse{Version: s.options.Version, UptimeNanos: int64(time.Since(s.started))}
 	m.ReadsPerSecond, m.WritesPerSecond = s.rates()
 	status := &kv.NodeStatus{Info: s.node.Info()}
 	if a, err := s.node.Inspect(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil {
@@ -57,6 +58,7 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	slow := s.node.SlowRequests()
 	status.Slow = slow[max(len(slow)-listedMax, 0):]
 	m.Status = wire.NodeStatusMessage(status)
+	s.addWatchers(m)
 	addTransactions(m, s.queryTransactions(ctx, status.Replicas))
 	return m
 }

@@ -218,3 +218,9 @@ func (n *node) each(key kv.Key, f func(*group)) {
 	}
 	n.right.each(key, f)
 }
+
+// Watchers returns the number of watchers on the server's watch streams.
+func (s *Server) Watchers() int {
+	_, watchers, _ := s.hub.counts()
+	return watchers
+}

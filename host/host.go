@@ -194,6 +194,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.group.Go(func() { h.registerAddress(tasksCtx, r) })
 	h.group.Go(func() { h.watchReadiness(tasksCtx, r) })
 	h.group.Go(func() { h.watchProblems(tasksCtx, r) })
+	h.group.Go(func() { h.metrics.requests.trend.Run(tasksCtx, func() int64 { return diskBytes(r) }) })
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/host/heat"
+	"github.com/kvd-db/kvd/internal/activity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -71,6 +72,8 @@ type requestMetrics struct {
 	slow    slowLog
 	keys    heat.Sampler
 	feeds   feedStalls
+	trend   activity.Trend
+	watches activity.Watches
 }
 
 func (m *requestMetrics) register(r prometheus.Registerer) {
@@ -94,6 +97,7 @@ func (m *requestMetrics) register(r prometheus.Registerer) {
 // refuse responds to a request that was not admitted.
 func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
 	m.refused.Inc()
+	m.trend.Refused()
 	m.byError[err.Kind].Inc()
 	s.Caller.Answer(nil, err)
 }
@@ -116,11 +120,15 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		}
 		elapsed := time.Duration(now - s.Arrived)
 		m.seconds[kind].Observe(elapsed.Seconds())
+		if kind != kindOther || err != nil { // a request for a timestamp is neither a read nor a write
+			m.trend.Answered(kind == kindLease || s.Request.Writes(), err, elapsed)
+		}
 		if m.slow.takes(elapsed) {
 			m.slow.add(slowRequest(s.Request, elapsed, timing, failed))
 		}
 	} else {
 		m.feeds.answered(s, err, stopwatch)
+		m.watches.End(s.Request)
 	}
 	switch {
 	case timing == nil || s.Request.Trace:

@@ -126,6 +126,9 @@ func (t *requestTable) add(id uint64, asked *kv.Submission, admin chan adminAnsw
 		r = &openRequest{metrics: t.metrics}
 	}
 	r.id, r.submission, r.admin, r.bytes = id, asked, admin, bytes
+	if asked != nil {
+		t.metrics.watches.Begin(asked.Request)
+	}
 	t.bySlot[slot] = r
 	t.open++
 	return r

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/console"
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/units"
@@ -25,6 +26,7 @@ type config struct {
 	logLevel     string
 	dev          bool
 	httpHosts    []string
+	consoleData  console.DataAccess
 	gcPercent    int
 	memoryLimit  int64
 	listeners    listeners
@@ -68,6 +70,7 @@ var settings = []setting{
 		c.httpHosts = append(c.httpHosts, name)
 		return nil
 	}),
+	{key: "console-data", def: string(console.DataLocal), example: "WHO", help: "which viewers of the console see stored keys, values and locks: local (admins who log in over HTTPS, and over plain HTTP only viewers on this machine), all or off", apply: applyConsoleData},
 	text("log-format", "text", "FORMAT", "format of log messages: text or json", func(c *config) *string { return &c.logFormat }),
 	text("log-level", "info", "LEVEL", "minimum level of log messages: trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
 	flag("dev", "has no effect, because gRPC reflection is always on", func(c *config) *bool { return &c.dev }),

@@ -118,7 +118,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	n.host.AddMetrics(buildInfo())
-	n.console = newConsole(n.host, &cfg.host)
+	n.console = newConsole(n.host, cfg)
 	go func() {
 		for range hangups {
 			n.host.ReloadCerts()
@@ -169,6 +169,7 @@ func (p *process) run() error {
 		if err == nil {
 			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
 			p.host.AddMetrics(p.sweeper.Metrics())
+			p.console.SetRouter(p.clients.Router())
 			go func() { removed <- p.host.AwaitRemoval(ctx) }()
 			p.listeners.open(node)
 			p.awaitCluster(ctx)

@@ -1,17 +1,20 @@
 // Polls the node while the page is visible, and shows a notice when the data is out of date.
 
+import { showKeyspaces } from "./browser.js";
+import { showCharts } from "./charts.js";
+import * as coordination from "./coordination.js";
 import { el, find, update, updateUnlessSelected, withAttributes } from "./dom.js";
 import { duration, time } from "./format.js";
 import { showHeat } from "./heat.js";
+import { ask, timeoutMillis } from "./node.js";
 import * as sections from "./sections.js";
 
 const refreshMillis = 2000;
-const timeoutMillis = 5000;
 
 let paused = false;
 const unfolded = new Set(); // IDs of the expanded sections
 
-// Feed polls one of the node's JSON endpoints, taking the query parameters from a form.
+// Feed polls one of the node's JSON endpoints, taking the query parameters from a form if it has one.
 class Feed {
   data = null;
   receivedAt = 0;
@@ -19,10 +22,10 @@ class Feed {
   #requests = 0;
   #timer;
 
-  constructor(path, form, show) {
+  constructor(path, show, form) {
     Object.assign(this, { path, form, show });
-    form.addEventListener("input", () => this.refresh());
-    form.addEventListener("submit", (event) => event.preventDefault());
+    form?.addEventListener("input", () => this.refresh());
+    form?.addEventListener("submit", (event) => event.preventDefault());
   }
 
   // stop cancels the next poll and discards the response to any request in flight.
@@ -47,25 +50,21 @@ class Feed {
   }
 }
 
-async function ask(path) {
-  try {
-    // Build the URL from the origin, because fetch rejects a URL that contains credentials.
-    const response = await fetch(new URL(path, location.origin + location.pathname), { signal: AbortSignal.timeout(timeoutMillis) });
-    if (response.ok) return { data: await response.json() };
-    return { failure: `The node rejected the request: ${(await response.text()).split("\n")[0].replace(/\.$/, "")}.` };
-  } catch {
-    return { failure: `The node at ${location.host} does not respond.` };
+const overview = new Feed("console/overview.json", showOverview, find("#partitions form"));
+const leases = new Feed("console/coordination.json", (data) => showSections(coordination, data));
+const feeds = [overview, leases, new Feed("console/trend.json", showCharts), new Feed("console/heat.json", showHeat, find("#heat form"))];
+
+function showSections(renderers, data) {
+  for (const [id, content] of Object.entries(renderers)) {
+    updateUnlessSelected(find(`#${id} .content`), content(data, unfolded.has(id)));
   }
 }
 
-const overview = new Feed("console/overview.json", find("#partitions form"), showOverview);
-const feeds = [overview, new Feed("console/heat.json", find("#heat form"), showHeat)];
-
 function showOverview(data) {
-  for (const [id, content] of Object.entries(sections)) {
-    updateUnlessSelected(find(`#${id} .content`), content(data, unfolded.has(id)));
-  }
-  showKeyspaceChoice(data.keyspaces.map((k) => k.name));
+  const keyspaces = data.keyspaces.map((k) => k.name);
+  showSections(sections, data);
+  showKeyspaceChoice(keyspaces);
+  showKeyspaces(keyspaces);
   update(find("footer"), data.cluster && `Cluster ${data.cluster}, as seen by node ${data.node}. `, "Times are in this browser's time zone.");
 }
 
@@ -115,7 +114,8 @@ find("main").addEventListener("click", ({ target }) => {
   if (!target.matches("button.fold")) return;
   const { id } = target.closest("section");
   if (!unfolded.delete(id)) unfolded.add(id);
-  update(find(`#${id} .content`), sections[id](overview.data, unfolded.has(id)));
+  const [content, feed] = id in sections ? [sections[id], overview] : [coordination[id], leases];
+  update(find(`#${id} .content`), content(feed.data, unfolded.has(id)));
   if (!unfolded.has(id)) target.scrollIntoView({ block: "nearest" });
 });
 

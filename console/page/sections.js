@@ -1,5 +1,5 @@
-// Renders every section except the heat map. Each exported function is named after its section's ID
-// and takes the overview (overview.go).
+// Renders the sections of the overview (overview.go). Each exported function is named after its
+// section's ID.
 
 import { el } from "./dom.js";
 import { bytes, counted, duration, number, percent, sum, time } from "./format.js";
@@ -156,6 +156,29 @@ export function transactions(overview, unfolded) {
       ],
     }),
     unlisted > 0 && note(`No data from ${counted(unlisted, "partition")}.`),
+    missingNodes(overview),
+  ];
+}
+
+export function watchers(overview, unfolded) {
+  const { rows, more } = overview.watchers;
+  const watched = (w) => {
+    if (w.shape === "etcd") return muted("on the etcd port");
+    if (w.shape !== "range") return [muted(w.shape, " "), key(w.start)];
+    return w.start || w.end ? range(w.start, w.end) : muted("all keys");
+  };
+  return [
+    table({
+      unfolded,
+      rows,
+      empty: "No keys are being watched.",
+      columns: [
+        ["Keys", (w) => [el("b", w.keyspace), " ", watched(w)], "wide"],
+        ["On nodes", (w) => w.nodes.join(", ")],
+        ["Watchers", (w) => number(w.watchers), "number"],
+      ],
+    }),
+    more > 0 && note(`Not listed: ${counted(more, "watcher")} of other ranges.`),
     missingNodes(overview),
   ];
 }

@@ -72,7 +72,10 @@ type ActivityResponse struct {
 	Transactions     []*kvpb.TransactionsResponse `protobuf:"bytes,8,rep,name=transactions,proto3" json:"transactions,omitempty"`
 	MoreTransactions int64                        `protobuf:"varint,9,opt,name=more_transactions,json=moreTransactions,proto3" json:"more_transactions,omitempty"` // the number of omitted transactions
 	// The number of partitions that the node leads and that did not report their transactions.
-	UnlistedPartitions int64 `protobuf:"varint,10,opt,name=unlisted_partitions,json=unlistedPartitions,proto3" json:"unlisted_partitions,omitempty"`
+	UnlistedPartitions int64            `protobuf:"varint,10,opt,name=unlisted_partitions,json=unlistedPartitions,proto3" json:"unlisted_partitions,omitempty"`
+	Watched            []*Watched       `protobuf:"bytes,11,rep,name=watched,proto3" json:"watched,omitempty"`                                                                                                          // the ranges with the most watchers
+	MoreWatchers       int64            `protobuf:"varint,12,opt,name=more_watchers,json=moreWatchers,proto3" json:"more_watchers,omitempty"`                                                                           // the number of watch requests for other ranges
+	EtcdWatchers       map[string]int64 `protobuf:"bytes,13,rep,name=etcd_watchers,json=etcdWatchers,proto3" json:"etcd_watchers,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the watchers on the node's etcd ports, by keyspace
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -177,6 +180,253 @@ func (x *ActivityResponse) GetUnlistedPartitions() int64 {
 	return 0
 }
 
+func (x *ActivityResponse) GetWatched() []*Watched {
+	if x != nil {
+		return x.Watched
+	}
+	return nil
+}
+
+func (x *ActivityResponse) GetMoreWatchers() int64 {
+	if x != nil {
+		return x.MoreWatchers
+	}
+	return 0
+}
+
+func (x *ActivityResponse) GetEtcdWatchers() map[string]int64 {
+	if x != nil {
+		return x.EtcdWatchers
+	}
+	return nil
+}
+
+// A range of full keys within one partition. Long keys are truncated.
+type Watched struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	Watchers      int64                  `protobuf:"varint,3,opt,name=watchers,proto3" json:"watchers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Watched) Reset() {
+	*x = Watched{}
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Watched) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Watched) ProtoMessage() {}
+
+func (x *Watched) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Watched.ProtoReflect.Descriptor instead.
+func (*Watched) Descriptor() ([]byte, []int) {
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Watched) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *Watched) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *Watched) GetWatchers() int64 {
+	if x != nil {
+		return x.Watchers
+	}
+	return 0
+}
+
+type TrendRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrendRequest) Reset() {
+	*x = TrendRequest{}
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrendRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrendRequest) ProtoMessage() {}
+
+func (x *TrendRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrendRequest.ProtoReflect.Descriptor instead.
+func (*TrendRequest) Descriptor() ([]byte, []int) {
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{3}
+}
+
+type TrendResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NowUnixNanos  int64                  `protobuf:"varint,1,opt,name=now_unix_nanos,json=nowUnixNanos,proto3" json:"now_unix_nanos,omitempty"`
+	Points        []*TrendPoint          `protobuf:"bytes,2,rep,name=points,proto3" json:"points,omitempty"` // oldest first; the last interval has not ended yet
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrendResponse) Reset() {
+	*x = TrendResponse{}
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrendResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrendResponse) ProtoMessage() {}
+
+func (x *TrendResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrendResponse.ProtoReflect.Descriptor instead.
+func (*TrendResponse) Descriptor() ([]byte, []int) {
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TrendResponse) GetNowUnixNanos() int64 {
+	if x != nil {
+		return x.NowUnixNanos
+	}
+	return 0
+}
+
+func (x *TrendResponse) GetPoints() []*TrendPoint {
+	if x != nil {
+		return x.Points
+	}
+	return nil
+}
+
+// One interval of about 10 seconds.
+type TrendPoint struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	StartUnixNanos int64                  `protobuf:"varint,1,opt,name=start_unix_nanos,json=startUnixNanos,proto3" json:"start_unix_nanos,omitempty"`
+	ElapsedNanos   int64                  `protobuf:"varint,2,opt,name=elapsed_nanos,json=elapsedNanos,proto3" json:"elapsed_nanos,omitempty"`
+	Requests       []int64                `protobuf:"varint,3,rep,packed,name=requests,proto3" json:"requests,omitempty"`   // indexed by activity.Class
+	Latencies      []int64                `protobuf:"varint,4,rep,packed,name=latencies,proto3" json:"latencies,omitempty"` // an activity.Histogram
+	DiskBytes      int64                  `protobuf:"varint,5,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TrendPoint) Reset() {
+	*x = TrendPoint{}
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrendPoint) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrendPoint) ProtoMessage() {}
+
+func (x *TrendPoint) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrendPoint.ProtoReflect.Descriptor instead.
+func (*TrendPoint) Descriptor() ([]byte, []int) {
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TrendPoint) GetStartUnixNanos() int64 {
+	if x != nil {
+		return x.StartUnixNanos
+	}
+	return 0
+}
+
+func (x *TrendPoint) GetElapsedNanos() int64 {
+	if x != nil {
+		return x.ElapsedNanos
+	}
+	return 0
+}
+
+func (x *TrendPoint) GetRequests() []int64 {
+	if x != nil {
+		return x.Requests
+	}
+	return nil
+}
+
+func (x *TrendPoint) GetLatencies() []int64 {
+	if x != nil {
+		return x.Latencies
+	}
+	return nil
+}
+
+func (x *TrendPoint) GetDiskBytes() int64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
+}
+
 type SamplesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Resolution    uint32                 `protobuf:"varint,1,opt,name=resolution,proto3" json:"resolution,omitempty"`          // a heat.Resolution: 0 for intervals of 5 seconds, 1 for one minute
@@ -187,7 +437,7 @@ type SamplesRequest struct {
 
 func (x *SamplesRequest) Reset() {
 	*x = SamplesRequest{}
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[2]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -199,7 +449,7 @@ func (x *SamplesRequest) String() string {
 func (*SamplesRequest) ProtoMessage() {}
 
 func (x *SamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[2]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -212,7 +462,7 @@ func (x *SamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SamplesRequest.ProtoReflect.Descriptor instead.
 func (*SamplesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{2}
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SamplesRequest) GetResolution() uint32 {
@@ -239,7 +489,7 @@ type SamplesResponse struct {
 
 func (x *SamplesResponse) Reset() {
 	*x = SamplesResponse{}
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[3]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -251,7 +501,7 @@ func (x *SamplesResponse) String() string {
 func (*SamplesResponse) ProtoMessage() {}
 
 func (x *SamplesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[3]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -264,7 +514,7 @@ func (x *SamplesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SamplesResponse.ProtoReflect.Descriptor instead.
 func (*SamplesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{3}
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SamplesResponse) GetNowUnixNanos() int64 {
@@ -294,7 +544,7 @@ type Sample struct {
 
 func (x *Sample) Reset() {
 	*x = Sample{}
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[4]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +556,7 @@ func (x *Sample) String() string {
 func (*Sample) ProtoMessage() {}
 
 func (x *Sample) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[4]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,7 +569,7 @@ func (x *Sample) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sample.ProtoReflect.Descriptor instead.
 func (*Sample) Descriptor() ([]byte, []int) {
-	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{4}
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Sample) GetNumber() int64 {
@@ -358,7 +608,7 @@ type CoreStateRequest struct {
 
 func (x *CoreStateRequest) Reset() {
 	*x = CoreStateRequest{}
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[5]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +620,7 @@ func (x *CoreStateRequest) String() string {
 func (*CoreStateRequest) ProtoMessage() {}
 
 func (x *CoreStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[5]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +633,7 @@ func (x *CoreStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoreStateRequest.ProtoReflect.Descriptor instead.
 func (*CoreStateRequest) Descriptor() ([]byte, []int) {
-	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{5}
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{9}
 }
 
 type CoreStateResponse struct {
@@ -396,7 +646,7 @@ type CoreStateResponse struct {
 
 func (x *CoreStateResponse) Reset() {
 	*x = CoreStateResponse{}
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[6]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +658,7 @@ func (x *CoreStateResponse) String() string {
 func (*CoreStateResponse) ProtoMessage() {}
 
 func (x *CoreStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_consolepb_consolepb_proto_msgTypes[6]
+	mi := &file_proto_consolepb_consolepb_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +671,7 @@ func (x *CoreStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CoreStateResponse.ProtoReflect.Descriptor instead.
 func (*CoreStateResponse) Descriptor() ([]byte, []int) {
-	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{6}
+	return file_proto_consolepb_consolepb_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CoreStateResponse) GetTopology() *kvpb.TopologyResponse {
@@ -443,7 +693,7 @@ var File_proto_consolepb_consolepb_proto protoreflect.FileDescriptor
 const file_proto_consolepb_consolepb_proto_rawDesc = "" +
 	"\n" +
 	"\x1fproto/consolepb/consolepb.proto\x12\x0ekvd.console.v1\x1a\x15proto/kvpb/kvpb.proto\"\x11\n" +
-	"\x0fActivityRequest\"\xaf\x03\n" +
+	"\x0fActivityRequest\"\xa1\x05\n" +
 	"\x10ActivityResponse\x122\n" +
 	"\x06status\x18\x01 \x01(\v2\x1a.kvd.v1.NodeStatusResponseR\x06status\x12\x18\n" +
 	"\atrouble\x18\x02 \x01(\tR\atrouble\x12\x1a\n" +
@@ -455,7 +705,29 @@ const file_proto_consolepb_consolepb_proto_rawDesc = "" +
 	"\ftransactions\x18\b \x03(\v2\x1c.kvd.v1.TransactionsResponseR\ftransactions\x12+\n" +
 	"\x11more_transactions\x18\t \x01(\x03R\x10moreTransactions\x12/\n" +
 	"\x13unlisted_partitions\x18\n" +
-	" \x01(\x03R\x12unlistedPartitions\"K\n" +
+	" \x01(\x03R\x12unlistedPartitions\x121\n" +
+	"\awatched\x18\v \x03(\v2\x17.kvd.console.v1.WatchedR\awatched\x12#\n" +
+	"\rmore_watchers\x18\f \x01(\x03R\fmoreWatchers\x12W\n" +
+	"\retcd_watchers\x18\r \x03(\v22.kvd.console.v1.ActivityResponse.EtcdWatchersEntryR\fetcdWatchers\x1a?\n" +
+	"\x11EtcdWatchersEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"M\n" +
+	"\aWatched\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\x12\x1a\n" +
+	"\bwatchers\x18\x03 \x01(\x03R\bwatchers\"\x0e\n" +
+	"\fTrendRequest\"i\n" +
+	"\rTrendResponse\x12$\n" +
+	"\x0enow_unix_nanos\x18\x01 \x01(\x03R\fnowUnixNanos\x122\n" +
+	"\x06points\x18\x02 \x03(\v2\x1a.kvd.console.v1.TrendPointR\x06points\"\xb4\x01\n" +
+	"\n" +
+	"TrendPoint\x12(\n" +
+	"\x10start_unix_nanos\x18\x01 \x01(\x03R\x0estartUnixNanos\x12#\n" +
+	"\relapsed_nanos\x18\x02 \x01(\x03R\felapsedNanos\x12\x1a\n" +
+	"\brequests\x18\x03 \x03(\x03R\brequests\x12\x1c\n" +
+	"\tlatencies\x18\x04 \x03(\x03R\tlatencies\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\x05 \x01(\x03R\tdiskBytes\"K\n" +
 	"\x0eSamplesRequest\x12\x1e\n" +
 	"\n" +
 	"resolution\x18\x01 \x01(\rR\n" +
@@ -477,7 +749,9 @@ const file_proto_consolepb_consolepb_proto_rawDesc = "" +
 	"\aConsole\x12M\n" +
 	"\bActivity\x12\x1f.kvd.console.v1.ActivityRequest\x1a .kvd.console.v1.ActivityResponse\x12J\n" +
 	"\aSamples\x12\x1e.kvd.console.v1.SamplesRequest\x1a\x1f.kvd.console.v1.SamplesResponse\x12P\n" +
-	"\tCoreState\x12 .kvd.console.v1.CoreStateRequest\x1a!.kvd.console.v1.CoreStateResponseB'Z%github.com/kvd-db/kvd/proto/consolepbb\x06proto3"
+	"\tCoreState\x12 .kvd.console.v1.CoreStateRequest\x1a!.kvd.console.v1.CoreStateResponse2N\n" +
+	"\x06Charts\x12D\n" +
+	"\x05Trend\x12\x1c.kvd.console.v1.TrendRequest\x1a\x1d.kvd.console.v1.TrendResponseB'Z%github.com/kvd-db/kvd/proto/consolepbb\x06proto3"
 
 var (
 	file_proto_consolepb_consolepb_proto_rawDescOnce sync.Once
@@ -491,37 +765,47 @@ func file_proto_consolepb_consolepb_proto_rawDescGZIP() []byte {
 	return file_proto_consolepb_consolepb_proto_rawDescData
 }
 
-var file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_proto_consolepb_consolepb_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_proto_consolepb_consolepb_proto_goTypes = []any{
 	(*ActivityRequest)(nil),           // 0: kvd.console.v1.ActivityRequest
 	(*ActivityResponse)(nil),          // 1: kvd.console.v1.ActivityResponse
-	(*SamplesRequest)(nil),            // 2: kvd.console.v1.SamplesRequest
-	(*SamplesResponse)(nil),           // 3: kvd.console.v1.SamplesResponse
-	(*Sample)(nil),                    // 4: kvd.console.v1.Sample
-	(*CoreStateRequest)(nil),          // 5: kvd.console.v1.CoreStateRequest
-	(*CoreStateResponse)(nil),         // 6: kvd.console.v1.CoreStateResponse
-	(*kvpb.NodeStatusResponse)(nil),   // 7: kvd.v1.NodeStatusResponse
-	(*kvpb.TransactionsResponse)(nil), // 8: kvd.v1.TransactionsResponse
-	(*kvpb.TopologyResponse)(nil),     // 9: kvd.v1.TopologyResponse
-	(*kvpb.EventsResponse)(nil),       // 10: kvd.v1.EventsResponse
+	(*Watched)(nil),                   // 2: kvd.console.v1.Watched
+	(*TrendRequest)(nil),              // 3: kvd.console.v1.TrendRequest
+	(*TrendResponse)(nil),             // 4: kvd.console.v1.TrendResponse
+	(*TrendPoint)(nil),                // 5: kvd.console.v1.TrendPoint
+	(*SamplesRequest)(nil),            // 6: kvd.console.v1.SamplesRequest
+	(*SamplesResponse)(nil),           // 7: kvd.console.v1.SamplesResponse
+	(*Sample)(nil),                    // 8: kvd.console.v1.Sample
+	(*CoreStateRequest)(nil),          // 9: kvd.console.v1.CoreStateRequest
+	(*CoreStateResponse)(nil),         // 10: kvd.console.v1.CoreStateResponse
+	nil,                               // 11: kvd.console.v1.ActivityResponse.EtcdWatchersEntry
+	(*kvpb.NodeStatusResponse)(nil),   // 12: kvd.v1.NodeStatusResponse
+	(*kvpb.TransactionsResponse)(nil), // 13: kvd.v1.TransactionsResponse
+	(*kvpb.TopologyResponse)(nil),     // 14: kvd.v1.TopologyResponse
+	(*kvpb.EventsResponse)(nil),       // 15: kvd.v1.EventsResponse
 }
 var file_proto_consolepb_consolepb_proto_depIdxs = []int32{
-	7,  // 0: kvd.console.v1.ActivityResponse.status:type_name -> kvd.v1.NodeStatusResponse
-	8,  // 1: kvd.console.v1.ActivityResponse.transactions:type_name -> kvd.v1.TransactionsResponse
-	4,  // 2: kvd.console.v1.SamplesResponse.samples:type_name -> kvd.console.v1.Sample
-	9,  // 3: kvd.console.v1.CoreStateResponse.topology:type_name -> kvd.v1.TopologyResponse
-	10, // 4: kvd.console.v1.CoreStateResponse.events:type_name -> kvd.v1.EventsResponse
-	0,  // 5: kvd.console.v1.Console.Activity:input_type -> kvd.console.v1.ActivityRequest
-	2,  // 6: kvd.console.v1.Console.Samples:input_type -> kvd.console.v1.SamplesRequest
-	5,  // 7: kvd.console.v1.Console.CoreState:input_type -> kvd.console.v1.CoreStateRequest
-	1,  // 8: kvd.console.v1.Console.Activity:output_type -> kvd.console.v1.ActivityResponse
-	3,  // 9: kvd.console.v1.Console.Samples:output_type -> kvd.console.v1.SamplesResponse
-	6,  // 10: kvd.console.v1.Console.CoreState:output_type -> kvd.console.v1.CoreStateResponse
-	8,  // [8:11] is the sub-list for method output_type
-	5,  // [5:8] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	12, // 0: kvd.console.v1.ActivityResponse.status:type_name -> kvd.v1.NodeStatusResponse
+	13, // 1: kvd.console.v1.ActivityResponse.transactions:type_name -> kvd.v1.TransactionsResponse
+	2,  // 2: kvd.console.v1.ActivityResponse.watched:type_name -> kvd.console.v1.Watched
+	11, // 3: kvd.console.v1.ActivityResponse.etcd_watchers:type_name -> kvd.console.v1.ActivityResponse.EtcdWatchersEntry
+	5,  // 4: kvd.console.v1.TrendResponse.points:type_name -> kvd.console.v1.TrendPoint
+	8,  // 5: kvd.console.v1.SamplesResponse.samples:type_name -> kvd.console.v1.Sample
+	14, // 6: kvd.console.v1.CoreStateResponse.topology:type_name -> kvd.v1.TopologyResponse
+	15, // 7: kvd.console.v1.CoreStateResponse.events:type_name -> kvd.v1.EventsResponse
+	0,  // 8: kvd.console.v1.Console.Activity:input_type -> kvd.console.v1.ActivityRequest
+	6,  // 9: kvd.console.v1.Console.Samples:input_type -> kvd.console.v1.SamplesRequest
+	9,  // 10: kvd.console.v1.Console.CoreState:input_type -> kvd.console.v1.CoreStateRequest
+	3,  // 11: kvd.console.v1.Charts.Trend:input_type -> kvd.console.v1.TrendRequest
+	1,  // 12: kvd.console.v1.Console.Activity:output_type -> kvd.console.v1.ActivityResponse
+	7,  // 13: kvd.console.v1.Console.Samples:output_type -> kvd.console.v1.SamplesResponse
+	10, // 14: kvd.console.v1.Console.CoreState:output_type -> kvd.console.v1.CoreStateResponse
+	4,  // 15: kvd.console.v1.Charts.Trend:output_type -> kvd.console.v1.TrendResponse
+	12, // [12:16] is the sub-list for method output_type
+	8,  // [8:12] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_proto_consolepb_consolepb_proto_init() }
@@ -535,9 +819,9 @@ func file_proto_consolepb_consolepb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_consolepb_consolepb_proto_rawDesc), len(file_proto_consolepb_consolepb_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   12,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_proto_consolepb_consolepb_proto_goTypes,
 		DependencyIndexes: file_proto_consolepb_consolepb_proto_depIdxs,

@@ -209,3 +209,111 @@ var Console_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "proto/consolepb/consolepb.proto",
 }
+
+const (
+	Charts_Trend_FullMethodName = "/kvd.console.v1.Charts/Trend"
+)
+
+// ChartsClient is the client API for Charts service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Charts is served together with Console.
+type ChartsClient interface {
+	// Trend returns the node's requests and disk use over the last hour.
+	Trend(ctx context.Context, in *TrendRequest, opts ...grpc.CallOption) (*TrendResponse, error)
+}
+
+type chartsClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewChartsClient(cc grpc.ClientConnInterface) ChartsClient {
+	return &chartsClient{cc}
+}
+
+func (c *chartsClient) Trend(ctx context.Context, in *TrendRequest, opts ...grpc.CallOption) (*TrendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TrendResponse)
+	err := c.cc.Invoke(ctx, Charts_Trend_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// ChartsServer is the server API for Charts service.
+// All implementations must embed UnimplementedChartsServer
+// for forward compatibility.
+//
+// Charts is served together with Console.
+type ChartsServer interface {
+	// Trend returns the node's requests and disk use over the last hour.
+	Trend(context.Context, *TrendRequest) (*TrendResponse, error)
+	mustEmbedUnimplementedChartsServer()
+}
+
+// UnimplementedChartsServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedChartsServer struct{}
+
+func (UnimplementedChartsServer) Trend(context.Context, *TrendRequest) (*TrendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Trend not implemented")
+}
+func (UnimplementedChartsServer) mustEmbedUnimplementedChartsServer() {}
+func (UnimplementedChartsServer) testEmbeddedByValue()                {}
+
+// UnsafeChartsServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to ChartsServer will
+// result in compilation errors.
+type UnsafeChartsServer interface {
+	mustEmbedUnimplementedChartsServer()
+}
+
+func RegisterChartsServer(s grpc.ServiceRegistrar, srv ChartsServer) {
+	// If the following call panics, it indicates UnimplementedChartsServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Charts_ServiceDesc, srv)
+}
+
+func _Charts_Trend_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TrendRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ChartsServer).Trend(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Charts_Trend_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ChartsServer).Trend(ctx, req.(*TrendRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Charts_ServiceDesc is the grpc.ServiceDesc for Charts service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Charts_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvd.console.v1.Charts",
+	HandlerType: (*ChartsServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "Trend",
+			Handler:    _Charts_Trend_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "proto/consolepb/consolepb.proto",
+}

@@ -34,6 +34,7 @@ func TestLoginInTheBrowser(t *testing.T) {
 	b.awaitText("#health", "3 of 3")
 	b.awaitText("#users", "reader read default all keys 1")
 	b.await(`$$("#users .note").length`, "0")
+	b.awaitText("#locks", "No lock is held")
 }
 
 func TestOnlyAdminsAreLetIn(t *testing.T) {
@@ -41,7 +42,7 @@ func TestOnlyAdminsAreLetIn(t *testing.T) {
 	c, admin, reader := startWithUsers(t, 1)
 	check := func(scheme, certificate string, login *url.Userinfo, want int) {
 		t.Helper()
-		for _, path := range []string{"/", "/console/overview.json", "/console/heat.json"} {
+		for _, path := range []string{"/", "/console/overview.json", "/console/heat.json", "/console/trend.json", "/console/coordination.json", "/console/keys.json", "/console/history.json"} {
 			address := url.URL{Scheme: scheme, User: login, Host: c.Nodes[0].Admin, Path: path}
 			answer, err := httpClient(c, certificate).Get(address.String())
 			if err != nil {

@@ -30,6 +30,9 @@ func TestPage(t *testing.T) {
 	b.awaitText("#map", "locks/nightly") // before other writes can push it out of the sample
 	stop := keepLocking(t, db)
 	b.awaitText("#transactions", `write people "<script>`)
+	checkCoordination(t, b, db)
+	checkKeys(t, b, db)
+	checkCharts(b)
 	checkNarrowAndDark(b)
 	stop()
 	checkSections(b, c)
@@ -39,6 +42,7 @@ func TestPage(t *testing.T) {
 	c.Nodes[2].Pause(t)
 	b.awaitText("#verdict", fmt.Sprintf("node %d does not respond", c.Nodes[2].ID))
 	b.awaitText("#nodes .badge.bad", "no response")
+	b.awaitText("#trend .note", fmt.Sprintf("lack the data of node %d", c.Nodes[2].ID))
 	b.screenshot("degraded")
 	c.Nodes[1].Kill(t)
 	b.awaitText("#notice", "does not respond. This data is", "old, from")

@@ -1,0 +1,222 @@
+package console
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"iter"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	entriesPerPage  = 50
+	versionsPerPage = 20
+	// shownValueBytesMax is the maximum number of bytes shown of a value.
+	shownValueBytesMax = 4 << 10
+	delimiter          = "/"
+)
+
+// keyBrowser answers the queries of the page's key browser for one keyspace.
+type keyBrowser struct {
+	keys     keyPrinter
+	keyspace browsable
+}
+
+// browsable is a keyspace of any scheme. Its iterators may stop after a page and one more element.
+type browsable interface {
+	// list yields the keys and prefixes of one level that follow the entry after.
+	list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error]
+	// history yields the versions of a key up to a timestamp or revision, or all if that is 0. The
+	// newest comes first.
+	history(ctx context.Context, key []byte, upTo uint64) iter.Seq2[version, error]
+}
+
+// version is a write of a key. In a revisioned keyspace, Timestamp holds its revision.
+type version struct {
+	client.Version
+	hasTime bool
+}
+
+// keyName is a key or a prefix, in hexadecimal for further queries and as text for the viewer.
+type keyName struct {
+	Hex      string `json:"hex"`
+	Text     string `json:"text"`
+	IsPrefix bool   `json:"isPrefix"`
+}
+
+// name names a key, and omits its first skipped bytes from the text.
+func (b *keyBrowser) name(key []byte, skipped int, isPrefix bool) keyName {
+	if skipped == len(key) { // a key that ends with the delimiter
+		skipped = 0
+	}
+	return keyName{hex.EncodeToString(key), b.keys.userKey(key[skipped:]), isPrefix}
+}
+
+type keyListing struct {
+	Path    []keyName `json:"path"` // the levels above the entries
+	Entries []keyName `json:"entries"`
+	Next    string    `json:"next"` // the parameter after for the next page; empty on the last page
+}
+
+func (b *keyBrowser) list(ctx context.Context, prefix, after []byte) (any, error) {
+	var l keyListing
+	level := 0
+	for part := range bytes.SplitAfterSeq(prefix, []byte(delimiter)) {
+		if bytes.HasSuffix(part, []byte(delimiter)) && len(l.Path) < listedMax {
+			l.Path = append(l.Path, b.name(prefix[:level+len(part)], level, true))
+			level += len(part)
+		}
+	}
+	for e, err := range b.keyspace.list(ctx, prefix, after) {
+		if err != nil {
+			return nil, err
+		}
+		if len(l.Entries) == entriesPerPage {
+			l.Next = l.Entries[entriesPerPage-1].Hex
+			break
+		}
+		l.Entries = append(l.Entries, b.name(e.Key, level, e.IsPrefix))
+	}
+	return l, nil
+}
+
+type keyHistory struct {
+	Key      string       `json:"key"`
+	Versions []versionRow `json:"versions"`
+	Next     string       `json:"next"` // as in keyListing
+}
+
+type versionRow struct {
+	Version uint64   `json:"version,string"`
+	At      int64    `json:"at"` // in Unix milliseconds; 0 for a revision
+	Deleted bool     `json:"deleted"`
+	Bytes   int      `json:"bytes"`
+	Lines   []string `json:"lines"`
+	Quoted  bool     `json:"quoted"`    // the value is not text, so it is shown in kvcli's notation
+	Partial bool     `json:"truncated"` // only the start of the value is shown
+}
+
+func (b *keyBrowser) history(ctx context.Context, key, after []byte) (any, error) {
+	h := keyHistory{Key: b.keys.format(key)}
+	upTo, _ := strconv.ParseUint(string(after), 10, 64) // 0 on the first page
+	for v, err := range b.keyspace.history(ctx, key, upTo) {
+		if err != nil {
+			return nil, err
+		}
+		if len(h.Versions) == versionsPerPage {
+			h.Next = hex.EncodeToString(strconv.AppendUint(nil, uint64(v.Timestamp), 10))
+			break
+		}
+		h.Versions = append(h.Versions, b.versionRow(v))
+	}
+	return h, nil
+}
+
+func (b *keyBrowser) versionRow(v version) versionRow {
+	row := versionRow{Version: uint64(v.Timestamp), Deleted: v.Deleted, Bytes: len(v.Value)}
+	if v.hasTime {
+		row.At = v.Timestamp.UnixMillis()
+	}
+	end := min(len(v.Value), shownValueBytesMax)
+	for end < len(v.Value) && end > shownValueBytesMax-utf8.UTFMax && !utf8.RuneStart(v.Value[end]) {
+		end--
+	}
+	shown := v.Value[:end]
+	row.Partial = end < len(v.Value)
+	row.Quoted = !utf8.Valid(shown) || bytes.ContainsFunc(shown, func(r rune) bool { return !unicode.IsPrint(r) && r != '\n' && r != '\t' })
+	if row.Lines = strings.Split(string(shown), "\n"); row.Quoted {
+		row.Lines = []string{b.keys.format(shown)}
+	}
+	return row
+}
+
+// ordinaryKeyspace is a range or hash keyspace.
+type ordinaryKeyspace struct{ db *client.Client }
+
+func (k ordinaryKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {
+	return k.db.List(ctx, prefix, []byte(delimiter), client.KeysOnly(), client.Limit(entriesPerPage+1), client.StartAfter(after))
+}
+
+func (k ordinaryKeyspace) history(ctx context.Context, key []byte, upTo uint64) iter.Seq2[version, error] {
+	return func(yield func(version, error) bool) {
+		var from []client.ScanOption
+		if upTo != 0 {
+			from = append(from, client.WithBound(client.At(kv.Timestamp(upTo))))
+		}
+		for v, err := range k.db.History(ctx, key, from...) {
+			if !yield(version{v, true}, err) {
+				return
+			}
+		}
+	}
+}
+
+// revisionedKeyspace is a keyspace of etcd clients, which package client does not read.
+type revisionedKeyspace struct {
+	router   *router.Router
+	keyspace kv.Keyspace
+}
+
+// first returns the first row that q selects, or nil.
+func (k revisionedKeyspace) first(ctx context.Context, q kv.Range) (*kv.KeyValue, *kv.Error) {
+	q.Limit, q.Uncounted = 1, true
+	a, err := k.router.Revised(ctx, k.keyspace, &kv.Revised{Range: &q})
+	if err != nil || len(a.Revised.Result.Rows) == 0 {
+		return nil, err
+	}
+	return &a.Revised.Result.Rows[0], nil
+}
+
+func (k revisionedKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {
+	// entryOf returns the entry that covers key, and the first full key beyond it.
+	entryOf := func(key []byte) (client.Entry, kv.Key) {
+		if i := bytes.Index(key[min(len(prefix), len(key)):], []byte(delimiter)); i >= 0 {
+			key = key[:len(prefix)+i+len(delimiter)]
+			return client.Entry{Pair: client.Pair{Key: key}, IsPrefix: true}, kv.PrefixEnd(k.keyspace.FullKey(key))
+		}
+		return client.Entry{Pair: client.Pair{Key: key}}, k.keyspace.FullKey(key).Next()
+	}
+	return func(yield func(client.Entry, error) bool) {
+		start := k.keyspace.FullKey(prefix)
+		end := kv.PrefixEnd(start)
+		if bytes.HasPrefix(after, prefix) && len(after) > 0 {
+			_, start = entryOf(after)
+		}
+		for bytes.Compare(start, end) < 0 {
+			row, err := k.first(ctx, kv.Range{Keys: kv.Keys{Key: start, End: end}, KeysOnly: true})
+			if err != nil {
+				yield(client.Entry{}, err)
+			}
+			if row == nil {
+				return
+			}
+			var e client.Entry
+			if e, start = entryOf(k.keyspace.UserKey(row.Key)); !yield(e, nil) {
+				return
+			}
+		}
+	}
+}
+
+// history goes back to the creation of the key or to the last compaction.
+func (k revisionedKeyspace) history(ctx context.Context, key []byte, upTo uint64) iter.Seq2[version, error] {
+	return func(yield func(version, error) bool) {
+		for at := kv.Revision(upTo); ; {
+			row, err := k.first(ctx, kv.Range{Keys: kv.Keys{Key: k.keyspace.FullKey(key)}, Revision: at})
+			if err != nil && err.Kind != kv.TooOld {
+				yield(version{}, err)
+			}
+			if row == nil || !yield(version{Version: client.Version{Timestamp: kv.Timestamp(row.ModRevision), Value: row.Value}}, nil) || row.Version == 1 {
+				return
+			}
+			at = row.ModRevision - 1
+		}
+	}
+}
