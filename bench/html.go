@@ -250,10 +250,10 @@ func evenTicks(high float64) (ts []float64) {
 var reportTemplate = template.Must(template.New("report").Parse(`{{define "row"}}<tr><td>{{.Kind}}<td>{{.Ops}}<td>{{printf "%.0f" .OpsPerSecond}}<td>{{.Errors}}<td>{{.Retries}}<td>{{.Aborts}}<td>{{if .Attempts}}{{printf "%.2f" .AttemptsPerTx}}{{else}}-{{end}}{{with .Latency}}<td>{{printf "%.3f" .MeanMS}}<td>{{printf "%.3f" .P50MS}}<td>{{printf "%.3f" .P95MS}}<td>{{printf "%.3f" .P99MS}}<td>{{printf "%.3f" .P999MS}}<td>{{printf "%.3f" .MaxMS}}{{end}}</tr>
 {{end}}<!DOCTYPE html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1"><title>{{.Title}}</title><style>
-body{font:14px system-ui,sans-serif;max-width:900px;margin:2em auto;padding:0 1em;overflow-wrap:anywhere;color:#1f2937;background:#fff}
+body{font:14px system-ui,sans-serif;max-width:1000px;margin:2em auto;padding:0 1em;overflow-wrap:anywhere;color:#1f2937;background:#fff}
 table{border-collapse:collapse;margin:1em 0}td,th{padding:.2em .5em;text-align:right;border-bottom:1px solid #e5e7eb}
 td:first-child,th:first-child,.facts td{text-align:left}svg{width:100%;min-width:640px;margin:.5em 0;font:11px system-ui,sans-serif}
-.wide{overflow-x:auto;white-space:nowrap}.wide table{width:100%}.facts td:first-child{min-width:6em}
+.wide{overflow-x:auto;white-space:nowrap}.wide table{width:100%;font-size:12px}.facts td:first-child{min-width:6em}
 .g{stroke:#e5e7eb}.m{stroke:#9ca3af;stroke-dasharray:4}.y{text-anchor:end;fill:#6b7280}.x{text-anchor:middle;fill:#6b7280}.t{font-weight:600;fill:currentColor}
 .warn{background:#fef3c7;padding:.5em 1em;margin:.3em 0}.INVALID{color:#dc2626}.OK{color:#15803d}
 @media(prefers-color-scheme:dark){body{color:#e5e7eb;background:#111827}td,th{border-color:#374151}.g{stroke:#374151}.warn{background:#78350f}}
