@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages test-python clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -93,6 +93,9 @@ test-packages: ## test the archives, the systemd unit, the Containerfile and the
 	@$(MAKE) --no-print-directory cross PLATFORMS=$$($(GO) env GOOS)/$$($(GO) env GOARCH)
 	$(call lint-module,test/packages)
 	$(GO) test -C test/packages -count=1 -v $(ARGS) ./...
+
+test-python: build ## lint and test the Python client, and run docs/languages.md; needs the programs in clients/python/environment.yml
+	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
 
 sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)

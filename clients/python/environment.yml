@@ -1,0 +1,14 @@
+# The programs that `make test-python` needs, besides Go, git and curl. Python is the oldest version
+# that the client supports. The linters are pinned, because new versions add rules.
+channels: [conda-forge, nodefaults]
+dependencies:
+  - python=3.10
+  - pip
+  - setuptools
+  - pytest
+  - ruff=0.16
+  - mypy=1.20
+  - nodejs>=22.18
+  - typescript=5.9
+  - biome=2.4
+  - jq

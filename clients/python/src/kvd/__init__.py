@@ -1,0 +1,58 @@
+"""Client for kvd, a distributed transactional key-value database.
+
+Start with Client. Keys and values are bytes, and a str stands for its UTF-8 encoding. Durations
+are seconds or timedeltas. Versions and timestamps are integers.
+"""
+
+from . import tuples
+from ._client import Client
+from ._coordination import Group, Leadership, Lease, Lock, Membership
+from ._errors import (
+    AmbiguousError,
+    ConflictError,
+    DeniedError,
+    ExpectationError,
+    FencedError,
+    InvalidError,
+    KvdError,
+    LeaseLostError,
+    NotFoundError,
+    TooOldError,
+    UnavailableError,
+)
+from ._reader import Snapshot
+from ._transaction import Transaction
+from ._types import ABSENT, Changes, Entry, Event, Member, Pair, Range, Version
+from ._watch import Watch
+
+__all__ = [
+    "ABSENT",
+    "AmbiguousError",
+    "Changes",
+    "Client",
+    "ConflictError",
+    "DeniedError",
+    "Entry",
+    "Event",
+    "ExpectationError",
+    "FencedError",
+    "Group",
+    "InvalidError",
+    "KvdError",
+    "Leadership",
+    "Lease",
+    "LeaseLostError",
+    "Lock",
+    "Member",
+    "Membership",
+    "NotFoundError",
+    "Pair",
+    "Range",
+    "Snapshot",
+    "TooOldError",
+    "Transaction",
+    "UnavailableError",
+    "Version",
+    "Watch",
+    "tuples",
+]

@@ -1,0 +1,87 @@
+"""The exceptions that calls raise."""
+
+from ._types import Json
+
+
+class KvdError(Exception):
+    """The base of all errors. Except after AmbiguousError, a failed write has no effect."""
+
+    kind = "internal"
+    """The stable name of the error in the HTTP API, such as "conflict" or "disk_full"."""
+
+
+class InvalidError(KvdError):
+    """The request is malformed or exceeds a limit."""
+
+    kind = "invalid"
+
+
+class NotFoundError(KvdError):
+    """The keyspace does not exist. A missing key is not an error."""
+
+    kind = "not_found"
+
+
+class DeniedError(KvdError):
+    """The user lacks a grant, or the token or the certificates were not accepted."""
+
+    kind = "denied"
+
+
+class ConflictError(KvdError):
+    """Another transaction changed what this one read. Running it again may succeed."""
+
+    kind = "conflict"
+
+
+class ExpectationError(KvdError):
+    """The key did not have the version or value that the write required."""
+
+    kind = "expectation_failed"
+
+
+class FencedError(KvdError):
+    """A later owner of the lock or leadership has passed the fence."""
+
+    kind = "fenced"
+
+
+class LeaseLostError(KvdError):
+    """A lease has ended or may have, along with its lock or membership."""
+
+    kind = "no_lease"
+
+
+class TooOldError(KvdError):
+    """The timestamp or the resume token is older than the keyspace's retention."""
+
+    kind = "too_old"
+
+
+class UnavailableError(KvdError):
+    """No node could serve the request within the client's timeout."""
+
+    kind = "unavailable"
+
+
+class AmbiguousError(KvdError):
+    """The write may or may not have been applied. Client.outcome finds out, for an hour."""
+
+    kind = "ambiguous"
+    idempotency_key = ""
+
+
+_CLASSES = {cls.kind: cls for cls in KvdError.__subclasses__()} | {
+    "aborted": ConflictError,
+    "canceled": UnavailableError,
+    "future": InvalidError,
+    "limit": InvalidError,
+    "timeout": UnavailableError,
+}
+
+
+def error_of(message: Json) -> KvdError:
+    """Return the exception for the "error" field of a response."""
+    error = _CLASSES.get(message["kind"], KvdError)(message["message"])
+    error.kind = message["kind"]
+    return error

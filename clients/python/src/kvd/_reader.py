@@ -1,0 +1,138 @@
+"""Reads outside of transactions."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterable, Iterator
+
+from ._errors import KvdError
+from ._transport import Request, Transport, path
+from ._types import (
+    Data,
+    Entry,
+    Json,
+    Pair,
+    Range,
+    Version,
+    bytes_of,
+    pair_of,
+    range_fields,
+    to_bytes,
+    to_range,
+)
+
+_PAGE_ROWS_MAX = 1000
+
+
+class Reader:
+    """The reads of one keyspace, at a timestamp or else of the newest state."""
+
+    def __init__(self, transport: Transport, keyspace: str, at: int | None = None) -> None:
+        self._transport = transport
+        self._keyspace = keyspace
+        self._at = at
+
+    def get(self, key: Data) -> bytes | None:
+        """Return the value of a key, or None if it does not exist."""
+        pair = self.get_pair(key)
+        return None if pair is None else pair.value
+
+    def get_pair(self, key: Data) -> Pair | None:
+        """Return a key with its value and version, or None if it does not exist."""
+        key = to_bytes(key)
+        request = Request("GET", path(self._keyspace, "keys", key), {"at": self._at})
+        try:
+            response = self._transport.send(request)
+        except KvdError as error:
+            if error.kind == "key_not_found":
+                return None
+            raise
+        return Pair(key, response.body, int(response.etag.strip('W/"')))
+
+    def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Return the values of several keys, which are read at one timestamp."""
+        wanted = [{"key": key} for key in key_list(keys)]
+        response = self._transport.call(
+            "POST", path(self._keyspace, "read"), keys=wanted, at=self._at
+        )
+        return [pair.value if pair.version else None for pair in map(pair_of, response["pairs"])]
+
+    def scan(
+        self,
+        keys: Data | Range = b"",
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+    ) -> Iterator[Pair]:
+        """Iterate over a prefix or a range in key order. All pages are read at one timestamp."""
+        rows = self._scan(to_range(keys), limit, reverse, keys_only)
+        return itertools.islice(rows, limit)
+
+    def _scan(
+        self, keys: Range, page: int | None, reverse: bool, keys_only: bool
+    ) -> Iterator[Pair]:
+        if keys.empty:
+            return iter(())
+        fields = range_fields(keys) | {"reverse": reverse, "keys_only": keys_only}
+        return map(pair_of, self._rows("POST", ["scan"], fields, "pairs", page))
+
+    def count(self, keys: Data | Range = b"") -> int:
+        """Return the number of keys in a prefix or a range."""
+        if (keys := to_range(keys)).empty:
+            return 0
+        fields = range_fields(keys) | {"at": self._at}
+        return int(self._transport.call("GET", path(self._keyspace, "count"), **fields)["count"])
+
+    def children(
+        self,
+        prefix: Data = b"",
+        delimiter: Data = b"/",
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+    ) -> Iterator[Entry]:
+        """Iterate over one level of a hierarchy of keys, without reading what lies below it."""
+        if not delimiter:
+            raise ValueError("the delimiter must not be empty: use scan to list all keys")
+        fields: Json = {"prefix": to_bytes(prefix), "delimiter": to_bytes(delimiter)}
+        fields |= {"reverse": reverse, "keys_only": keys_only}
+        rows = self._rows("GET", ["list"], fields, "entries", limit)
+        return (Entry(*pair_of(row), row["is_prefix"]) for row in itertools.islice(rows, limit))
+
+    def history(self, key: Data, *, limit: int | None = None) -> Iterator[Version]:
+        """Iterate over the retained writes of a key, newest first."""
+        rows = self._rows("GET", ["history", to_bytes(key)], {}, "versions", limit)
+        for row in itertools.islice(rows, limit):
+            yield Version(int(row["version"]), None if row["deleted"] else bytes_of(row, "value"))
+
+    def _rows(
+        self, method: str, segments: list[Data], fields: Json, name: str, first: int | None
+    ) -> Iterator[Json]:
+        """Yield the rows of all pages. first is the number of rows that are probably needed."""
+        fields = fields | {"at": self._at, "limit": min(first or _PAGE_ROWS_MAX, _PAGE_ROWS_MAX)}
+        while True:
+            page = self._transport.call(method, path(self._keyspace, *segments), **fields)
+            yield from page[name]
+            if "next_page_token" not in page:
+                return
+            fields |= {"page_token": page["next_page_token"], "limit": _PAGE_ROWS_MAX}
+
+
+class Snapshot(Reader):
+    """The state of the whole cluster at one timestamp. It is readable for the retention period."""
+
+    def __init__(self, transport: Transport, keyspace: str, timestamp: int) -> None:
+        super().__init__(transport, keyspace, timestamp)
+        self.timestamp = timestamp
+
+    def keyspace(self, name: str) -> Snapshot:
+        """Return the same snapshot for another keyspace."""
+        return Snapshot(self._transport, name, self.timestamp)
+
+
+def key_list(keys: Iterable[Data]) -> list[bytes]:
+    if isinstance(keys, str | bytes):
+        raise TypeError("expected several keys, got one: put it in a list")
+    return [to_bytes(key) for key in keys]

@@ -1,0 +1,249 @@
+"""Transactions. Nodes keep no state for them: a commit sends the reads along with the writes."""
+
+from __future__ import annotations
+
+import copy
+import heapq
+import itertools
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+
+from ._coordination import Leadership, Lease, Lock
+from ._errors import InvalidError
+from ._reader import Snapshot, key_list
+from ._transport import Transport, path
+from ._types import (
+    Data,
+    Duration,
+    Json,
+    Pair,
+    Range,
+    duration_text,
+    pair_of,
+    range_fields,
+    to_bytes,
+    to_range,
+)
+
+
+@dataclass
+class _Footprint:
+    """What a transaction has read and written in one keyspace."""
+
+    keys: set[bytes] = field(default_factory=set)
+    ranges: list[Range] = field(default_factory=list)
+    cleared: list[Range] = field(default_factory=list)  # deleted before any of the writes
+    writes: dict[bytes, tuple[Json, ...]] = field(default_factory=dict)
+
+    def is_cleared(self, key: bytes) -> bool:
+        return any(key in keys for keys in self.cleared)
+
+    def hides(self, key: bytes) -> bool:
+        """Report whether the stored value of a key no longer matters."""
+        return self.is_cleared(key) or any("add" not in w for w in self.writes.get(key, ()))
+
+
+def _apply(writes: Iterable[Json], value: bytes | None) -> bytes | None:
+    for write in writes:
+        if "add" not in write:
+            value = write.get("value")
+        elif value is None or re.fullmatch(rb"[-+]?\d+", value):
+            value = b"%d" % (int(value or 0) + write["add"])
+        else:
+            raise InvalidError(f"cannot add to key {write['key']!r}: its value is not an integer")
+    return value
+
+
+@dataclass
+class _State:
+    """The state that all views of one transaction share."""
+
+    timestamp: int | None = None  # chosen by the first read
+    keyspaces: defaultdict[str, _Footprint] = field(default_factory=lambda: defaultdict(_Footprint))
+    fences: list[Json] = field(default_factory=list)
+    ended: bool = False
+
+
+class Transaction:
+    """A strictly serializable transaction, for use by one thread at a time.
+
+    Reads see one snapshot, and the transaction's own writes. Writes are buffered until the commit.
+    """
+
+    def __init__(self, transport: Transport, keyspace: str) -> None:
+        self._transport = transport
+        self._keyspace = keyspace
+        self._state = _State()
+        self._conflicts = True
+
+    def keyspace(self, name: str) -> Transaction:
+        """Return the same transaction for another keyspace."""
+        view = copy.copy(self)
+        view._keyspace = name
+        return view
+
+    @property
+    def peek(self) -> Transaction:
+        """The same transaction, but reads through it cause no conflict if their keys change."""
+        view = copy.copy(self)
+        view._conflicts = False
+        return view
+
+    def _check_open(self) -> None:
+        if self._state.ended:
+            raise InvalidError("the transaction has ended: do not use it, or its scans, afterwards")
+
+    @property
+    def _own(self) -> _Footprint:
+        self._check_open()
+        return self._state.keyspaces[self._keyspace]
+
+    def _read(self, keys: list[bytes]) -> dict[bytes, bytes]:
+        response = self._transport.call(
+            "POST",
+            path(self._keyspace, "read"),
+            keys=[{"key": key} for key in keys],
+            at=self._state.timestamp,
+        )
+        self._state.timestamp = int(response["read_timestamp"])
+        return {pair.key: pair.value for pair in map(pair_of, response["pairs"]) if pair.version}
+
+    def get(self, key: Data) -> bytes | None:
+        """Return the value of a key, or None if it does not exist."""
+        return self.get_many([key])[0]
+
+    def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
+        """Return the values of several keys, with one request."""
+        own, wanted = self._own, key_list(keys)
+        needed = [key for key in wanted if not own.hides(key)]
+        stored = self._read(needed) if needed else {}
+        if self._conflicts:
+            own.keys.update(needed)
+        return [_apply(own.writes.get(key, ()), stored.get(key)) for key in wanted]
+
+    def scan(
+        self,
+        keys: Data | Range = b"",
+        *,
+        limit: int | None = None,
+        reverse: bool = False,
+        keys_only: bool = False,
+    ) -> Iterator[Pair]:
+        """Iterate over a prefix or a range in key order.
+
+        Only the part up to the last pair that was taken can conflict. Writes that are made during
+        the iteration do not appear in it.
+        """
+        return itertools.islice(self._scan(to_range(keys), limit, reverse, keys_only), limit)
+
+    def _scan(
+        self, keys: Range, page: int | None, reverse: bool, keys_only: bool
+    ) -> Iterator[Pair]:
+        own = self._own
+        if self._state.timestamp is None:
+            self._read([])
+        before = _Footprint(cleared=list(own.cleared))
+        before.writes = {key: writes for key, writes in own.writes.items() if key in keys}
+        snapshot = Snapshot(self._transport, self._keyspace, self._state.timestamp or 0)
+        rows = snapshot._scan(keys, page, reverse, keys_only)
+        merged = heapq.merge(  # for equal keys, the stored pair comes first
+            (pair for pair in rows if not before.hides(pair.key)),
+            (Pair(key, b"", 0) for key in sorted(before.writes, reverse=reverse)),
+            key=lambda pair: pair.key,
+            reverse=reverse,
+        )
+        covered = own.ranges if self._conflicts else []
+        index = len(covered)
+        covered.append(Range(b"", b""))
+        for key, same in itertools.groupby(merged, lambda pair: pair.key):
+            pair = next(same)
+            if writes := before.writes.get(key):
+                stored = pair.value if pair.version and not keys_only else None
+                if (value := _apply(writes, stored)) is None:
+                    continue
+                pair = Pair(key, b"" if keys_only else value, 0)
+            covered[index] = Range(key, keys.end) if reverse else Range(keys.start, key + b"\0")
+            yield pair
+            self._check_open()  # a scan that outlives the commit would go unvalidated
+        covered[index] = keys
+
+    def count(self, keys: Data | Range = b"") -> int:
+        """Return the number of keys in a prefix or a range."""
+        return sum(1 for _ in self.scan(keys, keys_only=True))
+
+    def put(
+        self,
+        key: Data,
+        value: Data,
+        *,
+        ttl: Duration | None = None,
+        lease: Lease | None = None,
+        keep_ttl: bool = False,
+    ) -> None:
+        """Set a key. The options are those of Client.put."""
+        self._write(key, {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl))
+
+    def add(
+        self, key: Data, delta: int = 1, *, ttl: Duration | None = None, keep_ttl: bool = False
+    ) -> None:
+        """Add to the decimal integer in a key without reading it, and so without a conflict."""
+        self._write(key, {"add": delta} | lifetime(ttl, None, keep_ttl))
+
+    def delete(self, key: Data) -> None:
+        """Delete a key, if it exists."""
+        self._write(key, {"delete": True})
+
+    def _write(self, key: Data, write: Json) -> None:
+        writes, key = self._own.writes, to_bytes(key)
+        earlier = writes.get(key, ()) if "add" in write or write.get("keep_ttl") else ()
+        writes[key] = (*earlier, write | {"key": key})
+
+    def delete_range(self, keys: Data | Range) -> None:
+        """Delete all keys in a prefix or a range. To delete every key, pass Range()."""
+        if not keys:
+            raise ValueError("the prefix is empty: to delete every key, pass kvd.Range()")
+        own, keys = self._own, to_range(keys)
+        if not keys.empty:
+            own.cleared.append(keys)
+            own.writes = {key: writes for key, writes in own.writes.items() if key not in keys}
+
+    def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
+        """Commit only if no later owner has passed the fence at a key, else raise FencedError.
+
+        Given a Lock or Leadership rather than just a token, the commit also raises LeaseLostError
+        if that is no longer held. The node writes the key, so use it for nothing else.
+        """
+        self._check_open()
+        claim = {"token": owner} if isinstance(owner, int) else owner._claim
+        self._state.fences.append(claim | {"keyspace": self._keyspace, "key": to_bytes(key)})
+
+    def commit(self) -> int:
+        """Apply the writes exactly once, and return the commit timestamp.
+
+        Client.transact calls this, and retries after a ConflictError. A transaction without writes
+        sends nothing, and returns the timestamp of its reads or 0.
+        """
+        self._check_open()
+        state = self._state
+        state.ended = True
+        reads: list[Json] = []
+        ranges: list[Json] = []
+        writes: list[Json] = []
+        for name, own in state.keyspaces.items():
+            place: Json = {"keyspace": name}
+            reads += (place | {"key": key} for key in own.keys)
+            ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
+            writes += ({"delete_range": place | range_fields(keys)} for keys in own.cleared)
+            writes += (place | write for same in own.writes.values() for write in same)
+        if not writes and not state.fences:
+            return state.timestamp or 0
+        fields: Json = {"reads": reads, "ranges": ranges, "writes": writes, "fences": state.fences}
+        fields["read_timestamp"] = state.timestamp
+        return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
+
+
+def lifetime(ttl: Duration | None, lease: Lease | None, keep_ttl: bool) -> Json:
+    """Return the fields of a write that say when its key expires."""
+    return {"ttl": duration_text(ttl), "lease": lease and lease.id, "keep_ttl": keep_ttl or None}

@@ -1,0 +1,303 @@
+"""Sends requests over HTTP, and fails over between nodes."""
+
+from __future__ import annotations
+
+import contextlib
+import http.client
+import json
+import os
+import random
+import socket
+import ssl
+import time
+import uuid
+from collections import deque
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from urllib.parse import quote, urlencode
+
+from ._errors import (
+    AmbiguousError,
+    ConflictError,
+    DeniedError,
+    KvdError,
+    UnavailableError,
+    error_of,
+)
+from ._types import Data, Json, encode
+
+_NODE_NAME = "kvd-node"  # every node's certificate has this name, and no user's
+_IDLE_CONNECTIONS_MAX = 32
+_DISCOVERY_INTERVAL = 60.0
+_BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
+
+# A node returns these errors only after it has made sure that no attempt of the write can commit.
+_SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
+
+
+def now() -> float:
+    """Return a monotonic time that, where possible, advances while the machine is suspended."""
+    clock = getattr(time, "CLOCK_BOOTTIME", None)
+    return time.monotonic() if clock is None else time.clock_gettime(clock)
+
+
+def backoff(failures: int) -> float:
+    """Return a random pause that grows with the number of consecutive failures."""
+    return random.uniform(0, min(0.005 * 2 ** min(failures, 7), 0.5))
+
+
+def path(*segments: Data) -> str:
+    return "/v1/" + "/".join(quote(segment, safe="") for segment in segments)
+
+
+@dataclass(frozen=True)
+class Request:
+    method: str
+    path: str
+    fields: Json
+    idempotency_key: str = ""  # set for a write
+
+
+@dataclass(frozen=True)
+class Response:
+    body: bytes
+    etag: str
+    sent: float  # when the successful attempt began
+
+    def json(self) -> Json:
+        message: Json = json.loads(self.body)
+        return message
+
+
+class Connection(http.client.HTTPConnection):
+    """A connection to one node. Its errors say whether the node may have received the request."""
+
+    def __init__(self, address: str, transport: Transport) -> None:
+        super().__init__(address)
+        self.address = address
+        self._transport = transport
+
+    def connect(self) -> None:
+        try:
+            super().connect()
+            self.sock = self._transport.secure(self.sock, self.host)
+        except OSError as cause:
+            raise self._failure(cause, UnavailableError) from cause
+
+    def _failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
+        self.close()
+        reason = getattr(cause, "reason", None) or ""
+        if any(word in reason for word in ("CERTIFICATE", "UNKNOWN_CA", "WRONG_VERSION")):
+            return _MismatchError(f"{self.address}: TLS failed, so check the certificates: {cause}")
+        return usual(f"{self.address}: {str(cause) or type(cause).__name__}")
+
+    @contextlib.contextmanager
+    def guarded(self) -> Iterator[None]:
+        """Convert the errors of the network, and close the connection after any interruption."""
+        try:
+            yield
+        except (OSError, http.client.HTTPException) as cause:
+            raise self._failure(cause, AmbiguousError) from cause
+        except BaseException:
+            self.close()
+            raise
+
+    def begin(self, target: str, method: str, body: bytes | None, wait: float) -> _Reply:
+        """Send a request and read the response's headers. wait limits each step."""
+        self.timeout = wait
+        with self.guarded():
+            if self.sock is None:
+                self.connect()
+            self.sock.settimeout(wait)
+            # A node may refuse a request and disconnect before it has received the body.
+            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
+                self.request(method, target, body, self._transport.headers)
+            return self.getresponse()
+
+    def failure_of(self, response: _Reply, body: bytes) -> KvdError:
+        try:
+            return error_of(json.loads(body)["error"])
+        except (ValueError, KeyError, TypeError):  # from a proxy, or from another kind of server
+            cls = AmbiguousError if response.status >= 500 else KvdError
+            return cls(f"{self.address} is not kvd's HTTP API: {response.status} {body[:200]!r}")
+
+
+_Reply = http.client.HTTPResponse
+
+
+class _MismatchError(DeniedError):
+    """A TLS handshake failed. Other nodes may have valid certificates."""
+
+
+def transient(error: KvdError) -> bool:
+    return isinstance(error, UnavailableError | AmbiguousError | _MismatchError)
+
+
+def prepare(request: Request) -> tuple[Json, bytes | None]:
+    """Return the query and the body of a request."""
+    if request.method in ("GET", "DELETE"):
+        return encode(request.fields), None
+    fields = {"idempotency_key": request.idempotency_key or None} | request.fields
+    return {}, json.dumps(encode(fields)).encode()
+
+
+class Transport:
+    """The connections and credentials of a client. It is safe for threads, and after a fork."""
+
+    def __init__(
+        self,
+        seeds: Sequence[str],
+        tls: Path | ssl.SSLContext | None,
+        token: str | None,
+        timeout: float,
+        discover: bool,
+    ) -> None:
+        self.timeout = timeout
+        self.closed = False
+        self.headers = {"Content-Type": "application/json"}
+        if token is not None:
+            self.headers["Authorization"] = f"Bearer {token}"
+        self._certs = tls if isinstance(tls, Path) else None
+        self._context = _load_certs(tls) if isinstance(tls, Path) else tls
+        self._seeds = self._addresses = list(seeds)
+        self.current = random.choice(seeds)
+        self._discover_at = 0.0 if discover else float("inf")
+        self._idle: deque[Connection] = deque()
+        self._pid = os.getpid()
+
+    def secure(self, sock: socket.socket, host: str) -> socket.socket:
+        if self._context is None:
+            return sock
+        if self._certs is None:
+            return self._context.wrap_socket(sock, server_hostname=host)
+        with contextlib.suppress(OSError):  # the files may be in the middle of a renewal
+            self._context = _load_certs(self._certs)
+        return self._context.wrap_socket(sock, server_hostname=_NODE_NAME)
+
+    def after(self, address: str) -> str:
+        """Return the address to try when another one has failed."""
+        addresses = self._addresses
+        index = addresses.index(address) + 1 if address in addresses else 0
+        return addresses[index % len(addresses)]
+
+    def close(self) -> None:
+        self.closed = True
+        self._drop_idle()
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise KvdError("the client is closed")
+
+    def _drop_idle(self) -> None:
+        with contextlib.suppress(IndexError):
+            while True:
+                self._idle.pop().close()
+
+    def _connection(self, address: str) -> Connection:
+        if self._pid != os.getpid():  # the parent process still uses these sockets
+            self._drop_idle()
+            self._pid = os.getpid()
+        with contextlib.suppress(IndexError):
+            while (connection := self._idle.pop()).address != address:
+                connection.close()
+            return connection
+        return Connection(address, self)
+
+    def _attempt(
+        self, address: str, request: Request, prepared: tuple[Json, bytes | None], limit: float
+    ) -> Response:
+        query, body = prepared
+        # The node gives up first, so that its error can say that nothing was written.
+        target = f"{request.path}?{urlencode(query | {'timeout': f'{limit * 0.9:.6f}s'})}"
+        connection, sent = self._connection(address), now()
+        response = connection.begin(target, request.method, body, limit)
+        with connection.guarded():
+            content = response.read()
+        if self.closed or len(self._idle) >= _IDLE_CONNECTIONS_MAX:
+            connection.close()
+        else:
+            self._idle.append(connection)
+        if response.status != 200:
+            raise connection.failure_of(response, content)
+        return Response(content, response.getheader("ETag", ""), sent)
+
+    def send(self, request: Request, *, timeout: float | None = None, wait: float = 0) -> Response:
+        """Send a request that is safe to repeat, until a node gives a final response.
+
+        wait is how long the node is expected to hold the request.
+        """
+        timeout = self.timeout if timeout is None else timeout
+        key = request.idempotency_key
+        prepared = prepare(request)
+        deadline = now() + wait + timeout
+        # A frozen node must not use up the timeout, but a slow request must get enough time.
+        limit = wait + max(timeout / 10, 0.5) + len(prepared[1] or b"") / _BYTES_PER_SECOND_MIN
+        in_doubt, failures, mismatches = False, 0, 0
+        error: KvdError = UnavailableError("no time was left to send the request")
+        while not self.closed and (left := deadline - now()) > 0.01:
+            address, began = self.current, now()
+            try:
+                response = self._attempt(address, request, prepared, min(limit, left))
+            except KvdError as failure:
+                error = failure
+            else:
+                self._discover(address)
+                return response
+            in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
+            mismatches = mismatches + 1 if isinstance(error, _MismatchError) else 0
+            if not transient(error) or mismatches >= len(self._addresses):
+                break
+            if now() - began > limit * 0.8:
+                limit += limit - wait
+            if self.current == address:  # unless another thread has moved on already
+                self.current = self.after(address)
+                self._drop_idle()
+            time.sleep(backoff(failures))
+            failures += 1
+        if key and in_doubt and error.kind not in _SEALED:
+            doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
+            doubt.idempotency_key = key
+            raise doubt from error
+        self.check_open()
+        if isinstance(error, UnavailableError | AmbiguousError):
+            raise UnavailableError(f"no node could serve the request in time: {error}") from error
+        raise error
+
+    def call(self, method: str, path: str, **fields: object) -> Json:
+        return self.send(Request(method, path, fields)).json()
+
+    def write(self, path: str, fields: Json) -> Json:
+        """Send a write that is applied at most once, however often it has to be resent."""
+        deadline = now() + self.timeout
+        while True:
+            request = Request("POST", path, fields, uuid.uuid4().hex)
+            try:
+                return self.send(request, timeout=deadline - now()).json()
+            except ConflictError:
+                # A write that depends on no reads can lose only to its own earlier attempt.
+                if fields.get("read_timestamp") or now() > deadline:
+                    raise
+
+    def _discover(self, address: str) -> None:
+        """Occasionally ask a node that has just responded for the addresses of the others."""
+        if now() < self._discover_at:
+            return
+        self._discover_at = now() + _DISCOVERY_INTERVAL
+        request = Request("GET", path("_nodes"), {})
+        try:
+            nodes = self._attempt(address, request, prepare(request), 1.0).json()["nodes"]
+        except KvdError:
+            self._discover_at = now() + 1.0
+        else:
+            self._addresses = list(dict.fromkeys(self._seeds + [n["address"] for n in nodes]))
+
+
+def _load_certs(directory: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.hostname_checks_common_name = False
+    context.load_verify_locations(cadata=(directory / "ca.crt").read_text())
+    if (directory / "tls.crt").exists():
+        context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
+    return context

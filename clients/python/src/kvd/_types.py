@@ -1,0 +1,140 @@
+"""The values that calls take and return, and their JSON forms."""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, NamedTuple
+
+Json = dict[str, Any]
+Data = bytes | str
+Duration = float | timedelta
+
+ABSENT = 0
+"""The version of a key that does not exist, as in put(..., if_version=ABSENT)."""
+
+
+class Pair(NamedTuple):
+    """A key and its value. The version is 0 for a transaction's own write."""
+
+    key: bytes
+    value: bytes
+    version: int
+
+
+class Entry(NamedTuple):
+    """A key, or a prefix that stands for all keys below it and has no value or version."""
+
+    key: bytes
+    value: bytes
+    version: int
+    is_prefix: bool
+
+
+class Version(NamedTuple):
+    """One write of a key. The value is None for a deletion."""
+
+    version: int
+    value: bytes | None
+
+
+class Event(NamedTuple):
+    """A change to one key. The value is None for a deletion, and prev needs watch(prev=True)."""
+
+    key: bytes
+    value: bytes | None
+    version: int
+    prev: Pair | None
+
+
+class Changes(NamedTuple):
+    """The events of one transaction, and the token with which a watch continues after them."""
+
+    events: list[Event]
+    resume_token: str
+
+
+class Member(NamedTuple):
+    """A process in a group. For a leader, the epoch is its fencing token."""
+
+    name: str
+    data: bytes
+    epoch: int
+
+
+@dataclass(frozen=True, init=False)
+class Range:
+    """The keys from start up to but excluding end. An end of None means no upper bound."""
+
+    start: bytes
+    end: bytes | None
+
+    def __init__(self, start: Data = b"", end: Data | None = None) -> None:
+        object.__setattr__(self, "start", to_bytes(start))
+        object.__setattr__(self, "end", None if end is None else to_bytes(end))
+
+    @staticmethod
+    def prefix(prefix: Data) -> Range:
+        """Return the range of the keys that begin with a prefix."""
+        stem = to_bytes(prefix).rstrip(b"\xff")
+        return Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else None)
+
+    @staticmethod
+    def key(key: Data) -> Range:
+        """Return the range that contains only one key."""
+        return Range(key, to_bytes(key) + b"\0")
+
+    def __contains__(self, key: bytes) -> bool:
+        return self.start <= key and (self.end is None or key < self.end)
+
+    @property
+    def empty(self) -> bool:
+        return self.end is not None and self.end <= self.start
+
+
+def to_range(keys: Data | Range) -> Range:
+    return keys if isinstance(keys, Range) else Range.prefix(keys)
+
+
+def range_fields(keys: Range) -> Json:
+    """Return the fields for a range, which must not be empty: the API takes "" for no bound."""
+    return {"start": keys.start, "end": keys.end}
+
+
+def to_bytes(data: Data) -> bytes:
+    # Unlike bytes(5), memoryview(5) is an error.
+    return data.encode() if isinstance(data, str) else bytes(memoryview(data))
+
+
+def to_seconds(duration: Duration) -> float:
+    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+
+
+def duration_text(duration: Duration | None) -> str | None:
+    return None if duration is None else f"{to_seconds(duration):.6f}s"
+
+
+def encode(value: Any) -> Any:
+    """Convert a request to JSON types. Fields that are None are omitted."""
+    if isinstance(value, dict):
+        return {
+            f"{name}_base64" if isinstance(field, bytes) else name: encode(field)
+            for name, field in value.items()
+            if field is not None
+        }
+    if isinstance(value, list):
+        return [encode(element) for element in value]
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
+    return value if isinstance(value, bool) else str(value)
+
+
+def bytes_of(message: Json, name: str) -> bytes:
+    """Return a field of bytes, which is either text or base64. A missing field is empty."""
+    text: str | None = message.get(name)
+    return base64.b64decode(message.get(f"{name}_base64", "")) if text is None else text.encode()
+
+
+def pair_of(message: Json) -> Pair:
+    return Pair(bytes_of(message, "key"), bytes_of(message, "value"), int(message["version"]))

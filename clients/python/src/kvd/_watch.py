@@ -1,0 +1,169 @@
+"""Streams that move to another node when theirs fails."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import socket
+import threading
+from collections.abc import Callable, Generator, Iterator
+from typing import Generic, TypeVar
+from urllib.parse import urlencode
+
+from ._errors import AmbiguousError, KvdError, UnavailableError, error_of
+from ._transport import Connection, Request, Transport, backoff, now, prepare, transient
+from ._types import Changes, Event, Json, bytes_of, pair_of
+
+T = TypeVar("T")
+
+# A node that is frozen, or cut off from the others, keeps its connections open. After this many
+# seconds without a message, the stream moves on. A watch of keys reports progress more often.
+_SILENCE_MAX = 10.0
+
+
+class Stream:
+    """The messages of a streaming request, over as many connections as it takes."""
+
+    def __init__(self, transport: Transport, request: Request) -> None:
+        self.request = request  # for the next connection
+        self._transport = transport
+        self._closed = threading.Event()
+        self._socket: socket.socket | None = None
+
+    def close(self) -> None:
+        self._closed.set()
+        if sock := self._socket:
+            with contextlib.suppress(OSError):  # it may be closed already
+                socket.socket.shutdown(sock, socket.SHUT_RDWR)  # wakes a thread that is reading
+
+    def messages(self) -> Generator[Json | None, None, None]:
+        """Yield each message, and None after each lost connection.
+
+        Until the first message, the client's timeout applies. After it, the stream retries forever.
+        """
+        transport = self._transport
+        address, failures, silence = transport.current, 0, _SILENCE_MAX
+        deadline = now() + transport.timeout
+        while not self._closed.is_set():
+            transport.check_open()
+            began = now()
+            try:
+                limit = max(min(silence, (deadline - began) / 2), 0.5)
+                with contextlib.closing(self._read(address, limit)) as messages:
+                    for message in messages:
+                        deadline, failures, silence = float("inf"), -1, _SILENCE_MAX
+                        yield message
+            except KvdError as error:
+                if self._closed.is_set():
+                    return
+                if not transient(error):
+                    raise
+                if now() > deadline:
+                    raise UnavailableError(f"no node accepted the watch: {error}") from error
+            if failures >= 0 and now() - began >= silence:  # the first message may just be slow
+                silence = min(2 * silence, 8 * _SILENCE_MAX)
+            address, failures = transport.after(address), failures + 1
+            yield None
+            self._closed.wait(backoff(failures))
+
+    def _read(self, address: str, silence: float) -> Generator[Json, None, None]:
+        query, body = prepare(self.request)
+        target = f"{self.request.path}?{urlencode(query)}"
+        with contextlib.closing(Connection(address, self._transport)) as connection:
+            response = connection.begin(target, self.request.method, body, silence)
+            with response, connection.guarded():
+                if response.status != 200:
+                    raise connection.failure_of(response, response.read())
+                if (sock := connection.sock) is not None:
+                    self._socket = sock
+                    sock.settimeout(_SILENCE_MAX)
+                line, heard = bytearray(), now()
+                while not self._closed.is_set() and (chunk := response.read1(1 << 16)):
+                    self._transport.check_open()
+                    *ends, rest = chunk.split(b"\n")
+                    for end in ends:
+                        message, line = json.loads(line + end), bytearray()
+                        if "error" in message:
+                            raise error_of(message["error"])
+                        yield message
+                    line += rest
+                    if chunk.strip(b" "):  # spaces only show that the node is running
+                        heard = now()
+                    elif now() - heard >= _SILENCE_MAX:
+                        break
+        raise AmbiguousError(f"{address}: the stream has ended")
+
+
+class Watch(Generic[T]):
+    """An iterator that blocks until there is a change, and survives the failure of nodes.
+
+    It has started by the time it is returned, so it misses no later change. Close it when you are
+    done, or use it in a with statement. Another thread may close it to end the iteration.
+    """
+
+    def __init__(self, stream: Stream, items: Generator[list[T], None, None]) -> None:
+        self._stream = stream
+        self._items = items
+        self._reading = threading.Lock()
+        self._ready = next(items)
+
+    def __iter__(self) -> Iterator[T]:
+        return self
+
+    def __next__(self) -> T:
+        with self._reading:
+            while not self._ready:
+                self._ready = next(self._items)
+            return self._ready.pop()
+
+    def close(self) -> None:
+        self._stream.close()
+        if self._reading.acquire(blocking=False):  # otherwise the reading thread cleans up
+            self._items.close()
+            self._ready = []
+            self._reading.release()
+
+    def __enter__(self) -> Watch[T]:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def watch_keys(stream: Stream) -> Watch[Changes]:
+    """Combine the messages of a watch of keys into whole transactions."""
+
+    def transactions() -> Generator[list[Changes], None, None]:
+        events: list[Event] = []
+        fields = stream.request.fields
+        for message in stream.messages():
+            if message is None:  # the next node resends everything after the last token
+                events = []
+                continue
+            events += map(_event_of, message["events"])
+            if token := message.get("resume_token"):
+                initial = fields["initial"]
+                fields.update(resume_token=token, after=None, initial=None)
+                yield [Changes(events, token)] if events or initial else []
+                events = []
+
+    return Watch(stream, transactions())
+
+
+def watch_state(stream: Stream, decode: Callable[[Json], T]) -> Watch[T]:
+    """Yield the states that a stream reports, without the repetition after a reconnect."""
+
+    def states() -> Generator[list[T], None, None]:
+        last = None
+        for message in stream.messages():
+            if message is not None and message != last:
+                last = message
+                yield [decode(message)]
+
+    return Watch(stream, states())
+
+
+def _event_of(message: Json) -> Event:
+    value = None if message["deleted"] else bytes_of(message, "value")
+    prev = pair_of(message["prev"]) if "prev" in message else None
+    return Event(bytes_of(message, "key"), value, int(message["version"]), prev)
