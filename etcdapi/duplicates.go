@@ -30,21 +30,24 @@ type changes struct {
 	deletes spans
 }
 
-// add adds the keys that a branch may change. It returns false if an operation conflicts with c or
-// with another operation of the branch.
+// add adds the keys that a branch may change to the empty set c. It returns false if two operations
+// of the branch conflict. It compares the branch's halves, because comparing each operation with
+// all earlier ones would take quadratic time.
 func (c *changes) add(branch []*pb.RequestOp) bool {
-	for _, op := range branch {
-		var one changes
-		if r := op.GetRequestTxn(); r == nil {
-			one.addOne(op)
-		} else if !one.addTxn(r) {
+	switch {
+	case len(branch) == 0:
+		return true
+	case len(branch) > 1:
+		var rest changes
+		if !c.add(branch[:len(branch)/2]) || !rest.add(branch[len(branch)/2:]) || c.conflictsWith(&rest) {
 			return false
 		}
-		if c.conflictsWith(&one) {
-			return false
-		}
-		c.merge(&one)
+		c.merge(&rest)
+		return true
+	case branch[0].GetRequestTxn() != nil:
+		return c.addTxn(branch[0].GetRequestTxn())
 	}
+	c.addOne(branch[0])
 	return true
 }
 
