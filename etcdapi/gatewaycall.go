@@ -21,8 +21,8 @@ import (
 )
 
 // jsonExpansion is how many times more memory a response takes as JSON than over gRPC: its values
-// exist as bytes, in base64, and in the output buffer.
-const jsonExpansion = 3
+// exist as bytes, and in base64 in an output buffer that is copied as it grows.
+const jsonExpansion = 4
 
 // gatewayCall is the state of one request to the gateway, and the writer of its response.
 type gatewayCall struct {

@@ -47,6 +47,12 @@ func newCalls() *calls {
 	}
 }
 
+// failureCodes are the codes on which etcd's alerts fire. Their series exist from the start, because
+// rate() misses the first increase of a new series.
+var failureCodes = []codes.Code{
+	codes.Unknown, codes.FailedPrecondition, codes.ResourceExhausted, codes.Internal, codes.Unavailable, codes.DataLoss, codes.DeadlineExceeded,
+}
+
 // register creates the counters for all methods of a server.
 func (c *calls) register(g *grpc.Server) {
 	for service, info := range g.GetServiceInfo() {
@@ -61,6 +67,9 @@ func (c *calls) register(g *grpc.Server) {
 			name, labels := "/"+service+"/"+m.Name, []string{kind, service, m.Name}
 			c.methods[name] = &method{
 				labels: labels, started: c.started.WithLabelValues(labels...), ok: c.handled.WithLabelValues(append(labels, codes.OK.String())...),
+			}
+			for _, code := range failureCodes {
+				c.handled.WithLabelValues(append(labels[:3:3], code.String())...)
 			}
 			if kind == "unary" && !waitingMethods[name] {
 				c.methods[name].seconds = sync.OnceValue(func() prometheus.Observer { return c.seconds.WithLabelValues(labels...) })
