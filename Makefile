@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-kubernetes control-plane cross dist test-packages test-python clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -150,6 +150,12 @@ test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run T
 	$(GO) build -C test/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
 	$(GO) test -C test/etcd/suite -tags e2e -vet=off -c -o $(SUITE)/common.test go.etcd.io/etcd/tests/v3/common
 	cd test/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
+
+DROPIN = $(CURDIR)/$(BIN)/_etcd
+test-dropin: ## run Patroni and other users of etcd against etcd, then against kvd; test/dropin/doc.go lists what to install
+	$(GO) build -C test/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
+	$(GO) build -tags invariants -o $(DROPIN)/kvd/etcd ./cmd/kvd
+	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 20m -v $(ARGS) ./test/dropin
 
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/ ./etcdnode)

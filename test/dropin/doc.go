@@ -1,0 +1,12 @@
+// Package dropin runs programs that were written for etcd, first against etcd and then against kvd
+// under the name etcd, with the same flags. `make test-dropin` builds both and runs the tests:
+//
+//   - TestGateway sends the same JSON requests to both, and compares the responses.
+//   - TestMetrics looks for the series that etcd's alerts and dashboard read.
+//   - TestPatroni needs Debian's patroni, python3-etcd and postgresql.
+//   - TestOpenStack needs Debian's python3-etcd3gw and python3-tooz.
+//   - TestNodeClient needs ETCD3 to name a checkout of github.com/microsoft/etcd3 in which `npm ci`
+//     has run.
+//
+// A test is skipped if its program is missing.
+package dropin
