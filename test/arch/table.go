@@ -33,6 +33,7 @@ var floors = []struct {
 	{0, "internal/pace", []string{"kv"}, false},
 	{0, "internal/delay", []string{"kv"}, true},
 	{1, "internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
+	{0, "internal/testpki", nil, false},
 	{1, "certs/certstest", []string{"certs"}, false},
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
