@@ -149,6 +149,7 @@ test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run T
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C test/etcd/suite -o $(SUITE)/etcd go.etcd.io/etcd/server/v3,$(GO) build -tags invariants -o $(SUITE)/etcd ./cmd/kvd)
 	$(GO) build -C test/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
 	$(GO) test -C test/etcd/suite -tags e2e -vet=off -c -o $(SUITE)/common.test go.etcd.io/etcd/tests/v3/common
+	$(GO) test -C test/etcd/suite ./runner
 	cd test/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
 
 DROPIN = $(CURDIR)/$(BIN)/_etcd
