@@ -1,6 +1,7 @@
 // Command kvd is the database server. It also contains a demo, the simulator and offline tools.
 //
 //	kvd start     runs one node
+//	kvd etcd      runs one node with etcd's command line, as does this program if it is named etcd
 //	kvd demo      runs three nodes, imports Go's source tree, and kills a node during the import
 //	kvd sim       runs the same node code in a deterministic simulation
 //	kvd config    prints or checks the effective settings

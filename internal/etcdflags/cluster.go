@@ -110,6 +110,9 @@ func (v *values) cluster(name string) Cluster {
 		v.invalid("listen-peer-urls", "must have a URL")
 		return c
 	}
+	if len(c.Initial) >= 5 {
+		v.warn("kvd keeps three copies of each key, so these %d members survive the loss of one, where etcd survives more", len(c.Initial))
+	}
 	all := slices.Concat(c.Listen, c.Advertise)
 	for _, m := range c.Initial {
 		if all = append(all, m.URLs...); m.Name == name && c.Advertise == nil {

@@ -62,6 +62,9 @@ func (v *values) security(c *Config) {
 	if (c.PeerTLS == nil || c.PeerTLS.CA == "") && slices.ContainsFunc(c.Cluster.Listen, reachableFromOutside) {
 		v.warn("whoever reaches a peer URL can read and write all data, whatever protects the client URLs; use https with --peer-trusted-ca-file, or a firewall")
 	}
+	if p := c.PeerTLS; p != nil && c.ClientTLS != nil && p.CA != "" && p.CA == c.ClientTLS.CA && p.AllowedNames == nil && p.AllowedHosts == nil {
+		v.warn("clients and peers have the same CA, so a client's certificate may also give full access through a peer URL; use --peer-cert-allowed-cn, or a firewall")
+	}
 	c.SelfSignedValidity = time.Duration(v.number("self-signed-cert-validity", 1, 200)) * 365 * 24 * time.Hour
 	c.Auth = Auth{
 		Token: v.text("auth-token"), TokenTTL: time.Duration(v.number("auth-token-ttl", 0, math.MaxInt32)) * time.Second,

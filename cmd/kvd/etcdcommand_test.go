@@ -1,0 +1,334 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host/child"
+	"github.com/kvd-db/kvd/internal/testpki"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// namedEtcd prepares a run of the program under the name etcd, with a small store.
+func namedEtcd(t *testing.T, args ...string) *exec.Cmd {
+	t.Helper()
+	c := kvd(t, args...)
+	c.Args[0] = "/usr/bin/etcd"
+	c.Env = slices.DeleteFunc(c.Env, func(e string) bool { return strings.HasPrefix(e, "ETCD_") })
+	c.Env = append(c.Env, "KVD_MEMTABLE_BYTES=8MiB", "KVD_LOG_SEGMENT_BYTES=4MiB", "KVD_RESERVE_BYTES=1MiB")
+	return c
+}
+
+func freeAddresses(t *testing.T, n int) []string {
+	t.Helper()
+	at, err := child.FreeAddresses(n)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return at
+}
+
+// until retries a step until it succeeds. Each attempt has a deadline of its own.
+func until(t *testing.T, what string, step func(context.Context) error) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		err := step(ctx)
+		if cancel(); err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
+
+func (s *daemon) awaitLog(t *testing.T, text string) {
+	t.Helper()
+	until(t, "waiting for "+text, func(context.Context) error {
+		if running := s.Running(); strings.Contains(s.said(), text) {
+			return nil
+		} else if !running {
+			t.Fatalf("it ended: %s", s.said())
+		}
+		return fmt.Errorf("the log is %s", s.said())
+	})
+}
+
+// dialEtcd connects to a gRPC target, without TLS if config is nil.
+func dialEtcd(t *testing.T, target string, config *tls.Config) *grpc.ClientConn {
+	t.Helper()
+	security := insecure.NewCredentials()
+	if config != nil {
+		security = credentials.NewTLS(config)
+	}
+	conn, err := grpc.NewClient(target, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
+func putAt(t *testing.T, conn *grpc.ClientConn, key string) {
+	t.Helper()
+	until(t, "put at "+conn.Target(), func(ctx context.Context) error {
+		_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte(key)})
+		return err
+	})
+}
+
+func countAt(t *testing.T, conn *grpc.ClientConn) (count int64) {
+	t.Helper()
+	until(t, "range at "+conn.Target(), func(ctx context.Context) error {
+		r, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, CountOnly: true})
+		count = r.GetCount()
+		return err
+	})
+	return count
+}
+
+// trusting returns the TLS settings of a client. own may be nil.
+func trusting(t *testing.T, ca, own *testpki.Pair) *tls.Config {
+	t.Helper()
+	c := &tls.Config{RootCAs: x509.NewCertPool()}
+	if text, _ := os.ReadFile(ca.Cert); !c.RootCAs.AppendCertsFromPEM(text) {
+		t.Fatal("the CA cannot be read")
+	}
+	if own != nil {
+		pair, err := tls.LoadX509KeyPair(own.Cert, own.Key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.Certificates = []tls.Certificate{pair}
+	}
+	return c
+}
+
+// httpStatus returns the status of a request, or 0 if there is no response.
+func httpStatus(method, url string) int {
+	request, _ := http.NewRequest(method, url, nil) // the tests' URLs are valid
+	response, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return 0
+	}
+	defer response.Body.Close()
+	_, _ = io.Copy(io.Discard, response.Body)
+	return response.StatusCode
+}
+
+// checkRejected checks that a port responds to a certificate with a TLS alert.
+func checkRejected(t *testing.T, who, address string, config *tls.Config) {
+	t.Helper()
+	until(t, who+" is not rejected", func(ctx context.Context) error {
+		c, err := (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", address)
+		if err == nil { // in TLS 1.3, the alert follows the handshake
+			defer c.Close()
+			_, err = c.Read(make([]byte, 1))
+		}
+		if err != nil && strings.Contains(err.Error(), "remote error: tls:") {
+			return nil
+		}
+		return fmt.Errorf("the connection ends with %v", err)
+	})
+}
+
+// etcdMembers prepares the members of a new cluster. flags returns the further flags of one member.
+func etcdMembers(t *testing.T, scheme string, peers []string, flags func(i int) []string) (all []*exec.Cmd) {
+	var initial []string
+	for i, a := range peers {
+		initial = append(initial, fmt.Sprintf("m%d=%s://%s", i, scheme, a))
+	}
+	for i, a := range peers {
+		all = append(all, namedEtcd(t, append([]string{
+			"--name", fmt.Sprint("m", i), "--data-dir", t.TempDir(), "--listen-peer-urls", scheme + "://" + a, "--initial-cluster", strings.Join(initial, ","),
+		}, flags(i)...)...))
+	}
+	return all
+}
+
+const etcdReady = "ready to serve client requests"
+
+func startAll(t *testing.T, members []*exec.Cmd) (all []*daemon) {
+	t.Helper()
+	for _, c := range members {
+		all = append(all, startDaemon(t, c, filepath.Join(t.TempDir(), "log")))
+	}
+	for _, s := range all {
+		s.awaitLog(t, etcdReady)
+	}
+	return all
+}
+
+func TestEtcdVersion(t *testing.T) {
+	if out, err := namedEtcd(t, "-version").Output(); err != nil || !strings.HasPrefix(string(out), "etcd Version: 3.7.") {
+		t.Errorf("%s, %v", out, err)
+	}
+	if code, _, said := outcome(t, "etcd", "--force-new-cluster"); code != exitUsage || !strings.Contains(said, "is refused") {
+		t.Errorf("exit code %d: %s", code, said)
+	}
+}
+
+// TestEtcdSingleMember has the settings of a container: variables, and a peer URL that leads nowhere.
+func TestEtcdSingleMember(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a node")
+	}
+	at, dir, socket, notify := freeAddresses(t, 2), t.TempDir(), socketPath(t), socketPath(t)
+	m, file := listenAsManager(t, notify), filepath.Join(dir, "etcd.log")
+	launch := func(env ...string) *daemon {
+		c := namedEtcd(t, "-listen-client-urls", "unix://"+socket+",http://"+at[0], "-listen-peer-urls=http://127.0.0.1:0", "--initial-advertise-peer-urls=http://"+at[1])
+		c.Env = slices.Concat(c.Env, env, []string{"ETCD_DATA_DIR=" + dir, "ETCD_SNAPSHOT_COUNT=5", "ETCD_LOG_OUTPUTS=stderr," + file, "NOTIFY_SOCKET=" + notify})
+		return startAll(t, []*exec.Cmd{c})[0]
+	}
+	s := launch("ETCD_MAX_TXN_OPS=1", "ETCD_ENABLE_GRPC_GATEWAY=false")
+	m.await(t, "READY=1")
+	conn := dialEtcd(t, "unix://"+socket, nil)
+	putAt(t, conn, "a")
+	get := &pb.RequestOp{Request: &pb.RequestOp_RequestRange{RequestRange: &pb.RangeRequest{Key: []byte("a")}}}
+	if _, err := pb.NewKVClient(conn).Txn(t.Context(), &pb.TxnRequest{Success: []*pb.RequestOp{get, get}}); err == nil || !strings.Contains(err.Error(), "too many operations") {
+		t.Errorf("a transaction over the limit: %v", err)
+	}
+	if code := httpStatus("POST", "http://"+at[0]+"/v3/maintenance/status"); code != http.StatusNotFound {
+		t.Errorf("the disabled gateway responds with %d", code)
+	}
+	if text, _ := os.ReadFile(file); strings.Count(string(text), "--snapshot-count") != 1 {
+		t.Errorf("the log file does not name the ignored setting once: %s", text)
+	}
+	s.Kill() // leaves the socket's file behind
+	launch()
+	if n := countAt(t, dialEtcd(t, "unix://"+socket, nil)); n != 1 {
+		t.Errorf("there are %d keys after the restart", n)
+	}
+}
+
+func TestEtcdClusterSizes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts nodes")
+	}
+	for _, n := range []int{2, 5} {
+		t.Run(fmt.Sprint(n), func(t *testing.T) {
+			at := freeAddresses(t, 2*n)
+			startAll(t, etcdMembers(t, "https", at[n:], func(i int) []string { return []string{"--listen-client-urls=http://" + at[i], "--peer-auto-tls"} }))
+			for _, a := range at[:n] {
+				putAt(t, dialEtcd(t, a, nil), a)
+			}
+			if got := countAt(t, dialEtcd(t, at[0], nil)); got != int64(n) {
+				t.Errorf("the first member has %d of the keys", got)
+			}
+		})
+	}
+}
+
+// TestEtcdWithCertificates has the settings of kubeadm, but separate CAs for clients and peers.
+func TestEtcdWithCertificates(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts nodes")
+	}
+	clientCA, peerCA := testpki.NewCA(t), testpki.NewCA(t)
+	server, peer, user := clientCA.Issue("server", "127.0.0.1"), peerCA.Issue("peer", "127.0.0.1"), trusting(t, clientCA, clientCA.Issue("user"))
+	at := freeAddresses(t, 15)
+	clients, peers, secondPeers, metrics, events := at[:3], at[3:6], at[6:9], at[9:12], at[12:]
+	startAll(t, etcdMembers(t, "https", peers, func(i int) []string {
+		return []string{
+			"--listen-client-urls=https://" + clients[i], "--advertise-client-urls=https://" + clients[i] + ",https://proxy.example:2379",
+			"--listen-metrics-urls=http://" + metrics[i], "--listen-keyspace-urls=events=https://" + events[i],
+			"--listen-peer-urls=https://" + peers[i] + ",https://" + secondPeers[i],
+			"--cert-file=" + server.Cert, "--key-file=" + server.Key, "--trusted-ca-file=" + clientCA.Cert, "--client-cert-auth=true",
+			"--peer-cert-file=" + peer.Cert, "--peer-key-file=" + peer.Key, "--peer-trusted-ca-file=" + peerCA.Cert, "--peer-cert-allowed-cn=peer",
+			"--auto-compaction-retention=3", "--quota-backend-bytes=1073741824",
+		}
+	}))
+	conn := dialEtcd(t, clients[0], user)
+	putAt(t, conn, "a")
+	if main, other := countAt(t, dialEtcd(t, clients[2], user)), countAt(t, dialEtcd(t, events[1], user)); main != 1 || other != 0 {
+		t.Errorf("the keyspaces have %d and %d keys", main, other)
+	}
+	t.Run("members", func(t *testing.T) {
+		until(t, "the member list", func(ctx context.Context) error {
+			r, err := pb.NewClusterClient(conn).MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+			for i := range clients {
+				if !slices.ContainsFunc(r.GetMembers(), func(m *pb.Member) bool {
+					return m.Name == fmt.Sprint("m", i) && len(m.ClientURLs) == 2 && slices.Equal(m.PeerURLs, []string{"https://" + peers[i]})
+				}) {
+					return fmt.Errorf("%v, %v", r, err)
+				}
+			}
+			return nil
+		})
+	})
+	t.Run("strangers", func(t *testing.T) {
+		checkRejected(t, "a client without a certificate", clients[0], trusting(t, clientCA, nil))
+		checkRejected(t, "a peer at the client port", clients[0], trusting(t, clientCA, peer))
+		checkRejected(t, "a client at the peer port", peers[0], trusting(t, peerCA, server))
+		checkRejected(t, "a peer of another name", peers[0], trusting(t, peerCA, peerCA.Issue("other")))
+		if code := httpStatus("GET", "http://"+clients[0]+"/version"); code == http.StatusOK {
+			t.Errorf("a client without TLS gets the status %d", code)
+		}
+	})
+	t.Run("metrics", func(t *testing.T) {
+		if code := httpStatus("POST", "http://"+metrics[0]+"/v3/maintenance/status"); code != http.StatusNotFound {
+			t.Errorf("the gateway responds with %d", code)
+		}
+		until(t, "readiness", func(context.Context) error {
+			if code := httpStatus("GET", "http://"+metrics[0]+"/readyz"); code != http.StatusOK {
+				return fmt.Errorf("status %d", code)
+			}
+			return nil
+		})
+	})
+	t.Run("kvd's client", func(t *testing.T) { checkUpkeep(t, secondPeers[0], peerCA, peer) })
+	t.Run("renewal", func(t *testing.T) {
+		server.Replace(clientCA.Issue("server", "127.0.0.1", "renewed.example"))
+		renewed := user.Clone()
+		renewed.ServerName = "renewed.example"
+		until(t, "the new certificate", func(ctx context.Context) error {
+			c, err := (&tls.Dialer{Config: renewed}).DialContext(ctx, "tcp", clients[1])
+			if err == nil {
+				_ = c.Close()
+			}
+			return err
+		})
+	})
+}
+
+// checkUpkeep reaches the cluster as kvcli does, and finds the quota and the compaction of the flags.
+func checkUpkeep(t *testing.T, address string, ca, own *testpki.Pair) {
+	dir := t.TempDir()
+	for name, target := range map[string]string{certs.PeerCAFile: ca.Cert, certs.CertFile: own.Cert, certs.KeyFile: own.Key} {
+		if err := os.Symlink(target, filepath.Join(dir, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c, err := client.Open(t.Context(), address, client.WithCerts(dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	until(t, "the settings of both keyspaces", func(ctx context.Context) error {
+		quotas, _ := c.Admin().Quotas(ctx)
+		compactions, err := c.Admin().AutoCompactions(ctx)
+		if len(quotas) != 2 || quotas[0].BytesMax != 1<<30 || len(compactions) != 2 || compactions[0].Keep != (kv.AutoCompaction{Age: 3 * time.Hour}) {
+			return fmt.Errorf("%v, %v, %v", quotas, compactions, err)
+		}
+		return nil
+	})
+}
