@@ -21,7 +21,7 @@ type Chain struct {
 	only        string
 	sources     []source
 	scratchKeys keyring
-	pinned      string  // the flag that makes a second run choose the same time, if one is needed
+	fromLog     bool
 	Summary     Summary // totals of the files that a restore reads
 }
 

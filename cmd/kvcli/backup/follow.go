@@ -43,8 +43,8 @@ type follower struct {
 	cluster
 	Schedule
 	dest     blob.Dir
-	appended bool  // this process has written a segment
-	broken   int64 // the newest chain that cannot be continued
+	appended time.Time // when this process last wrote a segment
+	broken   int64     // the newest chain that cannot be continued
 	hold     *router.Hold
 	progress atomic.Pointer[progress] // nil until a session has advanced, and on standby
 }
@@ -121,7 +121,10 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 	case kind == kv.TooOld && x.last.Last >= 0:
 		f.notef("the log has fallen behind the retention: %s; chain %d ends at %v, and a new chain begins with a full backup", text, x.chain.number, x.last.To)
 		f.broken = x.chain.number
-	case slices.Contains([]kv.Kind{kv.Denied, kv.Exists, kv.Invalid, kv.TooNew, kv.Closed}, kind):
+	case slices.Contains([]kv.Kind{kv.Exists, kv.TooNew, kv.Closed}, kind):
+		return err
+	case (kind == kv.Denied || kind == kv.Invalid) && time.Since(f.appended) > f.RetryFor:
+		// A server that has just restarted may refuse credentials that worked a moment ago.
 		return err
 	default:
 		f.notef("the log is not advancing, and the follower will try again: %s", text)

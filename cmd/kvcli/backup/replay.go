@@ -29,9 +29,10 @@ func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain,
 		} else if tip, err := c.tip(ctx); err != nil {
 			return r.withIntervals(ctx, err, chains)
 		} else if tip != nil {
-			until, r.pinned = tip.To, fmt.Sprintf(" with --at %d", uint64(tip.To))
+			until = tip.To
 		}
 		if f, ok := c.fullAt(until); ok {
+			r.fromLog = true
 			p := &replay{opener: r, chain: c, at: until, anchor: f.segment, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
 			return r.withIntervals(ctx, p.run(ctx), chains)
 		}

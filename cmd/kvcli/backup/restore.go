@@ -40,11 +40,14 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		}
 		return Summary{Timestamp: c.Summary.Timestamp, Keyspaces: len(r.targets)}, r.restoreRights(ctx, c)
 	}
+	if at := c.Summary.Timestamp; c.fromLog { // a second run may find a longer log, or mean another time by -10m
+		r.notef("restoring the state at %s; if this is interrupted, resume it with --at %d", timeOf(at), uint64(at))
+	}
 	if err := r.prepare(ctx); err != nil {
 		return Summary{}, err
 	}
 	if err := r.fill(ctx, c); err != nil {
-		r.notef("the restore is not complete: run the same command%s to resume it; to abandon it, drop its keyspaces and %s", c.pinned, r.journal.Name)
+		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
 		}

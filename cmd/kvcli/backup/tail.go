@@ -89,7 +89,7 @@ func (x *tail) attach(ctx context.Context) error {
 			return kv.Errorf(kv.Exists, "%s holds the backups of another cluster: specify a new destination, and keep this one for as long as you need them", x.dest)
 		case tip.Recipients != "" && x.keys.fingerprint == "":
 			return kv.Errorf(kv.Invalid, "the backups in %s are encrypted: add --encrypt-to, or specify a new destination", x.dest)
-		case tip.Recipients != x.keys.fingerprint && x.appended:
+		case tip.Recipients != x.keys.fingerprint && !x.appended.IsZero():
 			return kv.Errorf(kv.Exists, "another follower writes to %s with other keys: give all followers the same --encrypt-to", x.dest)
 		case tip.Recipients != x.keys.fingerprint:
 			x.notef("the keys have changed, so a new chain begins with a full backup")
@@ -246,7 +246,7 @@ func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
 		x.notef("chain %d begins in %s at %v", s.Chain, x.dest, s.To)
 	}
 	s.inline = nil
-	x.last, x.scanned, x.written, x.appended = s, s.To, time.Now(), true
+	x.last, x.scanned, x.written, x.appended = s, s.To, time.Now(), time.Now()
 	x.protect()
 	return nil
 }

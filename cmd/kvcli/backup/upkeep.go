@@ -165,7 +165,7 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 		return err
 	}
 	u.ready.CompareAndSwap(0, uint64(f.ready))
-	u.notef("the full backup %s is complete, with %d keys in %s", dir, m.summary().Keys, kv.FormatBytes(f.bytes))
+	u.notef("the full backup %s is complete, with %d keys in %d bytes", dir, m.summary().Keys, f.bytes)
 	_, err = u.anchor(ctx) // in a quiet cluster, the log would otherwise reach f.ready only later
 	return err
 }
