@@ -10,7 +10,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -96,6 +96,14 @@ test-packages: ## test the archives, the systemd unit, the Containerfile and the
 
 test-python: build ## lint and test the Python client, and run docs/languages.md; needs the programs in clients/python/environment.yml
 	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
+
+# SeaweedFS's program: micromamba create -p DIR -c conda-forge seaweedfs, and then WEED=DIR/bin/weed.
+WEED ?= weed
+test-s3: ## test backups against SeaweedFS on loopback, with faults; needs its program WEED
+	KVD_TEST_WEED=$(WEED) $(TEST) -count=1 -parallel 4 -timeout 20m -run '^TestS3$$' ./test/backup $(ARGS)
+
+bench-backup: ## measure the data at risk, the cost of a follower, and the speed and memory of a restore; needs WEED and 30 GB of disk
+	KVD_TEST_WEED=$(WEED) $(GO) test -run '^$$' -bench '^BenchmarkS3' -benchtime 1x -timeout 2h -v ./test/backup -megabytes 2000 -rounds $(ROUNDS)
 
 sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)

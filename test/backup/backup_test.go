@@ -31,7 +31,7 @@ func must(t testing.TB, err error) {
 }
 
 // load makes the keyspace "data", with values of random letters.
-func load(t testing.TB, c *cluster.Cluster, partitions, keys, size int) {
+func load(t testing.TB, c *cluster.Cluster, partitions, keys, size int, opts ...client.WriteOption) {
 	key := func(i int) []byte { return fmt.Appendf(nil, "user%012d", i) }
 	var bounds [][]byte
 	for i := 1; i < partitions; i++ {
@@ -39,7 +39,7 @@ func load(t testing.TB, c *cluster.Cluster, partitions, keys, size int) {
 	}
 	db := c.Client(t).In("data")
 	must(t, db.Admin().CreateKeyspace(t.Context(), "data", client.ByRange(bounds...)))
-	random, each := rand.NewChaCha8([32]byte{}), max(1, 500_000/(size+16))
+	random, each := rand.NewChaCha8([32]byte{}), min(max(1, 500_000/(size+16)), 2000)
 	for first := 0; first < keys; first += each {
 		values := make([]byte, each*size)
 		_, _ = random.Read(values)
@@ -48,7 +48,7 @@ func load(t testing.TB, c *cluster.Cluster, partitions, keys, size int) {
 		}
 		_, err := db.Update(t.Context(), func(_ context.Context, tx *client.Tx) error {
 			for i := range min(each, keys-first) {
-				tx.Put(key(first+i), values[i*size:][:size])
+				tx.Put(key(first+i), values[i*size:][:size], opts...)
 			}
 			return nil
 		})
@@ -117,10 +117,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 
 // BenchmarkAgainstExport runs the two in turns, into files on one disk. Only the backup syncs its files.
 func BenchmarkAgainstExport(b *testing.B) {
-	small := cluster.SmallFlags
-	cluster.SmallFlags = nil // nodes as users run them
-	defer func() { cluster.SmallFlags = small }()
-	c := cluster.Start(b, 3)
+	c := startAsUsersDo(b)
 	load(b, c, 8, *megabytes*1e6 / *valueBytes, *valueBytes)
 	timed := func(args ...string) float64 {
 		cmd := command(b, c, args...)

@@ -1,0 +1,193 @@
+package backup
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+var (
+	rounds  = flag.Int("rounds", 3, "of each comparison")
+	period  = flag.Duration("period", 10*time.Second, "of each run of puts")
+	ttlKeys = flag.Int("ttl-keys", 1_000_000, "in the larger of the two runs that measure memory")
+)
+
+func startAsUsersDo(b *testing.B) *cluster.Cluster {
+	small := cluster.SmallFlags
+	cluster.SmallFlags = nil
+	defer func() { cluster.SmallFlags = small }()
+	return cluster.Start(b, 3)
+}
+
+// newKey returns the flags that encrypt and decrypt a backup.
+func newKey(t testing.TB, c *cluster.Cluster) (encrypt, decrypt string) {
+	identity := filepath.Join(t.TempDir(), "key")
+	return "--encrypt-to=" + strings.TrimSpace(c.MustCLI(t, "backup", "keygen", identity)), "--identity=" + identity
+}
+
+// puts runs kvcli bench, and returns the puts per second.
+func puts(b *testing.B, c *cluster.Cluster, args ...string) float64 {
+	file := filepath.Join(b.TempDir(), "result")
+	cmd := command(b, c, append([]string{"bench", "run", "--workload", "put", "--warmup", "2s", "--json", file}, args...)...)
+	cmd.Stderr = nil
+	must(b, cmd.Run())
+	text, err := os.ReadFile(file)
+	must(b, err)
+	var result struct {
+		Total struct {
+			PerSecond float64 `json:"ops_per_second"`
+		}
+	}
+	must(b, json.Unmarshal(text, &result))
+	return result.Total.PerSecond
+}
+
+// BenchmarkS3Follower compares the throughput with and without a follower, and measures how long
+// after its commit a write is in S3.
+func BenchmarkS3Follower(b *testing.B) {
+	w, c := startWeed(b), startAsUsersDo(b)
+	encrypt, _ := newKey(b, c)
+	puts(b, c, "--duration", "1s") // loads the keys
+	var ratios []float64
+	for round := range *rounds {
+		var with, without float64
+		for _, followed := range [][]bool{{false, true}, {true, false}}[round%2] {
+			if !followed {
+				without = puts(b, c, "--skip-load", "--duration", period.String())
+				continue
+			}
+			follower := start(b, command(b, c, "backup", "--follow", fmt.Sprint("s3://backups/", round), encrypt))
+			awaitRestorable(b, c)
+			with = puts(b, c, "--skip-load", "--duration", period.String())
+			follower.end(syscall.SIGTERM)
+		}
+		b.Logf("%.0f puts/s with a follower, %.0f without", with, without)
+		ratios = append(ratios, with/without)
+	}
+	b.ReportMetric(median(ratios), "with/without")
+
+	var mu sync.Mutex
+	var delays []time.Duration // one for each millisecond in which writes may have committed
+	proxy := w.proxy(b, func(out http.ResponseWriter, q *http.Request, body []byte, forward func() *httptest.ResponseRecorder) {
+		a := forward()
+		copyResponse(out, a.Header(), a.Code, a.Body)
+		var s struct {
+			Backup struct {
+				From kv.Timestamp `json:"from,string"`
+				To   kv.Timestamp `json:"to,string"`
+			}
+		}
+		if line, _, _ := bytes.Cut(body, []byte("\n")); a.Code == http.StatusOK && strings.HasSuffix(q.URL.Path, ".seg") && json.Unmarshal(line, &s) == nil {
+			mu.Lock()
+			defer mu.Unlock()
+			for ms := s.Backup.From.UnixMillis(); ms < s.Backup.To.UnixMillis(); ms++ {
+				delays = append(delays, time.Since(time.UnixMilli(ms)))
+			}
+		}
+	})
+	follower := start(b, command(b, c, "backup", "--follow", "s3://open/risk", "--s3-endpoint", proxy, encrypt))
+	awaitRestorable(b, c)
+	mu.Lock()
+	delays = nil
+	mu.Unlock()
+	rate := puts(b, c, "--skip-load", "--rate", "5000", "--duration", (*period * time.Duration(*rounds)).String())
+	awaitRestorable(b, c)
+	follower.end(syscall.SIGTERM)
+	mu.Lock()
+	defer mu.Unlock()
+	slices.Sort(delays)
+	b.Logf("at %.0f puts/s, a write is at risk for %v in the median, and at most %v", rate, median(delays), slices.Max(delays))
+	b.ReportMetric(delays[len(delays)*99/100].Seconds(), "s-at-risk-p99")
+}
+
+func median[T float64 | time.Duration](all []T) T {
+	slices.Sort(all)
+	return (all[len(all)/2] + all[(len(all)-1)/2]) / 2
+}
+
+// cost is the duration and the peak resident memory of a command.
+type cost struct{ seconds, megabytes float64 }
+
+func measure(b *testing.B, c *cluster.Cluster, args ...string) (x cost) {
+	began := time.Now()
+	p := start(b, command(b, c, args...))
+	for {
+		// The peak in the exit status would include the memory of this process.
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+		if _, peak, ok := strings.Cut(string(status), "VmHWM:"); ok {
+			_, _ = fmt.Sscan(peak, &x.megabytes)
+			x.megabytes *= 1024 / 1e6
+		}
+		select {
+		case <-time.After(50 * time.Millisecond):
+		case <-p.ended:
+			if x.seconds = time.Since(began).Seconds(); !p.ProcessState.Success() {
+				b.Fatalf("%v: %v", args, p.ProcessState)
+			}
+			b.Logf("%s: %.1f s, %.0f MB, %.1f s of CPU", args[0], x.seconds, x.megabytes, (p.ProcessState.UserTime() + p.ProcessState.SystemTime()).Seconds())
+			return x
+		}
+	}
+}
+
+// roundTrip fills a cluster, backs it up, deletes it, and restores it into a new one.
+func roundTrip(b *testing.B, keys, size int, opts ...client.WriteOption) (backup, restore cost) {
+	c, dest := startAsUsersDo(b), fmt.Sprint("s3://backups/", time.Now().UnixNano())
+	destroy := func() {
+		c.KillAll(b)
+		for _, n := range c.Nodes {
+			n.Wipe(b)
+		}
+	}
+	encrypt, decrypt := newKey(b, c)
+	load(b, c, 8, keys, size, opts...)
+	b.Logf("%d keys of %d bytes", keys, size)
+	backup = measure(b, c, "backup", dest, encrypt)
+	destroy()
+	c = startAsUsersDo(b)
+	restore = measure(b, c, "restore", dest, decrypt)
+	destroy()
+	return backup, restore
+}
+
+// BenchmarkS3Restore compares the time of a restore with that of its backup.
+func BenchmarkS3Restore(b *testing.B) {
+	startWeed(b)
+	var ratios []float64
+	for range *rounds {
+		backup, restore := roundTrip(b, *megabytes*1e6 / *valueBytes, *valueBytes)
+		ratios = append(ratios, restore.seconds/backup.seconds)
+	}
+	b.ReportMetric(median(ratios), "restore/backup")
+}
+
+// BenchmarkS3Memory compares kvcli's memory at ten times the data, and at ten times the keys with a
+// TTL.
+func BenchmarkS3Memory(b *testing.B) {
+	startWeed(b)
+	tenfold := func(name string, keys, size int, opts ...client.WriteOption) {
+		b.Run(name, func(b *testing.B) {
+			smallBackup, smallRestore := roundTrip(b, keys/10, size, opts...)
+			backup, restore := roundTrip(b, keys, size, opts...)
+			b.ReportMetric(backup.megabytes/smallBackup.megabytes, "backup-memory-ratio")
+			b.ReportMetric(restore.megabytes/smallRestore.megabytes, "restore-memory-ratio")
+		})
+	}
+	tenfold("data", *megabytes*1e6 / *valueBytes, *valueBytes)
+	tenfold("ttl", *ttlKeys, 100, client.WithTTL(24*time.Hour))
+}
