@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"iter"
 	"slices"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
@@ -19,7 +20,8 @@ const (
 // piece is a key range of a keyspace being restored, which one worker loads.
 type piece struct {
 	*target
-	span kv.Span
+	span   kv.Span
+	loaded *digest // of the keys and values that load has compared
 }
 
 // pieces divides a keyspace being restored into key ranges, at the saved partition bounds and at
@@ -33,7 +35,7 @@ func (t *target) pieces() (all []piece) {
 	}
 	slices.SortFunc(bounds, bytes.Compare)
 	for _, s := range between(slices.CompactFunc(bounds, bytes.Equal)) {
-		all = append(all, piece{t, s})
+		all = append(all, piece{t, s, &digest{}})
 	}
 	return all
 }
@@ -75,7 +77,21 @@ func (r *restorer) write(ctx context.Context, to kv.KeyspaceID, records []record
 	return err
 }
 
+// verify reads a piece back. It needs to read the backup again only if the digests differ, as they
+// do if keys have expired or load has started over.
 func (r *restorer) verify(ctx context.Context, p piece) error {
+	var stored digest
+	var keys, size int64
+	if err := forEach(r.stored(ctx, p), func(x *record) error {
+		keys, size = keys+1, size+x.size()
+		return stored.add(x)
+	}); err != nil {
+		return err
+	}
+	if stored.sum == p.loaded.sum {
+		r.advance(keys, size)
+		return nil
+	}
 	return r.compare(ctx, p, func(absent []record) error { return p.differs(absent[0].Key, "is missing") })
 }
 
@@ -84,10 +100,9 @@ func (t *target) differs(key kv.Key, how string) error {
 		literal.Format(t.UserKey(kv.MakeKey(t.ID, key))), t.Name, how)
 }
 
-// compare reads a piece from both the backup and the cluster. It passes unexpired keys that are
-// missing in the cluster to onMissing, in batches. Any other difference is an error.
-func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
-	stored := func(yield func(record, error) bool) {
+// stored returns the keys and values of a piece in the cluster.
+func (r *restorer) stored(ctx context.Context, p piece) iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
 		for row, err := range r.rows(ctx, kv.Scan{Span: fullSpan(p.ID, p.span)}) {
 			if err == nil {
 				row.Key = stripKeyspace(row.Key)
@@ -97,8 +112,13 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 			}
 		}
 	}
+}
+
+// compare reads a piece from both the backup and the cluster. It passes unexpired keys that are
+// missing in the cluster to onMissing, in batches. Any other difference is an error.
+func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record) error) (err error) {
 	b := batch{restorer: r, onMissing: onMissing}
-	unread := join(p.wanted(ctx), stored, func(want, got *record) bool {
+	unread := join(p.wanted(ctx), r.stored(ctx, p), func(want, got *record) bool {
 		switch {
 		case got == nil && want.deleted:
 		case want == nil || want.deleted:
@@ -106,6 +126,7 @@ func (r *restorer) compare(ctx context.Context, p piece, onMissing func([]record
 		case got != nil && !bytes.Equal(want.Value, got.Value):
 			err = p.differs(got.Key, "has a different value than in the backup")
 		default:
+			_ = p.loaded.add(&record{KeyValue: kv.KeyValue{Key: want.Key, Value: want.Value}}) // it never fails
 			err = b.add(ctx, want, got != nil)
 		}
 		return err == nil
