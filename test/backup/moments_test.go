@@ -57,10 +57,13 @@ func snapshot(ctx context.Context, db *client.Client) (m moment, _ error) {
 type etcdWrite struct {
 	sent, acknowledged time.Time
 	revision           kv.Revision
+	// degraded is set if a node was down or rejoining. The revisioned keyspace then may not have
+	// known the cluster's time, because the core had no leader.
+	degraded bool
 }
 
 // writeToEtcd sends transactions of two keys through all ports until ctx ends.
-func writeToEtcd(ctx context.Context, addresses []string) (all []etcdWrite) {
+func writeToEtcd(ctx context.Context, addresses []string, degraded *atomic.Bool) (all []etcdWrite) {
 	var ports []etcdserverpb.KVClient
 	for _, a := range addresses {
 		conn, _ := grpc.NewClient(a, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -73,9 +76,9 @@ func writeToEtcd(ctx context.Context, addresses []string) (all []etcdWrite) {
 			put := &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "%c%d", side, rand.IntN(20)), Value: fmt.Append(nil, i)}
 			q.Success = append(q.Success, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}})
 		}
-		sent := time.Now()
+		sent, before := time.Now(), degraded.Load()
 		if a, err := ports[i%len(ports)].Txn(ctx, q); err == nil {
-			all = append(all, etcdWrite{sent, time.Now(), kv.Revision(a.Header.Revision)})
+			all = append(all, etcdWrite{sent, time.Now(), kv.Revision(a.Header.Revision), before || degraded.Load()})
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -104,7 +107,7 @@ func describeRow(x kv.KeyValue) (key, state string) {
 }
 
 // disturb kills the follower, the S3 server and nodes, and splits partitions, in random order.
-func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *process) (followers []*process) {
+func disturb(t *testing.T, c *cluster.Cluster, w *weed, degraded *atomic.Bool, follow func() *process) (followers []*process) {
 	followers = []*process{follow(), follow()}
 	awaitRestorable(t, c)
 	pause := func() { time.Sleep(rand.N(time.Second)) }
@@ -119,7 +122,15 @@ func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *process) 
 			followers = []*process{follow(), follow()}
 		},
 		func() { w.process.end(syscall.SIGKILL); pause(); w.launch(t) },
-		func() { n := c.Nodes[rand.IntN(len(c.Nodes))]; n.Kill(t); pause(); n.Restart(t) },
+		func() {
+			n := c.Nodes[rand.IntN(len(c.Nodes))]
+			degraded.Store(true)
+			n.Kill(t)
+			pause()
+			n.Restart(t)
+			c.WaitHealthy(t)
+			degraded.Store(false)
+		},
 		func() {
 			c.CLI(t, "split", "--keyspace", "bank", fmt.Sprintf("account%05d", rand.IntN(100)))
 		},
@@ -157,7 +168,8 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 	defer func() { stop(); background.Wait() }()
 	var writes []etcdWrite
 	var seen []moment
-	background.Go(func() { writes = writeToEtcd(ctx, ports) })
+	var degraded atomic.Bool
+	background.Go(func() { writes = writeToEtcd(ctx, ports, &degraded) })
 	var count atomic.Int64
 	background.Go(func() {
 		for ctx.Err() == nil {
@@ -171,7 +183,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 			}
 		}
 	})
-	followers := disturb(t, c, w, func() *process {
+	followers := disturb(t, c, w, &degraded, func() *process {
 		return start(t, command(t, c, append([]string{"backup", "--follow", "--keep", "7d", "--encrypt-to", key}, dest...)...))
 	})
 	eventually(t, "enough snapshots are read", func() bool { return count.Load() >= moments })
@@ -226,7 +238,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 		}
 		at := time.UnixMilli(want.at.UnixMillis())
 		for _, x := range writes {
-			if x.revision <= a.Revision {
+			if x.revision <= a.Revision && !x.degraded {
 				ahead = max(ahead, x.sent.Sub(at))
 			}
 			if ahead > 2*time.Second || x.revision > a.Revision && at.Sub(x.acknowledged) > 2*time.Second {

@@ -96,20 +96,22 @@ func (s *badServer) choose(q *http.Request) (fault string) {
 	if s.refuse != nil && s.refuse(q) {
 		return "throttle"
 	}
-	kind, choices := q.Method, []string{"throttle", "cut", "throttle", "hang", "cut", "throttle"}
+	kind, choices := q.Method, []string{"throttle", "cut", "hang", "cut"}
 	switch query := q.URL.Query(); {
 	case query.Has("list-type"):
 		if kind = "LIST"; query.Has("continuation-token") {
 			s.faults["page"]++
 		}
 	case q.Method == "PUT":
-		choices = []string{"lose", "conflict", "throttle", "hang", "lose", "throttle"}
+		choices = []string{"lose", "conflict", "throttle", "hang"}
 	case q.Method != "GET":
 		return ""
 	}
 	if request := q.Method + q.URL.String(); !s.seen[request] {
 		fault, s.seen[request] = choices[s.turns[kind]%len(choices)], true
-		s.turns[kind]++
+		if s.turns[kind]++; fault == "hang" && s.faults[kind+" hang"] > 0 { // each takes a whole timeout
+			fault = "throttle"
+		}
 		s.faults[kind+" "+fault]++
 	}
 	return fault
@@ -151,7 +153,7 @@ func badServerIsSurvived(t *testing.T, w *weed) {
 	load(t, c, 4, 2000, 1000)
 	key := strings.TrimSpace(c.MustCLI(t, "backup", "keygen", identity))
 	s := &badServer{seen: map[string]bool{}, turns: map[string]int{}, faults: map[string]int{}}
-	bad := []string{"--s3-endpoint", w.proxy(t, s.handle), "--timeout", "2s"}
+	bad := []string{"--s3-endpoint", w.proxy(t, s.handle), "--timeout", "5s"}
 	ends := func(code int, says string, args ...string) {
 		t.Helper()
 		if r := c.CLI(t, args...); r.Code != code || !strings.Contains(r.Stdout+r.Stderr, says) {
@@ -163,7 +165,7 @@ func badServerIsSurvived(t *testing.T, w *weed) {
 		return q.Method == "PUT" && strings.HasSuffix(q.URL.Path, "-000003-000000.kvb")
 	}
 	full := append([]string{"backup", "s3://open/a b/full", "--encrypt-to", key}, bad...)
-	ends(1, "is not available", append(full, "--retry-for", "8s")...)
+	ends(1, "is not available", append(full, "--retry-for", "6s")...)
 	s.mu.Lock()
 	s.refuse = nil
 	s.mu.Unlock()

@@ -89,12 +89,21 @@ func (w *world) intervals(dest string) []Interval {
 	return all
 }
 
+// long skips a slow test under -short, which the race detector uses, and runs it in parallel.
+func long(t *testing.T) *testing.T {
+	if testing.Short() {
+		t.Skip("it takes seconds")
+	}
+	t.Parallel()
+	return t
+}
+
 func logObjects(dest string) []string {
 	all, _ := filepath.Glob(filepath.Join(dest, "chain-*", logName, "*"))
 	return all
 }
 
-func TestEveryPointIsRestored(t *testing.T) { t.Parallel(); everyPointIsRestored(t) }
+func TestEveryPointIsRestored(t *testing.T) { everyPointIsRestored(long(t)) }
 
 func everyPointIsRestored(t testing.TB) {
 	w, dest := newWorld(t, 1), t.TempDir()
@@ -168,7 +177,7 @@ func TestExpiryIsInTheLog(t *testing.T) {
 	refused(t, err, kv.Exists, "another cluster")
 }
 
-func TestRevisionsKeepTheirTime(t *testing.T) { t.Parallel(); revisionsKeepTheirTime(t) }
+func TestRevisionsKeepTheirTime(t *testing.T) { revisionsKeepTheirTime(long(t)) }
 
 // The follower is down while the keyspace changes once a minute.
 func revisionsKeepTheirTime(t testing.TB) {
@@ -282,7 +291,7 @@ func followersTakeTurns(t testing.TB) {
 	}
 }
 
-func TestDamagedLogsAreNamed(t *testing.T) { t.Parallel(); damagedLogsAreNamed(t) }
+func TestDamagedLogsAreNamed(t *testing.T) { damagedLogsAreNamed(long(t)) }
 
 func damagedLogsAreNamed(t testing.TB) {
 	w, dest, other := newWorld(t, 1), t.TempDir(), t.TempDir()
