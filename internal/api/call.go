@@ -16,7 +16,7 @@ import (
 const (
 	// lastingBytes is the memory of a lasting call that has nothing buffered: the stacks of its
 	// goroutines, its contexts and its stream.
-	lastingBytes = 32 << 10
+	lastingBytes = 48 << 10
 	// LastingRequestBytesMax limits the request of a stream or of a call that waits for its turn,
 	// which stays in memory until the call ends. It allows for three keys.
 	LastingRequestBytesMax = memory.LongBodyBytes

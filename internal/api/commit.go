@@ -156,7 +156,27 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 		extra(tx)
 		return nil
 	}, options...)
+	// A transaction that yields to an older one reports its anchor, which may be the record of its
+	// idempotency key or an entry of the expiry index.
+	if e := kv.AsError(err); e != nil && e.Kind == kv.Conflict && !t.covers(e.Key) {
+		err = kv.Errorf(kv.Conflict, "another transaction needed the same keys; nothing was written, try again")
+	}
 	return done.Timestamp, err
+}
+
+// covers reports whether the request reads or writes a user key, in any keyspace.
+func (t *transaction) covers(key []byte) bool {
+	m := t.request
+	inRange := func(m *apipb.Range) bool {
+		r, _ := rangeOf(m) // already checked
+		return m != nil && kv.Span{Start: r.Start, End: r.End}.Contains(key)
+	}
+	return hasKey(m.Reads, key) || hasKey(m.Writes, key) || hasKey(m.Fences, key) || slices.ContainsFunc(m.Ranges, inRange) ||
+		slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return inRange(w.GetDeleteRange()) })
+}
+
+func hasKey[K keyed](all []K, key []byte) bool {
+	return slices.ContainsFunc(all, func(k K) bool { return bytes.Equal(k.GetKey(), key) })
 }
 
 func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -20,9 +21,22 @@ type Failure struct{ Detail *kvpb.Error }
 // Error implements the error interface.
 func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
 
+// statusTextMax limits the message and the key in a gRPC status. A status travels in headers, and
+// many gRPC libraries reset a stream whose headers exceed 8 KiB.
+const statusTextMax = 512
+
 // GRPCStatus returns the status that gRPC sends for f.
 func (f *Failure) GRPCStatus() *status.Status {
-	return status.Convert(wire.MessageStatus(proto.CloneOf(f.Detail)))
+	m := proto.CloneOf(f.Detail)
+	if n := len(m.Message); n > statusTextMax { // a long key is at the start, and the cause at the end
+		m.Message = strings.ToValidUTF8(m.Message[:statusTextMax/2]+"..."+m.Message[n-statusTextMax/2:], "")
+	}
+	if len(m.Key) > statusTextMax {
+		if m.Key = nil; m.Actual != nil {
+			m.Actual.Key = nil
+		}
+	}
+	return status.Convert(wire.MessageStatus(m))
 }
 
 // actualBytesMax is the longest value that an error includes. Errors are not charged to the memory

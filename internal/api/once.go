@@ -119,7 +119,7 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return p.Version, nil
 	case len(p.Value) > 0:
 		return 0, invalid("the idempotency key was already used for a different request: use a new key for each request")
-	case bytes.Equal(kv.AsError(failure).Key, r.key):
+	case kv.KindOf(failure) == kv.Expectation && bytes.Equal(kv.AsError(failure).Key, r.key):
 		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was not applied, and that is final: use a new key")
 	}
 	return 0, failure

@@ -42,16 +42,16 @@ type exchange struct {
 	route      *route
 	parameters []parameter
 	body       []byte // until it is decoded
+	bodyRead   bool
 }
 
 func invalid(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }
 
-// run serves a request that has a route.
-func (x *exchange) run(ctx context.Context) {
+// run serves a request that has a route. If it returns an error, it has sent nothing.
+func (x *exchange) run(ctx context.Context) error {
 	timeout, err := x.readQuery()
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	if timeout > 0 {
 		var cancel context.CancelFunc
@@ -60,26 +60,32 @@ func (x *exchange) run(ctx context.Context) {
 	}
 	charges, err := x.server.port.Begin(ctx, x.route.call, 1) // responses are encoded as they are written
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	defer charges.End()
 	if err := x.readBody(ctx, charges); err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	method := x.server.methods[x.route.call]
 	if method.Stream != nil {
 		charges.End() // a stream does its own accounting
-		x.stream(ctx, method)
-		return
+		return x.stream(ctx, method)
 	}
 	response, err := charges.Run(method.Service, method.Unary, x.bind, nil)
 	if err != nil {
-		x.fail(err)
-		return
+		return err
 	}
 	x.respond(ctx, response.(proto.Message))
+	return nil
+}
+
+// discardBody reads the rest of a refused body. Many clients read no response until they have sent
+// it all, and would report a reset connection instead of the reason.
+func (x *exchange) discardBody() {
+	if x.r.ContentLength != 0 && !x.bodyRead && x.r.Header.Get("Expect") == "" {
+		_ = x.control.SetReadDeadline(transferDeadline(0))
+		_, _ = io.CopyN(io.Discard, x.r.Body, jsonBytesMax) // net/http closes the connection if more is left
+	}
 }
 
 // readQuery adds the query to the parameters, except for the timeout, which it returns.
@@ -157,6 +163,7 @@ func (x *exchange) readBody(ctx context.Context, charges *admission.Exchange) er
 	case len(x.body) > size:
 		return kv.LimitError("bytes of a request that fits in the node's memory", int64(size), int64(len(x.body)), "send less in one request, or raise --memory-limit")
 	}
+	x.bodyRead = true
 	charges.ShrinkRequest(len(x.body))
 	return x.control.SetReadDeadline(time.Time{}) // a deadline would cancel a stream or a wait
 }

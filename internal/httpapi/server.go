@@ -54,7 +54,9 @@ type Server struct {
 
 // New returns a Server for the methods of a service. The caller must close it.
 func New(service *api.Service, o Options) *Server {
-	s := &Server{options: o, port: service.Port(), methods: service.Methods()}
+	port := *service.Port()
+	port.WindowBytes = 0 // a body that waits for memory stays in the socket
+	s := &Server{options: o, port: &port, methods: service.Methods()}
 	s.http = mux.NewHTTPServer(&http.Server{
 		Handler: http.HandlerFunc(s.serve), ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headerBytesMax, ErrorLog: o.Log,
 	})
@@ -92,7 +94,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	var allowed []string
 	switch x.route, x.parameters, allowed = findRoute(r); {
 	case x.route != nil:
-		x.run(ctx)
+		if err := x.run(ctx); err != nil {
+			x.discardBody()
+			x.fail(err)
+		}
 	case allowed != nil:
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
 		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), r.Method))

@@ -27,25 +27,24 @@ type lineStream struct {
 	ended     bool
 }
 
-// stream serves a streaming method. Until the first response, an error has its usual status. After
-// that, it is the last line.
-func (x *exchange) stream(ctx context.Context, method api.Method) {
+// stream serves a streaming method. It returns an error that precedes the first response, and sends
+// a later one as the last line.
+func (x *exchange) stream(ctx context.Context, method api.Method) error {
 	s := &lineStream{exchange: x, ctx: ctx}
 	err := method.Stream(method.Service, s)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ended = true
-	switch {
-	case s.keepalive != nil:
-		s.keepalive.Stop()
-		if err != nil {
-			last, _ := describe(err)
-			_ = x.control.SetWriteDeadline(transferDeadline(0))
-			_ = encode(x.w, last) // fails only if the client has disconnected
-		}
-	case err != nil:
-		x.fail(err)
+	if s.keepalive == nil {
+		return err
 	}
+	s.keepalive.Stop()
+	if err != nil {
+		last, _ := describe(err)
+		_ = x.control.SetWriteDeadline(transferDeadline(0))
+		_ = encode(x.w, last) // fails only if the client has disconnected
+	}
+	return nil
 }
 
 // Context implements grpc.ServerStream.

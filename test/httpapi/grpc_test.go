@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -51,6 +52,9 @@ func overGRPC(admin caller) {
 	s.equal(kindOf(keys.GetTTL(ctx, &apipb.GetTTLRequest{Key: []byte("grpc/none")})), kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND)
 	s.equal(kindOf(result[apipb.Keys_WatchClient](s)(keys.Watch(ctx, &apipb.WatchRequest{Prefix: large})).Recv()), kvpb.ErrorKind_ERROR_KIND_LIMIT)
 
+	_, err := keys.Delete(ctx, &apipb.DeleteRequest{Key: slices.Concat(key, make([]byte, 8000)), Expect: &apipb.Expect{Is: &apipb.Expect_Exists{Exists: true}}})
+	s.equal([]any{status.Code(err), proto.Size(status.Convert(err).Proto()) < 2<<10}, "[FailedPrecondition true]") // other libraries accept 8 KiB of headers
+
 	// The older service: the default keyspace, the read timestamp, and ranges of a hash keyspace.
 	old := kvpb.NewKVClient(conn)
 	s.equal(result[*kvpb.GetResponse](s)(old.Get(ctx, &kvpb.GetRequest{Key: []byte("grpc/none")})).ReadTimestamp, 0)
@@ -75,7 +79,7 @@ func overGRPC(admin caller) {
 	s.equal(slices.ContainsFunc(services, func(x *reflectionpb.ServiceResponse) bool { return x.Name == "kvd.api.v1.Locks" }), true)
 
 	health := healthpb.NewHealthClient(conn)
-	_, err := health.Check(ctx, &healthpb.HealthCheckRequest{Service: "none"})
+	_, err = health.Check(ctx, &healthpb.HealthCheckRequest{Service: "none"})
 	s.equal(status.Code(err), codes.NotFound)
 	states := result[healthpb.Health_WatchClient](s)(health.Watch(ctx, &healthpb.HealthCheckRequest{}))
 	for state := healthpb.HealthCheckResponse_UNKNOWN; state != healthpb.HealthCheckResponse_SERVING; {

@@ -23,7 +23,7 @@ func TestAPI(t *testing.T) {
 	cases := map[string]func(caller){
 		"RawValues": rawValues, "Conditions": conditions, "Pages": pages, "RecreatedKeyspace": recreatedKeyspace, "TTLs": ttls,
 		"BadRequests": badRequests, "Transactions": transactions, "RangesOfHashKeyspace": rangesOfHashKeyspace, "IdempotencyKeys": idempotencyKeys,
-		"Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
+		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "GRPC": overGRPC,
 	}
 	ran := 0
@@ -218,5 +218,6 @@ func badRequests(s caller) {
 	s.fails("400 future", "GET", "shop/keys/bad?at=9000000000000000000", "")
 	s.fails("413 limit", "PUT", "shop/keys/"+strings.Repeat("k", kv.KeyBytesMax+1), "1")
 	s.fails("413 limit", "PUT", "shop/keys/bad", "1", "Idempotency-Key", strings.Repeat("k", 257))
+	s.fails("413 limit", "PUT", "shop/keys/bad", strings.Repeat("v", kv.ValueBytesMax+1))
 	s.fails("404 key_not_found", "GET", "shop/keys/bad", "")
 }

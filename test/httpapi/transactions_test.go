@@ -79,6 +79,31 @@ func idempotencyKeys(s caller) {
 	s.fails("404 key_not_found", "GET", "shop/keys/once/k", "")
 }
 
+// contention runs transactions that compete for keys in two partitions. Those that lose must fail
+// with a conflict, whichever of their keys decided that.
+func contention(s caller) {
+	won := 0
+	for round := range 8 {
+		at := s.must("POST", "shop/read", "").get("read_timestamp")
+		var racing []func() reply
+		for i := range 6 {
+			racing = append(racing, s.later("POST", "shop/commit", `{"read_timestamp":"`+at+`","reads":[{"key":"a-hot"},{"key":"z-hot"}],
+				"writes":[{"key":"a-hot","add":"1"},{"key":"z-hot","add":"1"}]}`, "Idempotency-Key", fmt.Sprint("hot", round, "-", i)))
+		}
+		for _, wait := range racing {
+			if r := wait(); r.StatusCode == http.StatusOK {
+				won++
+			} else {
+				s.equal(r.get("error.kind")+" "+r.get("error.key_base64"), "conflict <nil>")
+			}
+		}
+		if won > round+1 {
+			s.Fatalf("%d transactions have committed in %d rounds", won, round+1)
+		}
+	}
+	s.equal(s.must("POST", "shop/counters/z-hot?delta=0", "").get("sum"), won)
+}
+
 func watches(s caller) {
 	s.must("PUT", "shop/keys/watch/a", "0")
 	next, stream := s.stream("GET", "shop/watch?prefix=watch/&initial&prev", "")
