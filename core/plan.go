@@ -41,7 +41,8 @@ type PlanTask struct {
 	view         placement.View // lacks Partitions, which Run adds off the event loop
 	now          kv.Instant
 	version      kv.Version
-	data, system int // target numbers of voters for data partitions and for the core
+	data, system int  // target numbers of voters for data partitions and for the core
+	promoting    bool // an etcd learner is receiving its replicas
 	keyspaces    *btree.BTreeG[keyspaceRecord]
 	descriptors  *btree.BTreeG[*kv.Descriptor]
 	parts        *btree.BTreeG[*partitionState]
@@ -68,6 +69,7 @@ func (pl *plans) take() *PlanTask {
 	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
 	pl.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		t.view.Nodes = append(t.view.Nodes, pl.members.view(n))
+		t.promoting = t.promoting || !n.Replaced && pl.state.roster[n.ID].stage == stagePromoting
 		return true
 	})
 	for _, o := range pl.operators.running {
@@ -145,6 +147,9 @@ func (t *PlanTask) wholeView() *placement.View {
 		}
 		return true
 	})
+	if t.promoting {
+		t.growLargeFirst(v.Partitions)
+	}
 	v.Count()
 	return &v
 }

@@ -224,3 +224,24 @@ func (ro *roster) hurry() kv.MemberOutcome {
 	}
 	return kv.MemberPending
 }
+
+// quickCopyBytes is the size below which a replica is copied in about the time of a member change.
+const quickCopyBytes = 1 << 20
+
+// growLargeFirst keeps the core and the small partitions at their numbers of voters while a large
+// partition lacks one. Otherwise a single member would depend on its learner during the whole copy
+// (rule N6).
+func (t *PlanTask) growLargeFirst(all []placement.Partition) {
+	large := func(p placement.Partition) bool {
+		ps, ok := t.parts.Get(&partitionState{id: p.Descriptor.Partition})
+		return ok && ps.id != kv.SystemPartition && ps.size.bytes+ps.size.history >= quickCopyBytes
+	}
+	if !slices.ContainsFunc(all, func(p placement.Partition) bool { return voters(p.Descriptor) < p.Want && large(p) }) {
+		return
+	}
+	for i, p := range all {
+		if !large(p) {
+			all[i].Want = min(p.Want, voters(p.Descriptor))
+		}
+	}
+}

@@ -85,6 +85,25 @@ func TestMembersGrowAndShrinkOneByOne(t *testing.T) {
 	f.wantOutcome(remove(1), kv.MemberLastVoter)
 }
 
+func TestLearnerGetsNoVoteBeforeTheLargeCopyIsDone(t *testing.T) {
+	f := newest(t, 1, Options{})
+	large := f.create("k", 1).Partitions[0].Descriptor.Partition
+	f.parts[large].bytes = quickCopyBytes
+	f.wantOutcome(addLearner(2), kv.MemberDone)
+	f.joinNode(2)
+	f.run(10 * time.Second)
+	f.until(20*time.Second, "the promotion ends", func() bool {
+		copied, _ := f.m.Descriptor(large)
+		for _, o := range f.m.lead.operators.running {
+			if o.add != 0 && o.partition != large && voters(copied) < 2 {
+				t.Fatalf("partition %d grows before the large one: %v", o.partition, o)
+			}
+		}
+		return f.changeMember(promote(2)).Outcome == kv.MemberDone
+	})
+	f.wantReplicasOn(1, 2)
+}
+
 func TestRemovalKeepsTheQuorum(t *testing.T) {
 	f := newest(t, 3, Options{})
 	f.create("k", 6)
