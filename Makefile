@@ -170,9 +170,16 @@ test-kubernetes: build ## run the tests of the Kubernetes storage layer against 
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/ ./etcdnode)
 	$(OUTSIDE) $(GO) run -C test/kubernetes ./storagetests $(ARGS)
 
-control-plane: build ## store pods in three kvd nodes through the Kubernetes storage layer, and kill the leader under load
+control-plane: build ## store pods in three kvd nodes through the Kubernetes storage layer, and kill the leader under load; KUBE=DIR runs the real control plane in DIR instead
+ifdef KUBE
+	$(GO) build -C test/etcd/suite -o $(CURDIR)/$(BIN)/_kube/etcd go.etcd.io/etcd/server/v3
+	$(GO) build -C test/etcd -o $(CURDIR)/$(BIN)/_kube/ go.etcd.io/etcd/etcdctl/v3
+	$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/_kube/ go.etcd.io/etcd/etcdutl/v3
+	$(GO) run -C test/kubernetes ./kubeplane -kube $(abspath $(KUBE)) -etcd $(CURDIR)/$(BIN)/_kube -kvd $(CURDIR)/$(BIN)
+else
 	@echo "building Kubernetes' storage layer: this takes a few minutes the first time"
 	@$(OUTSIDE) $(GO) run -C test/kubernetes ./controlplane
+endif
 
 clean:
 	rm -rf $(BIN) dist
