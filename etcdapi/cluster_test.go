@@ -108,7 +108,7 @@ func TestHTTP(t *testing.T) {
 	for path, want := range map[string]string{
 		"/version": `200 {"etcdserver":"3.7.3","etcdcluster":"3.7.0","storage":"3.7.0"} <nil>`,
 		"/health":  `200 {"health":"true","reason":""} <nil>`,
-		"/livez":   "200 ok\n <nil>", "/readyz?verbose": "200 [+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\nok\n <nil>",
+		"/livez":   "200 ok\n <nil>", "/readyz?verbose": "200 [+]data_corruption ok\n[+]serializable_read ok\n[+]linearizable_read ok\n[+]non_learner ok\nok\n <nil>",
 	} {
 		if got := ask(path); got != want {
 			t.Errorf("%s: %q, want %q", path, got, want)

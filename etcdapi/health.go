@@ -91,7 +91,13 @@ func (s *Server) healthChecks() map[string]healthChecks {
 		}
 		return nil
 	}}
-	return map[string]healthChecks{"/livez": {serializable}, "/readyz": {corruption, serializable, linearizable}}
+	voter := healthCheck{"non_learner", func(ctx context.Context) *kv.Error {
+		if s.isLearner(ctx) {
+			return kv.Errorf(kv.Unavailable, "this member is a learner: promote it")
+		}
+		return nil
+	}}
+	return map[string]healthChecks{"/livez": {serializable}, "/readyz": {corruption, serializable, linearizable, voter}}
 }
 
 // ServeHTTP runs the checks that the parameter exclude does not name. The response has one line per

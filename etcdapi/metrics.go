@@ -145,6 +145,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	const timeout = 2 * time.Second
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	gauge("server_is_learner", "1 if this member is a learner.", float64(number(c.server.isLearner(ctx))))
 	a, s, err := c.server.knownState(ctx)
 	if err != nil {
 		gauge("server_has_leader", "1 if the keyspace has a leader.", 0)
