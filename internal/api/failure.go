@@ -67,7 +67,8 @@ func Fail(err error) error {
 		e.Kind = kv.Timeout
 	}
 	switch e.Kind {
-	case kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Closed: // routing is the node's concern
+	// Routing is the node's concern, and TooNew means that the cluster has not been upgraded yet.
+	case kv.NotLeader, kv.WrongPartition, kv.StaleTerm, kv.Closed, kv.TooNew:
 		e = kv.Error{Kind: kv.Unavailable, Message: e.Message}
 	case kv.Conflict, kv.Expectation:
 	default:
