@@ -1,5 +1,6 @@
 // Package proto is the parent directory of the wire formats. It contains no code.
 //
+//	apipb/      generated: keys, leases, locks and groups for other languages, and openapi.json
 //	kvpb/       generated: services KV and Admin, for clients in any language
 //	peerpb/     generated: service Peer, for occasional calls between nodes
 //	consolepb/  generated: service Console, which the web console calls on each node
