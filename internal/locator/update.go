@@ -30,13 +30,13 @@ func Update(st Store, index kv.Keyspace, no uint8) *kv.Error {
 	u.began, u.stored, u.upTo = now, values[0], u.own(key, values[0]).Version
 	for err == nil && u.upTo < now {
 		if u.upTo == 0 {
-			err = u.rebuild(now)
+			err = u.rebuild(key)
 			continue
 		}
 		changes, complete, bad := st.Changes([]kv.Span{u.entries()}, kv.Feed{After: u.upTo, Previous: true}, now)
 		switch {
 		case bad != nil && (bad.Kind == kv.TooOld || bad.Kind == kv.Limit):
-			err = u.rebuild(now)
+			err = u.rebuild(key)
 		case bad != nil:
 			err = bad
 		case len(changes) == 0 && complete.UnixMillis()-u.upTo.UnixMillis() < markAgeMax:
@@ -94,11 +94,16 @@ func (u *update) put(row *kv.Row) (kv.Write, bool) {
 	return kv.Write{Kind: kv.WritePut, Key: key, Value: value}, ok
 }
 
-// rebuild writes the locators of all entries that exist at a timestamp, and deletes the others. It
-// is needed at first, and when the changes since the mark are no longer retained. The old mark
-// stays valid meanwhile.
-func (u *update) rebuild(at kv.Timestamp) *kv.Error {
-	err := pages(u.store, u.entries(), at, func(rows []kv.Row) *kv.Error {
+// rebuild writes the locators of all current entries, and deletes the others. It is needed at
+// first, and when the changes since the mark are no longer retained. The old mark stays valid
+// meanwhile.
+func (u *update) rebuild(mark kv.Key) *kv.Error {
+	// The timestamp must be above every locator written so far, including those of this update.
+	_, at, err := u.store.Get([]kv.Key{mark}, 0)
+	if err != nil {
+		return err
+	}
+	err = pages(u.store, u.entries(), at, func(rows []kv.Row) *kv.Error {
 		changes := make([]kv.Changed, len(rows))
 		for i := range rows {
 			changes[i].Row = rows[i]
