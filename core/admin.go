@@ -17,6 +17,7 @@ type adminRequests struct {
 	versions   *versions
 	policies   *policies
 	operators  *operators
+	roster     roster
 
 	waiting    map[RequestID]*pendingRequest
 	proposals  map[uint64]*pendingRequest // by proposal number, until the command is applied
@@ -89,7 +90,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Members != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Members: m.Members()}, nil)
 	case req.ChangeMember != nil:
-		m.lead.roster.change(id, req.ChangeMember)
+		m.lead.admin.roster.change(id, req.ChangeMember)
 	case req.SetDuty != nil:
 		m.lead.admin.setDuty(id, req.SetDuty)
 	case req.Backup != nil:

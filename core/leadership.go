@@ -25,7 +25,6 @@ type leadership struct {
 	plans      plans
 	holds      holds
 	reports    reports
-	roster     roster
 	admin      adminRequests
 }
 
@@ -92,16 +91,16 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
 	}
-	l.roster = roster{
-		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
-		plans: &l.plans, admin: &l.admin,
-		askedAt: map[kv.NodeID]kv.Instant{},
-	}
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
 		policies: &l.policies, operators: &l.operators,
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
+	}
+	l.admin.roster = roster{
+		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
+		plans: &l.plans, admin: &l.admin,
+		askedAt: map[kv.NodeID]kv.Instant{},
 	}
 	return l
 }

@@ -27,12 +27,12 @@ type roster struct {
 // not the leader.
 func (m *Machine) Members() *kv.MembersAnswer {
 	if m.lead != nil {
-		return m.lead.roster.list()
+		return m.lead.admin.roster.list()
 	}
-	return m.state.memberList()
+	return memberList(m.state)
 }
 
-func (s *state) memberList() *kv.MembersAnswer {
+func memberList(s *state) *kv.MembersAnswer {
 	a := &kv.MembersAnswer{}
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if r, recorded := s.roster[n.ID]; s.listed(n) {
@@ -46,7 +46,7 @@ func (s *state) memberList() *kv.MembersAnswer {
 }
 
 func (ro *roster) list() *kv.MembersAnswer {
-	a := ro.state.memberList()
+	a := memberList(ro.state)
 	for i, m := range a.Members {
 		a.Members[i].Live = m.Joined && ro.live(m.ID)
 	}

@@ -36,7 +36,8 @@ func addLearner(n int) kv.MemberChange {
 }
 
 func promote(n kv.NodeID) kv.MemberChange { return kv.MemberChange{Action: kv.MemberPromote, Node: n} }
-func remove(n kv.NodeID) kv.MemberChange  { return kv.MemberChange{Action: kv.MemberRemove, Node: n} }
+
+func remove(n kv.NodeID) kv.MemberChange { return kv.MemberChange{Action: kv.MemberRemove, Node: n} }
 
 // wantReplicasOn checks that every partition has a voter on each given node, and no other replica.
 func (f *fakeCluster) wantReplicasOn(nodes ...kv.NodeID) {
