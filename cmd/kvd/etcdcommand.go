@@ -69,6 +69,7 @@ func startEtcd(e *etcdflags.Config) error {
 	if err != nil {
 		return err
 	}
+	cfg.asEtcd = true
 	if move != nil {
 		cfg.host.Founding = move
 		cfg.prepare = func(ctx context.Context, n listenerNode) error {

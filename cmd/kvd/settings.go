@@ -37,6 +37,8 @@ type config struct {
 	// prepare, if set, runs after the node has started and before the listeners serve. An error
 	// stops the node.
 	prepare func(context.Context, listenerNode) error
+	// asEtcd makes a removed node exit with code 0 at every later start too, as etcd does.
+	asEtcd bool
 }
 
 // setting describes one configuration option. Its key is the name of both the flag and the entry in

@@ -104,7 +104,7 @@ func start(cfg *config, out *logWriter) error {
 		return err
 	}
 	defer cfg.listeners.close()
-	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
+	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare, asEtcd: cfg.asEtcd, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
 	dialer := cfg.host.Network.Dialer()
 	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
 	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
@@ -153,6 +153,7 @@ type process struct {
 	log       hclog.Logger
 
 	drainTimeout time.Duration
+	asEtcd       bool
 }
 
 func (p *process) run() error {
@@ -188,7 +189,10 @@ func (p *process) run() error {
 	case err := <-removed:
 		cancel()
 		<-started
-		_ = p.close()
+		if _ = p.close(); p.asEtcd {
+			p.log.Warn(errorMessage(err))
+			return nil
+		}
 		return err
 	case <-p.host.Failed():
 		return p.die()
