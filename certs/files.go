@@ -76,8 +76,12 @@ func (f *Files) read(old *identity) (*identity, error) {
 		path string
 		text *string
 	}{
-		{f.Cert, &in.cert}, {f.Key, &in.key}, {f.CA, &in.ca}, {f.CRL, &in.crl},
-		{cmp.Or(f.DialCert, f.Cert), &in.dialCert}, {cmp.Or(f.DialKey, f.Key), &in.dialKey},
+		{f.Cert, &in.cert},
+		{f.Key, &in.key},
+		{f.CA, &in.ca},
+		{f.CRL, &in.crl},
+		{cmp.Or(f.DialCert, f.Cert), &in.dialCert},
+		{cmp.Or(f.DialKey, f.Key), &in.dialKey},
 	} {
 		if file.path == "" {
 			continue
