@@ -214,6 +214,9 @@ func TestEtcdSingleMember(t *testing.T) {
 		t.Errorf("the log file does not name the ignored setting once: %s", text)
 	}
 	s.Kill() // leaves the socket's file behind
+	if code, _, said := outcome(t, "etcd", "--data-dir", filepath.Join(dir, etcdStoreDir), "--listen-client-urls=http://127.0.0.1:0", "--listen-peer-urls=http://127.0.0.1:0"); code != exitDenied {
+		t.Errorf("with the store as its data directory, the exit code is %d: %s", code, said)
+	}
 	launch()
 	if n := countAt(t, dialEtcd(t, "unix://"+socket, nil)); n != 1 {
 		t.Errorf("there are %d keys after the restart", n)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -21,6 +22,10 @@ import (
 // etcdStoreDir is the subdirectory of etcd's data directory that holds kvd's store.
 const etcdStoreDir = "kvd"
 
+// etcdDefaults holds the defaults that differ from those of kvd start. etcd opens no port that its
+// settings do not name, and its reads do not depend on clocks.
+var etcdDefaults = map[string]string{"admin-listen": "none", "read-mode": string(host.ReadQuorum)}
+
 // etcdConfig translates etcd's settings into those of a node. The KVD_* variables in environ supply
 // the settings that etcd does not have.
 func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
@@ -32,8 +37,11 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.clientCerts = ""; l.source["admin-listen"] == "default" {
-		own["admin-listen"] = "none" // etcd opens no port that its settings do not name
+	l.clientCerts = "" // KVD_CERTS is for kvcli
+	for key, value := range etcdDefaults {
+		if l.source[key] == "default" {
+			own[key] = value
+		}
 	}
 	if err := l.load(own, "etcd's settings"); err != nil {
 		return nil, err
@@ -69,6 +77,9 @@ func etcdSettings(e *etcdflags.Config) (map[string]any, error) {
 	data, advertise := filepath.Join(e.DataDir, etcdStoreDir), ""
 	if len(e.Cluster.Advertise) > 0 {
 		advertise = e.Cluster.Advertise[0].Address
+	}
+	if _, unreadable := os.ReadDir(e.DataDir); unreadable == nil && host.InCluster(e.DataDir) {
+		return nil, kv.Errorf(kv.Denied, "%s is itself a store of kvd, and this command would start an empty one inside it: run kvd start on it, or give the directory above a store named %s", e.DataDir, etcdStoreDir)
 	}
 	join, err := e.Join()
 	if err != nil && !host.InCluster(data) {
