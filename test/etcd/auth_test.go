@@ -19,6 +19,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	"github.com/kvd-db/kvd/test/etcd/store"
@@ -50,6 +51,17 @@ func login(t *testing.T, name string, endpoints ...string) *user {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	t.Cleanup(cancel)
 	return &user{Client: c, t: t, ctx: ctx}
+}
+
+// dial returns a connection without the retries of etcd's client.
+func dial(t *testing.T, url string) *grpc.ClientConn {
+	t.Helper()
+	conn, err := grpc.NewClient("passthrough:///"+strings.TrimPrefix(url, "http://"), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
 }
 
 // protect enables authentication with the users root and app. app may read and write "app/".
@@ -210,13 +222,13 @@ func TestAuthMatchesEtcd(t *testing.T) {
 		protect(t, s.Endpoints()[0])
 		both[i].tokens = map[string]string{}
 		for _, endpoint := range s.Endpoints() {
-			both[i].conns = append(both[i].conns, login(t, "", endpoint).ActiveConnection())
+			both[i].conns = append(both[i].conns, dial(t, endpoint))
 		}
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
 	outcomes := map[string]int{}
 	defer func() { t.Log(outcomes) }()
-	for i := range 2500 {
+	for i := range 5000 {
 		who := []string{"root", "root", "a", "a", "b", ""}[rng.IntN(6)]
 		name, call := randomAuthCall(rng)
 		if want, got := both[0].call(t.Context(), i, who, call), both[1].call(t.Context(), i, who, call); got != want {
@@ -241,7 +253,7 @@ func TestAuthSurvivesRestarts(t *testing.T) {
 	app.check(err)
 	withToken := metadata.AppendToOutgoingContext(app.ctx, "token", session.Token)
 	read := func(ctx context.Context, m *store.Member, serializable bool) error {
-		_, err := pb.NewKVClient(login(t, "", m.URL()).ActiveConnection()).Range(ctx, &pb.RangeRequest{Key: []byte("app/1"), Serializable: serializable}, grpc.WaitForReady(true))
+		_, err := pb.NewKVClient(dial(t, m.URL())).Range(ctx, &pb.RangeRequest{Key: []byte("app/1"), Serializable: serializable}, grpc.WaitForReady(true))
 		return err
 	}
 	written := func(key string) {
