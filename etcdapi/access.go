@@ -17,7 +17,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// userMethods lists the methods that any known user may call. All other methods are for admins.
+// userMethods lists the methods that any known user may call. All other methods are for admins, or
+// for etcd's root.
 // guardedStore authorizes the store requests that these methods make. Watches and lease renewals
 // share store requests among callers, so they do their own checks.
 var userMethods = map[string]bool{

@@ -7,6 +7,8 @@ import (
 	"unicode/utf8"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -21,7 +23,11 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 	case q.Quota != nil:
 		return c.SetQuota(ctx, &kvpb.SetQuotaRequest{Keyspace: q.Quota.Keyspace, BytesMax: q.Quota.BytesMax}, opts...)
 	case q.EtcdAuth != nil:
-		return c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
+		m, err := c.ChangeEtcdAuth(ctx, &kvpb.ChangeEtcdAuthRequest{Change: kv.AppendEtcdAuthChange(nil, q.EtcdAuth)}, opts...)
+		if status.Code(err) == codes.Unimplemented {
+			return nil, kv.Errorf(kv.TooNew, "etcd users and roles need version %d of the cluster, and a node runs an older kvd: upgrade all nodes first", kv.VersionEtcdAuth)
+		}
+		return m, err
 	case q.Compaction != nil:
 		x := q.Compaction
 		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)
