@@ -217,7 +217,13 @@ func (c *Retrier) learnTerm(e *kv.Error) {
 // outcome can no longer be determined.
 func (c *Retrier) expired(e *kv.Error) Action {
 	q := c.req.Commit
-	if q == nil || c.attempt.maybeExecuted || c.op.Named || c.s.observed <= q.AsOf {
+	switch {
+	case q == nil || c.attempt.maybeExecuted || c.op.Named:
+		return c.end(e)
+	case c.s.observed == 0: // after a restart of all nodes, a partition can have a leader before the core
+		c.resetAttempt()
+		return c.backoff(kv.Errorf(kv.Unavailable, "the cluster has not issued a timestamp since it started"))
+	case c.s.observed <= q.AsOf:
 		return c.end(e)
 	}
 	return c.retryWithNewID(e)

@@ -52,3 +52,19 @@ func TestTimeoutNamesTheErrorThatWasRetried(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// TestCommitWaitsForTheFirstTimestamp has a leader reject a commit that dates from 0, while no node
+// has a timestamp to offer.
+func TestCommitWaitsForTheFirstTimestamp(t *testing.T) {
+	var c session.Retrier
+	s := revisedSession()
+	a := c.Begin(s, session.Op{Key: key, Request: kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: key}}}}})
+	first := *a.Request.Commit
+	if a = c.Refused(kv.Errorf(kv.Expired, "too old")); first.AsOf != 0 || a.Kind != session.Wait {
+		t.Fatalf("a commit as of %d leads to %+v", first.AsOf, a)
+	}
+	s.Observe(77)
+	if q := c.Woke().Request.Commit; q.AsOf != 77 || q.ID == first.ID {
+		t.Errorf("the next attempt is %+v", q)
+	}
+}
