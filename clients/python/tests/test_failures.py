@@ -73,6 +73,23 @@ def test_bank_while_nodes_are_killed(cluster: Cluster, db: kvd.Client) -> None:
     assert [int(value or 0) for value in db.get_many(ACCOUNTS)] == [balances[a] for a in ACCOUNTS]
 
 
+def test_restart_of_all_nodes(cluster: Cluster, db: kvd.Client) -> None:
+    lock = db.lock("outage", ttl=4)
+    with db.watch() as watch:
+        db.add("n")
+        for node in cluster.nodes:
+            node.kill()
+        try:
+            assert lock.lease.wait_lost(PATIENCE)
+        finally:
+            for node in cluster.nodes:
+                node.start()
+        assert db.add("n") == 2
+        assert [next(watch).events[0].value for _ in range(2)] == [b"1", b"2"]
+    for node in cluster.nodes:
+        node.wait_ready()
+
+
 @contextlib.contextmanager
 def losing_responses(address: str) -> Iterator[str]:
     """Run a proxy that passes each request to a node, and disconnects instead of responding."""

@@ -235,6 +235,8 @@ class Client(Reader):
         """
         if (keys := to_range(keys)).empty:
             raise ValueError("the range to watch contains no keys")
+        if after == 0 or resume == "":  # the API would start now
+            raise ValueError("nothing to continue from: pass initial=True to get the existing keys")
         fields = range_fields(keys) | {"prev": prev}
         fields |= {"resume_token": resume, "after": after, "initial": initial or None}
         request = Request("POST", path(self._keyspace, "watch"), fields)

@@ -74,6 +74,7 @@ class AmbiguousError(KvdError):
 _CLASSES = {cls.kind: cls for cls in KvdError.__subclasses__()} | {
     "aborted": ConflictError,
     "canceled": UnavailableError,
+    "expired": AmbiguousError,
     "future": InvalidError,
     "limit": InvalidError,
     "timeout": UnavailableError,

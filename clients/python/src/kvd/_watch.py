@@ -16,8 +16,8 @@ from ._types import Changes, Event, Json, bytes_of, pair_of
 
 T = TypeVar("T")
 
-# A node that is frozen, or cut off from the others, keeps its connections open. After this many
-# seconds without a message, the stream moves on. A watch of keys reports progress more often.
+# A running node sends at least a space every 5 seconds, and ends its streams if it is cut off from
+# the others. After this many seconds of silence, it is frozen or unreachable.
 _SILENCE_MAX = 10.0
 
 
@@ -42,16 +42,16 @@ class Stream:
         Until the first message, the client's timeout applies. After it, the stream retries forever.
         """
         transport = self._transport
-        address, failures, silence = transport.current, 0, _SILENCE_MAX
+        address, failures, patience = transport.current, 0, _SILENCE_MAX
         deadline = now() + transport.timeout
         while not self._closed.is_set():
             transport.check_open()
             began = now()
             try:
-                limit = max(min(silence, (deadline - began) / 2), 0.5)
+                limit = max(min(patience, (deadline - began) / 2), 0.5)
                 with contextlib.closing(self._read(address, limit)) as messages:
                     for message in messages:
-                        deadline, failures, silence = float("inf"), -1, _SILENCE_MAX
+                        deadline, failures, patience = float("inf"), 0, _SILENCE_MAX
                         yield message
             except KvdError as error:
                 if self._closed.is_set():
@@ -60,24 +60,24 @@ class Stream:
                     raise
                 if now() > deadline:
                     raise UnavailableError(f"no node accepted the watch: {error}") from error
-            if failures >= 0 and now() - began >= silence:  # the first message may just be slow
-                silence = min(2 * silence, 8 * _SILENCE_MAX)
+            if failures > 0 and now() - began >= patience:  # the first message may just be slow
+                patience = min(2 * patience, 8 * _SILENCE_MAX)
             address, failures = transport.after(address), failures + 1
             yield None
             self._closed.wait(backoff(failures))
 
-    def _read(self, address: str, silence: float) -> Generator[Json, None, None]:
+    def _read(self, address: str, wait: float) -> Generator[Json, None, None]:
         query, body = prepare(self.request)
         target = f"{self.request.path}?{urlencode(query)}"
         with contextlib.closing(Connection(address, self._transport)) as connection:
-            response = connection.begin(target, self.request.method, body, silence)
+            response = connection.begin(target, self.request.method, body, wait)
             with response, connection.guarded():
                 if response.status != 200:
                     raise connection.failure_of(response, response.read())
                 if (sock := connection.sock) is not None:
                     self._socket = sock
                     sock.settimeout(_SILENCE_MAX)
-                line, heard = bytearray(), now()
+                line = bytearray()
                 while not self._closed.is_set() and (chunk := response.read1(1 << 16)):
                     self._transport.check_open()
                     *ends, rest = chunk.split(b"\n")
@@ -87,10 +87,6 @@ class Stream:
                             raise error_of(message["error"])
                         yield message
                     line += rest
-                    if chunk.strip(b" "):  # spaces only show that the node is running
-                        heard = now()
-                    elif now() - heard >= _SILENCE_MAX:
-                        break
         raise AmbiguousError(f"{address}: the stream has ended")
 
 
