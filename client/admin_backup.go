@@ -11,6 +11,6 @@ import (
 // timestamp. Status shows the newest such point. kvcli backup calls it; other backup tools may too.
 func (a *Admin) ReportBackup(ctx context.Context, r kv.BackupReport) error {
 	r.Destination = strings.ToValidUTF8(r.Destination, "\uFFFD") // a path may hold any bytes, but a protobuf string may not
-	_, err := a.ask(ctx, "", &kv.AdminRequest{Backup: &r})
+	_, err := a.ask(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
 	return err
 }

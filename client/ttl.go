@@ -161,7 +161,7 @@ func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, vers
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
-	q := &kv.AdminRequest{Lifetime: &kv.LifetimeQuery{Key: ks.FullKey(key), Version: version, At: v.start()}}
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{Key: ks.FullKey(key), Version: version, At: v.start()}}}
 	for timeout := lifetimeAttemptTimeout; ; timeout *= 2 {
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		a, err := v.router.Admin(attempt, "", q)

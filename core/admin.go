@@ -81,20 +81,20 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 		m.lead.admin.join(id, req.Join)
 	case req.Status != nil && req.Status.Operators:
 		m.sink.Reply(id, &kv.AdminResponse{Operators: m.lead.operators.list()}, nil)
+	case req.Status != nil && req.Status.Members != nil:
+		m.sink.Reply(id, &kv.AdminResponse{Members: m.Members()}, nil)
+	case req.Status != nil && req.Status.Backup != nil:
+		m.lead.admin.reportBackup(id, req.Status.Backup)
 	case req.Status != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
 		m.lead.admin.changeReplicas(id, req.ChangeReplicas)
 	case req.Split != nil:
 		m.lead.splits.request(id, req.Split)
-	case req.Members != nil:
-		m.sink.Reply(id, &kv.AdminResponse{Members: m.Members()}, nil)
-	case req.ChangeMember != nil:
-		m.lead.admin.roster.change(id, req.ChangeMember)
+	case req.SetDuty != nil && req.SetDuty.Member != nil:
+		m.lead.admin.roster.change(id, req.SetDuty.Member)
 	case req.SetDuty != nil:
 		m.lead.admin.setDuty(id, req.SetDuty)
-	case req.Backup != nil:
-		m.lead.admin.reportBackup(id, req.Backup)
 	case req.Policy != nil:
 		m.lead.admin.policy(id, req.Policy)
 	case req.Events != nil:

@@ -13,7 +13,9 @@ func TestStatusShowsTheNewestRestorablePoint(t *testing.T) {
 	if b := f.m.status().Backup; b != nil {
 		t.Fatalf("before any backup: %+v", b)
 	}
-	report := func(r kv.BackupReport) RequestID { return f.admin(&kv.AdminRequest{Backup: &r}) }
+	report := func(r kv.BackupReport) RequestID {
+		return f.admin(&kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
+	}
 	now := kv.MakeTimestamp(f.m.clusterMillis(), 0)
 	want := kv.BackupReport{Destination: "s3://b/p", Restorable: now, Continuous: true}
 	f.must(report(want))

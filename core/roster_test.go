@@ -11,7 +11,7 @@ import (
 
 func (f *fakeCluster) changeMember(c kv.MemberChange) *kv.MembersAnswer {
 	f.t.Helper()
-	return f.must(f.admin(&kv.AdminRequest{ChangeMember: &c})).Members
+	return f.must(f.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &c}})).Members
 }
 
 // wantOutcome repeats a change while it is pending, as the etcd port does.
@@ -143,5 +143,5 @@ func TestTwoFoundersWithNamesBothVote(t *testing.T) {
 
 func TestMemberChangesWaitForTheClusterVersion(t *testing.T) {
 	f := founded(t)
-	f.wantError(f.admin(&kv.AdminRequest{ChangeMember: new(remove(3))}), kv.Unavailable, "cluster version 9")
+	f.wantError(f.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: new(remove(3))}}), kv.Unavailable, "cluster version 9")
 }

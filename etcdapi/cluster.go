@@ -62,7 +62,7 @@ func (s *Server) announce(ctx context.Context) {
 	if o.Name != "" && o.Membership != nil {
 		// This succeeds only at kv.VersionMembers, where all nodes can read a list of client URLs.
 		retry(func() *kv.Error {
-			_, err := s.askCore(ctx, &kv.AdminRequest{ChangeMember: &kv.MemberChange{Action: kv.MemberDescribe, Node: o.Member, Name: o.Name, PeerURLs: o.PeerURLs}})
+			_, err := s.askCore(ctx, &kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &kv.MemberChange{Action: kv.MemberDescribe, Node: o.Member, Name: o.Name, PeerURLs: o.PeerURLs}}})
 			return err
 		})
 		urls = cmp.Or(strings.Join(o.ClientURLs, ","), urls)
@@ -100,7 +100,7 @@ func (s *Server) nodes(ctx context.Context) ([]kv.Member, error) {
 		return s.registeredNodes(), nil
 	}
 	for end := time.Now().Add(kv.RequestTimeoutDefault); ; {
-		a, err := s.askCore(ctx, &kv.AdminRequest{Members: &kv.MembersQuery{}})
+		a, err := s.askCore(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 		if err == nil {
 			return a.Members, nil
 		}

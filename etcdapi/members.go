@@ -132,7 +132,7 @@ func (c *memberCall) run(ctx context.Context, call string, q *kv.MemberChange) e
 // reports whether an attempt may have had an effect.
 func (c *memberCall) poll(ctx context.Context, q *kv.MemberChange) (outcome kv.MemberOutcome, begun bool, _ *kv.Error) {
 	for {
-		a, err := c.server.askCore(ctx, &kv.AdminRequest{ChangeMember: q})
+		a, err := c.server.askCore(ctx, &kv.AdminRequest{SetDuty: &kv.SetDuty{Member: q}})
 		switch {
 		case err == nil:
 			c.nodes, c.added, outcome = a.Members, a.Added, a.Outcome

@@ -22,10 +22,6 @@ type AdminRequest struct {
 	SetDuty        *SetDuty
 	Events         *EventsQuery
 	Policy         *PolicyRequest
-	Backup         *BackupReport
-	Lifetime       *LifetimeQuery // to any node
-	Members        *MembersQuery
-	ChangeMember   *MemberChange
 }
 
 // CreateKeyspace creates a keyspace. A name consists of letters, digits, dots, underscores and
@@ -93,11 +89,17 @@ type StatusQuery struct {
 	// Local requests the last status that the node received from the core's leader. The response is
 	// marked Stale. Nodes before version 9 ignore the field.
 	Local bool
+	// Members requests only etcd's view of the nodes (AdminResponse.Members).
+	Members *MembersQuery
+	// Backup records a restorable point for later statuses. The response is empty.
+	Backup *BackupReport
 }
 
 // NodeQuery requests the state of the node that receives it.
 type NodeQuery struct {
 	Slow bool // return only the node's Info and its list of recent slow requests
+	// Lifetime asks the node to look up when a key expires instead (AdminResponse.Lifetime).
+	Lifetime *LifetimeQuery
 }
 
 // MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,

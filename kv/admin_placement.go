@@ -47,6 +47,8 @@ func (d Duty) String() string {
 type SetDuty struct {
 	Node NodeID
 	Duty Duty
+	// Member, if set, is a change through etcd's member API. Node and Duty are then unused.
+	Member *MemberChange
 }
 
 // DiskSpace is the free and total space, in bytes, of the disk that holds a node's data. Both are 0

@@ -21,10 +21,12 @@ func (q *AdminRequest) Partition() PartitionID {
 // DropKeyspace does no harm, but may fail with Exists or NotFound.
 func (q *AdminRequest) Idempotent() bool {
 	switch {
-	case q.Topology != nil, q.Status != nil, q.NodeStatus != nil, q.Check != nil, q.Transactions != nil, q.Events != nil, q.Lifetime != nil, q.Members != nil:
+	case q.Topology != nil, q.Status != nil, q.NodeStatus != nil, q.Check != nil, q.Transactions != nil, q.Events != nil:
 		return true
-	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil, q.Join != nil, q.Hold != nil, q.Split != nil, q.SetDuty != nil, q.Backup != nil:
+	case q.CreateKeyspace != nil, q.DropKeyspace != nil, q.SetKeyspace != nil, q.Join != nil, q.Hold != nil, q.Split != nil:
 		return true
+	case q.SetDuty != nil:
+		return q.SetDuty.Member == nil
 	case q.MoveLeader != nil:
 		// Without a target, a second attempt would move the leadership again.
 		return q.MoveLeader.To != 0

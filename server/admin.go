@@ -57,8 +57,8 @@ func (l localBackend) Admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminR
 // admin sends q to the backend. If the backend is not the responsible leader, admin forwards q to
 // that leader, unless q has already been forwarded.
 func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	if q.Lifetime != nil {
-		life, err := lifetime.Find(ctx, s.router, q.Lifetime)
+	if q.NodeStatus != nil && q.NodeStatus.Lifetime != nil {
+		life, err := lifetime.Find(ctx, s.router, q.NodeStatus.Lifetime)
 		if err != nil {
 			return nil, err
 		}

@@ -73,7 +73,7 @@ func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.H
 
 // Lifetime implements kvpb.AdminServer.
 func (svc *adminService) Lifetime(ctx context.Context, m *kvpb.LifetimeRequest) (*kvpb.LifetimeResponse, error) {
-	q := &kv.AdminRequest{Lifetime: wire.LifetimeQueryOf(m)}
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: wire.LifetimeQueryOf(m)}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Lifetime { return r.Lifetime }, wire.LifetimeMessage))
 }
 
@@ -141,17 +141,17 @@ func (svc *adminService) SetDuty(ctx context.Context, m *kvpb.SetDutyRequest) (*
 
 // ReportBackup implements kvpb.AdminServer.
 func (svc *adminService) ReportBackup(ctx context.Context, m *kvpb.BackupReport) (*kvpb.ReportBackupResponse, error) {
-	return callAdmin(ctx, svc, &kv.AdminRequest{Backup: wire.BackupReportOf(m)}, pickEmpty[kvpb.ReportBackupResponse])
+	return callAdmin(ctx, svc, &kv.AdminRequest{Status: &kv.StatusQuery{Backup: wire.BackupReportOf(m)}}, pickEmpty[kvpb.ReportBackupResponse])
 }
 
 // Members implements kvpb.AdminServer.
 func (svc *adminService) Members(ctx context.Context, _ *kvpb.MembersRequest) (*kvpb.MembersResponse, error) {
-	return callAdmin(ctx, svc, &kv.AdminRequest{Members: &kv.MembersQuery{}}, pickMembers)
+	return callAdmin(ctx, svc, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}}, pickMembers)
 }
 
 // ChangeMember implements kvpb.AdminServer.
 func (svc *adminService) ChangeMember(ctx context.Context, m *kvpb.ChangeMemberRequest) (*kvpb.MembersResponse, error) {
-	return callAdmin(ctx, svc, &kv.AdminRequest{ChangeMember: wire.MemberChangeOf(m)}, pickMembers)
+	return callAdmin(ctx, svc, &kv.AdminRequest{SetDuty: &kv.SetDuty{Member: wire.MemberChangeOf(m)}}, pickMembers)
 }
 
 var pickMembers = pickField(func(r *kv.AdminResponse) *kv.MembersAnswer { return r.Members }, wire.MembersMessage)

@@ -57,7 +57,7 @@ func (x *memberScript) next() {
 func (x *memberScript) change(c kv.MemberChange, then func(kv.MemberOutcome), outcomes ...kv.MemberOutcome) {
 	x.w.trace.line("member change %+v", c)
 	ends := func(a answer) bool { return a.err == nil && slices.Contains(outcomes, a.admin.Members.Outcome) }
-	x.w.admin(&kv.AdminRequest{ChangeMember: &c}, ends, func(a answer) { then(a.admin.Members.Outcome) })
+	x.w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &c}}, ends, func(a answer) { then(a.admin.Members.Outcome) })
 }
 
 // anyMember returns a random node that is running.

@@ -57,8 +57,8 @@ func (gate) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
 	}
 	var err *kv.Error
 	switch rights, create := c.caller.Rights(), q.CreateKeyspace; {
-	case q.Lifetime != nil:
-		err = rights.Key(kv.VerbRead, q.Lifetime.Key)
+	case q.NodeStatus != nil && q.NodeStatus.Lifetime != nil:
+		err = rights.Key(kv.VerbRead, q.NodeStatus.Lifetime.Key)
 	case q.Topology != nil && !q.Topology.Detail, create != nil && kv.Keyspace{Name: create.Name, Scheme: create.Scheme}.Own():
 		err = rights.Known()
 	default:

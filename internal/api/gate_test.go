@@ -92,7 +92,7 @@ func TestRequestWithoutCallerIsDenied(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := (gate{}).AdmitAdmin(ctx, &kv.AdminRequest{Lifetime: &kv.LifetimeQuery{}}); err != errNoCaller {
+	if err := (gate{}).AdmitAdmin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{}}}); err != errNoCaller {
 		t.Errorf("lifetime: %v", err)
 	}
 	if _, err := (gate{}).Admit(ctx, &kv.Request{Revised: &kv.Revised{Compact: &kv.Compact{}}}, 1); err != nil {

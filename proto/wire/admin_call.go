@@ -38,10 +38,10 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	case q.Join != nil:
 		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)
 		return &kv.AdminResponse{Join: JoinOf(m)}, err
-	case q.Status != nil && !q.Status.Operators:
+	case q.Status != nil && *q.Status == kv.StatusQuery{Local: q.Status.Local}:
 		m, err := c.Status(ctx, &kvpb.StatusRequest{Local: q.Status.Local}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
-	case q.NodeStatus != nil:
+	case q.NodeStatus != nil && q.NodeStatus.Lifetime == nil:
 		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow}, opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, err
 	case q.MoveLeader != nil:
@@ -72,22 +72,22 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 	case q.Split != nil:
 		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
-	case q.Lifetime != nil:
-		return callLifetime(ctx, c, q.Lifetime, opts)
-	case q.Backup != nil:
-		_, err := c.ReportBackup(ctx, backupReportMessage(q.Backup), opts...)
+	case q.NodeStatus != nil:
+		return callLifetime(ctx, c, q.NodeStatus.Lifetime, opts)
+	case q.Status != nil && q.Status.Backup != nil:
+		_, err := c.ReportBackup(ctx, backupReportMessage(q.Status.Backup), opts...)
 		return &kv.AdminResponse{}, err
-	case q.SetDuty != nil:
+	case q.SetDuty != nil && q.SetDuty.Member == nil:
 		_, err := c.SetDuty(ctx, &kvpb.SetDutyRequest{Node: uint64(q.SetDuty.Node), Duty: uint32(q.SetDuty.Duty)}, opts...)
 		return &kv.AdminResponse{}, err
-	case q.Status != nil:
+	case q.Status != nil && q.Status.Operators:
 		m, err := c.Operators(ctx, &kvpb.OperatorsRequest{}, opts...)
 		return &kv.AdminResponse{Operators: OperatorsOf(m)}, err
-	case q.Members != nil:
+	case q.Status != nil:
 		m, err := c.Members(ctx, &kvpb.MembersRequest{}, opts...)
 		return &kv.AdminResponse{Members: membersOf(m)}, err
-	case q.ChangeMember != nil:
-		m, err := c.ChangeMember(ctx, memberChangeMessage(q.ChangeMember), opts...)
+	case q.SetDuty != nil:
+		m, err := c.ChangeMember(ctx, memberChangeMessage(q.SetDuty.Member), opts...)
 		return &kv.AdminResponse{Members: membersOf(m)}, err
 	case q.Policy != nil:
 		m, err := callPolicy(ctx, c, q.Policy, opts)

@@ -92,7 +92,7 @@ func (c cluster) report(ctx context.Context, r kv.BackupReport) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	r.Destination = strings.ToValidUTF8(r.Destination[:min(len(r.Destination), kv.BackupDestinationBytesMax)], "?")
-	_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Backup: &r})
+	_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
 }
 
 // restoreCompaction applies the backup's automatic compaction setting to a keyspace that has none.
