@@ -138,7 +138,7 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 }
 
 // replicated reports whether every partition, including the core, has a voter on each remaining
-// node or on three of them (rule N2).
+// node or on three of them (rule O2).
 func (ro *roster) replicated() bool {
 	enough, most, data := true, min(ro.state.remainingNodes(), coreVotersKept), ro.state.dataVoters()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
@@ -161,7 +161,7 @@ func (ro *roster) damaged(d *kv.Descriptor, r kv.Replica) bool {
 	return slices.Contains(ro.partitions.peek(d.Partition).damaged, r.ID)
 }
 
-// remove decides whether the removal of a member may begin (rule N5). A node that has just failed
+// remove decides whether the removal of a member may begin (rule O5). A node that has just failed
 // still counts as live, so it first waits until each live voter has reported again.
 func (ro *roster) remove(n kv.NodeInfo) (_ kv.MemberOutcome, propose bool) {
 	switch {
@@ -208,7 +208,7 @@ func (ro *roster) dispensable(n kv.NodeID) bool {
 	return can
 }
 
-// removed reports whether a node has no replica and is not about to receive one (rule N3).
+// removed reports whether a node has no replica and is not about to receive one (rule O3).
 func (ro *roster) removed(n kv.NodeID) bool {
 	info, _ := ro.state.node(n)
 	return !ro.state.listed(info) && !slices.ContainsFunc(ro.operators.running, func(o *operator) bool { return o.add == n })
@@ -230,7 +230,7 @@ const quickCopyBytes = 1 << 20
 
 // growLargeFirst keeps the core and the small partitions at their numbers of voters while a large
 // partition lacks one. Otherwise a single member would depend on its learner during the whole copy
-// (rule N6).
+// (rule O6).
 func (t *PlanTask) growLargeFirst(all []placement.Partition) {
 	large := func(p placement.Partition) bool {
 		ps, ok := t.parts.Get(&partitionState{id: p.Descriptor.Partition})

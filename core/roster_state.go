@@ -71,7 +71,7 @@ func (s *state) counts(n kv.NodeInfo) bool {
 }
 
 // listed reports whether a node is a member. A member that is being removed stays one for as long
-// as it has replicas, because tools shut a node down as soon as it is no longer listed (rule N3).
+// as it has replicas, because tools shut a node down as soon as it is no longer listed (rule O3).
 func (s *state) listed(n kv.NodeInfo) bool {
 	return !n.Replaced && (s.roster[n.ID].stage != stageRemoving || s.replicas[n.ID] > 0)
 }
@@ -88,7 +88,7 @@ func (s *state) reachedAt(n kv.NodeInfo, address string) bool {
 }
 
 // fitVoters raises the target numbers of voters to the number of remaining nodes, up to three. If
-// shrink is set, it also lowers targets that exceed that number (rule N4).
+// shrink is set, it also lowers targets that exceed that number (rule O4).
 func (s *state) fitVoters(shrink bool) {
 	nodes := s.remainingNodes()
 	fit := func(has, most int) int {
@@ -205,7 +205,7 @@ func (c *changeMember) describe(s *state, n kv.NodeInfo) result {
 }
 
 // beginRemoval marks a member as leaving. It never declares a node lost: until its replicas are
-// gone, the node can come back and vote (rule N3).
+// gone, the node can come back and vote (rule O3).
 func (s *state) beginRemoval(n kv.NodeInfo) result {
 	voter := s.counts(n)
 	if voter && s.duties[n.ID] != kv.DutyLeaving && s.remainingNodes() == 1 {

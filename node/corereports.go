@@ -110,7 +110,7 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 		l.History = r.sizing.found.OldBytes
 	}
 	// In a joint configuration, a partition that grows to three voters still needs both old ones,
-	// although its descriptor already lists three (rule N2).
+	// although its descriptor already lists three (rule O2).
 	growing := len(g.Conf().VotersOutgoing) == 2 && len(g.Conf().Voters) == 3
 	if d := g.Descriptor(); d.Generation != r.generation && !growing {
 		l.Descriptor = d

@@ -16,7 +16,7 @@ const memberOutage = 6 * s
 const memberScriptMax = 55 * time.Second
 
 // members grows a cluster from one member to three and shrinks it again, as kubeadm does. A node
-// fails at the first instant at which the member API has promised that it may (rules N1 to N5).
+// fails at the first instant at which the member API has promised that it may (rules O1 to O5).
 func members() *Scenario {
 	c := stage("members", "members are added, promoted and removed, and nodes fail at once", 4*time.Second, nil)
 	c.Nodes, c.Founders, c.Partitions = 3, 1, 3
