@@ -70,6 +70,10 @@ func (c *recordingConn) Invoke(_ context.Context, method string, _, _ any, _ ...
 func TestEveryAdminRequestHasMethod(t *testing.T) {
 	requests := variants[kv.AdminRequest]()
 	requests["Status.Operators"] = &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}
+	requests["Status.Members"] = &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}}
+	requests["Status.Backup"] = &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &kv.BackupReport{}}}
+	requests["NodeStatus.Lifetime"] = &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{}}}
+	requests["SetDuty.Member"] = &kv.AdminRequest{SetDuty: &kv.SetDuty{Member: &kv.MemberChange{}}}
 	for name, p := range variants[kv.PolicyRequest]() {
 		requests["Policy."+name] = &kv.AdminRequest{Policy: p}
 	}
