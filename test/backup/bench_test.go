@@ -165,27 +165,22 @@ func roundTrip(b *testing.B, keys, size int, opts ...client.WriteOption) (backup
 	return backup, restore
 }
 
-// BenchmarkS3Restore compares the time of a restore with that of its backup.
-func BenchmarkS3Restore(b *testing.B) {
-	startWeed(b)
-	var ratios []float64
-	for range *rounds {
-		backup, restore := roundTrip(b, *megabytes*1e6 / *valueBytes, *valueBytes)
-		ratios = append(ratios, restore.seconds/backup.seconds)
-	}
-	b.ReportMetric(median(ratios), "restore/backup")
-}
-
-// BenchmarkS3Memory compares kvcli's memory at ten times the data, and at ten times the keys with a
-// TTL.
-func BenchmarkS3Memory(b *testing.B) {
+// BenchmarkS3RoundTrip compares the time of a restore with that of its backup, and kvcli's memory
+// with that for a tenth of the keys, without and with a TTL.
+func BenchmarkS3RoundTrip(b *testing.B) {
 	startWeed(b)
 	tenfold := func(name string, keys, size int, opts ...client.WriteOption) {
 		b.Run(name, func(b *testing.B) {
-			smallBackup, smallRestore := roundTrip(b, keys/10, size, opts...)
-			backup, restore := roundTrip(b, keys, size, opts...)
-			b.ReportMetric(backup.megabytes/smallBackup.megabytes, "backup-memory-ratio")
-			b.ReportMetric(restore.megabytes/smallRestore.megabytes, "restore-memory-ratio")
+			var times, backups, restores []float64
+			for range *rounds {
+				smallBackup, smallRestore := roundTrip(b, keys/10, size, opts...)
+				backup, restore := roundTrip(b, keys, size, opts...)
+				times = append(times, restore.seconds/backup.seconds)
+				backups, restores = append(backups, backup.megabytes/smallBackup.megabytes), append(restores, restore.megabytes/smallRestore.megabytes)
+			}
+			b.ReportMetric(median(times), "restore/backup")
+			b.ReportMetric(median(backups), "backup-memory-ratio")
+			b.ReportMetric(median(restores), "restore-memory-ratio")
 		})
 	}
 	tenfold("data", *megabytes*1e6 / *valueBytes, *valueBytes)
