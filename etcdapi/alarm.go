@@ -60,9 +60,9 @@ func (s *Server) alarmsFor(ctx context.Context, r *pb.AlarmRequest) []*pb.AlarmM
 // staysFull reports whether the keyspace is full. The usage is a few seconds old, and the write that
 // follows a disarm must find the space that was freed before it, so a disarm waits for newer figures.
 func (s *Server) staysFull(ctx context.Context, disarm bool) bool {
-	const patience, pollInterval = 3 * time.Second, 50 * time.Millisecond // etcdctl waits for 5 s
+	const waitMax, pollInterval = 3 * time.Second, 50 * time.Millisecond // etcdctl waits for 5 s
 	for began := time.Now(); s.alarms(ctx) != nil; time.Sleep(pollInterval) {
-		if !disarm || time.Since(began) > patience || ctx.Err() != nil {
+		if !disarm || time.Since(began) > waitMax || ctx.Err() != nil {
 			return true
 		}
 	}

@@ -34,8 +34,8 @@ func (p *Port) withAuth(ctx context.Context, n Node, o etcdapi.Options) etcdapi.
 // core's leader does not respond, it returns the policy of this node's replica of the core, with
 // which the node can serve its local data during an outage. Otherwise it returns nil.
 func storedPolicy(ctx context.Context, n Node, keyspace kv.KeyspaceID) *kv.Policy {
-	const patience = time.Second // the keyspace's lookup has already waited for an election
-	guard, timeout := n.Host.Guard(), time.After(patience)
+	const waitMax = time.Second // the keyspace's lookup has already waited for an election
+	guard, timeout := n.Host.Guard(), time.After(waitMax)
 	for {
 		changed := guard.Changed()
 		if guard.Etcd(keyspace) != nil {
@@ -47,7 +47,7 @@ func storedPolicy(ctx context.Context, n Node, keyspace kv.KeyspaceID) *kv.Polic
 		case <-ctx.Done():
 			return nil
 		case <-timeout:
-			ctx, cancel := context.WithTimeout(ctx, patience)
+			ctx, cancel := context.WithTimeout(ctx, waitMax)
 			defer cancel()
 			if a, err := n.Host.Admin(ctx, &kv.AdminRequest{Policy: &kv.PolicyRequest{Local: true}}); err == nil {
 				return a.Policy.Policy
