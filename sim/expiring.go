@@ -105,6 +105,11 @@ func (c *client) putExpiring(late ns, then func()) {
 	}
 	index := w.spaces.expiry
 	x := &session.Expiring{ID: c.s.NewID(), AsOf: c.present(1)}
+	// An estimate that is too high makes the entries move towards the start of the index, so that
+	// their locators see the new row before the deletion of the old one.
+	if w.cfg.Locators && x.AsOf != 0 && w.rng.IntN(4) == 0 {
+		x.AsOf += kv.MakeTimestamp(int64(w.upTo(5*s)/ms), 0)
+	}
 	if at := index.UserKey(c.s.Map.Beside(keys[0], index.Span(), w.rng.Uint64())); len(at) > 0 {
 		x.Shard = at[0]
 	}
