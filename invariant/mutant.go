@@ -222,6 +222,7 @@ const (
 	OverlayEarly         Mutant = "OverlayEarly"         // a proposed change is discarded while earlier engine reads still need it
 	NothingUnlogged      Mutant = "NothingUnlogged"      // a transaction without changes reveals uncommitted state
 	ReadUnapplied        Mutant = "ReadUnapplied"        // a range read does not wait for committed writes to be applied
+	FollowersOverlooked  Mutant = "FollowersOverlooked"  // a linearizable read is older than a revision that a follower has already returned
 	RevisionApart        Mutant = "RevisionApart"        // the newest revision is not written in the same batch as its changes
 	CompactionEatsDelete Mutant = "CompactionEatsDelete" // compaction removes a deletion at exactly the compacted revision
 	RingGap              Mutant = "RingGap"              // a change is missed between the engine's history and the in-memory history

@@ -112,6 +112,11 @@ func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
 func (s revisionSink) Version() kv.Version           { return s.n.loop.id.Version() }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 
+func (s revisionSink) FollowersAhead(p *revision.Partition) bool {
+	r := s.n.loop.replicas[p.ID()]
+	return r != nil && r.group.FollowersAhead()
+}
+
 // coreSink carries out the side effects of the core's state machine.
 type coreSink struct{ n *Node }
 

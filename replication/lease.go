@@ -37,6 +37,10 @@ type leaderState struct {
 	// there is no transfer or Raft has already been told to start it.
 	successor kv.ReplicaID
 
+	// announced is the highest commit index sent to a follower, and delivered is the last index
+	// passed to Env.Apply.
+	announced, delivered kv.LogIndex
+
 	uncommitted uncommitted
 	large       largeAppends
 }

@@ -251,6 +251,7 @@ func (g *Group) apply(m *raftpb.Message) {
 			g.lead.pendingSince = 0
 		}
 	}
+	g.lead.delivered = kv.LogIndex(entries[len(entries)-1].GetIndex())
 	g.set.env.Apply(g, entries, confs, m.GetResponses())
 }
 
@@ -293,8 +294,16 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 		c, t := g.committed()
 		f.Commit, f.Tag = c, uint64(t)
 	}
+	if g.last.role == Leader {
+		g.lead.announced = max(g.lead.announced, f.Commit, kv.LogIndex(m.GetCommit()))
+	}
 	g.set.env.Send(to, f)
 }
+
+// FollowersAhead reports whether a follower may have applied an entry that this leader has not yet
+// passed to Env.Apply. Raft holds back a committed entry until it is on the local disk, and while
+// too many earlier entries are being applied.
+func (g *Group) FollowersAhead() bool { return g.lead.announced > g.lead.delivered }
 
 // Stored notifies the Set that a log write and all earlier writes have completed. If a.Sync is set,
 // they must be durable.

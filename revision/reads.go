@@ -23,7 +23,22 @@ type read struct {
 	finished bool
 }
 
-// admitRange starts a range read at the requested revision, by default the newest committed one.
+// followed is implemented by a Sink that knows whether followers have been told of commits that
+// have not been reported to Partition.Committed yet.
+type followed interface{ FollowersAhead(p *Partition) bool }
+
+// current returns the revision of a linearizable read. If a follower may already have shown a
+// client a revision that is not known here to be committed, the read must wait for all proposals
+// (R8).
+func (s *reads) current() kv.Revision {
+	p, h := s.leader.partition, &s.leader.history
+	if f, ok := p.sink.(followed); ok && h.proposed > h.committed && f.FollowersAhead(p) {
+		return h.proposed
+	}
+	return h.committed
+}
+
+// admitRange starts a range read at the requested revision, by default the current one.
 func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	l, h := s.leader, &s.leader.history
 	at, err := s.state(q.Revision)
@@ -53,7 +68,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 // admitTransaction starts a read-only transaction, which needs no log entry.
 func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 	g, h := newGather(t, false, 0), &s.leader.history
-	look := &transactionLook{t: t, length: g.Length(), at: h.committed, readable: h.readable()}
+	look := &transactionLook{t: t, length: g.Length(), at: s.current(), readable: h.readable()}
 	for i := range g.lookups {
 		if at := g.lookups[i].at; look.readable.check(at) == nil { // an unreadable revision fails only if its branch is taken
 			look.at = max(look.at, at)
@@ -62,14 +77,13 @@ func (s *reads) admitTransaction(id RequestID, t *kv.Transaction) {
 	s.await(id, look.at, look)
 }
 
-// state returns the revision at which a read is served. If at is 0, that is the newest committed
-// revision. A revision that is assigned but not known to be committed is accepted, and the caller
-// must wait for it: if this node's disk is slow, a follower may already have returned it to a
-// client.
+// state returns the revision at which a read is served. If at is 0, that is the current revision. A
+// revision that is assigned but not known to be committed is accepted, and the caller must wait for
+// it: if this node's disk is slow, a follower may already have returned it to a client.
 func (s *reads) state(at kv.Revision) (kv.Revision, *kv.Error) {
 	h := &s.leader.history
 	if at == 0 {
-		return h.committed, nil
+		return s.current(), nil
 	}
 	if g, ok := h.gaps.Around(at); ok && g.To > h.committed { // the entry that skips this revision is not committed and may be lost
 		return at, readable{newest: h.committed}.check(at)

@@ -17,7 +17,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(),
+		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(),
 	}
 }
 
@@ -86,6 +86,26 @@ func revisedQuick() *Scenario {
 	c.Disk.ApplyMax, c.Disk.ReadMax = 15*ms, 15*ms
 	c.Process.Transfer, c.Process.Crash = 3*time.Second, 5*time.Second
 	c.Duration = 8 * time.Second
+	return c
+}
+
+// revisedLagging slows the syncs of whichever node leads, so that followers apply entries before
+// the leader does (R8).
+func revisedLagging() *Scenario {
+	c := revisedAlone("revised-lagging", "reads at any replica and at the leader, whose disk is always the slowest")
+	c.Load.Clients, c.Load.Mix, c.Duration = 12, []Share{{"objects", 1}, {"lookups", 4}}, 5*time.Second
+	c.Script.Act = func(w *World) {
+		w.regularly(200*time.Millisecond, w.phase.endOf, func() {
+			for _, m := range w.machines {
+				m.disk.slowEvery, m.disk.slowBy = 1, 0
+			}
+			for _, d := range w.spaces.revised {
+				if p, _ := w.leader(d.partition); p != nil {
+					p.m.disk.slowBy = 150 * ms
+				}
+			}
+		})
+	}
 	return c
 }
 
@@ -178,6 +198,7 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.OverlayEarly, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.NothingUnlogged, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.ReadUnapplied, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.FollowersOverlooked, Scenarios: []string{"revised-lagging"}, Seeds: 10},
 		{Mutant: invariant.RevisionApart, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
 		{Mutant: invariant.CompactedYoung, Scenarios: []string{"revised-auto"}, Seeds: 3},

@@ -181,7 +181,7 @@ func (j *judge) realTime() {
 		o *Op
 	}
 	var floor bound
-	ended := slices.DeleteFunc(slices.Clone(j.h.Ops), func(o *Op) bool { return o.Answer == nil || o.Asked.Local })
+	ended := slices.DeleteFunc(slices.Clone(j.h.Ops), func(o *Op) bool { return o.Answer == nil })
 	slices.SortStableFunc(ended, func(a, b *Op) int { return compareTimes(a.Return, b.Return) })
 	began := slices.Clone(j.h.Ops)
 	slices.SortStableFunc(began, func(a, b *Op) int { return compareTimes(a.Call, b.Call) })
