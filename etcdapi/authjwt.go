@@ -24,6 +24,10 @@ type JWT struct {
 	ttl                time.Duration
 }
 
+// keyspaceClaim holds the ID of the keyspace that issued a token. The keyspaces of a node share the
+// signing key, but each has a root of its own. A token from another program may lack the claim.
+const keyspaceClaim = "kvd_keyspace"
+
 // ParseAuthToken parses the value of etcd's flag --auth-token, and reads the keys that it names. It
 // returns nil for "simple" and for the empty string.
 func ParseAuthToken(spec string) (*JWT, error) {
@@ -104,7 +108,7 @@ func (j *JWT) issue(t *access.EtcdTable, s *session, now time.Time) (string, err
 	if j.signing == nil {
 		return "", grpcstatus.Error(codes.Unknown, "auth: token signing attempted with verify-only key")
 	}
-	claims := jwt.MapClaims{"username": s.user, "revision": t.Auth.Revision, "exp": now.Add(j.ttl).Unix()}
+	claims := jwt.MapClaims{"username": s.user, "revision": t.Auth.Revision, "exp": now.Add(j.ttl).Unix(), keyspaceClaim: t.Keyspace}
 	return jwt.NewWithClaims(j.method, claims).SignedString(j.signing)
 }
 
@@ -114,8 +118,8 @@ func (j *JWT) verify(t *access.EtcdTable, token string, now time.Time) *session 
 		jwt.WithValidMethods([]string{j.method.Alg()}), jwt.WithTimeFunc(func() time.Time { return now }))
 	user, _ := claims["username"].(string)
 	revision, ok := claims["revision"].(float64)
-	switch {
-	case err != nil || !ok:
+	switch keyspace, bound := claims[keyspaceClaim]; {
+	case err != nil || !ok || bound && keyspace != float64(t.Keyspace):
 		return invalidSession
 	case revision < float64(t.Auth.Revision):
 		return &session{refusal: access.EtcdOldToken}

@@ -109,10 +109,13 @@ func TestJWT(t *testing.T) {
 		t.Fatal(err)
 	}
 	token := issue("sign-method=EdDSA,priv-key=DIR/a.key,ttl=1m")
+	other := tableWith(1, "hash", 2)
+	other.Keyspace++
 	for what, c := range map[string]struct{ got, want *access.Rights }{
 		"valid":                      {verifier.verify(table, token, now).refusal, nil},
 		"expired":                    {verifier.verify(table, token, now.Add(2*time.Minute)).refusal, access.EtcdInvalidToken},
 		"after a change":             {verifier.verify(tableWith(1, "hash", 3), token, now).refusal, access.EtcdOldToken},
+		"in another keyspace":        {verifier.verify(other, token, now).refusal, access.EtcdInvalidToken},
 		"of another key":             {verifier.verify(table, issue("sign-method=EdDSA,priv-key=DIR/b.key"), now).refusal, access.EtcdInvalidToken},
 		"signed with the public key": {verifier.verify(table, issue("sign-method=HS256,priv-key=DIR/a.pub"), now).refusal, access.EtcdInvalidToken},
 	} {
