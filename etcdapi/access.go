@@ -80,6 +80,8 @@ func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
 	return &kv.Error{Kind: kv.Denied, Message: text, What: text}
 }
 
+var errTooManyConnections = grpcstatus.Error(codes.Unavailable, "etcdserver: "+mux.TooMany)
+
 // admit authorizes a call based on its headers, before its body is read. It must not block.
 func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
 	c := s.authority.newUserCall(ctx, info.FullMethodName)
@@ -92,7 +94,7 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 	}
 	// A caller that may authenticate needs a connection without the limits of an anonymous one.
 	if from, ok := peer.FromContext(ctx); ok && (rights.Etcd() || rights.Known() == nil) && !mux.Admit(from.Addr, false) {
-		return ctx, status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
+		return ctx, errTooManyConnections
 	}
 	if err := c.checkMethod(rights); err != nil {
 		return ctx, s.refusal(err)
@@ -110,8 +112,11 @@ func (s *Server) awaitPolicy(ctx context.Context) error {
 	if c == nil {
 		return nil
 	}
+	if c.method == pb.Watch_Watch_FullMethodName && c.provisional() {
+		c.storedUpTo = s.revisionInOutage(ctx, c)
+	}
 	// Watches and renewals reach the leader without passing through guardedStore.
-	unready := func() bool { return early(c.Rights()) || endless[c.method] && c.provisional() }
+	unready := func() bool { return early(c.Rights()) || endless[c.method] && c.provisional() && c.storedUpTo == 0 }
 	if unready() {
 		waiting, release := until(ctx, s.leader.lost.signal())
 		defer release()
@@ -121,6 +126,22 @@ func (s *Server) awaitPolicy(ctx context.Context) error {
 	}
 	c.verifyToken()
 	return s.refusal(c.checkMethod(c.Rights()))
+}
+
+// revisionInOutage waits until the keyspace's leader is absent, and returns the revision of this
+// node's replica. It returns 0 if the current policy arrives first, or if there is no replica.
+func (s *Server) revisionInOutage(ctx context.Context, c *userCall) kv.Revision {
+	absent := s.leader.absent.signal()
+	waiting, release := until(ctx, absent)
+	defer release()
+	if c.await(waiting, c.provisional) == nil || absent.Err() == nil {
+		return 0
+	}
+	a, err := s.askReplica(asNode(ctx), &kv.Revised{State: &kv.StateQuery{}})
+	if err != nil {
+		return 0
+	}
+	return a.Revised.Revision
 }
 
 // await blocks until a policy arrives with which unready returns false.
@@ -175,6 +196,13 @@ type guardedStore struct {
 	local    bool // Store is the node's own replica
 }
 
+// ReportRetry implements retryReporter, and does nothing unless the wrapped Store does too.
+func (s guardedStore) ReportRetry(task string, err *kv.Error) {
+	if r, ok := s.Store.(retryReporter); ok {
+		r.ReportRetry(task, err)
+	}
+}
+
 // Ask forwards a request to the wrapped Store. For a user's call, it authorizes both the request
 // and the response.
 func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
@@ -225,11 +253,18 @@ func (s *watchStream) authorizeWatch(k kv.Keys) error {
 	return s.server.refusal(s.user.Rights().Keys(kv.VerbRead, k))
 }
 
+// errPolicyOutdated makes etcd's client resume its watches. After "no leader" it would give up.
+var errPolicyOutdated = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has not received the current users since it started: watch again")
+
 // authorizeEvents checks events immediately before they are sent, so that access control does not
-// depend on how promptly closeOnRevocation runs.
+// depend on how promptly closeOnRevocation runs. A stored policy is only good enough for the events
+// that were stored when the stream began, so newer ones wait for the current policy (rule U8).
 func (s *watchStream) authorizeEvents(events []*event) error {
-	if s.user == nil {
+	if s.user == nil || len(events) == 0 {
 		return nil
+	}
+	if s.user.provisional() && events[len(events)-1].revision > s.user.storedUpTo && s.user.await(s.ctx, s.user.provisional) != nil {
+		return errPolicyOutdated
 	}
 	rights := s.user.Rights()
 	for _, e := range events {

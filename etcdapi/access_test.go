@@ -183,7 +183,7 @@ func TestWatchEndsWithGrant(t *testing.T) {
 	g.denied(w.Recv())
 
 	// An event that overtakes the end of its stream is not sent.
-	late := &watchStream{server: g.server, user: &userCall{own: g.server.options.Guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")}}
+	late := &watchStream{server: g.server, user: &userCall{authority: g.server.authority, own: g.server.options.Guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "")}}
 	g.denied(nil, late.sendSplit(&notice{events: []*event{{key: kv.MakeKey(9, []byte("a/2"))}}}))
 }
 

@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -17,14 +18,20 @@ func (fullStore) Ask(context.Context, *kv.Revised) (*kv.Response, *kv.Error) {
 func (s fullStore) ReportRetry(_ string, err *kv.Error) { s.report(err) }
 
 func TestRefusedAnnouncementIsReported(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), kv.RequestTimeoutDefault)
-	defer cancel()
-	var reported *kv.Error
-	s := &Server{options: Options{URL: "http://here", Store: fullStore{func(err *kv.Error) {
-		reported = err
-		cancel()
-	}}}}
-	if s.announce(ctx); reported == nil || reported.Kind != kv.DiskFull {
-		t.Errorf("reported: %v", reported)
+	reported := make(chan *kv.Error, 1)
+	s := New(Options{Keyspace: 9, URL: "http://here", Store: fullStore{func(err *kv.Error) {
+		select {
+		case reported <- err:
+		default:
+		}
+	}}})
+	defer s.Close()
+	select {
+	case err := <-reported:
+		if err == nil || err.Kind != kv.DiskFull {
+			t.Errorf("reported: %v", err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("nothing was reported")
 	}
 }

@@ -388,3 +388,35 @@ func TestStoredPolicyServesOnlyStoredData(t *testing.T) {
 	_, err := c.Range(p.ctx, &pb.RangeRequest{Key: []byte("k"), Serializable: true})
 	p.fails("with the current policy", rpctypes.ErrGRPCUserEmpty, err)
 }
+
+// TestStoredPolicyServesOnlyStoredEvents starts a node without a leader that has missed auth enable.
+func TestStoredPolicyServesOnlyStoredEvents(t *testing.T) {
+	replica := newModel()
+	write := func() {
+		put := &kv.RevisionPut{Key: newSpace(9).full([]byte("k"))}
+		if _, err := replica.Ask(t.Context(), &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: put}}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write()
+	p := serveProtected(t, func(o *Options) {
+		o.Guard, o.Replica = access.NewGuard(true), ownReplica{replica}
+		o.Store = storeFunc(func(context.Context, *kv.Revised) (*kv.Response, *kv.Error) { return nil, errLeaderless })
+		o.StoredPolicy = &kv.Policy{Keyspaces: []kv.Keyspace{{ID: 9, Scheme: kv.SchemeRevisioned}}}
+	})
+	w, err := pb.NewWatchClient(p.plain).Watch(p.ctx)
+	p.ok(w, err)
+	p.ok(nil, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2}}}))
+	p.ok(w.Recv())
+	if a, err := w.Recv(); len(a.GetEvents()) != 1 {
+		t.Fatalf("the stored event: %v, %v", a, err)
+	}
+	write()
+	for p.server.newest.revision.Load() < 3 && sleep(p.ctx, time.Millisecond) {
+	}
+	sleep(p.ctx, 50*time.Millisecond) // lets a faulty server send the event
+	p.publish()
+	if a, err := w.Recv(); grpcstatus.Code(err) != codes.Unavailable || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		t.Errorf("after a newer event: %v, %v", a, err)
+	}
+}

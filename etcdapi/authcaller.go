@@ -68,6 +68,9 @@ type userCall struct {
 
 	token   string   // an etcd token; empty if there is none
 	session *session // the result of verifying the token; set before the handler starts
+	// storedUpTo is the newest revision that a Watch stream may send while the policy is provisional.
+	// It is set before the handler starts.
+	storedUpTo kv.Revision
 }
 
 // newUserCall identifies the caller. It returns nil if the caller is exempt from authorization.

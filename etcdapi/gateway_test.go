@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -229,11 +230,42 @@ func TestGatewayLimits(t *testing.T) {
 		w.want(<-done, `"revision":"3"`)
 	})
 	t.Run("connections", func(t *testing.T) {
-		w := serveWeb(t, Options{}, mux.Options{ClientsMax: 1, SpareMax: -1})
-		w.want(w.stream("/v3/watch", strings.NewReader(watchK))(), `"created":true`)
-		w.want(w.ask("POST /v3/kv/put", putK(1)), "503:", mux.TooMany)
-		w.want(w.ask("GET /health", ""), "200:")
-		w.want(w.ask("POST /v3/kv/put", putK(1)), "503:", mux.TooMany) // on the probe's connection
+		guard := access.NewGuard(true)
+		guard.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{{ID: 9, Scheme: kv.SchemeRevisioned}}})
+		for _, o := range []Options{{}, {Guard: guard}} {
+			w := serveWeb(t, o, mux.Options{ClientsMax: 1, SpareMax: -1})
+			w.want(w.stream("/v3/watch", strings.NewReader(watchK))(), `"created":true`)
+			w.want(w.ask("POST /v3/kv/put", putK(1)), "503:", mux.TooMany)
+			w.want(w.ask("GET /health", ""), "200:")
+			w.want(w.ask("POST /v3/kv/put", putK(1)), "503:", mux.TooMany) // on the probe's connection
+		}
+	})
+}
+
+// FuzzGatewayBody sends any body to a unary route, a handwritten route and a stream.
+func FuzzGatewayBody(f *testing.F) {
+	routes := []string{"/v3/kv/txn", "/v3/election/leader", "/v3/lease/keepalive"}
+	for i := range routes {
+		for _, body := range []string{"", "null", `{"ID":"1"}{"ID":`, `{"name":"aw==","success":[{"request_put":{"key":"aw=="}},null]}`} {
+			f.Add(uint8(i), body, i%2 == 0)
+		}
+	}
+	f.Fuzz(func(t *testing.T, route uint8, body string, chunked bool) {
+		var from io.Reader = strings.NewReader(body)
+		if chunked {
+			from = io.MultiReader(from) // hides the length
+		}
+		w := serveWeb(t, Options{}, mux.Options{})
+		r, err := w.send(t.Context(), "POST "+routes[int(route)%len(routes)], from)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		for d := json.NewDecoder(r.Body); d.More(); {
+			if err := d.Decode(new(map[string]any)); err != nil {
+				t.Fatalf("the response is no JSON: %v", err)
+			}
+		}
 	})
 }
 

@@ -76,7 +76,7 @@ func (c *gatewayCall) admit(ctx context.Context) (context.Context, error) {
 	ctx, err := c.gateway.server.tap(ctx, &tap.Info{FullMethodName: c.name, Header: md})
 	// A connection that began as a probe needs a client's slot, even if its caller is not checked.
 	if err == nil && userCallOf(ctx) == nil && !mux.Admit(from.Addr, false) {
-		err = grpcstatus.Error(codes.Unavailable, "etcdserver: "+mux.TooMany)
+		err = errTooManyConnections
 	}
 	return ctx, err
 }
