@@ -33,3 +33,13 @@ func (s *Server) ChangeEtcdAuth(ctx context.Context, c *kv.EtcdAuthChange) ([]kv
 
 // RefreshPolicy makes the node fetch the policy now. It does not wait for the response.
 func (s *Server) RefreshPolicy() { s.policies.refresh() }
+
+// SyncPolicy returns once the node enforces the core's current policy.
+func (s *Server) SyncPolicy(ctx context.Context) *kv.Error {
+	known, _ := s.policies.current()
+	a, err := s.router.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Known: known}})
+	if err != nil || a.Policy.Policy == nil {
+		return err
+	}
+	return s.policies.await(ctx, a.Policy.Policy.Serial)
+}

@@ -73,7 +73,7 @@ func startEtcd(e *etcdflags.Config) error {
 	if move != nil {
 		cfg.host.Founding = move
 		cfg.prepare = func(ctx context.Context, n listenerNode) error {
-			return move.Finish(ctx, n.clients.Router(), n.log.Named("etcd"))
+			return move.Finish(ctx, n.clients, n.log.Named("etcd"))
 		}
 	}
 	logs, err := openEtcdLog(e.Log)

@@ -12,19 +12,28 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Finish blocks until the keyspace holds etcd's data, and then releases etcd's files. It retries
-// transient errors until ctx is done. The node must belong to the cluster.
-func (m *Move) Finish(ctx context.Context, r *router.Router, log hclog.Logger) error {
+// Node is the running node, which belongs to the cluster.
+type Node interface {
+	Router() *router.Router
+	// SyncPolicy returns once the node enforces every acknowledged change of the users.
+	SyncPolicy(context.Context) *kv.Error
+}
+
+// Finish blocks until the keyspace holds etcd's data and the node enforces etcd's users, and then
+// releases etcd's files. It retries transient errors until ctx is done.
+func (m *Move) Finish(ctx context.Context, n Node, log hclog.Logger) error {
 	if m.decision.Done {
 		return nil
 	}
-	k := &keyspace{router: r, name: m.options.Keyspace, log: log}
+	k := &keyspace{router: n.Router(), name: m.options.Keyspace, log: log}
 	for {
 		done, err := k.imported(ctx, m.decision.Revision)
 		if err == nil && done {
-			break
-		}
-		if err == nil && m.decision.Imports {
+			// The node's policy may be from when the keyspace existed, but had no users yet.
+			if err = n.SyncPolicy(ctx); err == nil {
+				break
+			}
+		} else if err == nil && m.decision.Imports {
 			err = m.load(ctx, k)
 		} else if err == nil {
 			err = kv.Errorf(kv.Unavailable, "member %q has not finished importing its database", m.decision.Importer)
@@ -64,10 +73,13 @@ func (m *Move) load(ctx context.Context, k *keyspace) *kv.Error {
 		return kv.AsError(err)
 	}
 	last := &kv.Import{ID: id, Newest: m.decision.Revision, Compacted: m.member.file.Compacted}
-	if _, err := k.router.Revised(ctx, k.Keyspace, &kv.Revised{Import: last}); err != nil {
-		return kv.Errorf(kv.Unavailable, "the last page: %s", err.Message) // the keyspace's state tells whether it arrived
+	_, failed := k.router.Revised(ctx, k.Keyspace, &kv.Revised{Import: last})
+	if failed != nil { // a repetition of the last page is refused
+		if done, err := k.imported(ctx, m.decision.Revision); done || err != nil {
+			return err
+		}
 	}
-	return nil
+	return failed
 }
 
 // keyspace is the revisioned keyspace that receives etcd's data.

@@ -148,6 +148,7 @@ func TestOpenRefuses(t *testing.T) {
 // node is a running node that takes over a member.
 type node struct {
 	move    *Move
+	host    *host.Host
 	clients *server.Server
 	stop    func()
 }
@@ -165,7 +166,7 @@ func startNodes(ctx context.Context, t *testing.T, addresses []string, dirs []Op
 		}
 		o.Admin = server.AskAdminWith(o.Network.Dialer())
 		o.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-			n.clients = server.Register(r, h, server.Options{})
+			n.host, n.clients = h, server.Register(r, h, server.Options{})
 			return n.clients.Protocols()
 		}
 		h, err := host.Open(o)
@@ -213,7 +214,7 @@ func TestMoveSurvivesARestart(t *testing.T) {
 	}
 	waiting, stopWaiting := context.WithTimeout(ctx, 300*time.Millisecond)
 	defer stopWaiting()
-	if nodes[0].move.Finish(waiting, k.router, k.log) == nil {
+	if nodes[0].move.Finish(waiting, nodes[0].clients, k.log) == nil {
 		t.Fatal("a node may serve an incomplete keyspace")
 	}
 	for _, n := range nodes {
@@ -224,8 +225,11 @@ func TestMoveSurvivesARestart(t *testing.T) {
 	var finished sync.WaitGroup
 	for _, n := range nodes {
 		finished.Go(func() {
-			if err := n.move.Finish(ctx, n.clients.Router(), k.log); err != nil {
+			if err := n.move.Finish(ctx, n.clients, k.log); err != nil {
 				t.Error(err)
+			}
+			if users := n.host.Guard().Etcd(k.ID); users == nil || !users.Auth.Enabled {
+				t.Error("a node may serve before it enforces the users")
 			}
 		})
 	}
