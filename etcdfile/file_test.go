@@ -135,6 +135,8 @@ func FuzzFile(f *testing.F) {
 		copy(damaged[at:], damage)
 		if x, err := readAt(bytes.NewReader(damaged), int64(len(damaged))); err == nil {
 			_, _ = listing(x) // it comes to an end
+			_, _, _ = x.Applied()
+			_, _ = x.Members()
 		}
 	})
 }

@@ -201,16 +201,34 @@ func FuzzFile(f *testing.F) {
 	f.Add("initial-cluster: a=,=b\nlisten-peer-urls: ','\ndiscovery-config: {token: [1]}")
 	f.Fuzz(func(t *testing.T, text string) {
 		v := &values{given: map[string]string{}}
-		if v.fromYAML([]byte(text)) != nil {
-			return
+		if v.fromYAML([]byte(text)) == nil {
+			checkConfig(t, v)
 		}
-		c, err := v.config()
-		if err != nil {
-			return
-		}
-		_, _ = c.Join()
-		if c.Cluster.Listen[0].TLS != (c.PeerTLS != nil) || c.Services[0].Listen[0].TLS && c.ClientTLS == nil {
-			t.Errorf("the URLs and the certificates disagree: %+v", c)
-		}
+	})
+}
+
+// checkConfig checks that the settings are either refused or consistent.
+func checkConfig(t *testing.T, v *values) {
+	c, err := v.config()
+	if err != nil {
+		return
+	}
+	_, _ = c.Join()
+	if c.Cluster.Listen[0].TLS != (c.PeerTLS != nil) || c.Services[0].Listen[0].TLS && c.ClientTLS == nil {
+		t.Errorf("the URLs and the certificates disagree: %+v", c)
+	}
+}
+
+// FuzzArguments takes each line of the text as an argument and as a variable.
+func FuzzArguments(f *testing.F) {
+	f.Add("-name=a\n--initial-cluster\na=http://127.0.0.1:1,b=unix://x\n--auto-compaction-retention=1h")
+	f.Add("ETCD_LISTEN_KEYSPACE_URLS=events=http://127.0.0.1:1\nETCD_QUOTA_BACKEND_BYTES=-1")
+	f.Fuzz(func(t *testing.T, text string) {
+		lines := strings.Split(text, "\n")
+		arguments, variables := &values{given: map[string]string{}}, &values{given: map[string]string{}}
+		_ = arguments.fromArguments(lines) // keeps the flags before an invalid one
+		variables.fromEnvironment(lines)
+		checkConfig(t, arguments)
+		checkConfig(t, variables)
 	})
 }
