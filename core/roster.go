@@ -137,10 +137,10 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 	return kv.MemberDone, true
 }
 
-// replicated reports whether every partition, including the core, has a voter on each remaining
-// node or on three of them (rule O2).
+// replicated reports whether every partition, including the core, has all the voters that the
+// remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
-	enough, most, data := true, min(ro.state.remainingNodes(), coreVotersKept), ro.state.dataVoters()
+	enough, most, data := true, memberVoters(ro.state), ro.state.dataVoters()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		missing := most
 		if d.Partition != kv.SystemPartition {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
 )
 
 // stage is the position of a member in its life cycle. The values are stored and must not change.
@@ -87,8 +88,16 @@ func (s *state) reachedAt(n kv.NodeInfo, address string) bool {
 	return n.Address == address || slices.ContainsFunc(s.roster[n.ID].peerURLs, func(u string) bool { return addressOf(u) == address })
 }
 
-// fitVoters raises the target numbers of voters to the number of remaining nodes, up to three. If
-// shrink is set, it also lowers targets that exceed that number (rule O4).
+// memberVoters returns the number of voters that the member API gives the core: one on each
+// remaining node up to three, or five if data partitions have that many.
+func memberVoters(s *state) int {
+	nodes := s.remainingNodes()
+	return max(min(nodes, coreVotersKept), placement.Voters(min(s.dataVoters(), CoreVotersMax), nodes))
+}
+
+// fitVoters raises the target numbers of voters to the number of remaining nodes, up to three, and
+// that of the core to memberVoters. If shrink is set, it also lowers targets that exceed the number
+// of remaining nodes (rule O4).
 func (s *state) fitVoters(shrink bool) {
 	nodes := s.remainingNodes()
 	fit := func(has, most int) int {
@@ -102,7 +111,7 @@ func (s *state) fitVoters(shrink bool) {
 		s.put(keyVotersMin, appendNumber(nil, uint64(least)))
 	}
 	cluster := *s.cluster
-	if cluster.Voters = fit(cluster.Voters, coreVotersKept); cluster != *s.cluster {
+	if cluster.Voters = fit(cluster.Voters, memberVoters(s)); cluster != *s.cluster {
 		s.putCluster(&cluster)
 	}
 }

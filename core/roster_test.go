@@ -86,6 +86,35 @@ func TestMembersGrowAndShrinkOneByOne(t *testing.T) {
 	f.wantOutcome(remove(1), kv.MemberLastVoter)
 }
 
+func TestFiveMembersHaveFiveVoters(t *testing.T) {
+	f := newFakeCluster(t, Options{Self: 1})
+	f.found(3, 5, func(int) string { return "" })
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
+	f.run(5 * time.Second)
+	f.create("k", 2)
+	join := func(n int) {
+		f.wantOutcome(addLearner(n), kv.MemberDone)
+		f.joinNode(n)
+		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberDone)
+	}
+	join(4)
+	join(5)
+	f.wantReplicasOn(1, 2, 3, 4, 5)
+
+	f.nodes[2].alive, f.nodes[4].alive = false, false
+	f.wantOutcome(remove(3), kv.MemberUnhealthy)
+	f.wantOutcome(remove(2), kv.MemberDone)
+	f.wantOutcome(remove(4), kv.MemberDone)
+	f.wantReplicasOn(1, 3, 5)
+	join(6)
+	join(7)
+	f.wantReplicasOn(1, 3, 5, 6, 7)
+
+	f.wantOutcome(remove(7), kv.MemberDone)
+	f.run(30 * time.Second)
+	f.wantHealthy()
+}
+
 func TestLearnerGetsNoVoteBeforeTheLargeCopyIsDone(t *testing.T) {
 	f := newest(t, 1, Options{})
 	large := f.create("k", 1).Partitions[0].Descriptor.Partition

@@ -77,6 +77,8 @@ type Options struct {
 	Admin AdminCall
 	// Founding, if set, decides whether this node may found or join a cluster.
 	Founding Founding
+	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
+	Replicas int
 }
 
 // AdminCall sends an admin request to the node at an address. That node forwards requests that it

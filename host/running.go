@@ -200,7 +200,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			Partition: h.options.partitionOptions(), Core: h.options.Timing.Core,
 			LogKeepBytes: h.options.Storage.LogKeepBytes, LogSegmentBytes: h.options.Storage.LogSegmentBytes,
 			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: log.Read, DataDir: h.options.Data,
-			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain,
+			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain, Replicas: h.options.Replicas,
 		}, id, boot)
 		if err == nil && scanErr != nil && !errors.Is(scanErr, errStopScan) {
 			err = scanErr

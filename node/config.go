@@ -70,4 +70,7 @@ type Config struct {
 	ReadEntry func(p wal.Position, e *wal.Entry) error
 	// EntryCacheBytes limits the cache of recent log entries that all groups share.
 	EntryCacheBytes int64
+	// Replicas is the number of voters that data partitions get, if there are enough nodes, in a
+	// cluster that this node founds. It must be odd. 0 means 3.
+	Replicas int
 }

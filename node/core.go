@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -59,7 +60,7 @@ func (c *coreReplica) form() {
 	if c.machine.Initialized() || len(c.loop.id.Founders) == 0 {
 		return
 	}
-	const replicas = 3
+	replicas := cmp.Or(c.loop.cfg.Replicas, 3)
 	if err := c.machine.InitCluster(c.loop.id.Cluster, core.ChooseCore(c.loop.id.Founders), replicas); err != nil {
 		c.health.fault(kv.SystemPartition, err)
 		return

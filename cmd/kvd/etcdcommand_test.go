@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -230,15 +232,78 @@ func TestEtcdClusterSizes(t *testing.T) {
 	for _, n := range []int{2, 5} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			at := freeAddresses(t, 2*n)
-			startAll(t, etcdMembers(t, "https", at[n:], func(i int) []string { return []string{"--listen-client-urls=http://" + at[i], "--peer-auto-tls"} }))
-			for _, a := range at[:n] {
-				putAt(t, dialEtcd(t, a, nil), a)
+			commands := etcdMembers(t, "https", at[n:], func(i int) []string {
+				return []string{"--listen-client-urls=http://" + at[i], "--peer-auto-tls", "--strict-reconfig-check=false"}
+			})
+			var members []etcdMember
+			for i, s := range startAll(t, commands) {
+				members = append(members, etcdMember{s, commands[i], dialEtcd(t, at[i], nil)})
+				putAt(t, members[i].conn, at[i])
 			}
-			if got := countAt(t, dialEtcd(t, at[0], nil)); got != int64(n) {
-				t.Errorf("the first member has %d of the keys", got)
+			if n == 2 {
+				members[1].checkRemoval(t, members[0].conn)
+			} else {
+				members = killTwoVoters(t, members)
+			}
+			if putAt(t, members[0].conn, "last"); countAt(t, members[0].conn) != int64(n+1) {
+				t.Error("a key is missing")
 			}
 		})
 	}
+}
+
+type etcdMember struct {
+	*daemon
+	command *exec.Cmd
+	conn    *grpc.ClientConn
+}
+
+func (m etcdMember) id(t *testing.T) (id uint64) {
+	until(t, "the status", func(ctx context.Context) error {
+		s, err := pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
+		id = s.GetHeader().GetMemberId()
+		return err
+	})
+	return id
+}
+
+// checkRemoval removes the member through another one. It must exit, and do so again after a restart.
+func (m etcdMember) checkRemoval(t *testing.T, through *grpc.ClientConn) {
+	id := m.id(t)
+	until(t, "the removal", func(ctx context.Context) error {
+		_, err := pb.NewClusterClient(through).MemberRemove(ctx, &pb.MemberRemoveRequest{ID: id})
+		if errors.Is(err, rpctypes.ErrGRPCMemberNotFound) { // an attempt that timed out has had its effect
+			return nil
+		}
+		return err
+	})
+	awaitExit := func(s *daemon) {
+		if code, err := s.Wait(2 * time.Minute); code != 0 || err != nil || !strings.Contains(s.said(), "removed") {
+			t.Fatalf("exit code %d, %v: %s", code, err, s.said())
+		}
+	}
+	awaitExit(m.daemon)
+	awaitExit(startDaemon(t, namedEtcd(t, m.command.Args[1:]...), filepath.Join(t.TempDir(), "log")))
+}
+
+// killTwoVoters makes the first two members lead in turn, which shows that both vote, and kills
+// them. It returns the others.
+func killTwoVoters(t *testing.T, members []etcdMember) []etcdMember {
+	for _, to := range members[:2] {
+		request := &pb.MoveLeaderRequest{TargetID: to.id(t)}
+		until(t, "moving the leader", func(ctx context.Context) (failed error) {
+			for _, m := range members {
+				_, err := pb.NewMaintenanceClient(m.conn).MoveLeader(ctx, request)
+				if failed = errors.Join(failed, err); err == nil {
+					return nil
+				}
+			}
+			return failed
+		})
+	}
+	members[0].Kill()
+	members[1].Kill()
+	return members[2:]
 }
 
 // TestEtcdWithCertificates has the settings of kubeadm, but separate CAs for clients and peers.

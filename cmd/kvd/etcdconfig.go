@@ -22,6 +22,9 @@ import (
 // etcdStoreDir is the subdirectory of etcd's data directory that holds kvd's store.
 const etcdStoreDir = "kvd"
 
+// etcdReplicas lets a cluster of five or more members survive two failures, as etcd does.
+const etcdReplicas = 5
+
 // etcdDefaults holds the defaults that differ from those of kvd start. etcd opens no port that its
 // settings do not name, and its reads do not depend on clocks.
 var etcdDefaults = map[string]string{"admin-listen": "none", "read-mode": string(host.ReadQuorum)}
@@ -53,6 +56,7 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err := durable.MkdirAll(e.DataDir, 0o700); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data-dir", e.DataDir, err)
 	}
+	c.host.Replicas = etcdReplicas
 	n := &c.host.Network
 	if n.Certs, err = openEtcdCerts(e, e.PeerTLS, slices.Concat(e.Cluster.Listen, e.Cluster.Advertise)); err != nil {
 		return nil, err
