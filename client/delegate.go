@@ -5,27 +5,29 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Delegate is the client through which a node serves its gRPC and HTTP APIs. Other programs have no
-// use for it.
+// delegate has the calls that a node adds to a Client to serve its gRPC and HTTP APIs.
 //
-// The callers of those APIs keep their own state, so that they can move to another node. A Delegate
-// therefore adds stateless forms of the calls for which a Client remembers something: it renews no
-// lease and releases nothing in the background.
-type Delegate struct{ *Client }
+// The callers of those APIs keep their own state, so that they can move to another node. These are
+// therefore stateless forms of the calls for which a Client remembers something: they renew no
+// lease and release nothing in the background.
+type delegate struct{ *Client }
 
-// NewDelegate returns a client that sends its requests through r. Closing it closes r.
-func NewDelegate(r *router.Router) Delegate {
-	return Delegate{&Client{keyspace: KeyspaceDefault, shared: &shared{router: r, leases: newLeases()}}}
+func init() {
+	nodeonly.NewClient = func(r any) any {
+		return &Client{keyspace: KeyspaceDefault, shared: &shared{router: r.(*router.Router), leases: newLeases()}}
+	}
+	nodeonly.DelegateOf = func(c any) any { return delegate{c.(*Client)} }
 }
 
 // Resume makes a new transaction continue one whose reads were made elsewhere, at a timestamp.
-func (Delegate) Resume(tx *Tx, at Timestamp) { tx.view.found(at) }
+func (delegate) Resume(tx *Tx, at Timestamp) { tx.view.found(at) }
 
 // NoteKey adds a key to the reads that a resumed transaction validates.
-func (Delegate) NoteKey(tx *Tx, key []byte) error {
+func (delegate) NoteKey(tx *Tx, key []byte) error {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.space.reads.note(key, seen{dropped: true})
@@ -33,7 +35,7 @@ func (Delegate) NoteKey(tx *Tx, key []byte) error {
 }
 
 // NoteRange adds a range to the reads that a resumed transaction validates.
-func (Delegate) NoteRange(tx *Tx, r Range) {
+func (delegate) NoteRange(tx *Tx, r Range) {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.space.reads.noteSpan(r)
@@ -41,7 +43,7 @@ func (Delegate) NoteRange(tx *Tx, r Range) {
 
 // AddIn is like Tx.Add, with the options of Client.Add that make the key expire. With any of them,
 // it reads the key.
-func (Delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts ...WriteOption) error {
+func (delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts ...WriteOption) error {
 	if len(opts) == 0 {
 		tx.Add(key, delta)
 		return nil
@@ -55,7 +57,7 @@ func (Delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts
 }
 
 // CommitOf is like OutcomeOf, but returns the commit timestamp, or 0 if the commit was aborted.
-func (d Delegate) CommitOf(ctx context.Context, token string) (Timestamp, error) {
+func (d delegate) CommitOf(ctx context.Context, token string) (Timestamp, error) {
 	ref, err := parseToken(token)
 	if err != nil {
 		return 0, typed(err)
@@ -69,12 +71,12 @@ func (d Delegate) CommitOf(ctx context.Context, token string) (Timestamp, error)
 
 // Lease returns a handle for WithLease to a lease that another process renews. None of its methods
 // may be called.
-func (d Delegate) Lease(id LeaseID) *Lease {
+func (d delegate) Lease(id LeaseID) *Lease {
 	return &Lease{id: id, shared: d.shared, ctx: context.Background(), marking: make(chan struct{}, 1)}
 }
 
 // NewLease creates a lease.
-func (d Delegate) NewLease(ctx context.Context, ttl time.Duration) (LeaseInfo, error) {
+func (d delegate) NewLease(ctx context.Context, ttl time.Duration) (LeaseInfo, error) {
 	if ttl <= 0 {
 		return LeaseInfo{}, typed(kv.Errorf(kv.Invalid, "lease TTL must be positive, got %v", ttl))
 	}
@@ -82,16 +84,16 @@ func (d Delegate) NewLease(ctx context.Context, ttl time.Duration) (LeaseInfo, e
 }
 
 // RenewLease renews a lease once.
-func (d Delegate) RenewLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
+func (d delegate) RenewLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
 	return d.askLease(ctx, 0, kv.LeaseRequest{Renew: []LeaseID{id}})
 }
 
 // LookUpLease describes a lease. It fails with ErrLeaseLost if the lease has ended.
-func (d Delegate) LookUpLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
+func (d delegate) LookUpLease(ctx context.Context, id LeaseID) (LeaseInfo, error) {
 	return d.askLease(ctx, 0, kv.LeaseRequest{Look: &kv.LeaseLook{ID: id}})
 }
 
-func (d Delegate) askLease(ctx context.Context, attempt time.Duration, q kv.LeaseRequest) (LeaseInfo, error) {
+func (d delegate) askLease(ctx context.Context, attempt time.Duration, q kv.LeaseRequest) (LeaseInfo, error) {
 	a, err := d.revise(ctx, attempt, func(kv.Keyspace) *kv.Revised { return &kv.Revised{Lease: &q} })
 	switch {
 	case err != nil:

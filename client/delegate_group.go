@@ -5,11 +5,12 @@ import (
 	"net/url"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Join is like Group.Join, with a lease that the caller renews. It returns the member's epoch.
-func (d Delegate) Join(ctx context.Context, g *Group, m Member, lease LeaseID) (uint64, error) {
+func (d delegate) Join(ctx context.Context, g *Group, m Member, lease LeaseID) (uint64, error) {
 	if err := g.checkMember(m.Name); err != nil {
 		return 0, typed(err)
 	}
@@ -22,7 +23,7 @@ func (d Delegate) Join(ctx context.Context, g *Group, m Member, lease LeaseID) (
 }
 
 // UpdateMember is like Membership.Update. It returns the member's epoch.
-func (Delegate) UpdateMember(ctx context.Context, g *Group, m Member, lease LeaseID) (_ uint64, failure error) {
+func (delegate) UpdateMember(ctx context.Context, g *Group, m Member, lease LeaseID) (_ uint64, failure error) {
 	var err *kv.Error
 	if m.Epoch, err = g.epochOf(ctx, m.Name, lease); err == nil {
 		err = g.update(ctx, m, lease, m.Data)
@@ -65,20 +66,14 @@ func (s *shared) oldest(ctx context.Context, keys func(kv.Keyspace) kv.Keys) (kv
 	return a.Result.Rows[0], nil
 }
 
-// Contender is a lease that competes for the lock of a group or, if Member is set, its leadership.
-type Contender struct {
-	Group  *Group
-	Member string
-	Lease  LeaseID
-}
-
-// turn returns the contender's position in its queue. The key depends only on the contender, so
+// turnOf returns a contender's position in its queue. The key depends only on the contender, so
 // every node finds it.
-func (c Contender) turn() *turn {
-	t := &turn{shared: c.Group.shared, prefix: c.Group.locks()}
+func (d delegate) turnOf(c nodeonly.Contender) *turn {
+	g := d.Group(c.Group)
+	t := &turn{shared: d.shared, prefix: g.locks()}
 	name := leaseName(c.Lease)
 	if c.Member != "" {
-		t.prefix, name = c.Group.elections(), name+"-"+url.PathEscape(c.Member)
+		t.prefix, name = g.elections(), name+"-"+url.PathEscape(c.Member)
 	}
 	t.key = t.prefix + name
 	return t
@@ -86,7 +81,7 @@ func (c Contender) turn() *turn {
 
 // Holder returns the token and the lease of the holder of a group's lock, or of its leader. Both are
 // 0 if there is none.
-func (Delegate) Holder(ctx context.Context, g *Group, leader bool) (token uint64, _ LeaseID, _ error) {
+func (delegate) Holder(ctx context.Context, g *Group, leader bool) (token uint64, _ LeaseID, _ error) {
 	if err := g.check(); err != nil {
 		return 0, 0, typed(err)
 	}
@@ -106,8 +101,8 @@ const recheckEvery = 10 * time.Second
 // the fencing token, or 0 if waiting ended first or the contender was removed from the queue.
 // waiting must be derived from ctx. When it ends, the contender leaves the queue unless stay is set.
 // After an error, the contender may still be queued.
-func (d Delegate) Acquire(ctx, waiting context.Context, c Contender, stay bool) (uint64, error) {
-	t, err := c.enqueue(ctx)
+func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, stay bool) (uint64, error) {
+	t, err := d.enqueue(ctx, c)
 	for err == nil {
 		var space kv.Keyspace
 		var a *kv.RevisedAnswer
@@ -139,15 +134,15 @@ func (d Delegate) Acquire(ctx, waiting context.Context, c Contender, stay bool) 
 	return 0, typed(err)
 }
 
-func (c Contender) enqueue(ctx context.Context) (*turn, *kv.Error) {
-	err := c.Group.check()
+func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*turn, *kv.Error) {
+	err := d.Group(c.Group).check()
 	if err == nil && c.Member != "" {
-		_, err = c.Group.epochOf(ctx, c.Member, c.Lease)
+		_, err = d.Group(c.Group).epochOf(ctx, c.Member, c.Lease)
 	}
 	if err != nil {
 		return nil, err
 	}
-	t := c.turn()
+	t := d.turnOf(c)
 	created, found, err := t.shared.create(ctx, t.key, []byte(c.Member), c.Lease)
 	if found != nil {
 		err = kv.Errorf(kv.Invalid, "key %q was written with lease %d by a client that is not taking a turn: use a new lease", t.key, found.Lease)
@@ -171,9 +166,9 @@ func (t *turn) withdraw(ctx context.Context, older *kv.KeyValue) (left bool, _ *
 
 // Release removes a contender from its queue, whether or not it is first. If token is not 0, it
 // does so only for the turn with that token.
-func (Delegate) Release(ctx context.Context, c Contender, token uint64) error {
-	t := c.turn()
-	err := c.Group.check()
+func (d delegate) Release(ctx context.Context, c nodeonly.Contender, token uint64) error {
+	t := d.turnOf(c)
+	err := d.Group(c.Group).check()
 	if err == nil && token == 0 { // the deletion is retried, so it must not match a later turn
 		var row kv.KeyValue
 		row, err = t.shared.row(ctx, t.key)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -109,7 +110,7 @@ func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, afte
 		if failed != nil {
 			return nil, failed
 		}
-		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, keyspace: ordinaryKeyspace{client.NewDelegate(rt).In(keyspace.Name)}}
+		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, keyspace: ordinaryKeyspace{nodeonly.NewClient(rt).(*client.Client).In(keyspace.Name)}}
 		if keyspace.Scheme == kv.SchemeRevisioned {
 			b.keyspace = revisionedKeyspace{rt, keyspace}
 		}

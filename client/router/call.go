@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -32,7 +33,7 @@ type ClientCall struct {
 	started   started
 	ahead     earlyPrepares
 	undated   uint64        // count of snapshots ever registered in Router.undated at the start
-	pass      Pass          // of the attempt in flight, if the router has a Gate
+	pass      nodeonly.Pass // of the attempt in flight, if the router has a gate
 	at        queuePosition // send queue position of the attempt in flight; guarded by link.mu
 }
 
@@ -333,7 +334,7 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 // submit passes one attempt to the local node or to a link. If that fails, it returns the retrier's
 // next action.
 func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
-	if c.router.config.Gate != nil {
+	if gateOf(c.router) != nil {
 		return c.submitGated(ctx, a, observed)
 	}
 	return c.dispatch(ctx, a, observed)

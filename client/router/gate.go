@@ -4,33 +4,19 @@ import (
 	"context"
 
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Gate authorizes the requests of a router that runs inside a node and works for that node's
-// clients. Other nodes trust such a router, so the gate takes the place of their checks: it sees
-// every attempt, and the retrier handles its errors as it handles theirs.
-type Gate interface {
-	// Admit authorizes one attempt, for the caller that ctx identifies. It must not modify q.
-	Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (Pass, *kv.Error)
-	// AdmitAdmin authorizes a request of Admin or AskNode, before it is sent and again before its
-	// response is returned.
-	AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error
-}
-
-// Pass is the authorization of one attempt.
-type Pass interface {
-	// Request returns the request to send, which may differ from the one that was admitted.
-	Request() *kv.Request
-	// Review returns the result of the attempt as the caller may see it.
-	Review(*kv.Response, *kv.Error) (*kv.Response, *kv.Error)
-	// End is called once, when the attempt is over.
-	End()
+// gateOf returns the gate that authorizes a router's requests, or nil if it has none.
+func gateOf(r *Router) nodeonly.Gate {
+	g, _ := r.config.Local.(nodeonly.Gate)
+	return g
 }
 
 // submitGated submits an attempt if the router's gate admits it.
 func (c *ClientCall) submitGated(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
-	pass, err := c.router.config.Gate.Admit(ctx, a.Request, c.Op.Inside().Keyspace())
+	pass, err := gateOf(c.router).Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
 		return sentAttempt{}, c.refused(err)
 	}
@@ -60,7 +46,7 @@ func (c *ClientCall) endPass() {
 
 // gatedAdminAt is like adminAt, for a request that the router's gate, if any, must admit.
 func gatedAdminAt(ctx context.Context, r *Router, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
-	g := r.config.Gate
+	g := gateOf(r)
 	if g == nil {
 		return r.adminAt(ctx, address, q)
 	}

@@ -58,7 +58,6 @@ type Config struct {
 	Certs *certs.Dialer // used instead of TLS if set
 	Log   *slog.Logger  // nil means slog.Default
 	Local Backend       // the node that the router runs in, or nil
-	Gate  Gate          // authorizes requests that are made for other callers; needs Local
 	// FirstBatch and PerCall are optional client credentials. FirstBatch is the first message on
 	// every encrypted pipe connection, and PerCall accompanies every gRPC call.
 	FirstBatch []byte

@@ -180,15 +180,15 @@ func hasKey[K keyed](all []K, key []byte) bool {
 }
 
 func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
-	t.client.Resume(tx, client.Timestamp(t.request.ReadTimestamp))
+	t.delegate.Resume(tx, client.Timestamp(t.request.ReadTimestamp))
 	for _, k := range t.request.Reads {
-		if err := t.client.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
+		if err := t.delegate.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
 			return err
 		}
 	}
 	for _, m := range t.request.Ranges {
 		r, _ := rangeOf(m) // already checked
-		t.client.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
+		t.delegate.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
 	}
 	return nil
 }
@@ -241,7 +241,7 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		case *apipb.Write_Value:
 			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
 		case *apipb.Write_Add:
-			if err := t.client.AddIn(ctx, tx, w.Key, op.Add, lifetimeOf(w, t.lease(w.Lease))...); err != nil {
+			if err := t.delegate.AddIn(ctx, tx, w.Key, op.Add, lifetimeOf(w, t.lease(w.Lease))...); err != nil {
 				return err
 			}
 		case *apipb.Write_Delete:
@@ -260,7 +260,7 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 // lease returns the handle of a lease, or nil for 0.
 func (t *transaction) lease(id int64) *client.Lease {
 	if id != 0 && t.leases[id] == nil {
-		t.leases[id] = t.client.Lease(client.LeaseID(id))
+		t.leases[id] = t.delegate.Lease(client.LeaseID(id))
 	}
 	return t.leases[id]
 }
@@ -286,7 +286,7 @@ func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
 			continue
 		}
 		name := f.GetLock() + f.GetLeaderOf()
-		token, _, err := t.client.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
+		token, _, err := t.delegate.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
 		if err != nil {
 			return err
 		}

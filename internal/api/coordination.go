@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -22,7 +23,7 @@ func leaseMessage(l client.LeaseInfo, err error) (*apipb.Lease, error) {
 
 // GrantLease implements apipb.LeasesServer.
 func (h handlers) GrantLease(ctx context.Context, m *apipb.GrantLeaseRequest) (*apipb.Lease, error) {
-	return leaseMessage(h.client.NewLease(ctx, m.Ttl.AsDuration()))
+	return leaseMessage(h.delegate.NewLease(ctx, m.Ttl.AsDuration()))
 }
 
 // RenewLease implements apipb.LeasesServer.
@@ -30,7 +31,7 @@ func (h handlers) RenewLease(ctx context.Context, m *apipb.LeaseRequest) (*apipb
 	if m.Id == 0 {
 		return nil, errNoLease
 	}
-	return leaseMessage(h.client.RenewLease(ctx, client.LeaseID(m.Id)))
+	return leaseMessage(h.delegate.RenewLease(ctx, client.LeaseID(m.Id)))
 }
 
 // GetLease implements apipb.LeasesServer.
@@ -38,7 +39,7 @@ func (h handlers) GetLease(ctx context.Context, m *apipb.LeaseRequest) (*apipb.L
 	if m.Id == 0 {
 		return nil, errNoLease
 	}
-	return leaseMessage(h.client.LookUpLease(ctx, client.LeaseID(m.Id)))
+	return leaseMessage(h.delegate.LookUpLease(ctx, client.LeaseID(m.Id)))
 }
 
 // RevokeLease implements apipb.LeasesServer.
@@ -62,17 +63,17 @@ func (h handlers) ListLeases(ctx context.Context, _ *apipb.ListLeasesRequest) (*
 
 // Lock implements apipb.LocksServer.
 func (h handlers) Lock(ctx context.Context, m *apipb.LockRequest) (*apipb.Turn, error) {
-	return h.acquire(ctx, h.contender(m.Name, "", m.Lease), m.Wait, m.KeepPlace)
+	return h.acquire(ctx, contender(m.Name, "", m.Lease), m.Wait, m.KeepPlace)
 }
 
 // Unlock implements apipb.LocksServer.
 func (h handlers) Unlock(ctx context.Context, m *apipb.UnlockRequest) (*apipb.Done, error) {
-	return h.release(ctx, h.contender(m.Name, "", m.Lease), m.Token)
+	return h.release(ctx, contender(m.Name, "", m.Lease), m.Token)
 }
 
 // GetLock implements apipb.LocksServer.
 func (h handlers) GetLock(ctx context.Context, m *apipb.GetLockRequest) (*apipb.Holder, error) {
-	token, lease, err := h.client.Holder(ctx, h.client.Group(m.Name), false)
+	token, lease, err := h.delegate.Holder(ctx, h.client.Group(m.Name), false)
 	return &apipb.Holder{Held: token != 0, Token: token, Lease: int64(lease)}, err
 }
 
@@ -84,7 +85,7 @@ func (h handlers) Elect(ctx context.Context, m *apipb.ElectRequest) (*apipb.Turn
 	if m.Name == "" {
 		return nil, errNoName
 	}
-	return h.acquire(ctx, h.contender(m.Group, m.Name, m.Lease), m.Wait, m.KeepPlace)
+	return h.acquire(ctx, contender(m.Group, m.Name, m.Lease), m.Wait, m.KeepPlace)
 }
 
 // Resign implements apipb.GroupsServer.
@@ -92,14 +93,14 @@ func (h handlers) Resign(ctx context.Context, m *apipb.ResignRequest) (*apipb.Do
 	if m.Name == "" {
 		return nil, errNoName
 	}
-	return h.release(ctx, h.contender(m.Group, m.Name, m.Lease), m.Token)
+	return h.release(ctx, contender(m.Group, m.Name, m.Lease), m.Token)
 }
 
-func (h handlers) contender(group, member string, lease int64) client.Contender {
-	return client.Contender{Group: h.client.Group(group), Member: member, Lease: client.LeaseID(lease)}
+func contender(group, member string, lease int64) nodeonly.Contender {
+	return nodeonly.Contender{Group: group, Member: member, Lease: client.LeaseID(lease)}
 }
 
-func (h handlers) acquire(ctx context.Context, c client.Contender, wait *durationpb.Duration, stay bool) (*apipb.Turn, error) {
+func (h handlers) acquire(ctx context.Context, c nodeonly.Contender, wait *durationpb.Duration, stay bool) (*apipb.Turn, error) {
 	waiting := ctx
 	switch d := wait.AsDuration(); {
 	case c.Lease == 0:
@@ -115,25 +116,25 @@ func (h handlers) acquire(ctx context.Context, c client.Contender, wait *duratio
 		defer cancel()
 		defer time.AfterFunc(d, cancel).Stop()
 	}
-	token, err := h.client.Acquire(ctx, waiting, c, stay)
+	token, err := h.delegate.Acquire(ctx, waiting, c, stay)
 	return &apipb.Turn{Acquired: token != 0, Token: token}, err
 }
 
-func (h handlers) release(ctx context.Context, c client.Contender, token uint64) (*apipb.Done, error) {
+func (h handlers) release(ctx context.Context, c nodeonly.Contender, token uint64) (*apipb.Done, error) {
 	if c.Lease == 0 {
 		return nil, errNoLease
 	}
-	return &apipb.Done{}, h.client.Release(ctx, c, token)
+	return &apipb.Done{}, h.delegate.Release(ctx, c, token)
 }
 
 // Join implements apipb.GroupsServer.
 func (h handlers) Join(ctx context.Context, m *apipb.MemberRequest) (*apipb.Member, error) {
-	return h.setMember(ctx, m, h.client.Join)
+	return h.setMember(ctx, m, h.delegate.Join)
 }
 
 // UpdateMember implements apipb.GroupsServer.
 func (h handlers) UpdateMember(ctx context.Context, m *apipb.MemberRequest) (*apipb.Member, error) {
-	return h.setMember(ctx, m, h.client.UpdateMember)
+	return h.setMember(ctx, m, h.delegate.UpdateMember)
 }
 
 func (h handlers) setMember(ctx context.Context, m *apipb.MemberRequest, set func(context.Context, *client.Group, client.Member, client.LeaseID) (uint64, error)) (*apipb.Member, error) {

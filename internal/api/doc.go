@@ -2,7 +2,7 @@
 // (grpc.go) and package httpapi call the same handlers. docs/api.md is the manual.
 //
 //	gRPC ─┐                                                            ┌─► this node
-//	      ├─► Method ─► handler ─► client.Delegate ─► router ─► gate ──┤
+//	      ├─► Method ─► handler ─► client.Client ───► router ─► gate ──┤
 //	HTTP ─┘  (call.go)                                        (gate.go)└─► another node's pipe
 //
 // All callers share one client, which other nodes trust as they trust this node. The handlers

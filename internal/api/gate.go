@@ -5,19 +5,25 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // gate authorizes each request of the shared client as the caller in the request's context.
-type gate struct{}
+//
+// It is also that client's local backend. It must not have the backend's Version method. Otherwise
+// the router would give IDs to revisioned writes, which only one router of a node may do.
+type gate struct{ router.Backend }
+
+var _ nodeonly.Gate = gate{} // a router without a gate would allow everything
 
 // recordKey is the context key of the full key under which a write's outcome is recorded.
 type recordKey struct{}
 
 var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
 
-// Admit implements router.Gate.
-func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (router.Pass, *kv.Error) {
+// Admit implements nodeonly.Gate.
+func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (nodeonly.Pass, *kv.Error) {
 	c := callOf(ctx)
 	if c == nil {
 		// The client compacts the lease keyspace in the background, which every user may do.
@@ -45,7 +51,7 @@ func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (r
 	return p, nil
 }
 
-// AdmitAdmin implements router.Gate. It allows what package access allows a user at service Admin,
+// AdmitAdmin implements nodeonly.Gate. It allows what package access allows a user at service Admin,
 // and the creation of the keyspace of idempotency keys.
 func (gate) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
 	c := callOf(ctx)
@@ -94,10 +100,10 @@ func (p *pass) rights() *access.Rights {
 	return p.call.caller.Rights()
 }
 
-// Request implements router.Pass.
+// Request implements nodeonly.Pass.
 func (p *pass) Request() *kv.Request { return p.permit.Request }
 
-// Review implements router.Pass.
+// Review implements nodeonly.Pass.
 func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	a, err = p.rights().Review(p.permit, a, err)
 	p.answered = err == nil
@@ -110,7 +116,7 @@ func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 	return a, err
 }
 
-// End implements router.Pass.
+// End implements nodeonly.Pass.
 func (p *pass) End() {
 	if l := p.call.lasting; l != nil {
 		l.endAttempt(p)

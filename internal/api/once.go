@@ -137,7 +137,7 @@ func isFinal(err error) bool {
 // Outcome implements apipb.KeysServer.
 func (h handlers) Outcome(ctx context.Context, m *apipb.OutcomeRequest) (*apipb.OutcomeResponse, error) {
 	if token := m.GetCommitToken(); token != "" {
-		at, err := h.client.CommitOf(ctx, token)
+		at, err := h.delegate.CommitOf(ctx, token)
 		return &apipb.OutcomeResponse{Committed: at != 0, Timestamp: uint64(at)}, err
 	}
 	if m.GetIdempotencyKey() == "" {

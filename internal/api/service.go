@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -27,11 +28,12 @@ type Options struct {
 
 // Service serves the API of one node.
 type Service struct {
-	guard  *access.Guard
-	port   *admission.Port
-	ready  func() error
-	router *router.Router
-	client client.Delegate
+	guard    *access.Guard
+	port     *admission.Port
+	ready    func() error
+	router   *router.Router
+	client   *client.Client
+	delegate delegate
 
 	draining context.Context // done once the node drains
 	drain    context.CancelFunc
@@ -61,11 +63,9 @@ func New(o Options) *Service {
 		s.port.Exempt[name] = true
 	}
 	s.draining, s.drain = context.WithCancel(context.Background())
-	// The wrapper hides the backend's Version method. Otherwise this router would give IDs to
-	// revisioned writes, which only one router of a node may do.
-	local := struct{ router.Backend }{o.Local}
-	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: local, Gate: gate{}})
-	s.client = client.NewDelegate(s.router)
+	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: gate{o.Local}})
+	s.client = nodeonly.NewClient(s.router).(*client.Client)
+	s.delegate = nodeonly.DelegateOf(s.client).(delegate)
 	for _, d := range []*grpc.ServiceDesc{
 		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc, &apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
 	} {

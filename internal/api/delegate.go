@@ -1,0 +1,30 @@
+package api
+
+import (
+	"context"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/nodeonly"
+)
+
+// delegate lists the stateless calls of the Go client. client/delegate*.go implements and documents
+// them.
+type delegate interface {
+	Resume(*client.Tx, client.Timestamp)
+	NoteKey(tx *client.Tx, key []byte) error
+	NoteRange(*client.Tx, client.Range)
+	AddIn(ctx context.Context, tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption) error
+	CommitOf(ctx context.Context, token string) (client.Timestamp, error)
+
+	Lease(client.LeaseID) *client.Lease
+	NewLease(ctx context.Context, ttl time.Duration) (client.LeaseInfo, error)
+	RenewLease(context.Context, client.LeaseID) (client.LeaseInfo, error)
+	LookUpLease(context.Context, client.LeaseID) (client.LeaseInfo, error)
+
+	Join(context.Context, *client.Group, client.Member, client.LeaseID) (epoch uint64, _ error)
+	UpdateMember(context.Context, *client.Group, client.Member, client.LeaseID) (epoch uint64, _ error)
+	Holder(ctx context.Context, g *client.Group, leader bool) (token uint64, _ client.LeaseID, _ error)
+	Acquire(ctx, waiting context.Context, c nodeonly.Contender, stay bool) (token uint64, _ error)
+	Release(ctx context.Context, c nodeonly.Contender, token uint64) error
+}
