@@ -45,7 +45,10 @@ type applier struct {
 
 // applyBytesMax limits the size of a batch, and thus how much is applied before the node is
 // notified. A single larger run of entries is still applied as one batch.
-const applyBytesMax = 64 << 20
+//
+// Raft commits nothing more for a partition whose unapplied entries are at their limit, so under
+// overload its writes stand still for a whole batch. A MiB of small keys takes about 0.1 s.
+const applyBytesMax = 1 << 20
 
 func startApplier(a *applier) {
 	a.work = newSizedQueue((*node.Apply).Bytes, applyBytesMax)
