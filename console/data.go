@@ -22,9 +22,11 @@ type DataAccess string
 
 // The values of DataAccess. The zero value means DataOff.
 const (
-	// DataLocal admits admins who have logged in over HTTPS. Over plain HTTP it admits only viewers
-	// on the node's machine, who can also reach the node's own port. Others might reach only the
-	// admin port, which is often opened to a monitoring network.
+	// DataAdmins admits only admins who have logged in over HTTPS. A viewer over plain HTTP might
+	// reach only the admin port, which is often opened to a monitoring network. Even a loopback
+	// address proves nothing, because it may be that of a proxy or a tunnel.
+	DataAdmins DataAccess = "admins"
+	// DataLocal also admits viewers over plain HTTP who seem to be on the node's machine.
 	DataLocal DataAccess = "local"
 	DataAll   DataAccess = "all"
 	DataOff   DataAccess = "off"
@@ -46,8 +48,10 @@ func (c *Console) whyHidden(r *http.Request) string {
 	from, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address is not a loopback address
 	proxied := slices.ContainsFunc(proxyHeaders, func(name string) bool { return r.Header.Get(name) != "" })
 	switch access := c.options.DataAccess; {
-	case access != DataLocal && access != DataAll:
+	case access != DataAdmins && access != DataLocal && access != DataAll:
 		return "This node does not show stored data, because it runs with --console-data off."
+	case access == DataAdmins && r.TLS == nil:
+		return "Stored data is shown only after a login over HTTPS. To show it to viewers on the node's own machine too, start the node with --console-data local."
 	case access == DataLocal && r.TLS == nil && (proxied || !from.Addr().Unmap().IsLoopback()):
 		return "Without a login over HTTPS, stored data is shown only on the node's own machine. To show it to everyone who can open this page, start the node with --console-data all."
 	}

@@ -15,6 +15,8 @@ func TestWhoSeesStoredData(t *testing.T) {
 		header     string
 		tls, shown bool
 	}{
+		{access: DataAdmins, from: "127.0.0.1:5"},
+		{access: DataAdmins, from: "192.0.2.1:5", tls: true, shown: true},
 		{access: DataLocal, from: "127.0.0.1:5", shown: true},
 		{access: DataLocal, from: "[::1]:5", shown: true},
 		{access: DataLocal, from: "192.0.2.1:5"},

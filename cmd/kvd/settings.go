@@ -72,7 +72,7 @@ var settings = []setting{
 		c.httpHosts = append(c.httpHosts, name)
 		return nil
 	}),
-	{key: "console-data", def: string(console.DataLocal), example: "WHO", help: "which viewers of the console see stored keys, values and locks: local (admins who log in over HTTPS, and over plain HTTP only viewers on this machine), all or off", apply: applyConsoleData},
+	{key: "console-data", def: string(console.DataAdmins), example: "WHO", help: "which viewers of the console see stored keys, values and locks: admins (who log in over HTTPS), local (also viewers on this machine over plain HTTP), all or off", apply: applyConsoleData},
 	text("log-format", "text", "FORMAT", "format of log messages: text or json", func(c *config) *string { return &c.logFormat }),
 	text("log-level", "info", "LEVEL", "minimum level of log messages: trace, debug, info, warn or error", func(c *config) *string { return &c.logLevel }),
 	flag("dev", "has no effect, because gRPC reflection is always on", func(c *config) *bool { return &c.dev }),

@@ -80,7 +80,7 @@ func (d *demo) begin(ctx context.Context, kvd string) error {
 	target := strings.Join(addresses, ",")
 	for i, address := range addresses {
 		name := fmt.Sprint("kvd-", i+1)
-		args := []string{kvd, "start", "--data", filepath.Join(d.dir, name), "--listen", address, "--admin-listen", "127.0.0.1:0", "--join", target}
+		args := []string{kvd, "start", "--data", filepath.Join(d.dir, name), "--listen", address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", target}
 		d.nodes = append(d.nodes, &process{name: name, address: address, args: args})
 	}
 	for i := range 4 {

@@ -20,7 +20,7 @@ const (
 func TestPage(t *testing.T) {
 	t.Parallel()
 	b := openBrowser(t)
-	c := cluster.Start(t, 3, "--slow-request", "1us", "--locality", "zone=<u>a</u>\u202e")
+	c := cluster.Start(t, 3, "--console-data", "local", "--slow-request", "1us", "--locality", "zone=<u>a</u>\u202e")
 	db := fill(t, c)
 	address := "http://" + c.Nodes[1].Admin + "/"
 	if !strings.Contains(c.Nodes[1].Log(), address) {
