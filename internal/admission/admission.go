@@ -30,6 +30,9 @@ type Port struct {
 	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
 	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int
+	// ElementsMax limits the number of elements in all lists of a request, unless it is 0. It must be
+	// 0 if a request can contain a message of its own type.
+	ElementsMax int
 	// Status converts a rejection by the budget to the gRPC error that this server's clients
 	// expect.
 	Status func(*kv.Error) error

@@ -59,6 +59,9 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 		return err
 	}
 	defer data.Free()
+	if err := p.checkElements(data, message); err != nil {
+		return p.Status(err)
+	}
 	if err := wire.Unmarshal(data, message); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}

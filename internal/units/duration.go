@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-var leadingDays = regexp.MustCompile(`^([-+]?)(\d+(?:\.\d+)?)d(\d.*)?$`)
+// leadingDays limits the digits, because they are copied 24 times.
+var leadingDays = regexp.MustCompile(`^([-+]?)(\d{1,20}(?:\.\d{1,20})?)d(\d.*)?$`)
 
 // ParseDuration is like time.ParseDuration, but also accepts a leading number of days, as in 1d or
 // 2d12h. A day has 24 hours.
@@ -19,7 +20,7 @@ func ParseDuration(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(text)
 	if err != nil {
-		return 0, fmt.Errorf("%q is not a duration such as 500ms, 10s, 1h30m or 7d", s)
+		return 0, fmt.Errorf("%.64q is not a duration such as 500ms, 10s, 1h30m or 7d", s)
 	}
 	return d, nil
 }

@@ -1,6 +1,7 @@
 package units
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -14,11 +15,22 @@ func TestDurations(t *testing.T) {
 			t.Errorf("%s is %v, %v; want %v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "d", "10", "1h1d", "1d-1h", "1d1", "1day", "200000d"} {
+	for _, text := range []string{"", "d", "10", "1h1d", "1d-1h", "1d1", "1day", "200000d", strings.Repeat("0", 21) + "d"} {
 		if got, err := ParseDuration(text); err == nil {
 			t.Errorf("%q is %v", text, got)
 		}
 	}
+}
+
+// FuzzDurations checks that a duration means the same as to package time, if that accepts it too.
+func FuzzDurations(f *testing.F) {
+	f.Add("-1.5d2h")
+	f.Fuzz(func(t *testing.T, text string) {
+		got, err := ParseDuration(text)
+		if want, bad := time.ParseDuration(text); bad == nil && (err != nil || got != want) {
+			t.Errorf("%q is %v, %v; want %v", text, got, err, want)
+		}
+	})
 }
 
 func TestSizes(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
@@ -51,6 +52,8 @@ func overGRPC(admin caller) {
 	s.equal(kindOf(keys.Get(s.ctx, &apipb.GetRequest{Key: key})), kvpb.ErrorKind_ERROR_KIND_DENIED)
 	s.equal(kindOf(keys.GetTTL(ctx, &apipb.GetTTLRequest{Key: []byte("grpc/none")})), kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND)
 	s.equal(kindOf(result[apipb.Keys_WatchClient](s)(keys.Watch(ctx, &apipb.WatchRequest{Prefix: large})).Recv()), kvpb.ErrorKind_ERROR_KIND_LIMIT)
+	flood := &apipb.CommitRequest{Reads: slices.Repeat([]*apipb.Key{{}}, 2*kv.CommitKeysMax+1)}
+	s.equal(kindOf(keys.Commit(ctx, flood)), kvpb.ErrorKind_ERROR_KIND_LIMIT) // once decoded, it would be invalid
 
 	_, err := keys.Delete(ctx, &apipb.DeleteRequest{Key: slices.Concat(key, make([]byte, 8000)), Expect: &apipb.Expect{Is: &apipb.Expect_Exists{Exists: true}}})
 	s.equal([]any{status.Code(err), proto.Size(status.Convert(err).Proto()) < 2<<10}, "[FailedPrecondition true]") // other libraries accept 8 KiB of headers
