@@ -26,9 +26,9 @@ type lifetime struct {
 func (l *lifetime) check() *kv.Error {
 	switch {
 	case l.ttl <= 0:
-		return kv.Errorf(kv.Invalid, "TTL must be positive, got %v; omit WithTTL for a key that does not expire", l.ttl)
+		return kv.Errorf(kv.Invalid, "TTL must be positive, got %v; omit the TTL for a key that does not expire", l.ttl)
 	case l.ttl > kv.TTLMax:
-		return kv.Errorf(kv.Invalid, "TTL %v exceeds the maximum of %v; omit WithTTL for a key that does not expire", l.ttl, kv.TTLMax)
+		return kv.Errorf(kv.Invalid, "TTL %v exceeds the maximum of %v; omit the TTL for a key that does not expire", l.ttl, kv.TTLMax)
 	}
 	l.ttl = (l.ttl + time.Millisecond - 1).Truncate(time.Millisecond)
 	return nil

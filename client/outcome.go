@@ -42,7 +42,7 @@ func (c commitRef) token() string {
 
 // parseToken is the inverse of token.
 func parseToken(s string) (c commitRef, err *kv.Error) {
-	bad := kv.Errorf(kv.Invalid, "%q is not the Token of an AmbiguousError", s)
+	bad := kv.Errorf(kv.Invalid, "%.64q is not the commit token of an ambiguous write", s)
 	b, wrong := base64.RawURLEncoding.DecodeString(s)
 	if wrong != nil || len(b) < 1+len(c.id) || b[0] != tokenVersion {
 		return commitRef{}, bad

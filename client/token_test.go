@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -24,6 +25,18 @@ func FuzzToken(f *testing.F) {
 		again, err := parseToken(c.token())
 		if err != nil || !reflect.DeepEqual(again, c) {
 			t.Fatalf("%+v became %+v, %v", c, again, err)
+		}
+	})
+}
+
+// FuzzResumeToken checks that a token is refused, or has the same parts when it is written again.
+func FuzzResumeToken(f *testing.F) {
+	f.Add("w1.7de525d7a56f002c.1.471418508673286144")
+	f.Add("w1.7.4294967296.1")
+	f.Fuzz(func(t *testing.T, s string) {
+		cluster, keyspace, after := parseResume(ResumeToken(s))
+		if c, k, a := parseResume(fmt.Appendf(nil, resumeFormat, cluster, keyspace, uint64(after))); c != cluster || k != keyspace || a != after {
+			t.Fatalf("%q became %x, %d, %d", s, c, k, a)
 		}
 	})
 }

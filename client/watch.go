@@ -203,16 +203,22 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 	if len(o.resume) == 0 {
 		return o.after, nil
 	}
-	var cluster uint64
-	var keyspace kv.KeyspaceID
-	var after Timestamp
-	if n, err := fmt.Sscanf(string(o.resume), resumeFormat, &cluster, &keyspace, &after); err != nil || n != 3 || after == 0 {
-		return 0, kv.Errorf(kv.Invalid, "%q is not a valid resume token: use the Resume field of an event", o.resume)
+	cluster, keyspace, after := parseResume(o.resume)
+	if after == 0 {
+		return 0, kv.Errorf(kv.Invalid, "%q is not a valid resume token: use one that a watch has returned", o.resume)
 	}
 	if cluster != w.client.router.Cluster() || keyspace != w.keyspace.ID {
 		return 0, kv.Errorf(kv.Invalid, "resume token %q does not belong to the current keyspace %q of this cluster: start a new watch", o.resume, w.client.keyspace)
 	}
 	return after, nil
+}
+
+// parseResume returns the parts of a resume token. The timestamp is 0 if the token is malformed.
+func parseResume(t ResumeToken) (cluster uint64, keyspace kv.KeyspaceID, after Timestamp) {
+	if _, err := fmt.Sscanf(string(t), resumeFormat, &cluster, &keyspace, &after); err != nil {
+		return 0, 0, 0
+	}
+	return cluster, keyspace, after
 }
 
 func (w *watch) token(t Timestamp) ResumeToken {

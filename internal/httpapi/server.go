@@ -139,6 +139,9 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 	}
 	switch err := guard.Refused(guard.CallerOf(ctx).Rights().Known()); {
 	case err != nil && err.Kind == kv.Denied:
+		if why, _, ok := strings.Cut(err.Message, ": pass --"); ok { // the remedy is for kvcli
+			err = kv.Errorf(kv.Denied, "%s: present a certificate, or send the header Authorization: Bearer TOKEN", why)
+		}
 		return http.StatusUnauthorized, err
 	case err != nil:
 		return 0, err
