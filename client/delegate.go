@@ -26,6 +26,18 @@ func init() {
 // Resume makes a new transaction continue one whose reads were made elsewhere, at a timestamp.
 func (delegate) Resume(tx *Tx, at Timestamp) { tx.view.found(at) }
 
+// TxKeyspace returns the keyspace for which a name stands throughout a transaction.
+func (delegate) TxKeyspace(ctx context.Context, tx *Tx, name string) (kv.Keyspace, error) {
+	ks, err := tx.view.keyspace(ctx, name)
+	return ks, typed(err)
+}
+
+// SnapshotKeyspaces returns the keyspaces that a snapshot has read, and always its own.
+func (delegate) SnapshotKeyspaces(ctx context.Context, s *Snapshot) ([]kv.Keyspace, error) {
+	_, err := s.view.keyspace(ctx, s.keyspace)
+	return s.view.known(), typed(err)
+}
+
 // NoteKey adds a key to the reads that a resumed transaction validates.
 func (delegate) NoteKey(tx *Tx, key []byte) error {
 	tx.mu.Lock()

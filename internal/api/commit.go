@@ -80,7 +80,7 @@ func (t *transaction) check(ctx context.Context) error {
 			return err
 		}
 	}
-	return nil
+	return t.checkListed(ctx)
 }
 
 func keyspaceOfWrite(w *apipb.Write) string {
@@ -148,7 +148,7 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 		options = append(options, client.WithMaxAttempts(1))
 	}
 	done, err := t.in(t.request.Keyspace).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
-		for _, step := range []func(context.Context, *client.Tx) error{t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
+		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
 			if err := step(ctx, tx); err != nil {
 				return err
 			}

@@ -6,12 +6,15 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // delegate lists the stateless calls of the Go client. client/delegate*.go implements and documents
 // them.
 type delegate interface {
 	Resume(*client.Tx, client.Timestamp)
+	TxKeyspace(ctx context.Context, tx *client.Tx, name string) (kv.Keyspace, error)
+	SnapshotKeyspaces(context.Context, *client.Snapshot) ([]kv.Keyspace, error)
 	NoteKey(tx *client.Tx, key []byte) error
 	NoteRange(*client.Tx, client.Range)
 	AddIn(ctx context.Context, tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption) error

@@ -139,7 +139,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		r = intersect(r, client.Range{Start: kv.Key(p.last).Next()})
 	}
 	a := &apipb.ScanResponse{}
-	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
 		a.Pairs, err = fill(ctx, &p, s.Scan(ctx, r, p.options...), func(x client.Pair) (*apipb.Pair, int) {
 			return pairMessage(x, m.KeysOnly), len(x.Key) + len(x.Value)
 		})
@@ -171,7 +171,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		delimiter = []byte("/")
 	}
 	a := &apipb.ListResponse{}
-	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, p.at, func(s *client.Snapshot) (err error) {
 		entries := s.List(ctx, m.Prefix, delimiter, append(p.options, client.StartAfter(p.last))...)
 		a.Entries, err = fill(ctx, &p, entries, func(e client.Entry) (*apipb.Entry, int) {
 			value := valueIf(!e.IsPrefix && !m.KeysOnly, e.Value)

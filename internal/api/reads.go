@@ -89,12 +89,17 @@ func fresh(read func() error) error {
 	return err
 }
 
-// view runs read on a snapshot, and returns the snapshot's timestamp. read may run twice.
-func (s *Service) view(ctx context.Context, keyspace string, at uint64, read func(*client.Snapshot) error) (uint64, error) {
+// view runs read on a snapshot, and returns the snapshot's timestamp and keyspaces. read may run
+// twice.
+func (s *Service) view(ctx context.Context, keyspace string, at uint64, read func(*client.Snapshot) error) (uint64, []*apipb.Keyspace, error) {
 	var stamp client.Timestamp
+	var used []kv.Keyspace
 	err := fresh(func() error {
-		return s.in(keyspace).View(ctx, func(ctx context.Context, snapshot *client.Snapshot) error {
-			if err := read(snapshot); err != nil {
+		return s.in(keyspace).View(ctx, func(ctx context.Context, snapshot *client.Snapshot) (err error) {
+			if err = read(snapshot); err == nil {
+				used, err = s.delegate.SnapshotKeyspaces(ctx, snapshot)
+			}
+			if err != nil {
 				return err
 			}
 			if stamp = snapshot.Timestamp(); stamp != 0 {
@@ -108,7 +113,7 @@ func (s *Service) view(ctx context.Context, keyspace string, at uint64, read fun
 			return again.Close()
 		}, client.WithSnapshotBound(boundAt(at)))
 	})
-	return uint64(stamp), err
+	return uint64(stamp), keyspaceMessages(used...), err
 }
 
 // Get implements apipb.KeysServer.
@@ -130,7 +135,7 @@ func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.Read
 	}
 	var pairs []client.Pair
 	a = &apipb.ReadResponse{}
-	a.ReadTimestamp, err = h.view(ctx, m.Keyspace, m.At, func(s *client.Snapshot) (err error) {
+	a.ReadTimestamp, a.Keyspaces, err = h.view(ctx, m.Keyspace, m.At, func(s *client.Snapshot) (err error) {
 		pairs, err = readAll(ctx, m.Keys, m.Keyspace, s.In)
 		return err
 	})
@@ -187,7 +192,7 @@ func (h handlers) Count(ctx context.Context, m *apipb.CountRequest) (*apipb.Coun
 		if bad != nil {
 			return bad
 		}
-		a.Count, a.ReadTimestamp = n, uint64(at)
+		a.Count, a.ReadTimestamp, a.Keyspaces = n, uint64(at), keyspaceMessages(ks)
 		return nil
 	})
 }

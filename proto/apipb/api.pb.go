@@ -188,6 +188,60 @@ func (x *Key) GetKey() []byte {
 	return nil
 }
 
+// The identity of a keyspace that was read. A keyspace that is dropped and created again has a new
+// ID, so two reads belong to the same state only if they agree on it.
+type Keyspace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Keyspace) Reset() {
+	*x = Keyspace{}
+	mi := &file_proto_apipb_api_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Keyspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Keyspace) ProtoMessage() {}
+
+func (x *Keyspace) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
+func (*Keyspace) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Keyspace) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Keyspace) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
 // The keys that satisfy all of start, end and prefix. An empty range contains all keys.
 type Range struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -201,7 +255,7 @@ type Range struct {
 
 func (x *Range) Reset() {
 	*x = Range{}
-	mi := &file_proto_apipb_api_proto_msgTypes[3]
+	mi := &file_proto_apipb_api_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -213,7 +267,7 @@ func (x *Range) String() string {
 func (*Range) ProtoMessage() {}
 
 func (x *Range) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[3]
+	mi := &file_proto_apipb_api_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -226,7 +280,7 @@ func (x *Range) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Range.ProtoReflect.Descriptor instead.
 func (*Range) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{3}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Range) GetKeyspace() string {
@@ -273,7 +327,7 @@ type Expect struct {
 
 func (x *Expect) Reset() {
 	*x = Expect{}
-	mi := &file_proto_apipb_api_proto_msgTypes[4]
+	mi := &file_proto_apipb_api_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +339,7 @@ func (x *Expect) String() string {
 func (*Expect) ProtoMessage() {}
 
 func (x *Expect) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[4]
+	mi := &file_proto_apipb_api_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +352,7 @@ func (x *Expect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expect.ProtoReflect.Descriptor instead.
 func (*Expect) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{4}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Expect) GetIs() isExpect_Is {
@@ -368,7 +422,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[5]
+	mi := &file_proto_apipb_api_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -380,7 +434,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[5]
+	mi := &file_proto_apipb_api_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -393,7 +447,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{5}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetRequest) GetKeyspace() string {
@@ -427,7 +481,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	mi := &file_proto_apipb_api_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -439,7 +493,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	mi := &file_proto_apipb_api_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -452,7 +506,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{6}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -480,7 +534,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[7]
+	mi := &file_proto_apipb_api_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +546,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[7]
+	mi := &file_proto_apipb_api_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +559,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{7}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadRequest) GetKeyspace() string {
@@ -533,13 +587,14 @@ type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`                                       // one for each key, in the order of the request
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // pass it as "at" to read more of the same state
+	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`                               // pass them to Commit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[8]
+	mi := &file_proto_apipb_api_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -551,7 +606,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[8]
+	mi := &file_proto_apipb_api_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -564,7 +619,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{8}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadResponse) GetPairs() []*Pair {
@@ -579,6 +634,13 @@ func (x *ReadResponse) GetReadTimestamp() uint64 {
 		return x.ReadTimestamp
 	}
 	return 0
+}
+
+func (x *ReadResponse) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
 }
 
 type ScanRequest struct {
@@ -600,7 +662,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[9]
+	mi := &file_proto_apipb_api_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -612,7 +674,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[9]
+	mi := &file_proto_apipb_api_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -625,7 +687,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{9}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ScanRequest) GetKeyspace() string {
@@ -696,13 +758,14 @@ type ScanResponse struct {
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`        // pass it as "at" to read more of the same state
 	NextPageToken *string                `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"` // absent on the last page
+	Keyspaces     []*Keyspace            `protobuf:"bytes,4,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`                                      // pass them to Commit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[10]
+	mi := &file_proto_apipb_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +777,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[10]
+	mi := &file_proto_apipb_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +790,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{10}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanResponse) GetPairs() []*Pair {
@@ -751,6 +814,13 @@ func (x *ScanResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ScanResponse) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -764,7 +834,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[11]
+	mi := &file_proto_apipb_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -776,7 +846,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[11]
+	mi := &file_proto_apipb_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -789,7 +859,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{11}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CountRequest) GetKeyspace() string {
@@ -831,13 +901,14 @@ type CountResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // pass it as "at" to read more of the same state
+	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`                               // pass them to Commit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[12]
+	mi := &file_proto_apipb_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +920,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[12]
+	mi := &file_proto_apipb_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +933,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{12}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -877,6 +948,13 @@ func (x *CountResponse) GetReadTimestamp() uint64 {
 		return x.ReadTimestamp
 	}
 	return 0
+}
+
+func (x *CountResponse) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
 }
 
 type ListRequest struct {
@@ -895,7 +973,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[13]
+	mi := &file_proto_apipb_api_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +985,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[13]
+	mi := &file_proto_apipb_api_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +998,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{13}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListRequest) GetKeyspace() string {
@@ -984,13 +1062,14 @@ type ListResponse struct {
 	Entries       []*Entry               `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`        // pass it as "at" to read more of the same state
 	NextPageToken *string                `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3,oneof" json:"next_page_token,omitempty"` // absent on the last page
+	Keyspaces     []*Keyspace            `protobuf:"bytes,4,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`                                      // pass them to Commit
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[14]
+	mi := &file_proto_apipb_api_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1081,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[14]
+	mi := &file_proto_apipb_api_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1094,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{14}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListResponse) GetEntries() []*Entry {
@@ -1039,6 +1118,13 @@ func (x *ListResponse) GetNextPageToken() string {
 	return ""
 }
 
+func (x *ListResponse) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
 // A key, or a prefix that stands for all keys below it.
 type Entry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1052,7 +1138,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_proto_apipb_api_proto_msgTypes[15]
+	mi := &file_proto_apipb_api_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1064,7 +1150,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[15]
+	mi := &file_proto_apipb_api_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1077,7 +1163,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{15}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Entry) GetKey() []byte {
@@ -1122,7 +1208,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[16]
+	mi := &file_proto_apipb_api_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1134,7 +1220,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[16]
+	mi := &file_proto_apipb_api_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1147,7 +1233,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{16}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HistoryRequest) GetKeyspace() string {
@@ -1202,7 +1288,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[17]
+	mi := &file_proto_apipb_api_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1300,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[17]
+	mi := &file_proto_apipb_api_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1313,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{17}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HistoryResponse) GetVersions() []*Version {
@@ -1256,7 +1342,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_proto_apipb_api_proto_msgTypes[18]
+	mi := &file_proto_apipb_api_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1268,7 +1354,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[18]
+	mi := &file_proto_apipb_api_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1281,7 +1367,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{18}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Version) GetVersion() uint64 {
@@ -1315,7 +1401,7 @@ type GetTTLRequest struct {
 
 func (x *GetTTLRequest) Reset() {
 	*x = GetTTLRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[19]
+	mi := &file_proto_apipb_api_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1327,7 +1413,7 @@ func (x *GetTTLRequest) String() string {
 func (*GetTTLRequest) ProtoMessage() {}
 
 func (x *GetTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[19]
+	mi := &file_proto_apipb_api_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1340,7 +1426,7 @@ func (x *GetTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTTLRequest.ProtoReflect.Descriptor instead.
 func (*GetTTLRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{19}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetTTLRequest) GetKeyspace() string {
@@ -1366,7 +1452,7 @@ type GetTTLResponse struct {
 
 func (x *GetTTLResponse) Reset() {
 	*x = GetTTLResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[20]
+	mi := &file_proto_apipb_api_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1464,7 @@ func (x *GetTTLResponse) String() string {
 func (*GetTTLResponse) ProtoMessage() {}
 
 func (x *GetTTLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[20]
+	mi := &file_proto_apipb_api_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1477,7 @@ func (x *GetTTLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTTLResponse.ProtoReflect.Descriptor instead.
 func (*GetTTLResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{20}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetTTLResponse) GetExpiresAt() *timestamppb.Timestamp {
@@ -1412,7 +1498,7 @@ type RenewTTLRequest struct {
 
 func (x *RenewTTLRequest) Reset() {
 	*x = RenewTTLRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[21]
+	mi := &file_proto_apipb_api_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1510,7 @@ func (x *RenewTTLRequest) String() string {
 func (*RenewTTLRequest) ProtoMessage() {}
 
 func (x *RenewTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[21]
+	mi := &file_proto_apipb_api_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1523,7 @@ func (x *RenewTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTTLRequest.ProtoReflect.Descriptor instead.
 func (*RenewTTLRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{21}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RenewTTLRequest) GetKeyspace() string {
@@ -1477,7 +1563,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[22]
+	mi := &file_proto_apipb_api_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1489,7 +1575,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[22]
+	mi := &file_proto_apipb_api_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1502,7 +1588,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{22}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *PutRequest) GetKeyspace() string {
@@ -1573,7 +1659,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[23]
+	mi := &file_proto_apipb_api_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1671,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[23]
+	mi := &file_proto_apipb_api_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1684,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{23}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeleteRequest) GetKeyspace() string {
@@ -1643,7 +1729,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[24]
+	mi := &file_proto_apipb_api_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1655,7 +1741,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[24]
+	mi := &file_proto_apipb_api_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1668,7 +1754,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{24}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteRangeRequest) GetKeyspace() string {
@@ -1727,7 +1813,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[25]
+	mi := &file_proto_apipb_api_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1825,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[25]
+	mi := &file_proto_apipb_api_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1838,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{25}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AddRequest) GetKeyspace() string {
@@ -1807,7 +1893,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[26]
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1905,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[26]
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1918,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{26}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddResponse) GetSum() int64 {
@@ -1872,7 +1958,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +1970,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +1983,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Write) GetKeyspace() string {
@@ -2034,7 +2120,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2132,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2145,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Fence) GetKeyspace() string {
@@ -2140,13 +2226,16 @@ type CommitRequest struct {
 	// this key are applied at most once, on whichever nodes they arrive. A repeated request gets the
 	// result of the first. After a conflict or any other final error, use a new key.
 	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The keyspaces from the responses of the reads, with or without repetitions. They must include
+	// those of all reads and ranges. If one has been dropped, the kind of the error is "not_found".
+	Keyspaces     []*Keyspace `protobuf:"bytes,8,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2158,7 +2247,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2171,7 +2260,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CommitRequest) GetKeyspace() string {
@@ -2223,6 +2312,13 @@ func (x *CommitRequest) GetIdempotencyKey() string {
 	return ""
 }
 
+func (x *CommitRequest) GetKeyspaces() []*Keyspace {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp, which is the version of all written keys
@@ -2232,7 +2328,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2244,7 +2340,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2257,7 +2353,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CommitResponse) GetTimestamp() uint64 {
@@ -2280,7 +2376,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2388,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2401,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *OutcomeRequest) GetOf() isOutcomeRequest_Of {
@@ -2359,7 +2455,7 @@ type OutcomeResponse struct {
 
 func (x *OutcomeResponse) Reset() {
 	*x = OutcomeResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2467,7 @@ func (x *OutcomeResponse) String() string {
 func (*OutcomeResponse) ProtoMessage() {}
 
 func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2480,7 @@ func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeResponse.ProtoReflect.Descriptor instead.
 func (*OutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OutcomeResponse) GetCommitted() bool {
@@ -2422,7 +2518,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2530,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2543,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -2555,7 +2651,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2567,7 +2663,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2580,7 +2676,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2618,7 +2714,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +2726,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +2739,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Event) GetKey() []byte {
@@ -2690,7 +2786,7 @@ type GrantLeaseRequest struct {
 
 func (x *GrantLeaseRequest) Reset() {
 	*x = GrantLeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2702,7 +2798,7 @@ func (x *GrantLeaseRequest) String() string {
 func (*GrantLeaseRequest) ProtoMessage() {}
 
 func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2715,7 +2811,7 @@ func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeaseRequest.ProtoReflect.Descriptor instead.
 func (*GrantLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GrantLeaseRequest) GetTtl() *durationpb.Duration {
@@ -2734,7 +2830,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2746,7 +2842,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2759,7 +2855,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LeaseRequest) GetId() int64 {
@@ -2780,7 +2876,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +2888,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +2901,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Lease) GetId() int64 {
@@ -2837,7 +2933,7 @@ type ListLeasesRequest struct {
 
 func (x *ListLeasesRequest) Reset() {
 	*x = ListLeasesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2849,7 +2945,7 @@ func (x *ListLeasesRequest) String() string {
 func (*ListLeasesRequest) ProtoMessage() {}
 
 func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2862,7 +2958,7 @@ func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ListLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 type ListLeasesResponse struct {
@@ -2874,7 +2970,7 @@ type ListLeasesResponse struct {
 
 func (x *ListLeasesResponse) Reset() {
 	*x = ListLeasesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2886,7 +2982,7 @@ func (x *ListLeasesResponse) String() string {
 func (*ListLeasesResponse) ProtoMessage() {}
 
 func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2899,7 +2995,7 @@ func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ListLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ListLeasesResponse) GetLeases() []*Lease {
@@ -2924,7 +3020,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2936,7 +3032,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2949,7 +3045,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LockRequest) GetName() string {
@@ -2991,7 +3087,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +3099,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +3112,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Turn) GetAcquired() bool {
@@ -3044,7 +3140,7 @@ type UnlockRequest struct {
 
 func (x *UnlockRequest) Reset() {
 	*x = UnlockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3152,7 @@ func (x *UnlockRequest) String() string {
 func (*UnlockRequest) ProtoMessage() {}
 
 func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3165,7 @@ func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockRequest.ProtoReflect.Descriptor instead.
 func (*UnlockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UnlockRequest) GetName() string {
@@ -3102,7 +3198,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3114,7 +3210,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3127,7 +3223,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -3148,7 +3244,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3160,7 +3256,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3173,7 +3269,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Holder) GetHeld() bool {
@@ -3206,7 +3302,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3218,7 +3314,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3231,7 +3327,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GroupRequest) GetGroup() string {
@@ -3253,7 +3349,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3265,7 +3361,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3278,7 +3374,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *MemberRequest) GetGroup() string {
@@ -3320,7 +3416,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3428,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3441,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Member) GetName() string {
@@ -3378,7 +3474,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3390,7 +3486,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3403,7 +3499,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -3427,7 +3523,7 @@ type ElectRequest struct {
 
 func (x *ElectRequest) Reset() {
 	*x = ElectRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3535,7 @@ func (x *ElectRequest) String() string {
 func (*ElectRequest) ProtoMessage() {}
 
 func (x *ElectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3548,7 @@ func (x *ElectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectRequest.ProtoReflect.Descriptor instead.
 func (*ElectRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ElectRequest) GetGroup() string {
@@ -3502,7 +3598,7 @@ type ResignRequest struct {
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3514,7 +3610,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3527,7 +3623,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ResignRequest) GetGroup() string {
@@ -3567,7 +3663,7 @@ type LeaderResponse struct {
 
 func (x *LeaderResponse) Reset() {
 	*x = LeaderResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3579,7 +3675,7 @@ func (x *LeaderResponse) String() string {
 func (*LeaderResponse) ProtoMessage() {}
 
 func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3592,7 +3688,7 @@ func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderResponse.ProtoReflect.Descriptor instead.
 func (*LeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LeaderResponse) GetLeader() *Member {
@@ -3610,7 +3706,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3718,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3731,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 type NodesResponse struct {
@@ -3647,7 +3743,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3755,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3768,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *NodesResponse) GetNodes() []*Node {
@@ -3693,7 +3789,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3705,7 +3801,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3718,7 +3814,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Node) GetId() uint64 {
@@ -3753,7 +3849,7 @@ type ErrorResponse struct {
 
 func (x *ErrorResponse) Reset() {
 	*x = ErrorResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3765,7 +3861,7 @@ func (x *ErrorResponse) String() string {
 func (*ErrorResponse) ProtoMessage() {}
 
 func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3778,7 +3874,7 @@ func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorResponse.ProtoReflect.Descriptor instead.
 func (*ErrorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ErrorResponse) GetError() *Error {
@@ -3802,7 +3898,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +3910,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +3923,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Error) GetKind() string {
@@ -3886,7 +3982,10 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06_value\"3\n" +
 	"\x03Key\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"c\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\".\n" +
+	"\bKeyspace\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"c\n" +
 	"\x05Range\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -3908,10 +4007,11 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\vReadRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12#\n" +
 	"\x04keys\x18\x02 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\"]\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\"\x91\x01\n" +
 	"\fReadResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
-	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\"\xe5\x01\n" +
+	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xe5\x01\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -3922,21 +4022,23 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\b \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\t \x01(\tR\tpageToken\"\x9e\x01\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\"\xd2\x01\n" +
 	"\fScanResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01\x122\n" +
+	"\tkeyspaces\x18\x04 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspacesB\x12\n" +
 	"\x10_next_page_token\"z\n" +
 	"\fCountRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x04R\x02at\"L\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\"\x80\x01\n" +
 	"\rCountResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12%\n" +
-	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\"\xdb\x01\n" +
+	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xdb\x01\n" +
 	"\vListRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x1c\n" +
@@ -3946,11 +4048,12 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\b \x01(\tR\tpageToken\"\xa3\x01\n" +
+	"page_token\x18\b \x01(\tR\tpageToken\"\xd7\x01\n" +
 	"\fListResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.kvd.api.v1.EntryR\aentries\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
-	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
+	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01\x122\n" +
+	"\tkeyspaces\x18\x04 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspacesB\x12\n" +
 	"\x10_next_page_token\"u\n" +
 	"\x05Entry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
@@ -4038,7 +4141,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x14\n" +
 	"\x04lock\x18\x04 \x01(\tH\x00R\x04lock\x12\x1d\n" +
 	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOfB\a\n" +
-	"\x05owner\"\xa3\x02\n" +
+	"\x05owner\"\xd7\x02\n" +
 	"\rCommitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12%\n" +
@@ -4046,7 +4149,8 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06ranges\x18\x04 \x03(\v2\x11.kvd.api.v1.RangeR\x06ranges\x12)\n" +
 	"\x06writes\x18\x05 \x03(\v2\x11.kvd.api.v1.WriteR\x06writes\x12)\n" +
 	"\x06fences\x18\x06 \x03(\v2\x11.kvd.api.v1.FenceR\x06fences\x12'\n" +
-	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\".\n" +
+	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\x122\n" +
+	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\".\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"f\n" +
 	"\x0eOutcomeRequest\x12)\n" +
@@ -4209,171 +4313,177 @@ func file_proto_apipb_api_proto_rawDescGZIP() []byte {
 	return file_proto_apipb_api_proto_rawDescData
 }
 
-var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_proto_apipb_api_proto_goTypes = []any{
 	(*Done)(nil),                  // 0: kvd.api.v1.Done
 	(*Pair)(nil),                  // 1: kvd.api.v1.Pair
 	(*Key)(nil),                   // 2: kvd.api.v1.Key
-	(*Range)(nil),                 // 3: kvd.api.v1.Range
-	(*Expect)(nil),                // 4: kvd.api.v1.Expect
-	(*GetRequest)(nil),            // 5: kvd.api.v1.GetRequest
-	(*GetResponse)(nil),           // 6: kvd.api.v1.GetResponse
-	(*ReadRequest)(nil),           // 7: kvd.api.v1.ReadRequest
-	(*ReadResponse)(nil),          // 8: kvd.api.v1.ReadResponse
-	(*ScanRequest)(nil),           // 9: kvd.api.v1.ScanRequest
-	(*ScanResponse)(nil),          // 10: kvd.api.v1.ScanResponse
-	(*CountRequest)(nil),          // 11: kvd.api.v1.CountRequest
-	(*CountResponse)(nil),         // 12: kvd.api.v1.CountResponse
-	(*ListRequest)(nil),           // 13: kvd.api.v1.ListRequest
-	(*ListResponse)(nil),          // 14: kvd.api.v1.ListResponse
-	(*Entry)(nil),                 // 15: kvd.api.v1.Entry
-	(*HistoryRequest)(nil),        // 16: kvd.api.v1.HistoryRequest
-	(*HistoryResponse)(nil),       // 17: kvd.api.v1.HistoryResponse
-	(*Version)(nil),               // 18: kvd.api.v1.Version
-	(*GetTTLRequest)(nil),         // 19: kvd.api.v1.GetTTLRequest
-	(*GetTTLResponse)(nil),        // 20: kvd.api.v1.GetTTLResponse
-	(*RenewTTLRequest)(nil),       // 21: kvd.api.v1.RenewTTLRequest
-	(*PutRequest)(nil),            // 22: kvd.api.v1.PutRequest
-	(*DeleteRequest)(nil),         // 23: kvd.api.v1.DeleteRequest
-	(*DeleteRangeRequest)(nil),    // 24: kvd.api.v1.DeleteRangeRequest
-	(*AddRequest)(nil),            // 25: kvd.api.v1.AddRequest
-	(*AddResponse)(nil),           // 26: kvd.api.v1.AddResponse
-	(*Write)(nil),                 // 27: kvd.api.v1.Write
-	(*Fence)(nil),                 // 28: kvd.api.v1.Fence
-	(*CommitRequest)(nil),         // 29: kvd.api.v1.CommitRequest
-	(*CommitResponse)(nil),        // 30: kvd.api.v1.CommitResponse
-	(*OutcomeRequest)(nil),        // 31: kvd.api.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),       // 32: kvd.api.v1.OutcomeResponse
-	(*WatchRequest)(nil),          // 33: kvd.api.v1.WatchRequest
-	(*WatchResponse)(nil),         // 34: kvd.api.v1.WatchResponse
-	(*Event)(nil),                 // 35: kvd.api.v1.Event
-	(*GrantLeaseRequest)(nil),     // 36: kvd.api.v1.GrantLeaseRequest
-	(*LeaseRequest)(nil),          // 37: kvd.api.v1.LeaseRequest
-	(*Lease)(nil),                 // 38: kvd.api.v1.Lease
-	(*ListLeasesRequest)(nil),     // 39: kvd.api.v1.ListLeasesRequest
-	(*ListLeasesResponse)(nil),    // 40: kvd.api.v1.ListLeasesResponse
-	(*LockRequest)(nil),           // 41: kvd.api.v1.LockRequest
-	(*Turn)(nil),                  // 42: kvd.api.v1.Turn
-	(*UnlockRequest)(nil),         // 43: kvd.api.v1.UnlockRequest
-	(*GetLockRequest)(nil),        // 44: kvd.api.v1.GetLockRequest
-	(*Holder)(nil),                // 45: kvd.api.v1.Holder
-	(*GroupRequest)(nil),          // 46: kvd.api.v1.GroupRequest
-	(*MemberRequest)(nil),         // 47: kvd.api.v1.MemberRequest
-	(*Member)(nil),                // 48: kvd.api.v1.Member
-	(*MembersResponse)(nil),       // 49: kvd.api.v1.MembersResponse
-	(*ElectRequest)(nil),          // 50: kvd.api.v1.ElectRequest
-	(*ResignRequest)(nil),         // 51: kvd.api.v1.ResignRequest
-	(*LeaderResponse)(nil),        // 52: kvd.api.v1.LeaderResponse
-	(*NodesRequest)(nil),          // 53: kvd.api.v1.NodesRequest
-	(*NodesResponse)(nil),         // 54: kvd.api.v1.NodesResponse
-	(*Node)(nil),                  // 55: kvd.api.v1.Node
-	(*ErrorResponse)(nil),         // 56: kvd.api.v1.ErrorResponse
-	(*Error)(nil),                 // 57: kvd.api.v1.Error
-	(*timestamppb.Timestamp)(nil), // 58: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 59: google.protobuf.Duration
+	(*Keyspace)(nil),              // 3: kvd.api.v1.Keyspace
+	(*Range)(nil),                 // 4: kvd.api.v1.Range
+	(*Expect)(nil),                // 5: kvd.api.v1.Expect
+	(*GetRequest)(nil),            // 6: kvd.api.v1.GetRequest
+	(*GetResponse)(nil),           // 7: kvd.api.v1.GetResponse
+	(*ReadRequest)(nil),           // 8: kvd.api.v1.ReadRequest
+	(*ReadResponse)(nil),          // 9: kvd.api.v1.ReadResponse
+	(*ScanRequest)(nil),           // 10: kvd.api.v1.ScanRequest
+	(*ScanResponse)(nil),          // 11: kvd.api.v1.ScanResponse
+	(*CountRequest)(nil),          // 12: kvd.api.v1.CountRequest
+	(*CountResponse)(nil),         // 13: kvd.api.v1.CountResponse
+	(*ListRequest)(nil),           // 14: kvd.api.v1.ListRequest
+	(*ListResponse)(nil),          // 15: kvd.api.v1.ListResponse
+	(*Entry)(nil),                 // 16: kvd.api.v1.Entry
+	(*HistoryRequest)(nil),        // 17: kvd.api.v1.HistoryRequest
+	(*HistoryResponse)(nil),       // 18: kvd.api.v1.HistoryResponse
+	(*Version)(nil),               // 19: kvd.api.v1.Version
+	(*GetTTLRequest)(nil),         // 20: kvd.api.v1.GetTTLRequest
+	(*GetTTLResponse)(nil),        // 21: kvd.api.v1.GetTTLResponse
+	(*RenewTTLRequest)(nil),       // 22: kvd.api.v1.RenewTTLRequest
+	(*PutRequest)(nil),            // 23: kvd.api.v1.PutRequest
+	(*DeleteRequest)(nil),         // 24: kvd.api.v1.DeleteRequest
+	(*DeleteRangeRequest)(nil),    // 25: kvd.api.v1.DeleteRangeRequest
+	(*AddRequest)(nil),            // 26: kvd.api.v1.AddRequest
+	(*AddResponse)(nil),           // 27: kvd.api.v1.AddResponse
+	(*Write)(nil),                 // 28: kvd.api.v1.Write
+	(*Fence)(nil),                 // 29: kvd.api.v1.Fence
+	(*CommitRequest)(nil),         // 30: kvd.api.v1.CommitRequest
+	(*CommitResponse)(nil),        // 31: kvd.api.v1.CommitResponse
+	(*OutcomeRequest)(nil),        // 32: kvd.api.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),       // 33: kvd.api.v1.OutcomeResponse
+	(*WatchRequest)(nil),          // 34: kvd.api.v1.WatchRequest
+	(*WatchResponse)(nil),         // 35: kvd.api.v1.WatchResponse
+	(*Event)(nil),                 // 36: kvd.api.v1.Event
+	(*GrantLeaseRequest)(nil),     // 37: kvd.api.v1.GrantLeaseRequest
+	(*LeaseRequest)(nil),          // 38: kvd.api.v1.LeaseRequest
+	(*Lease)(nil),                 // 39: kvd.api.v1.Lease
+	(*ListLeasesRequest)(nil),     // 40: kvd.api.v1.ListLeasesRequest
+	(*ListLeasesResponse)(nil),    // 41: kvd.api.v1.ListLeasesResponse
+	(*LockRequest)(nil),           // 42: kvd.api.v1.LockRequest
+	(*Turn)(nil),                  // 43: kvd.api.v1.Turn
+	(*UnlockRequest)(nil),         // 44: kvd.api.v1.UnlockRequest
+	(*GetLockRequest)(nil),        // 45: kvd.api.v1.GetLockRequest
+	(*Holder)(nil),                // 46: kvd.api.v1.Holder
+	(*GroupRequest)(nil),          // 47: kvd.api.v1.GroupRequest
+	(*MemberRequest)(nil),         // 48: kvd.api.v1.MemberRequest
+	(*Member)(nil),                // 49: kvd.api.v1.Member
+	(*MembersResponse)(nil),       // 50: kvd.api.v1.MembersResponse
+	(*ElectRequest)(nil),          // 51: kvd.api.v1.ElectRequest
+	(*ResignRequest)(nil),         // 52: kvd.api.v1.ResignRequest
+	(*LeaderResponse)(nil),        // 53: kvd.api.v1.LeaderResponse
+	(*NodesRequest)(nil),          // 54: kvd.api.v1.NodesRequest
+	(*NodesResponse)(nil),         // 55: kvd.api.v1.NodesResponse
+	(*Node)(nil),                  // 56: kvd.api.v1.Node
+	(*ErrorResponse)(nil),         // 57: kvd.api.v1.ErrorResponse
+	(*Error)(nil),                 // 58: kvd.api.v1.Error
+	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 60: google.protobuf.Duration
 }
 var file_proto_apipb_api_proto_depIdxs = []int32{
 	1,  // 0: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
 	2,  // 1: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
 	1,  // 2: kvd.api.v1.ReadResponse.pairs:type_name -> kvd.api.v1.Pair
-	1,  // 3: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
-	15, // 4: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
-	18, // 5: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
-	58, // 6: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
-	59, // 7: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
-	4,  // 8: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
-	59, // 9: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	4,  // 10: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
-	59, // 11: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
-	3,  // 12: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
-	4,  // 13: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
-	59, // 14: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
-	2,  // 15: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
-	3,  // 16: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
-	27, // 17: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
-	28, // 18: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
-	35, // 19: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
-	1,  // 20: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
-	59, // 21: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	59, // 22: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	59, // 23: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
-	38, // 24: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
-	59, // 25: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
-	48, // 26: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
-	59, // 27: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
-	48, // 28: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
-	55, // 29: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
-	57, // 30: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
-	1,  // 31: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
-	5,  // 32: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
-	7,  // 33: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
-	9,  // 34: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
-	11, // 35: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
-	13, // 36: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
-	16, // 37: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
-	22, // 38: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
-	23, // 39: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
-	24, // 40: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
-	25, // 41: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
-	19, // 42: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
-	21, // 43: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
-	29, // 44: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
-	31, // 45: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
-	33, // 46: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
-	36, // 47: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
-	37, // 48: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
-	37, // 49: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
-	37, // 50: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
-	39, // 51: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
-	41, // 52: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
-	43, // 53: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
-	44, // 54: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
-	47, // 55: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
-	47, // 56: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
-	46, // 57: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
-	46, // 58: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
-	50, // 59: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
-	51, // 60: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
-	46, // 61: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
-	46, // 62: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
-	53, // 63: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
-	6,  // 64: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
-	8,  // 65: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
-	10, // 66: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
-	12, // 67: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
-	14, // 68: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
-	17, // 69: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
-	30, // 70: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
-	30, // 71: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
-	30, // 72: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
-	26, // 73: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
-	20, // 74: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
-	30, // 75: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
-	30, // 76: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
-	32, // 77: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
-	34, // 78: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
-	38, // 79: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
-	38, // 80: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
-	38, // 81: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
-	0,  // 82: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
-	40, // 83: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
-	42, // 84: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
-	0,  // 85: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
-	45, // 86: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
-	48, // 87: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
-	48, // 88: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
-	49, // 89: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
-	49, // 90: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
-	42, // 91: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
-	0,  // 92: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
-	52, // 93: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
-	52, // 94: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
-	54, // 95: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
-	64, // [64:96] is the sub-list for method output_type
-	32, // [32:64] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	3,  // 3: kvd.api.v1.ReadResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	1,  // 4: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
+	3,  // 5: kvd.api.v1.ScanResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	3,  // 6: kvd.api.v1.CountResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	16, // 7: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
+	3,  // 8: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	19, // 9: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
+	59, // 10: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
+	60, // 11: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 12: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
+	60, // 13: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 14: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
+	60, // 15: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
+	4,  // 16: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
+	5,  // 17: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
+	60, // 18: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
+	2,  // 19: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
+	4,  // 20: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
+	28, // 21: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
+	29, // 22: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
+	3,  // 23: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
+	36, // 24: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
+	1,  // 25: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
+	60, // 26: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	60, // 27: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	60, // 28: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
+	39, // 29: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
+	60, // 30: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
+	49, // 31: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
+	60, // 32: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
+	49, // 33: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
+	56, // 34: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
+	58, // 35: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
+	1,  // 36: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
+	6,  // 37: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
+	8,  // 38: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
+	10, // 39: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
+	12, // 40: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
+	14, // 41: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
+	17, // 42: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
+	23, // 43: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
+	24, // 44: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
+	25, // 45: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
+	26, // 46: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
+	20, // 47: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
+	22, // 48: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
+	30, // 49: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
+	32, // 50: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
+	34, // 51: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
+	37, // 52: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
+	38, // 53: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
+	38, // 54: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
+	38, // 55: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
+	40, // 56: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
+	42, // 57: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
+	44, // 58: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
+	45, // 59: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
+	48, // 60: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
+	48, // 61: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
+	47, // 62: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
+	47, // 63: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
+	51, // 64: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
+	52, // 65: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
+	47, // 66: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
+	47, // 67: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
+	54, // 68: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
+	7,  // 69: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
+	9,  // 70: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
+	11, // 71: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
+	13, // 72: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
+	15, // 73: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
+	18, // 74: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
+	31, // 75: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
+	31, // 76: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
+	31, // 77: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
+	27, // 78: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
+	21, // 79: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
+	31, // 80: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
+	31, // 81: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
+	33, // 82: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
+	35, // 83: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
+	39, // 84: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
+	39, // 85: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
+	39, // 86: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
+	0,  // 87: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
+	41, // 88: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
+	43, // 89: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
+	0,  // 90: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
+	46, // 91: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
+	49, // 92: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
+	49, // 93: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
+	50, // 94: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
+	50, // 95: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
+	43, // 96: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
+	0,  // 97: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
+	53, // 98: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
+	53, // 99: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
+	55, // 100: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
+	69, // [69:101] is the sub-list for method output_type
+	37, // [37:69] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_proto_apipb_api_proto_init() }
@@ -4382,46 +4492,46 @@ func file_proto_apipb_api_proto_init() {
 		return
 	}
 	file_proto_apipb_api_proto_msgTypes[1].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[4].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[5].OneofWrappers = []any{
 		(*Expect_Exists)(nil),
 		(*Expect_Version)(nil),
 		(*Expect_Value)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[10].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[14].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[11].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[15].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[17].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[16].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[18].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[25].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[27].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[19].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[26].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{
 		(*Write_Value)(nil),
 		(*Write_Delete)(nil),
 		(*Write_Add)(nil),
 		(*Write_DeleteRange)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[29].OneofWrappers = []any{
 		(*Fence_Lock)(nil),
 		(*Fence_LeaderOf)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{
 		(*OutcomeRequest_IdempotencyKey)(nil),
 		(*OutcomeRequest_CommitToken)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[33].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
 		(*WatchRequest_ResumeToken)(nil),
 		(*WatchRequest_After)(nil),
 		(*WatchRequest_Initial)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[35].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[57].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[36].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[58].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_apipb_api_proto_rawDesc), len(file_proto_apipb_api_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   58,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   5,
 		},

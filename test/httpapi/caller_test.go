@@ -184,6 +184,9 @@ func (r reply) is(status int) error {
 	return nil
 }
 
+// otherClients matches the names of the Go client and the flags of kvcli.
+var otherClients = regexp.MustCompile(`\bWith[A-Z]|\b(Client|Tx|client)\.[A-Z]|[a-z]Error\b|\b(Resume|Token|Strong)\b|--token`)
+
 // checked compares a response with the OpenAPI file.
 func (s caller) checked(a *http.Response, sent, text string) reply {
 	s.Helper()
@@ -198,6 +201,9 @@ func (s caller) checked(a *http.Response, sent, text string) reply {
 	}
 	if err != nil {
 		s.Errorf("%s %.200s differs from the OpenAPI file: %v\n%.500s", a.Request.Method, a.Request.URL, err, text)
+	}
+	if message := r.get("error.message"); otherClients.MatchString(message) {
+		s.Errorf("%s %.200s has a remedy for another client: %.500s", a.Request.Method, a.Request.URL, message)
 	}
 	if h := a.Header; h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Access-Control-Allow-Origin") != "" {
 		s.Errorf("%s %.200s has the headers %v", a.Request.Method, a.Request.URL, h)
@@ -274,6 +280,12 @@ func change(next func() reply) reply {
 			return r
 		}
 	}
+}
+
+// state returns the fields that a commit copies from the response of a read, with a final comma.
+func (r reply) state() string {
+	keyspaces, _ := json.Marshal(at(r.json, "keyspaces")) // it was decoded from JSON
+	return `"read_timestamp":"` + r.get("read_timestamp") + `","keyspaces":` + string(keyspaces) + `,`
 }
 
 func (s caller) lease() string { return s.must("POST", "_leases?ttl=10m", "").get("id") }

@@ -151,9 +151,24 @@ func recreatedKeyspace(s caller) {
 		s.must("PUT", "again/keys/"+key, "1")
 	}
 	token := s.must("GET", "again/keys?limit=1", "").get("next_page_token")
+	states := func(s caller) (all []string) {
+		all = append(all, s.must("POST", "again/read", `{"keys":[{"key":"a"}]}`).state())
+		for _, path := range []string{"keys", "list", "count"} {
+			all = append(all, s.must("GET", "again/"+path, "").state())
+		}
+		return all
+	}
+	// The key b exists only in the old keyspace, so the new one has no change to conflict with.
+	const rest = `"reads":[{"key":"b"}],"writes":[{"key":"copy-of-b","value":"1"}]}`
+	old := states(s)
+	applied := `{"idempotency_key":"before-the-drop",` + old[0] + rest
+	first := s.must("POST", "again/commit", applied)
 	s.ok(s.admin.Admin().DropKeyspace(s.ctx, "again"))
 	create()
-	for _, n := range s.nodes {
+	for i, n := range s.nodes {
+		if i == 1 { // this node learns of the new keyspace from a commit
+			s.only(n).must("POST", "again/commit", `{`+states(s.only(s.nodes[0]))[0]+`"reads":[{"key":"b"}],"writes":[{"key":"b","delete":true}]}`)
+		}
 		s.cluster.Eventually(s, "the new keyspace", func() error {
 			r := s.only(n).must("GET", "again/keys", "")
 			if got := fmt.Sprint(r.each("pairs", "key")); got != "[a]" { // the old partition serves until it is sealed
@@ -163,6 +178,12 @@ func recreatedKeyspace(s caller) {
 		})
 	}
 	s.fails("400 invalid", "GET", "again/keys?page_token="+token, "")
+	for _, state := range old {
+		s.fails("404 not_found", "POST", "again/commit", `{`+state+rest)
+	}
+	s.equal(s.must("POST", "again/commit", applied).text, first.text)
+	s.fails("404 key_not_found", "GET", "again/keys/copy-of-b", "")
+	s.fails("400 invalid", "POST", "again/commit", `{`+s.must("POST", "shop/read", "").state()+rest)
 }
 
 func ttls(s caller) {

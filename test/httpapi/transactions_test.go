@@ -9,8 +9,8 @@ import (
 func transactions(s caller) {
 	s.must("POST", "shop/commit", `{"writes":[{"key":"bank/a","value":"100"},{"key":"bank/z","value":"100"}]}`)
 	const both = `[{"key":"bank/a"},{"key":"bank/z"}]`
-	now := func() string { return s.must("POST", "shop/read", `{"keys":`+both+`}`).get("read_timestamp") }
-	commit := func(at, rest string) string { return `{"read_timestamp":"` + at + `",` + rest + `}` }
+	now := func() string { return s.must("POST", "shop/read", `{"keys":`+both+`}`).state() }
+	commit := func(at, rest string) string { return `{` + at + rest + `}` }
 
 	at := now()
 	done := s.must("POST", "shop/commit", commit(at, `"reads":`+both+`,"writes":[{"key":"bank/a","value":"90"},{"key":"bank/z","add":"10"},{"keyspace":"hashed","key":"bank","value":"log"}]`))
@@ -38,8 +38,8 @@ func transactions(s caller) {
 
 func rangesOfHashKeyspace(s caller) {
 	for i := range 6 { // the new keys fall into different buckets
-		at := s.must("GET", "hashed/keys?prefix=rooms/", "").get("read_timestamp")
-		commit := `{"read_timestamp":"` + at + `","ranges":[{"prefix":"rooms/"}],"writes":[{"key":"rooms-free","value":"1"}]}`
+		at := s.must("GET", "hashed/keys?prefix=rooms/", "").state()
+		commit := `{` + at + `"ranges":[{"prefix":"rooms/"}],"writes":[{"key":"rooms-free","value":"1"}]}`
 		s.must("POST", "hashed/commit", commit)
 		s.must("PUT", fmt.Sprint("hashed/keys/rooms/", i), "1")
 		s.fails("409 conflict", "POST", "hashed/commit", commit)
@@ -62,8 +62,8 @@ func idempotencyKeys(s caller) {
 	s.equal(s.must("POST", "_outcome", `{"idempotency_key":"add"}`).get("timestamp"), first.get("timestamp"))
 
 	// A repeated transaction conflicts with itself, and a repeated creation finds its own key.
-	at := s.must("POST", "shop/read", "").get("read_timestamp")
-	commit := `{"read_timestamp":"` + at + `","reads":[{"key":"once/n"}],"writes":[{"key":"once/n","add":"1"}],"idempotency_key":"tx"}`
+	at := s.must("POST", "shop/read", "").state()
+	commit := `{` + at + `"reads":[{"key":"once/n"}],"writes":[{"key":"once/n","add":"1"}],"idempotency_key":"tx"}`
 	s.equal(s.must("POST", "shop/commit", commit).text, s.must("POST", "shop/commit", commit).text)
 	s.equal(s.must("GET", "shop/keys/once/n", "").text, 7)
 	create := []string{"Idempotency-Key", "create", "If-None-Match", "*"}
@@ -84,10 +84,10 @@ func idempotencyKeys(s caller) {
 func contention(s caller) {
 	won := 0
 	for round := range 8 {
-		at := s.must("POST", "shop/read", "").get("read_timestamp")
+		at := s.must("POST", "shop/read", "").state()
 		var racing []func() reply
 		for i := range 6 {
-			racing = append(racing, s.later("POST", "shop/commit", `{"read_timestamp":"`+at+`","reads":[{"key":"a-hot"},{"key":"z-hot"}],
+			racing = append(racing, s.later("POST", "shop/commit", `{`+at+`"reads":[{"key":"a-hot"},{"key":"z-hot"}],
 				"writes":[{"key":"a-hot","add":"1"},{"key":"z-hot","add":"1"}]}`, "Idempotency-Key", fmt.Sprint("hot", round, "-", i)))
 		}
 		for _, wait := range racing {
@@ -130,7 +130,7 @@ func failover(s caller) {
 	leaving, others := s.only(s.nodes[0]), s.only(s.nodes[1:]...)
 	holder, waiter := s.lease(), s.lease()
 	s.must("POST", "_locks/failover?lease="+holder, "")
-	at := leaving.must("POST", "shop/read", `{"keys":[{"key":"failover"}]}`).get("read_timestamp")
+	at := leaving.must("POST", "shop/read", `{"keys":[{"key":"failover"}]}`).state()
 	next, _ := leaving.stream("GET", "shop/watch?prefix=failover", "")
 	token := next().get("resume_token")
 	waiting := leaving.waitForLock("failover", waiter)
@@ -143,7 +143,7 @@ func failover(s caller) {
 		s.Error("the node waited for its streams")
 	}
 
-	others.must("POST", "shop/commit", `{"read_timestamp":"`+at+`","reads":[{"key":"failover"}],"writes":[{"key":"failover","value":"1"}],"idempotency_key":"failover"}`)
+	others.must("POST", "shop/commit", `{`+at+`"reads":[{"key":"failover"}],"writes":[{"key":"failover","value":"1"}],"idempotency_key":"failover"}`)
 	next, _ = others.stream("GET", "shop/watch?prefix=failover&resume_token="+token, "")
 	s.equal(change(next).each("events", "value"), "[1]")
 	others.must("DELETE", "_leases/"+holder, "")

@@ -32,7 +32,7 @@ func grants(admin caller) {
 		method, path, _ := strings.Cut(line, " ")
 		s.fails("403 denied", method, path, "")
 	}
-	at := s.must("POST", "shop/read", "").get("read_timestamp")
+	at := s.must("POST", "shop/read", "").state()
 	const own = `{"key":"app/b","value":"1"}`
 	for i, rest := range []string{
 		`"reads":[{"key":"secret"}],"writes":[` + own + `]`,
@@ -42,7 +42,7 @@ func grants(admin caller) {
 		`"writes":[` + own + `,{"keyspace":"default","key":"app/b","value":"1"}]`,
 		`"writes":[` + own + `,{"delete_range":{"prefix":"sec"}}]`,
 	} {
-		body := `{"read_timestamp":"` + at + `",` + rest + `}`
+		body := `{` + at + rest + `}`
 		s.fails("403 denied", "POST", "shop/commit", body)
 		s.fails("403 denied", "POST", "shop/commit", body, "Idempotency-Key", fmt.Sprint("denied", i))
 	}

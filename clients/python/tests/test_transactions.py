@@ -4,7 +4,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from cluster import Cluster, put_all
+from cluster import Cluster, eventually, put_all
 
 import kvd
 
@@ -95,3 +95,19 @@ def test_misuse_is_reported(db: kvd.Client) -> None:
         db.transact(lambda tx: (tx.get(key) for key in "ab"))
     with pytest.raises(kvd.KvdError, match=r"integer|number"):
         db.add("text")
+
+
+def test_recreated_keyspace(cluster: Cluster, db: kvd.Client) -> None:
+    db.put("a", "100")
+    writing, getting, scanning = (db.begin() for _ in range(3))
+    for tx in (writing, getting, scanning):
+        assert tx.get("a") == b"100"
+    cluster.cli("keyspace", "drop", db._keyspace, "--yes")
+    cluster.cli("keyspace", "create", db._keyspace)
+    eventually(lambda: db.get("a") is None)  # the old partitions serve until they are sealed
+
+    writing.put("a", "90")
+    for step in (writing.commit, lambda: getting.get("z"), lambda: list(scanning.scan())):
+        with pytest.raises(kvd.NotFoundError, match="dropped"):
+            step()
+    assert db.get("a") is None

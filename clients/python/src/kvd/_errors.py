@@ -17,7 +17,7 @@ class InvalidError(KvdError):
 
 
 class NotFoundError(KvdError):
-    """The keyspace does not exist. A missing key is not an error."""
+    """The keyspace does not exist, or was dropped meanwhile. A missing key is not an error."""
 
     kind = "not_found"
 

@@ -113,11 +113,14 @@ class Reader:
         """Yield the rows of all pages. first is the number of rows that are probably needed."""
         fields = fields | {"at": self._at, "limit": min(first or _PAGE_ROWS_MAX, _PAGE_ROWS_MAX)}
         while True:
-            page = self._transport.call(method, path(self._keyspace, *segments), **fields)
+            page = self._page(method, path(self._keyspace, *segments), fields)
             yield from page[name]
             if "next_page_token" not in page:
                 return
             fields |= {"page_token": page["next_page_token"], "limit": _PAGE_ROWS_MAX}
+
+    def _page(self, method: str, path: str, fields: Json) -> Json:
+        return self._transport.call(method, path, **fields)
 
 
 class Snapshot(Reader):

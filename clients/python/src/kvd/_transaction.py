@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from ._coordination import Leadership, Lease, Lock
-from ._errors import InvalidError
-from ._reader import Snapshot, key_list
+from ._errors import InvalidError, NotFoundError
+from ._reader import Reader, key_list
 from ._transport import Transport, path
 from ._types import (
     Data,
@@ -62,8 +62,29 @@ class _State:
 
     timestamp: int | None = None  # chosen by the first read
     keyspaces: defaultdict[str, _Footprint] = field(default_factory=lambda: defaultdict(_Footprint))
+    ids: dict[str, int] = field(default_factory=dict)  # of the keyspaces that were read
     fences: list[Json] = field(default_factory=list)
     ended: bool = False
+
+    def note(self, response: Json) -> Json:
+        """Record the state that a response was read from, and return the response."""
+        self.timestamp = int(response["read_timestamp"])
+        for keyspace in response["keyspaces"]:
+            name = keyspace["name"]
+            if self.ids.setdefault(name, keyspace["id"]) != keyspace["id"]:
+                raise NotFoundError(f"keyspace {name!r} was dropped during the transaction")
+        return response
+
+
+class _Scanner(Reader):
+    """Reads the pages of a scan in a transaction."""
+
+    def __init__(self, transport: Transport, keyspace: str, state: _State) -> None:
+        super().__init__(transport, keyspace, state.timestamp)
+        self._state = state
+
+    def _page(self, method: str, path: str, fields: Json) -> Json:
+        return self._state.note(super()._page(method, path, fields))
 
 
 class Transaction:
@@ -107,7 +128,7 @@ class Transaction:
             keys=[{"key": key} for key in keys],
             at=self._state.timestamp,
         )
-        self._state.timestamp = int(response["read_timestamp"])
+        self._state.note(response)
         return {pair.key: pair.value for pair in map(pair_of, response["pairs"]) if pair.version}
 
     def get(self, key: Data) -> bytes | None:
@@ -146,8 +167,8 @@ class Transaction:
             self._read([])
         before = _Footprint(cleared=list(own.cleared))
         before.writes = {key: writes for key, writes in own.writes.items() if key in keys}
-        snapshot = Snapshot(self._transport, self._keyspace, self._state.timestamp or 0)
-        rows = snapshot._scan(keys, page, reverse, keys_only)
+        scanner = _Scanner(self._transport, self._keyspace, self._state)
+        rows = scanner._scan(keys, page, reverse, keys_only)
         merged = heapq.merge(  # for equal keys, the stored pair comes first
             (pair for pair in rows if not before.hides(pair.key)),
             (Pair(key, b"", 0) for key in sorted(before.writes, reverse=reverse)),
@@ -241,6 +262,7 @@ class Transaction:
             return state.timestamp or 0
         fields: Json = {"reads": reads, "ranges": ranges, "writes": writes, "fences": state.fences}
         fields["read_timestamp"] = state.timestamp
+        fields["keyspaces"] = [{"name": name, "id": id_} for name, id_ in state.ids.items()]
         return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
 
 
