@@ -120,3 +120,12 @@ def test_tls_and_users(tmp_path: Path) -> None:
                 put(key, certs, secret)
         with pytest.raises(ValueError, match="needs TLS"):
             put("app/c", None, token)
+
+        # A watch must not retry forever once its certificates no longer work.
+        db = kvd.Client(cluster.target, certs=tmp_path / "trust", token=token, timeout=PATIENCE)
+        with db, db.watch("app/") as watch:
+            shutil.copy(tmp_path / "stranger/ca.crt", tmp_path / "trust")
+            cluster.nodes[0].kill()
+            cluster.nodes[0].restart()
+            with pytest.raises(kvd.DeniedError, match="TLS failed"):
+                next(watch)

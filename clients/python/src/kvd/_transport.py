@@ -130,8 +130,25 @@ class _MismatchError(DeniedError):
     """A TLS handshake failed. Other nodes may have valid certificates."""
 
 
-def transient(error: KvdError) -> bool:
-    return isinstance(error, UnavailableError | AmbiguousError | _MismatchError)
+class Failures:
+    """The consecutive failures of one request or stream."""
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self._mismatches = 0
+        self.count = 0
+
+    def add(self, error: KvdError) -> bool:
+        """Record a failure, and report whether another attempt may succeed."""
+        self.count += 1
+        if isinstance(error, _MismatchError):
+            self._mismatches += 1
+            return self._mismatches < len(self._transport._addresses)
+        self._mismatches = 0
+        return isinstance(error, UnavailableError | AmbiguousError)
+
+    def pause(self) -> float:
+        return backoff(self.count - 1)
 
 
 def prepare(request: Request) -> tuple[Json, bytes | None]:
@@ -233,7 +250,7 @@ class Transport:
         deadline = now() + wait + timeout
         # A frozen node must not use up the timeout, but a slow request must get enough time.
         limit = wait + max(timeout / 10, 0.5) + len(prepared[1] or b"") / _BYTES_PER_SECOND_MIN
-        in_doubt, failures, mismatches = False, 0, 0
+        in_doubt, failures = False, Failures(self)
         error: KvdError = UnavailableError("no time was left to send the request")
         while not self.closed and (left := deadline - now()) > 0.01:
             address, began = self.current, now()
@@ -245,16 +262,14 @@ class Transport:
                 self._discover(address)
                 return response
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
-            mismatches = mismatches + 1 if isinstance(error, _MismatchError) else 0
-            if not transient(error) or mismatches >= len(self._addresses):
+            if not failures.add(error):
                 break
             if now() - began > limit * 0.8:
                 limit += limit - wait
             if self.current == address:  # unless another thread has moved on already
                 self.current = self.after(address)
                 self._drop_idle()
-            time.sleep(backoff(failures))
-            failures += 1
+            time.sleep(failures.pause())
         if key and in_doubt and error.kind not in _SEALED:
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
             doubt.idempotency_key = key

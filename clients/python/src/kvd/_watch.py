@@ -11,7 +11,7 @@ from typing import Generic, TypeVar
 from urllib.parse import urlencode
 
 from ._errors import AmbiguousError, KvdError, UnavailableError, error_of
-from ._transport import Connection, Request, Transport, backoff, now, prepare, transient
+from ._transport import Connection, Failures, Request, Transport, now, prepare
 from ._types import Changes, Event, Json, bytes_of, pair_of
 
 T = TypeVar("T")
@@ -39,10 +39,11 @@ class Stream:
     def messages(self) -> Generator[Json | None, None, None]:
         """Yield each message, and None after each lost connection.
 
-        Until the first message, the client's timeout applies. After it, the stream retries forever.
+        Until the first message, the client's timeout applies. After it, the stream retries forever,
+        unless an error is permanent or no node accepts the certificates.
         """
         transport = self._transport
-        address, failures, patience = transport.current, 0, _SILENCE_MAX
+        address, failures, patience = transport.current, Failures(transport), _SILENCE_MAX
         deadline = now() + transport.timeout
         while not self._closed.is_set():
             transport.check_open()
@@ -51,20 +52,21 @@ class Stream:
                 limit = max(min(patience, (deadline - began) / 2), 0.5)
                 with contextlib.closing(self._read(address, limit)) as messages:
                     for message in messages:
-                        deadline, failures, patience = float("inf"), 0, _SILENCE_MAX
+                        deadline, patience = float("inf"), _SILENCE_MAX
+                        failures = Failures(transport)
                         yield message
             except KvdError as error:
                 if self._closed.is_set():
                     return
-                if not transient(error):
+                if not failures.add(error):
                     raise
                 if now() > deadline:
                     raise UnavailableError(f"no node accepted the watch: {error}") from error
-            if failures > 0 and now() - began >= patience:  # the first message may just be slow
+            if failures.count > 1 and now() - began >= patience:  # the first message may be slow
                 patience = min(2 * patience, 8 * _SILENCE_MAX)
-            address, failures = transport.after(address), failures + 1
+            address = transport.after(address)
             yield None
-            self._closed.wait(backoff(failures))
+            self._closed.wait(failures.pause())
 
     def _read(self, address: str, wait: float) -> Generator[Json, None, None]:
         query, body = prepare(self.request)
