@@ -110,6 +110,7 @@ type revisionSink struct{ partitionSink }
 func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
 func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
 func (s revisionSink) Version() kv.Version           { return s.n.loop.id.Version() }
+func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.present() }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 
 func (s revisionSink) FollowersAhead(p *revision.Partition) bool {

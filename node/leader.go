@@ -98,7 +98,7 @@ func (x *creations) deciderOf(d *kv.Descriptor) decider {
 		r := revision.New(p, revision.Options{
 			RequestsMax: opts.RequestsMax, CommitBytesMax: opts.CommitBytesMax, WaitMax: opts.WaitMax, Node: opts.Node,
 			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll, ReceiptWindow: x.loop.cfg.ReceiptWindow,
-			RangeKeysMax: x.loop.cfg.RangeKeysMax,
+			RangeKeysMax: x.loop.cfg.RangeKeysMax, AwaitTime: true,
 		}, revisionSink{x.sink})
 		return decider{leader: r, server: r}
 	}

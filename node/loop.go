@@ -2,6 +2,7 @@ package node
 
 import (
 	"math/rand/v2"
+	"time"
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
@@ -17,6 +18,7 @@ type loop struct {
 	cfg      Config
 	rng      *rand.Rand
 	observed kv.Timestamp // newest timestamp that the oracle is known to have allocated
+	heardAt  kv.Instant   // when observed last advanced
 	groups   *replication.Set
 	replicas map[kv.PartitionID]*replica
 	active   []*replica // leaders that are in use and therefore ticked
@@ -28,7 +30,21 @@ func (l *loop) send(to kv.NodeID, m Message) {
 	l.out.Sends = append(l.out.Sends, Send{To: to, Message: m})
 }
 
-func (l *loop) observe(t kv.Timestamp) { l.observed = max(l.observed, t) }
+func (l *loop) observe(t kv.Timestamp) {
+	if t > l.observed {
+		l.observed, l.heardAt = t, l.now
+	}
+}
+
+// present returns the observed timestamp. If the next one is overdue, as it is while the core has
+// no leader, present adds the delay, and so stays drawIdle behind cluster time (rule R20).
+func (l *loop) present() kv.Timestamp {
+	overdue := time.Duration(l.now - l.heardAt - drawIdle).Milliseconds()
+	if overdue <= 0 || l.observed == 0 {
+		return l.observed
+	}
+	return kv.MakeTimestamp(l.observed.UnixMillis()+overdue, 0)
+}
 
 // owns reports whether partition p is assigned to this loop.
 func (l *loop) owns(p kv.PartitionID) bool { return p.Loop(l.id.Loops) == l.id.Loop }

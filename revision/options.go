@@ -29,6 +29,8 @@ type Options struct {
 	Node kv.NodeID
 	// TimeAll adds a latency breakdown to the response of every write.
 	TimeAll bool
+	// AwaitTime briefly delays transactions while the node has observed no timestamp (rule R20).
+	AwaitTime bool
 }
 
 // Default values for Options.

@@ -30,7 +30,8 @@ type Sink interface {
 	Hasten(p *Partition)
 	// Now returns the time of the current event.
 	Now() kv.Instant
-	// Heard returns the newest timestamp that the node has observed.
+	// Heard returns the newest timestamp that the node has observed, plus the time by which the
+	// next one is overdue. It returns 0 if the node has observed none.
 	Heard() kv.Timestamp
 	// Rand returns a random number, from which a lease ID is derived.
 	Rand() uint64

@@ -22,6 +22,7 @@ type sequencer struct {
 
 	observed    kv.Timestamp // the node's newest observed timestamp, as last written to the log
 	pausedUntil kv.Instant   // a backup has paused writes until this time; 0 if not paused
+	awaitUntil  kv.Instant   // writes wait for the node's first timestamp until this time
 }
 
 // transaction is a request that may write. It waits first in the sequencer's queue, and then for

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"encoding/binary"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -33,7 +34,24 @@ func (s *sequencer) paused() bool {
 	if s.pausedUntil != 0 && s.leader.partition.sink.Now() >= s.pausedUntil {
 		s.pausedUntil = 0
 	}
-	return s.pausedUntil != 0
+	return s.pausedUntil != 0 || s.awaitsTime()
+}
+
+// awaitTimeMax covers the second for which the core's leader may wait for the clocks (rule T2) and
+// an election. After it, the keyspace stays available without the core.
+const awaitTimeMax = 3 * time.Second
+
+// awaitsTime reports whether writes wait for the node's first timestamp. Without one, a write after
+// a restart of the cluster would count as made before the outage.
+func (s *sequencer) awaitsTime() bool {
+	p := s.leader.partition
+	if !p.opts.AwaitTime || p.sink.Heard() != 0 {
+		return false
+	}
+	if s.awaitUntil == 0 {
+		s.awaitUntil = p.sink.Now().Add(awaitTimeMax)
+	}
+	return p.sink.Now() < s.awaitUntil
 }
 
 // noteObserved adds the node's observed timestamp to an entry, if it has advanced since it was last

@@ -2,6 +2,7 @@ package revision
 
 import (
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/machine"
@@ -55,6 +56,22 @@ func TestChangesBeforeATimestamp(t *testing.T) {
 		a := w.ok(&kv.Revised{Changes: &kv.Changes{Keys: kv.Keys{Key: key(""), End: key("z")}, After: c.after, Before: c.before}})
 		if a.Revision != c.want || len(a.Changes) != int(c.want-c.after) {
 			t.Errorf("%+v: %d changes, up to revision %d", c, len(a.Changes), a.Revision)
+		}
+	}
+}
+
+func TestWritesAwaitTheFirstTimestamp(t *testing.T) {
+	for heard, wait := range map[kv.Timestamp]time.Duration{100: time.Millisecond, 0: awaitTimeMax} {
+		w := newWorld(t, Options{AwaitTime: true})
+		w.heard = 0
+		held := w.ask(putOne("first"))
+		if w.settle(); w.answers[held].answer != nil {
+			t.Fatal("a write was decided without a timestamp")
+		}
+		w.heard = heard
+		w.pass(wait)
+		if w.settle(); w.answers[held].answer == nil {
+			t.Fatalf("the write still waits after %v, with the timestamp %d", wait, heard)
 		}
 	}
 }
