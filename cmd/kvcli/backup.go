@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strings"
 	"time"
 
@@ -171,6 +172,10 @@ type backupCommand struct {
 // backupWorkersMax limits memory use and the number of open files.
 const backupWorkersMax = 256
 
+// backupGCPercent keeps the peak memory close to the buffers in use. They hold few pointers, so
+// frequent collections cost little.
+const backupGCPercent = 25
+
 func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, dir string) (backup.Summary, error)) *cobra.Command {
 	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
 	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster or the S3 server does not respond")
@@ -179,6 +184,9 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 		dir := b.text(args[0])
 		if err := b.begin(cmd, dir); err != nil {
 			return err
+		}
+		if os.Getenv("GOGC") == "" {
+			defer debug.SetGCPercent(debug.SetGCPercent(backupGCPercent))
 		}
 		began := time.Now()
 		s, err := run(cmd.Context(), dir)

@@ -145,9 +145,12 @@ func measure(b *testing.B, c *cluster.Cluster, args ...string) (x cost) {
 	}
 }
 
-// roundTrip fills a cluster, backs it up, deletes it, and restores it into a new one.
-func roundTrip(b *testing.B, keys, size int, opts ...client.WriteOption) (backup, restore cost) {
-	c, dest := startAsUsersDo(b), fmt.Sprint("s3://backups/", time.Now().UnixNano())
+// roundTrips fills a cluster once, and backs it up in each round. It then deletes the cluster, and
+// restores the last backup into a new one in each round. It returns the medians.
+func roundTrips(b *testing.B, w *weed, keys, size int, opts ...client.WriteOption) (backup, restore cost) {
+	const patient = "--retry-for=10m" // reads wait until the nodes have applied the load
+	var backups, restores []cost
+	c := startAsUsersDo(b)
 	destroy := func() {
 		c.KillAll(b)
 		for _, n := range c.Nodes {
@@ -157,30 +160,39 @@ func roundTrip(b *testing.B, keys, size int, opts ...client.WriteOption) (backup
 	encrypt, decrypt := newKey(b, c)
 	load(b, c, 8, keys, size, opts...)
 	b.Logf("%d keys of %d bytes", keys, size)
-	backup = measure(b, c, "backup", dest, encrypt)
+	for range *rounds {
+		send("DELETE", w.filer+"/buckets/backups/trip?recursive=true", "")
+		backups = append(backups, measure(b, c, "backup", "s3://backups/trip", encrypt, patient))
+	}
 	destroy()
-	c = startAsUsersDo(b)
-	restore = measure(b, c, "restore", dest, decrypt)
-	destroy()
-	return backup, restore
+	for range *rounds {
+		c = startAsUsersDo(b)
+		restores = append(restores, measure(b, c, "restore", "s3://backups/trip", decrypt, patient))
+		destroy()
+	}
+	return medianCost(backups), medianCost(restores)
+}
+
+// medianCost returns the median of each quantity.
+func medianCost(all []cost) cost {
+	var seconds, megabytes []float64
+	for _, x := range all {
+		seconds, megabytes = append(seconds, x.seconds), append(megabytes, x.megabytes)
+	}
+	return cost{median(seconds), median(megabytes)}
 }
 
 // BenchmarkS3RoundTrip compares the time of a restore with that of its backup, and kvcli's memory
 // with that for a tenth of the keys, without and with a TTL.
 func BenchmarkS3RoundTrip(b *testing.B) {
-	startWeed(b)
+	w := startWeed(b)
 	tenfold := func(name string, keys, size int, opts ...client.WriteOption) {
 		b.Run(name, func(b *testing.B) {
-			var times, backups, restores []float64
-			for range *rounds {
-				smallBackup, smallRestore := roundTrip(b, keys/10, size, opts...)
-				backup, restore := roundTrip(b, keys, size, opts...)
-				times = append(times, restore.seconds/backup.seconds)
-				backups, restores = append(backups, backup.megabytes/smallBackup.megabytes), append(restores, restore.megabytes/smallRestore.megabytes)
-			}
-			b.ReportMetric(median(times), "restore/backup")
-			b.ReportMetric(median(backups), "backup-memory-ratio")
-			b.ReportMetric(median(restores), "restore-memory-ratio")
+			smallBackup, smallRestore := roundTrips(b, w, keys/10, size, opts...)
+			backup, restore := roundTrips(b, w, keys, size, opts...)
+			b.ReportMetric(restore.seconds/backup.seconds, "restore/backup")
+			b.ReportMetric(backup.megabytes/smallBackup.megabytes, "backup-memory-ratio")
+			b.ReportMetric(restore.megabytes/smallRestore.megabytes, "restore-memory-ratio")
 		})
 	}
 	tenfold("data", *megabytes*1e6 / *valueBytes, *valueBytes)

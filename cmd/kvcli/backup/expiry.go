@@ -86,8 +86,9 @@ func (p piece) wanted(ctx context.Context) iter.Seq2[record, error] {
 }
 
 // dropExpired returns the records that have not expired and whose leases, if any, exist in the
-// cluster.
-func (r *restorer) dropExpired(ctx context.Context, records []record) (left []record, err error) {
+// cluster. It reuses the slice.
+func (r *restorer) dropExpired(ctx context.Context, records []record) ([]record, error) {
+	left := records[:0]
 	now, alive := r.router.Present().UnixMillis(), map[kv.LeaseID]bool{0: true}
 	for i := range records {
 		x := &records[i]

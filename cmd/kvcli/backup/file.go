@@ -24,8 +24,8 @@ const (
 	blockBytes    = 256 << 10 // size at which a block is flushed
 	blockBytesMax = blockBytes + kv.ValueBytesMax + 2*kv.KeyBytesMax
 	// fileBytesDefault is the uncompressed size at which a file ends. Each worker holds one file in
-	// memory, so that it can repeat an upload.
-	fileBytesDefault = 8 << 20
+	// memory, so that it can repeat an upload. Smaller files would lengthen the manifest.
+	fileBytesDefault = 2 << 20
 )
 
 // label describes a data file to a reader that cannot decrypt it. It is stored in big-endian order.

@@ -44,6 +44,7 @@ func (t *target) pieces() (all []piece) {
 // from a commit whose response was lost or from a killed run. In that case load compares the rest
 // of the piece again.
 func (r *restorer) load(ctx context.Context, p piece) (err error) {
+	defer func() { p.loaded.scratch = nil }() // the digests of all pieces are kept
 	for try := 0; try < loadTries; try++ {
 		err = r.compare(ctx, p, func(absent []record) error {
 			err := r.write(ctx, p.ID, absent)

@@ -208,8 +208,7 @@ func (r *reader) block() ([]byte, error) {
 		return nil, damaged(r.path, "is damaged: the checksum of the block at byte %d is wrong", r.offset)
 	}
 	if r.offset += frameBytes + int64(n); b[0] != blockCompressed {
-		r.packed = nil
-		return b, nil
+		return bytes.Clone(b), nil // a restore keeps the bounds of every file, so not the whole buffer
 	}
 	b, err := decompressor().DecodeAll(b[1:], []byte{blockRecords})
 	if err != nil {
