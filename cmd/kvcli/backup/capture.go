@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"sync"
@@ -12,7 +13,7 @@ import (
 const (
 	// sliceSpan is the precision with which the log maps revisions to time. A node's view of the
 	// time may be another second old (rule R20).
-	sliceSpan = 500 << kv.TimestampCounterBits
+	sliceSpan = 250 << kv.TimestampCounterBits
 	// recopySpan is how late the log may be for a revisioned keyspace to be copied again after a
 	// compaction. The copy shows the present, which must be close to the time that it stands for.
 	recopySpan = 2000 << kv.TimestampCounterBits
@@ -24,7 +25,9 @@ type capture struct {
 	cluster
 	*segment
 	after   kv.Timestamp // the log has no changes between From and this timestamp
+	now     kv.Timestamp // the catalog was read just after this timestamp
 	catalog *manifest
+	outage  outage
 	clock   func() (*kv.ClusterTime, error)
 
 	mu  sync.Mutex // guards out and Revisions
@@ -50,7 +53,7 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 		return err
 	}
 	listed := *c.catalog
-	listed.Timestamp, listed.Keyspaces, c.Revisions = c.To, nil, map[kv.KeyspaceID]kv.Revision{}
+	listed.Timestamp, listed.Keyspaces, c.Revisions = c.now, nil, map[kv.KeyspaceID]kv.Revision{}
 	var tasks []func(context.Context) error
 	for _, k := range c.catalog.all() {
 		state := states[k.ID]
@@ -76,6 +79,11 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 	}
 	if c.First == 0 {
 		return nil
+	}
+	if c.outage.to != 0 && len(c.Revisions) > 0 {
+		if err := c.add(ctx, (&note{Outage: c.outage.to}).records(max(c.outage.from, c.after+1))...); err != nil {
+			return err
+		}
 	}
 	return parallel(ctx, c.Workers, tasks, func(ctx context.Context, task func(context.Context) error) error { return task(ctx) })
 }
@@ -134,7 +142,7 @@ func (c *capture) readExisting(ctx context.Context, k *keyspace, span kv.Span) e
 
 // readChanges reads every version in a span from after to the end of the interval.
 func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, after kv.Timestamp) error {
-	for at := after; !span.IsEmpty(); {
+	for at := after; at < c.To && !span.IsEmpty(); {
 		a, err := c.page(ctx, kv.Scan{Span: span, Timestamp: c.To, Bytes: kv.ScanPageBytesMax / 2, Feed: &kv.Feed{After: at}})
 		for i := 0; err == nil && i < len(a.Changes); i++ {
 			err = c.addChange(ctx, k, &a.Changes[i])
@@ -143,15 +151,14 @@ func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, af
 			return err
 		}
 		// The response covers one partition. The rest of the span has not advanced.
-		if rest := (kv.Span{Start: a.Resume, End: span.End}); !rest.IsEmpty() {
+		rest, reached := kv.Span{Start: bytes.Clone(a.Resume), End: span.End}, a.Timestamp // do not retain the page
+		if !rest.IsEmpty() {
 			if err := c.readChanges(ctx, k, rest, at); err != nil {
 				return err
 			}
-			span.End = a.Resume
+			span.End = rest.Start
 		}
-		if at = a.Timestamp; at >= c.To {
-			break
-		}
+		at = reached
 	}
 	return nil
 }

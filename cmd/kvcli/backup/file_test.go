@@ -93,6 +93,20 @@ func TestEveryDamageIsNamed(t *testing.T) {
 	refused(t, err, kv.TooNew)
 }
 
+// A restore keeps the bounds of all files, so they must not refer to the buffers of blocks.
+func TestBoundsRetainNoBlock(t *testing.T) {
+	w := newScratch(keyring{}).writer(&keyspace{})
+	value := make([]byte, blockBytes)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(value[:blockBytes/2])
+	must(t, w.add(t.Context(), &record{KeyValue: kv.KeyValue{Key: kv.Key("a"), Value: value}}))
+	must(t, w.add(t.Context(), &record{KeyValue: kv.KeyValue{Key: kv.Key("b"), Value: make([]byte, 1000)}}))
+	must(t, w.finish(t.Context(), []byte("z")))
+	span, err := w.read(t.Context(), &w.done[0], func(*record) error { return nil })
+	if must(t, err); string(span.End) != "z" || cap(span.End) > 100 {
+		t.Errorf("the bound %q retains %d bytes", span.End, cap(span.End))
+	}
+}
+
 func TestWrongKeysAreNamed(t *testing.T) {
 	public, private := withKey(t)
 	_, other := withKey(t)
@@ -213,5 +227,31 @@ func FuzzSegments(f *testing.F) {
 				refused(t, err, kv.Corruption)
 			}
 		}
+	})
+}
+
+// The input is read as a label, as a note, as an entry of the expiry index and as a name.
+func FuzzLogParts(f *testing.F) {
+	f.Add(label{Backup: 1, Keyspace: 1}.encode())
+	f.Add([]byte("complete-1-2-3"))
+	for _, n := range []note{{Catalog: sample(f, 1, Options{}).backup}, {Keyspace: 1, Begin: true}, {Outage: 5}} {
+		f.Add([]byte(n.records(1)[0].Value))
+	}
+	f.Fuzz(func(t *testing.T, b []byte) {
+		c, s := &logChain{dir: dirAt(t, "unused")}, &segment{ID: 1, Files: []file{{}}, inline: b}
+		if err := c.inspect(s); err != nil {
+			refused(t, err, kv.Corruption)
+		}
+		numbers(completeName, string(b))
+		w := &writer{layer: c.layer(s, keyring{}), limit: fileBytesDefault}
+		must(t, w.add(t.Context(), &record{KeyValue: kv.KeyValue{Value: b}, written: 1}))
+		l, err := w.close(nil, true)
+		must(t, err)
+		s.Files, s.inline = []file{l.file()}, w.out.Bytes()
+		p := &replay{opener: &opener{run: newRun(small), Chain: &Chain{}}, at: 1, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
+		if err := c.readSegment(t.Context(), s, keyring{}, nil, p.addNote); err != nil {
+			refused(t, err, kv.Corruption)
+		}
+		(&manifest{}).needsEntry(&record{KeyValue: kv.KeyValue{Value: b}})
 	})
 }

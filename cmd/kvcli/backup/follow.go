@@ -44,6 +44,9 @@ type follower struct {
 	Schedule
 	dest     blob.Dir
 	appended time.Time // when this process last wrote a segment
+	watched  time.Time // when this process last listed the log on standby
+	asking   time.Time // since when the follower has waited for a timestamp; zero if it does not wait
+	outage   outage    // not yet in the log
 	broken   int64     // the newest chain that cannot be continued
 	hold     *router.Hold
 	progress atomic.Pointer[progress] // nil until a session has advanced, and on standby
@@ -123,7 +126,7 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 		f.broken = x.chain.number
 	case slices.Contains([]kv.Kind{kv.Exists, kv.TooNew, kv.Closed}, kind):
 		return err
-	case (kind == kv.Denied || kind == kv.Invalid) && time.Since(f.appended) > f.RetryFor:
+	case (kind == kv.Denied || kind == kv.Invalid) && min(time.Since(f.appended), time.Since(f.watched)) > f.RetryFor:
 		// A server that has just restarted may refuse credentials that worked a moment ago.
 		return err
 	default:
@@ -147,6 +150,7 @@ func (f *follower) standBy(ctx context.Context, c *logChain) {
 		if err != nil || c.listLog(ctx) != nil || len(c.log) == 0 {
 			return // the next session reports the error
 		}
+		f.watched = time.Now()
 		now := position{c.number, c.log[len(c.log)-1].last}
 		if now == last || !f.router.Wait(ctx, takeoverTicks*f.tick) {
 			return

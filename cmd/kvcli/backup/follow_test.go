@@ -159,6 +159,9 @@ func TestExpiryIsInTheLog(t *testing.T) {
 	t.Parallel()
 	w, to, dest := newWorld(t, 1), newWorld(t, 1), t.TempDir()
 	x := w.attach(dest, small)
+	// Neither the full backup nor the log has the records of idempotency keys.
+	_, err := x.ensure(w.ctx, &kv.CreateKeyspace{Name: kv.KeyspaceRequests, Scheme: kv.SchemeHash, Partitions: 1})
+	must(t, err)
 	x.full()
 	lease, err := w.GrantLease(w.ctx, time.Hour)
 	must(t, err)
@@ -258,6 +261,60 @@ func droppedKeyspacesAreKept(t testing.TB) {
 	refused(t, w.restoreAt(dest, "gone", "", before, small), kv.NotFound, fmt.Sprint("--at ", uint64(last)))
 	must(t, w.restoreAt(dest, "gone", "", last, small))
 	w.has("gone", map[string]string{"last": "words"})
+
+	// It is replaced while the follower is down, so a restore must not pass the new one off as it.
+	x.step()
+	during := w.put("gone", "unread", "")
+	must(t, w.Admin().DropKeyspace(w.ctx, "gone"))
+	w.create("gone", client.ByRange())
+	x.step()
+	w.warns(dest, "gone", during, "may still have existed")
+}
+
+// warns checks that a restore at a point has a warning with the given words.
+func (w *world) warns(dest, only string, at kv.Timestamp, words string) {
+	w.t.Helper()
+	var notes string
+	_, err := OpenAt(w.ctx, dest, only, at, nil, Options{Note: func(text string) { notes += text }})
+	if must(w.t, err); !strings.Contains(notes, words) {
+		w.t.Fatalf("the restore says %q, want %q", notes, words)
+	}
+}
+
+// The test shares a cluster between three properties of a follower that has run for a while.
+func TestLongRunningFollower(t *testing.T) {
+	w, dest := newWorld(long(t), 1), t.TempDir()
+	w.create("etcd", client.Revisioned())
+	x := w.attach(dest, small)
+	x.full()
+
+	x.asking = time.Now().Add(-outageMin)
+	during := w.put("default", "a", "")
+	x.step()
+	w.warns(dest, "etcd", during, "no timestamp")
+
+	_, err := x.admin(w.ctx, &kv.AdminRequest{Split: &kv.Split{Keyspace: "default", Key: []byte("m")}})
+	must(t, err)
+	w.eventually("the follower learns of the split", func() bool {
+		x.step()
+		return len(x.catalog.find(w.keyspace("default").ID).Bounds) == 1
+	})
+
+	// Packing finds a damaged object, and a new full backup makes the end of the log restorable.
+	w.put("default", "b", "")
+	x.step()
+	path := x.chain.dir.Sub(logName).Path(logObjectName(x.last.First, x.last.First))
+	b, err := os.ReadFile(path)
+	must(t, err)
+	b[len(b)-1] ^= 1
+	must(t, os.WriteFile(path, b, 0o600))
+	for x.last.Last < 3*packObjects/2 {
+		x.step()
+	}
+	refused(t, w.restore(dest, "default", "copy", small), kv.Corruption, path)
+	x.during(x.upkeep.round)
+	w.eventually("the end is restorable", func() bool { return x.step() != 0 && w.restore(dest, "default", "copy", small) == nil })
+	w.has("copy", w.content("default"))
 }
 
 func TestFollowersTakeTurns(t *testing.T) { t.Parallel(); followersTakeTurns(t) }

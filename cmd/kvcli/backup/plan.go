@@ -122,11 +122,16 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	return m, nil
 }
 
-// chosen returns the keyspaces to copy. It omits restore journals, the records of idempotency keys,
-// and the expiry index, which is saved in another form.
+// isOmitted reports whether backups leave a keyspace out: restore journals, the records of
+// idempotency keys, and the expiry index, which is saved in another form.
+func isOmitted(name string) bool {
+	return name == kv.KeyspaceExpiry || name == kv.KeyspaceRequests || journalName.MatchString(name)
+}
+
+// chosen returns the keyspaces to copy.
 func (t *taker) chosen() []kv.Keyspace {
 	return slices.DeleteFunc(slices.Clone(t.topology.Keyspaces), func(k kv.Keyspace) bool {
-		return k.Name == kv.KeyspaceExpiry || k.Name == kv.KeyspaceRequests || journalName.MatchString(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
+		return isOmitted(k.Name) || t.Keyspace != "" && k.Name != t.Keyspace
 	})
 }
 

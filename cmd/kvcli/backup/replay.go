@@ -81,6 +81,7 @@ type replay struct {
 	changes  *sorter // of the keyspaces with timestamps
 	to       scratch
 	lost     kv.Timestamp // the last point of the keyspace that was asked for, if it was dropped
+	outage   outage       // the last one that began before the restored point
 }
 
 // loggedKeyspace describes what the log adds to a keyspace.
@@ -143,7 +144,7 @@ func (p *replay) readLog(ctx context.Context) error {
 				return damaged(s.path, "does not continue %s: one of them belongs to another chain", last.path)
 			}
 			onRecord := func(x *record) error { return p.addRecord(ctx, x) }
-			if err := p.chain.readSegment(ctx, s, p.keys, onRecord, func(n *note, at kv.Timestamp) { p.addNote(n, at, s) }); err != nil {
+			if err := p.chain.readSegment(ctx, s, p.keys, onRecord, p.addNote); err != nil {
 				return err
 			} else if p.catalog == nil {
 				return damaged(s.path, "has no catalog, so %s does not belong to it", p.full.dir)
@@ -197,11 +198,13 @@ func (p *replay) keyspace(id kv.KeyspaceID) *loggedKeyspace {
 	return p.logged[id]
 }
 
-func (p *replay) addNote(n *note, at kv.Timestamp, s *segment) {
+func (p *replay) addNote(n *note, at kv.Timestamp) {
 	switch l := p.keyspace(n.Keyspace); {
 	case at > p.at:
 	case n.Catalog != nil:
-		p.setCatalog(n.Catalog, at, s)
+		p.setCatalog(n.Catalog, at)
+	case n.Outage != 0:
+		p.outage = outage{at, n.Outage}
 	case n.Begin && n.History != nil:
 		*l = loggedKeyspace{whole: true, history: *n.History}
 	case n.Begin:
@@ -212,7 +215,7 @@ func (p *replay) addNote(n *note, at kv.Timestamp, s *segment) {
 	}
 }
 
-func (p *replay) setCatalog(m *manifest, at kv.Timestamp, s *segment) {
+func (p *replay) setCatalog(m *manifest, at kv.Timestamp) {
 	for _, k := range m.Keyspaces {
 		p.selected[k.ID] = p.selects(k)
 	}
@@ -221,9 +224,10 @@ func (p *replay) setCatalog(m *manifest, at kv.Timestamp, s *segment) {
 		if m.find(k.ID) != nil || !p.selects(k) {
 			continue
 		}
-		// The last changes of a dropped keyspace cannot be read, so it may still have existed.
-		if p.lost = at - 1; p.only == "" && p.at <= s.To {
-			p.notef("keyspace %q is left out, because it was dropped around that time: its last restorable point is %v", k.Name, p.lost)
+		// The last changes of a dropped keyspace cannot be read, so it may have existed until the
+		// follower saw the drop. That is much later if the follower was down.
+		if p.lost = at - 1; p.at <= m.Timestamp {
+			p.notef("warning: keyspace %q may still have existed at that time, but it was dropped before the follower read it again: its last restorable point is %v", k.Name, p.lost)
 		}
 	}
 	p.catalog = m
@@ -251,6 +255,10 @@ func (p *replay) assemble(ctx context.Context) error {
 			if changes[k.ID], err = l.out.finishLayer(ctx); err != nil {
 				return err
 			}
+		}
+		if k.History != nil && p.at < p.outage.to && !k.definition().Own() {
+			p.notef("warning: the cluster gave the follower no timestamp from %s to %s; if the leader of keyspace %q was restarted in that period, "+
+				"the restore may include its writes up to the end of the period", timeOf(p.outage.from), timeOf(p.outage.to), k.Name)
 		}
 		if logged, ok := changes[k.ID]; ok {
 			k.Files = logged.Files

@@ -46,6 +46,8 @@ type note struct {
 	// History has the compacted revision of a revisioned keyspace. Unless Begin is set, it also has
 	// the revision that the preceding records complete, and the gaps since the previous note.
 	History *history `json:"history,omitempty"`
+	// Outage is the end of a period in which the follower got no timestamp.
+	Outage kv.Timestamp `json:"outage,string,omitempty"`
 }
 
 // notePartBytes is the size of the parts into which a note is cut, so that each fits in a block.
@@ -135,4 +137,16 @@ func (c *logChain) readSegment(ctx context.Context, s *segment, keys keyring, on
 		}
 	}
 	return err
+}
+
+// inspect verifies the checksums of the file within a segment, without decrypting it.
+func (c *logChain) inspect(s *segment) error {
+	if len(s.Files) == 0 {
+		return nil
+	}
+	body, err := c.layer(s, keyring{}).readLabel(bytes.NewReader(s.inline), s.path, &s.Files[len(s.Files)-1])
+	if err != nil {
+		return err
+	}
+	return body.verify()
 }

@@ -22,12 +22,19 @@ type tail struct {
 	stride  kv.Timestamp // the longest interval of the next segment
 	written time.Time
 	catalog *manifest
-	serial  uint64 // of the policy from which the catalog was made
+	serial  uint64    // of the policy from which the catalog was made
+	listed  time.Time // when the catalog was made
 	upkeep  *upkeep
 }
 
 // strideMin keeps the segments small with which a follower catches up.
 const strideMin = 10_000 << kv.TimestampCounterBits
+
+// outage is a period in which the follower got no timestamp (rule N4).
+type outage struct{ from, to kv.Timestamp }
+
+// outageMin is the precision that a restore promises for revisions.
+const outageMin = 2 * time.Second
 
 func (x *tail) run(ctx context.Context) error {
 	if err := x.attach(ctx); err != nil {
@@ -114,6 +121,9 @@ func (x *tail) protect() {
 // now allocates a timestamp, and then updates the catalog, which therefore has every keyspace that
 // was created before the timestamp.
 func (x *tail) now(ctx context.Context) (now kv.Timestamp, err error) {
+	if x.asking.IsZero() {
+		x.asking = time.Now()
+	}
 	if x.catalog == nil {
 		if err := x.updateCatalog(ctx); err != nil {
 			return 0, err
@@ -129,6 +139,10 @@ func (x *tail) now(ctx context.Context) (now kv.Timestamp, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if waited := time.Since(x.asking) + x.tick; waited > outageMin {
+		x.outage = outage{cmp.Or(x.outage.from, kv.MakeTimestamp(now.UnixMillis()-waited.Milliseconds(), 0)), now}
+	}
+	x.asking = time.Time{}
 	return now, x.updateCatalog(ctx)
 }
 
@@ -142,8 +156,12 @@ func (c cluster) present(ctx context.Context) (kv.Timestamp, error) {
 }
 
 func (x *tail) updateCatalog(ctx context.Context) error {
+	known := x.serial
+	if x.upkeep.wantsAnchor.Load() || time.Since(x.listed) >= upkeepTicks*x.tick {
+		known = max(known, 1) - 1 // splits change the bounds, but not the policy
+	}
 	// Never accept an older policy than the log has, which a former leader of the core may send.
-	a, err := x.askPolicy(ctx, kv.PolicyRequest{Known: max(x.serial, max(x.last.Serial, 1)-1)})
+	a, err := x.askPolicy(ctx, kv.PolicyRequest{Known: max(known, max(x.last.Serial, 1)-1)})
 	if err == nil && a.Policy == nil && x.catalog == nil {
 		err = kv.Errorf(kv.Unavailable, "the cluster's list of keyspaces is older than the log")
 	}
@@ -164,18 +182,19 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 		}
 		if d.Name == kv.KeyspaceExpiry {
 			m.Index = k
-		} else if !journalName.MatchString(d.Name) {
+		} else if !isOmitted(d.Name) {
 			m.Keyspaces = append(m.Keyspaces, k)
 		}
 	}
 	m.setSettings(a)
-	x.catalog, x.serial = m, a.Policy.Serial
+	x.catalog, x.serial, x.listed = m, a.Policy.Serial, time.Now()
 	return nil
 }
 
 // advance reads the next changes, and appends a segment if there are any or if one is due. It
 // reports whether more changes may be waiting.
 func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
+	anchor := x.upkeep.wantsAnchor.Load()
 	now, err := x.now(ctx)
 	if err != nil || now <= x.scanned {
 		return false, err
@@ -188,10 +207,9 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	if next == 0 {
 		s.From, s.To, x.scanned = now, now, now-1
 	}
-	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, catalog: x.catalog}
+	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, now: now, catalog: x.catalog, outage: x.outage}
 	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx) })
 	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
-	anchor := x.upkeep.wantsAnchor.Load()
 	if err := c.read(ctx, x.last, anchor || next == 0); err != nil {
 		return false, err
 	}
@@ -208,7 +226,7 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	if x.stride = 0; quiet { // cross a jump of the clock in few steps
 		x.stride = 2 * (s.To - c.after)
 	}
-	x.scanned = s.To
+	x.scanned, x.outage = s.To, outage{}
 	p := &progress{when: time.Now(), catalog: x.catalog}
 	if ready := kv.Timestamp(x.upkeep.ready.Load()); ready != 0 && ready <= x.last.To {
 		p.restorable = x.last.To

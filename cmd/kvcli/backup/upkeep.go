@@ -78,12 +78,12 @@ func (u *upkeep) round(ctx context.Context) error {
 	}
 	newest := fulls[len(fulls)-1]
 	u.ready.Store(uint64(fulls[0].ready))
-	err = u.pack(ctx, stretch)
+	damage, err := u.pack(ctx, stretch)
 	if u.Keep != 0 && fulls[0].ready <= tip.To {
 		err = errors.Join(err, u.prune(ctx, chains, tip.To))
 	}
 	due, bad := u.fullIsDue(ctx, newest, stretch, tip.To)
-	if due {
+	if due || damage >= newest.segment { // later points must not depend on a damaged object
 		bad = u.takeFull(ctx, newest.segment+1)
 	}
 	return errors.Join(err, bad)
@@ -171,12 +171,14 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 }
 
 // pack replaces runs of small objects with one object each. It leaves the last two objects alone,
-// and removes objects in order, both of which tail.append relies on.
-func (u *upkeep) pack(ctx context.Context, log []logObject) error {
+// and removes objects in order, both of which tail.append relies on. It returns the last segment of
+// the last run that has a damaged object, or -1.
+func (u *upkeep) pack(ctx context.Context, log []logObject) (damage int64, _ error) {
+	damage = -1
 	tip := log[len(log)-1].last
 	spare := slices.DeleteFunc(slices.Clone(u.chain.spare), func(x logObject) bool { return x.last >= tip })
 	if err := u.removeFromLog(ctx, spare); err != nil {
-		return err
+		return damage, err
 	}
 	var group []logObject
 	var size int64
@@ -186,13 +188,16 @@ func (u *upkeep) pack(ctx context.Context, log []logObject) error {
 			group, size = append(group, x), size+x.Bytes
 		}
 		if large || size >= packBytes*3/4 || len(group) == packObjects {
-			if err := u.writePack(ctx, group); err != nil {
-				return err
+			if err := u.writePack(ctx, group); kv.KindOf(err) == kv.Corruption {
+				u.notef("warning: %s; the points from there to the next full backup cannot be restored", kv.AsError(err).Message)
+				damage = group[len(group)-1].last
+			} else if err != nil {
+				return damage, err
 			}
 			group, size = nil, 0
 		}
 	}
-	return nil
+	return damage, nil
 }
 
 // writePack copies segments without decrypting them, and joins those that have no changes.
@@ -207,6 +212,9 @@ func (u *upkeep) writePack(ctx context.Context, group []logObject) error {
 			return err
 		}
 		for _, s := range segments {
+			if err := u.chain.inspect(s); err != nil {
+				return err
+			}
 			if len(all) == 0 {
 				all = append(all, s)
 				continue
