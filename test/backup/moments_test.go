@@ -57,13 +57,10 @@ func snapshot(ctx context.Context, db *client.Client) (m moment, _ error) {
 type etcdWrite struct {
 	sent, acknowledged time.Time
 	revision           kv.Revision
-	// degraded is set if a node was down or rejoining. The revisioned keyspace then may not have
-	// known the cluster's time, because the core had no leader.
-	degraded bool
 }
 
 // writeToEtcd sends transactions of two keys through all ports until ctx ends.
-func writeToEtcd(ctx context.Context, addresses []string, degraded *atomic.Bool) (all []etcdWrite) {
+func writeToEtcd(ctx context.Context, addresses []string) (all []etcdWrite) {
 	var ports []etcdserverpb.KVClient
 	for _, a := range addresses {
 		conn, _ := grpc.NewClient(a, grpc.WithTransportCredentials(insecure.NewCredentials()))
@@ -76,9 +73,9 @@ func writeToEtcd(ctx context.Context, addresses []string, degraded *atomic.Bool)
 			put := &etcdserverpb.PutRequest{Key: fmt.Appendf(nil, "%c%d", side, rand.IntN(20)), Value: fmt.Append(nil, i)}
 			q.Success = append(q.Success, &etcdserverpb.RequestOp{Request: &etcdserverpb.RequestOp_RequestPut{RequestPut: put}})
 		}
-		sent, before := time.Now(), degraded.Load()
+		sent := time.Now()
 		if a, err := ports[i%len(ports)].Txn(ctx, q); err == nil {
-			all = append(all, etcdWrite{sent, time.Now(), kv.Revision(a.Header.Revision), before || degraded.Load()})
+			all = append(all, etcdWrite{sent, time.Now(), kv.Revision(a.Header.Revision)})
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -107,7 +104,7 @@ func describeRow(x kv.KeyValue) (key, state string) {
 }
 
 // disturb kills the follower, the S3 server and nodes, and splits partitions, in random order.
-func disturb(t *testing.T, c *cluster.Cluster, w *weed, degraded *atomic.Bool, follow func() *process) (followers []*process) {
+func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *process) (followers []*process) {
 	followers = []*process{follow(), follow()}
 	awaitRestorable(t, c)
 	pause := func() { time.Sleep(rand.N(time.Second)) }
@@ -119,18 +116,14 @@ func disturb(t *testing.T, c *cluster.Cluster, w *weed, degraded *atomic.Bool, f
 				}
 			}
 			pause()
+			// A new follower gives up if a server that is still starting refuses its credentials.
+			eventually(t, "SeaweedFS is ready", func() bool {
+				return c.CLI(t, "backup", "list", "s3://backups/moments", "--s3-endpoint", w.url).Code == 0
+			})
 			followers = []*process{follow(), follow()}
 		},
 		func() { w.process.end(syscall.SIGKILL); pause(); w.launch(t) },
-		func() {
-			n := c.Nodes[rand.IntN(len(c.Nodes))]
-			degraded.Store(true)
-			n.Kill(t)
-			pause()
-			n.Restart(t)
-			c.WaitHealthy(t)
-			degraded.Store(false)
-		},
+		func() { n := c.Nodes[rand.IntN(len(c.Nodes))]; n.Kill(t); pause(); n.Restart(t) },
 		func() {
 			c.CLI(t, "split", "--keyspace", "bank", fmt.Sprintf("account%05d", rand.IntN(100)))
 		},
@@ -168,8 +161,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 	defer func() { stop(); background.Wait() }()
 	var writes []etcdWrite
 	var seen []moment
-	var degraded atomic.Bool
-	background.Go(func() { writes = writeToEtcd(ctx, ports, &degraded) })
+	background.Go(func() { writes = writeToEtcd(ctx, ports) })
 	var count atomic.Int64
 	background.Go(func() {
 		for ctx.Err() == nil {
@@ -183,7 +175,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 			}
 		}
 	})
-	followers := disturb(t, c, w, &degraded, func() *process {
+	followers := disturb(t, c, w, func() *process {
 		return start(t, command(t, c, append([]string{"backup", "--follow", "--keep", "7d", "--encrypt-to", key}, dest...)...))
 	})
 	eventually(t, "enough snapshots are read", func() bool { return count.Load() >= moments })
@@ -236,15 +228,7 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 		if !maps.Equal(rows, whole) {
 			t.Fatalf("at %v: %v is not revision %d, %v", want.at, rows, a.Revision, whole)
 		}
-		at := time.UnixMilli(want.at.UnixMillis())
-		for _, x := range writes {
-			if x.revision <= a.Revision && !x.degraded {
-				ahead = max(ahead, x.sent.Sub(at))
-			}
-			if ahead > 2*time.Second || x.revision > a.Revision && at.Sub(x.acknowledged) > 2*time.Second {
-				t.Fatalf("at %v the restore has revision %d, but %+v", want.at, a.Revision, x)
-			}
-		}
+		ahead = max(ahead, checkRevision(t, time.UnixMilli(want.at.UnixMillis()), a.Revision, writes))
 		must(t, fresh.Close())
 		for _, name := range []string{"default", "bank", "lists", "etcd"} {
 			must(t, db.Admin().DropKeyspace(t.Context(), name))
@@ -254,4 +238,62 @@ func compareMoments(t *testing.T, dest []string, seen []moment, writes []etcdWri
 		t.Errorf("the workloads did not run: %d distinct snapshots, %d writes through etcd's API", len(distinct), len(writes))
 	}
 	t.Logf("%d distinct snapshots, %d writes through etcd's API, revisions at most %v ahead", len(distinct), len(writes), ahead)
+}
+
+// checkRevision checks that a restored revision is within two seconds of a moment, and returns how
+// far it is ahead.
+func checkRevision(t *testing.T, at time.Time, restored kv.Revision, writes []etcdWrite) (ahead time.Duration) {
+	t.Helper()
+	for _, x := range writes {
+		if x.revision <= restored {
+			ahead = max(ahead, x.sent.Sub(at))
+		}
+		if ahead > 2*time.Second || x.revision > restored && at.Sub(x.acknowledged) > 2*time.Second {
+			t.Fatalf("at %v the restore has revision %d, but %+v", at, restored, x)
+		}
+	}
+	return ahead
+}
+
+// revisionsKeepTheirTimeWithoutTheCore stops three of five nodes, so that the core has no leader
+// while a revisioned keyspace accepts writes.
+func revisionsKeepTheirTimeWithoutTheCore(t *testing.T, w *weed) {
+	c := cluster.Start(t, 5)
+	db, dest := c.Client(t), []string{"s3://backups/no-core", "--s3-endpoint", w.url}
+	must(t, db.Admin().CreateKeyspace(t.Context(), "etcd", client.Revisioned()))
+	start(t, command(t, c, append([]string{"backup", "--follow"}, dest...)...))
+	awaitRestorable(t, c)
+	c.WaitHealthy(t)
+	topology, err := db.Admin().Topology(t.Context(), "etcd")
+	must(t, err)
+	k, replicas := topology.Keyspaces[0], topology.Partitions[0].Descriptor.Replicas
+	var writes []etcdWrite
+	put := func() {
+		q := &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Put: &kv.RevisionPut{Key: k.FullKey([]byte("a"))}}}}}
+		sent := time.Now()
+		if a, err := db.Admin().Router().Revised(t.Context(), k, q); err == nil {
+			writes = append(writes, etcdWrite{sent, time.Now(), a.Revised.Revision})
+		}
+	}
+	put()
+	stopped := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *cluster.Node) bool { return n.ID == replicas[0].Node || n.ID == replicas[1].Node })
+	for _, n := range stopped {
+		n.Pause(t)
+	}
+	began := time.Now()
+	eventually(t, "the keyspace accepts writes without the core", func() bool {
+		put()
+		return len(writes) > 0 && writes[len(writes)-1].sent.Sub(began) > 5*time.Second
+	})
+	for _, n := range stopped {
+		n.Continue(t)
+	}
+	awaitRestorable(t, c)
+	for _, after := range []time.Duration{time.Second, 2500 * time.Millisecond} {
+		at := began.Add(after)
+		must(t, db.Admin().DropKeyspace(t.Context(), "etcd"))
+		c.MustCLI(t, append([]string{"restore", "--at", at.Format(time.RFC3339Nano), "--keyspace", "etcd", "--revisions", "exact"}, dest...)...)
+		a := askEtcd(t, db, func(all kv.Keys) kv.Revised { return kv.Revised{Range: &kv.Range{Keys: all}} })
+		t.Logf("the restore is %v ahead", checkRevision(t, at, a.Revision, writes))
+	}
 }

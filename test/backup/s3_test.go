@@ -26,6 +26,7 @@ func TestS3(t *testing.T) {
 	t.Run("Manual", func(t *testing.T) { t.Parallel(); manualRehearsesRecovery(t, steady) })
 	t.Run("BadServer", func(t *testing.T) { t.Parallel(); badServerIsSurvived(t, steady) })
 	t.Run("Pruning", func(t *testing.T) { t.Parallel(); oldDataIsPruned(t, steady) })
+	t.Run("NoCore", func(t *testing.T) { t.Parallel(); revisionsKeepTheirTimeWithoutTheCore(t, steady) })
 	killed := startWeed(t)
 	t.Run("AnyMoment", func(t *testing.T) { t.Parallel(); anyMomentIsRestored(t, killed) })
 }
