@@ -78,9 +78,13 @@ func checkTxn(r *pb.TxnRequest, opsMax int) error {
 // checkDepth rejects a transaction that is nested too deeply for kvd. etcd has no such limit.
 func checkDepth(r *pb.TxnRequest) error {
 	if d := depth(r); d > kv.TransactionDepthMax {
-		return status(kv.LimitError("transaction nesting depth", kv.TransactionDepthMax, int64(d), "nest transactions less deeply"))
+		return status(tooDeep(d))
 	}
 	return nil
+}
+
+func tooDeep(depth int) *kv.Error {
+	return kv.LimitError("transaction nesting depth", kv.TransactionDepthMax, int64(depth), "nest transactions less deeply")
 }
 
 func depth(r *pb.TxnRequest) int {

@@ -46,7 +46,9 @@ type gatewayMethod struct {
 }
 
 var gatewayJSON = &jsonCodec{runtime.JSONPb{
-	MarshalOptions: protojson.MarshalOptions{UseProtoNames: true}, UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+	MarshalOptions: protojson.MarshalOptions{UseProtoNames: true},
+	// Each level of a nested transaction has two messages.
+	UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 2 * decodedDepthMax},
 }}
 
 func newGateway(s *Server) *gateway {

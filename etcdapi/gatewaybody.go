@@ -27,6 +27,8 @@ type requestBody struct {
 
 	limit, read int           // bytes of the current message
 	buffered    memory.Charge // for the decoder of a stream, which keeps its largest buffer
+	objects     int           // opening braces in a unary request
+	decoded     memory.Charge // for those objects; zero for a stream
 	transferred func()        // ends the monitoring of a unary request; may be nil
 }
 
@@ -57,6 +59,7 @@ func (b *requestBody) open(r *http.Request) error {
 		b.buffered = budget.Open(memory.Standing)
 		return nil
 	}
+	b.decoded = budget.Open(memory.Standing)
 	if err := c.exchange.ReserveRequest(int(length)); err != nil {
 		return err
 	}
@@ -89,7 +92,13 @@ func (b *requestBody) Read(p []byte) (int, error) {
 	if b.read += n; b.read > b.limit {
 		return 0, b.tooLarge()
 	}
-	// A zero charge, which a unary call has, always grows.
+	// A zero charge always grows.
+	b.objects += bytes.Count(p[:n], []byte("{"))
+	if more := decodedExcess(b.objects, b.read) - b.decoded.Bytes(); more > 0 {
+		if refused := b.decoded.Grow(more); refused != nil {
+			return 0, status(refused)
+		}
+	}
 	if more := int64(b.read-shortBodyBytes)*jsonExpansion - b.buffered.Bytes(); more > 0 && b.buffered.Grow(more) != nil {
 		return 0, errNoMemory
 	}
@@ -109,6 +118,7 @@ func (b *requestBody) received() {
 func (b *requestBody) release() {
 	b.received()
 	b.buffered.Release()
+	b.decoded.Release()
 }
 
 // jsonCodec is etcd's JSON encoding.

@@ -51,8 +51,8 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt,
-		Pages:  map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
+		Exempt: exempt, Inspect: inspectRequest,
+		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
@@ -42,6 +43,9 @@ type Port struct {
 	// Pages maps the full name of each method that streams a paginated result to the bytes reserved
 	// for the duration of a call.
 	Pages map[string]int64
+	// Inspect, if set, sees each encoded request. It returns the memory that decoding needs beyond
+	// the charge for the request's size, which is then charged until the call ends.
+	Inspect func(request any, data mem.BufferSlice) (int64, *kv.Error)
 }
 
 // Registrar wraps r so that the calls of all services registered through it are charged to the

@@ -62,10 +62,29 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 	if err := p.checkElements(data, message); err != nil {
 		return p.Status(err)
 	}
+	if err := p.inspect(ctx, message, data); err != nil {
+		return p.Status(err)
+	}
 	if err := wire.Unmarshal(data, message); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return nil
+}
+
+// inspect charges the memory that Port.Inspect reports, until ctx is done.
+func (p *Port) inspect(ctx context.Context, message any, data mem.BufferSlice) *kv.Error {
+	if p.Inspect == nil {
+		return nil
+	}
+	bytes, err := p.Inspect(message, data)
+	if err != nil || bytes == 0 {
+		return err
+	}
+	held, err := p.Budget.TryTake(bytes)
+	if err == nil {
+		context.AfterFunc(ctx, held.Release)
+	}
+	return err
 }
 
 // lookEvery is the interval at which a message in transit is checked for a stalled client or a
