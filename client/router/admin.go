@@ -75,7 +75,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 		if orAll && failures%2 == 1 {
 			asked = ""
 		}
-		f, joined := r.startRefresh(asked)
+		f, joined := r.startRefresh(refreshKey{keyspace: asked})
 		select {
 		case <-f.done:
 		case <-ctx.Done():

@@ -219,9 +219,11 @@ func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 			if c.OnRetry != nil {
 				c.OnRetry(c.commitID(), c.retrier.Stats().Sends, c.retrier.Last(), a.Delay)
 			}
-			a = c.wait(ctx, a.Delay)
+			if a = c.wait(ctx, a.Delay); a.Kind == session.Refresh {
+				a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace, precaution: true})
+			}
 		case session.Refresh:
-			a = c.refresh(ctx, a.Keyspace)
+			a = c.refresh(ctx, refreshKey{keyspace: a.Keyspace})
 		default:
 			c.Meter.add(c.retrier.Stats().Sends)
 			// Hide this commit from the open snapshots that have no timestamp yet. A commit with a
@@ -262,7 +264,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.startRefresh(area) // in the background; the core's leader may have moved
+		r.startRefresh(refreshKey{keyspace: area}) // in the background; the core's leader may have moved
 	}
 	if after != before && after != 0 {
 		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})
@@ -310,8 +312,8 @@ func (c *ClientCall) wait(ctx context.Context, d time.Duration) session.Action {
 	return c.ended(ctx)
 }
 
-func (c *ClientCall) refresh(ctx context.Context, keyspace string) session.Action {
-	f, _ := c.router.startRefresh(keyspace)
+func (c *ClientCall) refresh(ctx context.Context, key refreshKey) session.Action {
+	f, _ := c.router.startRefresh(key)
 	select {
 	case <-f.done:
 		return c.step(func(m *session.Retrier) session.Action { return m.Refreshed(f.err) })

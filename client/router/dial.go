@@ -5,7 +5,10 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"syscall"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -27,12 +30,25 @@ const (
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began, timeout := time.Now(), max(l.dialTimeout, dialTimeoutMin)
+	l.spare.Store(began.Add(timeout).UnixNano())
 	s, err := l.openPipe(ctx, timeout)
 	if errors.Is(err, errGRPCOnly) {
 		s, err = l.openGRPC(ctx, cut, timeout)
 	}
 	l.dialTimeout = min(2*time.Since(began), dialTimeoutMax)
+	rest := time.Since(began)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		rest = connectMax
+	}
+	l.spare.Store(time.Now().Add(rest).UnixNano())
 	return s, err
+}
+
+// spared reports whether a gRPC connection to the node should be avoided for now, because the node
+// is down or slow to complete handshakes. After a restart, a second connection from every client
+// would double the work that the node must do before their requests succeed.
+func (l *link) spared() bool {
+	return time.Now().UnixNano() < l.spare.Load() && l.conn.GetState() != connectivity.Ready
 }
 
 // refuseQueued fails the queued requests every connectMax until stop is called, so that they can be

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -53,6 +55,40 @@ func TestSlowNodeIsReached(t *testing.T) {
 			t.Fatal("the node is never reached")
 		}
 	}
+}
+
+// TestSlowNodeGetsOneConnection checks that a precautionary refresh does not open a gRPC connection
+// to a node that has not yet responded on the first connection, and that any other refresh does.
+func TestSlowNodeGetsOneConnection(t *testing.T) {
+	t.Parallel()
+	port, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer port.Close()
+	r := New(Config{Seeds: []string{port.Addr().String()}})
+	defer r.Close()
+	l, bad := r.link(linkKey{address: port.Addr().String()})
+	if bad != nil {
+		t.Fatal(bad)
+	}
+	l.dialTimeout = time.Hour
+	submitRead(t, l)
+	first, err := port.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer first.Close()
+	f, _ := r.startRefresh(refreshKey{precaution: true})
+	if <-f.done; f.err == nil || l.conn.GetState() != connectivity.Idle {
+		t.Errorf("the refresh ended with %v, and the gRPC connection is %v", f.err, l.conn.GetState())
+	}
+	r.startRefresh(refreshKey{})
+	second, err := port.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	second.Close()
 }
 
 func TestSilenceIsToleratedLongerAfterCut(t *testing.T) {

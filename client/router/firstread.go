@@ -95,7 +95,7 @@ func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 	r.oraclePause = oraclePause{node: node, until: time.Now().Add(oracleBackoff)}
 	keyspace := r.session.Map.KeyspaceName(key)
 	r.mu.Unlock()
-	r.startRefresh(keyspace)
+	r.startRefresh(refreshKey{keyspace: keyspace})
 }
 
 // goesTo reports whether the request is still unsent and is addressed to n. d may be nil.

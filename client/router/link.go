@@ -37,6 +37,7 @@ type link struct {
 	assembling map[uint64]*wire.Assembly // partly received responses; owned by run
 
 	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
+	spare    atomic.Int64                   // end of the time in which spared is true, in Unix nanoseconds
 	mismatch atomic.Pointer[certs.Mismatch] // TLS mismatch in the last handshake of conn
 }
 

@@ -46,7 +46,7 @@ func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	}
 	r.mu.Unlock()
 	if id == 0 {
-		r.startRefresh("")
+		r.startRefresh(refreshKey{keyspace: ""})
 	}
 	return id
 }
@@ -63,6 +63,6 @@ func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 	}
 	keyspace := r.session.Map.KeyspaceName(a.Anchor)
 	r.mu.Unlock()
-	r.startRefresh(keyspace)
+	r.startRefresh(refreshKey{keyspace: keyspace})
 	return false
 }

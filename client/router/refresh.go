@@ -29,12 +29,19 @@ type refresh struct {
 	err  *kv.Error // the result; valid once done is closed
 }
 
-// startRefresh starts fetching the topology of a keyspace ("" for all), or joins a fetch already in
-// flight.
-func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
+// refreshKey identifies the refreshes that can share one request.
+type refreshKey struct {
+	keyspace string // "" for all
+	// precaution means that requests have failed, but nothing shows that the map is stale. Such a
+	// refresh leaves out the nodes that are hard to connect to (link.spared).
+	precaution bool
+}
+
+// startRefresh starts fetching the topology, or joins a fetch already in flight.
+func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.refreshes[keyspace]; f != nil {
+	if f := r.refreshes[key]; f != nil {
 		return f, true
 	}
 	f := &refresh{done: make(chan struct{})}
@@ -43,10 +50,10 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 		close(f.done)
 		return f, false
 	}
-	r.refreshes[keyspace] = f
-	q := r.session.Map.Ask(keyspace)
+	r.refreshes[key] = f
+	q := r.session.Map.Ask(key.keyspace)
 	r.running.Go(func() {
-		t, err := r.fetchTopology(r.stop, &q.TopologyQuery)
+		t, err := r.fetchTopology(r.stop, &q.TopologyQuery, key.precaution)
 		r.mu.Lock()
 		switch {
 		case err == nil:
@@ -56,7 +63,7 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 			err = nil // a newer response showed that the keyspace exists
 		}
 		f.err = err
-		delete(r.refreshes, keyspace)
+		delete(r.refreshes, key)
 		close(f.done)
 		r.mu.Unlock()
 		if err == nil && r.config.OnTopology != nil {
@@ -69,11 +76,11 @@ func (r *Router) startRefresh(keyspace string) (_ *refresh, joined bool) {
 // fetchTopology queries all known nodes until one responds. The first pass requests the core's
 // authoritative topology, and the second a node's local view. On return, q.Local tells which pass
 // succeeded.
-func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery) (*kv.Topology, *kv.Error) {
+func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery, precaution bool) (*kv.Topology, *kv.Error) {
 	last := errNoAddresses()
 	for _, local := range []bool{false, true} {
 		q.Local = local
-		t, mismatched, err := r.queryNodes(ctx, *q)
+		t, mismatched, err := r.queryNodes(ctx, *q, precaution)
 		switch {
 		case ctx.Err() != nil:
 			return nil, errClosed()
@@ -98,7 +105,7 @@ func endsRound(err *kv.Error, local bool) bool {
 
 // queryNodes queries each node once until one returns the map. It moves on as soon as a node fails
 // or is slow, so that the timeouts of hung nodes overlap.
-func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
+func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery, precaution bool) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
 	type result struct {
 		response *kv.AdminResponse
 		err      *kv.Error
@@ -115,6 +122,13 @@ func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery) (_ *kv.Topo
 			address := left[0]
 			left, inFlight, next = left[1:], inFlight+1, time.After(refreshNextAfter)
 			asking.Go(func() {
+				r.mu.Lock()
+				l := r.links[linkKey{address: address}]
+				r.mu.Unlock()
+				if precaution && l != nil && l.spared() {
+					results <- result{err: notConnected(address, nil)}
+					return
+				}
 				ctx, cancel := context.WithTimeout(ctx, refreshTryMax)
 				defer cancel()
 				a, err := r.adminAt(ctx, address, &kv.AdminRequest{Topology: &q})

@@ -126,7 +126,7 @@ type Router struct {
 	newestPausedUntil time.Time // reads use timestamps until then (see newestPause)
 	oraclePause       oraclePause
 	links             map[linkKey]*link
-	refreshes         map[string]*refresh
+	refreshes         map[refreshKey]*refresh
 	reported          map[string]time.Time // by task: when ReportRetry last logged
 	closed            bool
 }
@@ -141,7 +141,7 @@ func New(c Config) *Router {
 	if c.Certs == nil {
 		c.Certs = certs.DialerOf(c.TLS)
 	}
-	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[string]*refresh{}}
+	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[refreshKey]*refresh{}}
 	r.reported = map[string]time.Time{}
 	if r.log == nil {
 		r.log = slog.Default()
