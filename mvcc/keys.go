@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -44,7 +45,7 @@ const valueBytesMax = kv.ValueBytesMax + 64
 
 // appendPrefix appends the engine key prefix (the part without a suffix) for the full key k.
 func appendPrefix(dst []byte, kind byte, k []byte) []byte {
-	dst = append(dst, kind)
+	dst = append(slices.Grow(dst, len(k)+2), kind)
 	dst = append(dst, k...)
 	return append(dst, sentinel)
 }
