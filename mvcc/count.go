@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"math"
+	"slices"
 	"sync"
 
 	"github.com/kvd-db/kvd/kv"
@@ -45,11 +46,26 @@ func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool,
 
 // RememberCount caches that s has n keys as of ts, for later calls of CountAt. This speeds up
 // paginated listings, in which every page reports the number of remaining keys. The count must be
-// final: ts must already be applied and must not be below the GC threshold.
+// final: ts must already be applied, and the count must not be affected by garbage collection.
 func (r *Reader) RememberCount(s kv.Span, ts kv.Timestamp, n int64) {
 	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 { // without a version cache, nothing would invalidate the count
 		r.e.versionCache.counts.put(s, ts, n, r.lastBatch)
 	}
+}
+
+// RememberedCount returns the count that RememberCount has cached for exactly this span and
+// timestamp. A count that is in use is evicted last.
+func (r *Reader) RememberedCount(s kv.Span, ts kv.Timestamp) (int64, bool) {
+	c := &r.e.versionCache.counts
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i := slices.Index(c.order, countedSpan{string(s.Start), string(s.End), ts})
+	if i < 0 || r.lastBatch < c.replaced {
+		return 0, false
+	}
+	used := c.order[i]
+	c.order = append(slices.Delete(c.order, i, i+1), used)
+	return c.counts[used], true
 }
 
 // countsMax is the capacity of countCache. With keys of maximum length, the cache takes 4 MiB.
@@ -64,8 +80,7 @@ type countCache struct {
 	mu       sync.Mutex
 	replaced uint64
 	counts   map[countedSpan]int64
-	ring     []countedSpan // in insertion order; the oldest entry is evicted first
-	next     int
+	order    []countedSpan // in eviction order
 }
 
 type countedSpan struct {
@@ -82,16 +97,16 @@ func (c *countCache) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.
 		return nil, 0, false
 	}
 	best := -1
-	for i := range c.ring {
-		x := &c.ring[i]
-		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) && (best < 0 || x.start > c.ring[best].start) {
+	for i := range c.order {
+		x := &c.order[i]
+		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) && (best < 0 || x.start > c.order[best].start) {
 			best = i
 		}
 	}
 	if best < 0 {
 		return nil, 0, false
 	}
-	return kv.Key(c.ring[best].start), c.counts[c.ring[best]], true
+	return kv.Key(c.order[best].start), c.counts[c.order[best]], true
 }
 
 func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
@@ -104,19 +119,16 @@ func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
 	if c.counts == nil {
 		c.counts = map[countedSpan]int64{}
 	}
-	if len(c.ring) < countsMax {
-		c.ring = append(c.ring, at)
-	} else {
-		delete(c.counts, c.ring[c.next])
-		c.ring[c.next] = at
-		c.next = (c.next + 1) % countsMax
+	if len(c.order) == countsMax {
+		delete(c.counts, c.order[0])
+		c.order = slices.Delete(c.order, 0, 1)
 	}
-	c.counts[at] = n
+	c.order, c.counts[at] = append(c.order, at), n
 }
 
 // forget empties the cache. It must be called before batch n becomes visible.
 func (c *countCache) forget(n uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.replaced, c.counts, c.ring, c.next = n, nil, nil, 0
+	c.replaced, c.counts, c.order = n, nil, nil
 }

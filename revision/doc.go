@@ -25,6 +25,7 @@
 //   - sequencer orders the writes. It "decides" a transaction by running an evaluation, which has
 //     no side effects, and then proposing the resulting changes.
 //   - reads holds the reads that wait for a revision to be applied.
+//   - counts tracks the growth of ranges, so that a repeated count need not visit their keys.
 //   - leases tracks client leases and their expiry.
 //   - feed serves requests for changes, on which watches are built.
 //   - receipts, with rebuild.go, reports the outcome of a write whose response was lost.

@@ -89,6 +89,7 @@ func (e *entry) Committed() (waits bool) {
 	if e.revision != 0 {
 		l.history.committed = e.revision
 		l.feed.add(e.revision, e.changes, e.unlisted)
+		l.counts.add(e)
 	}
 	if e.compacted != 0 {
 		l.history.compacted = e.compacted

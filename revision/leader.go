@@ -24,6 +24,7 @@ type leader struct {
 	reads     reads
 	leases    leases
 	feed      feed
+	counts    counts
 	imports   imports
 	receipts  receipts
 	endpoints []kv.Endpoint // sorted by node ID
@@ -54,6 +55,7 @@ func (l *leader) read(r *view.Result) {
 	l.history.begin(found.newest, found.compacted, found.gaps)
 	l.leases.begin(found)
 	l.feed.begin()
+	l.counts = counts{}
 	l.history.threshold = found.threshold
 	l.receipts.begin(found.writers)
 	l.endpoints = found.endpoints

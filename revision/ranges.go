@@ -12,6 +12,7 @@ type rangeLook struct {
 	q      *kv.Range
 	at     kv.Revision
 	newest kv.Revision // the revision reported in the response
+	growth growth      // of the range, up to at
 }
 
 // pageKeysMax is the largest page that is read without yielding to other work. Clients that list
@@ -40,6 +41,7 @@ func (x *rangeLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		if x.q.Revision != 0 {
 			return view.Failed(compacted(x.at, oldest))
 		}
+		x.growth = growth{}
 		x.at, x.newest = oldest, max(x.newest, oldest) // compacted since the request arrived; read the oldest revision left
 	}
 	result, err := x.read(r)
@@ -110,7 +112,7 @@ func (x *rangeLook) read(r *mvcc.Reader) (kv.Result, error) {
 		}
 		return x.single(&v, ok)
 	case x.q.CountOnly:
-		n, err := r.CountAt(span, kv.Timestamp(x.at))
+		n, err := x.growth.count(r, span, x.at)
 		if err == nil {
 			r.RememberCount(span, kv.Timestamp(x.at), n)
 		}
@@ -183,7 +185,7 @@ func scanOf(span kv.Span, at kv.Timestamp, heads bool) mvcc.ScanArgs {
 // keys after the page, because a paginating client requests exactly that range next.
 func (x *rangeLook) count(r *mvcc.Reader, span kv.Span, res *kv.Result) error {
 	at := kv.Timestamp(x.at)
-	n, err := r.CountAt(span, at)
+	n, err := x.growth.count(r, span, x.at)
 	if err != nil {
 		return err
 	}

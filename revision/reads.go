@@ -58,6 +58,9 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 		}
 	}
 	look := &rangeLook{q: q, at: at, newest: max(at, h.committed)}
+	if at == h.committed && len(q.End) != 0 && !q.Uncounted && plain(q) {
+		look.growth = l.counts.growthOf(q.Span(), at)
+	}
 	if known && (len(q.End) == 0 || !h.unappliedIn(q.Keys, at)) {
 		l.look(id, look)
 		return

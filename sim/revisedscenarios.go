@@ -199,6 +199,8 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.NothingUnlogged, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.ReadUnapplied, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.FollowersOverlooked, Scenarios: []string{"revised-lagging"}, Seeds: 10},
+		{Mutant: invariant.CountMissesDeletion, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.CountOutlivesUnlisted, Scenarios: []string{"revised-large", "revised-revoked"}, Seeds: 10},
 		{Mutant: invariant.RevisionApart, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.CompactionEatsDelete, Scenarios: []string{"revised-quick", "revised-forgetful"}, Seeds: 15},
 		{Mutant: invariant.CompactedYoung, Scenarios: []string{"revised-auto"}, Seeds: 3},

@@ -1,0 +1,104 @@
+package revision
+
+import (
+	"slices"
+	"sort"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+)
+
+// counts tracks how many keys each recently counted range has gained since it was first counted
+// (R6a). The engine caches that first count, so a repeated count need not visit the keys.
+//
+// The bounds of all tracked ranges divide the keyspace into intervals, so the cost of a change does
+// not depend on how many ranges contain its key.
+type counts struct {
+	ranges    map[trackedRange]growth // each growth holds the sum of its intervals at that revision
+	intervals []interval              // sorted by start
+}
+
+type trackedRange struct{ start, end string }
+
+// interval covers the keys from start to the start of the next interval.
+type interval struct {
+	start string
+	net   int64 // creations minus deletions
+}
+
+// growth is the net number of keys that a range has gained after a revision.
+type growth struct {
+	since kv.Revision // 0 if the growth is unknown
+	keys  int64
+}
+
+// These limits bound the tracked ranges to about 1 MiB. Kubernetes counts one range per resource.
+const (
+	trackedRangesMax = 1024
+	trackedBytesMax  = 512 // length of both bounds of one range
+)
+
+// growthOf returns the growth of a range up to the newest committed revision. It starts to track
+// the range if necessary.
+func (c *counts) growthOf(s kv.Span, committed kv.Revision) growth {
+	if len(s.Start)+len(s.End) > trackedBytesMax || s.IsEmpty() {
+		return growth{}
+	}
+	r := trackedRange{string(s.Start), string(s.End)}
+	first, tracked := c.ranges[r]
+	if !tracked && (c.ranges == nil || len(c.ranges) == trackedRangesMax) {
+		*c = counts{ranges: map[trackedRange]growth{}}
+	}
+	var sum int64
+	from, to := c.split(r.start), c.split(r.end)
+	for _, x := range c.intervals[from:to] {
+		sum += x.net
+	}
+	if !tracked {
+		first = growth{since: committed, keys: sum}
+		c.ranges[r] = first
+	}
+	return growth{since: first.since, keys: sum - first.keys}
+}
+
+// split returns the index of the interval that starts at a key, which it inserts if necessary.
+func (c *counts) split(at string) int {
+	i := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start >= at })
+	if i == len(c.intervals) || c.intervals[i].start != at {
+		c.intervals = slices.Insert(c.intervals, i, interval{start: at})
+	}
+	return i
+}
+
+// add records the changes of a committed entry.
+func (c *counts) add(e *entry) {
+	if e.unlisted != nil {
+		*c = counts{}
+	}
+	for i := range e.changes {
+		x, by := &e.changes[i], int64(1)
+		if x.deleted {
+			by = -1
+		} else if x.Version != 1 {
+			continue
+		}
+		if after := sort.Search(len(c.intervals), func(i int) bool { return c.intervals[i].start > string(x.Key) }); after > 0 {
+			c.intervals[after-1].net += by
+		}
+	}
+}
+
+// count returns the number of keys in a span at revision at, up to which the span has grown by g.
+func (g growth) count(r *mvcc.Reader, s kv.Span, at kv.Revision) (int64, error) {
+	if g.since == 0 {
+		return r.CountAt(s, kv.Timestamp(at))
+	}
+	if n, ok := r.RememberedCount(s, kv.Timestamp(g.since)); ok {
+		return n + g.keys, nil
+	}
+	n, err := r.CountAt(s, kv.Timestamp(at))
+	if err == nil {
+		r.RememberCount(s, kv.Timestamp(g.since), n-g.keys)
+	}
+	return n, err
+}
