@@ -18,24 +18,32 @@ import (
 // errGRPCOnly means that the TLS endpoint at an address does not support pipe connections.
 var errGRPCOnly = errors.New("the endpoint supports only gRPC")
 
-// The dial timeout starts at dialTimeoutMin and doubles after each dial that times out. A
-// CPU-starved node needs seconds for a handshake, and starting over would only add to its load.
 const (
-	dialTimeoutMin = 2 * connectMax
-	dialTimeoutMax = 20 * time.Second // gRPC's default
+	// connectTimeout is the timeout of the TCP connect. The kernel accepts a connection however busy
+	// the node is, and short attempts detect a returning machine sooner.
+	connectTimeout = 2 * connectMax
+	// handshakeTimeout is the timeout of each later step, and gRPC's default. A node that is starting
+	// or starved of CPU time needs seconds for a handshake, and starting over would add to its load.
+	// Requests do not wait that long (refuseQueued).
+	handshakeTimeout = 20 * time.Second
 )
+
+func connectTCP(ctx context.Context, address string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
+	defer cancel()
+	return certs.TCP(ctx, address)
+}
 
 // dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
 // or a gRPC KV.Stream if a proxy terminates TLS.
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
-	began, timeout := time.Now(), max(l.dialTimeout, dialTimeoutMin)
-	l.spare.Store(began.Add(timeout).UnixNano())
-	s, err := l.openPipe(ctx, timeout)
+	began := time.Now()
+	l.spare.Store(began.Add(handshakeTimeout).UnixNano())
+	s, err := l.openPipe(ctx)
 	if errors.Is(err, errGRPCOnly) {
-		s, err = l.openGRPC(ctx, cut, timeout)
+		s, err = l.openGRPC(ctx, cut)
 	}
-	l.dialTimeout = min(2*time.Since(began), dialTimeoutMax)
 	rest := time.Since(began)
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		rest = connectMax
@@ -72,8 +80,8 @@ func (l *link) refuseQueued() (stop func()) {
 	}
 }
 
-func (l *link) openGRPC(ctx context.Context, cut func(), timeout time.Duration) (stream, error) {
-	late := time.AfterFunc(timeout, cut)
+func (l *link) openGRPC(ctx context.Context, cut func()) (stream, error) {
+	late := time.AfterFunc(handshakeTimeout, cut)
 	s, err := l.kv.Stream(ctx)
 	if err == nil && !late.Stop() {
 		err = context.DeadlineExceeded
@@ -84,11 +92,11 @@ func (l *link) openGRPC(ctx context.Context, cut func(), timeout time.Duration) 
 // openPipe opens a pipe connection and waits for the node's first message. A successful TCP connect
 // is not enough, because the kernel also accepts connections for a node that is suspended or has a
 // full listener queue.
-func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, error) {
+func (l *link) openPipe(ctx context.Context) (stream, error) {
 	began := time.Now()
-	dialing, cancel := context.WithTimeout(ctx, timeout)
+	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := l.router.config.Certs.Dial(dialing, certs.TCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := l.router.config.Certs.Dial(dialing, connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}
@@ -104,11 +112,11 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	p := wire.NewPipe(conn, 0) // no idle timeout; the link's watchdog detects a silent node
-	_ = conn.SetWriteDeadline(time.Now().Add(timeout))
+	_ = conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
 	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
-		err = l.authenticate(conn, p, timeout)
+		err = l.authenticate(conn, p)
 	} else if err == nil {
-		err = p.Await(timeout)
+		err = p.Await(handshakeTimeout)
 	}
 	if err == nil {
 		took := kernelRTT(socket)
@@ -125,7 +133,7 @@ func (l *link) openPipe(ctx context.Context, timeout time.Duration) (stream, err
 
 // authenticate sends the client's credentials and waits for the node to accept them. No request is
 // sent before that, so a rejection leaves no request with an unknown outcome.
-func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) error {
+func (l *link) authenticate(conn net.Conn, p *wire.Pipe) error {
 	first := l.router.config.FirstBatch
 	if first == nil { // send an empty batch, so the node does not wait for a token
 		first = wire.AppendHead(nil, 0)
@@ -133,7 +141,7 @@ func (l *link) authenticate(conn net.Conn, p *wire.Pipe, timeout time.Duration) 
 	if err := p.Send(first); err != nil {
 		return err
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(timeout)) // if this fails, the read fails too
+	_ = conn.SetReadDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the read fails too
 	answer, err := wire.ReadFirstBatch(conn)
 	if err != nil {
 		return err

@@ -23,7 +23,7 @@ func submitRead(t *testing.T, l *link) *ClientCall {
 }
 
 // TestSlowNodeIsReached: requests are refused while a connection is slow to open, so that they can go
-// elsewhere, and the timeout grows until the connection succeeds.
+// elsewhere, and the first connection is kept until the node responds.
 func TestSlowNodeIsReached(t *testing.T) {
 	t.Parallel()
 	port, err := net.Listen("tcp", "127.0.0.1:0")
@@ -32,13 +32,16 @@ func TestSlowNodeIsReached(t *testing.T) {
 	}
 	defer port.Close()
 	go func() {
-		for {
+		for first := true; ; first = false {
 			c, err := port.Accept()
 			if err != nil {
 				return
 			}
 			defer c.Close()
-			time.AfterFunc(dialTimeoutMin+connectMax/4, func() { _ = wire.NewPipe(c, 0).Send(wire.AppendHead(nil, 0)) })
+			if !first {
+				continue
+			}
+			time.AfterFunc(connectTimeout+connectMax/4, func() { _ = wire.NewPipe(c, 0).Send(wire.AppendHead(nil, 0)) })
 		}
 	}()
 	r := New(Config{})
@@ -72,7 +75,6 @@ func TestSlowNodeGetsOneConnection(t *testing.T) {
 	if bad != nil {
 		t.Fatal(bad)
 	}
-	l.dialTimeout = time.Hour
 	submitRead(t, l)
 	first, err := port.Accept()
 	if err != nil {

@@ -32,8 +32,6 @@ type link struct {
 	probing   map[kv.PartitionID]bool // partitions with a leader probe in flight
 	ended     bool
 
-	dialTimeout time.Duration // timeout of the next dial; owned by run
-
 	assembling map[uint64]*wire.Assembly // partly received responses; owned by run
 
 	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
