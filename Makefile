@@ -37,15 +37,18 @@ JOBS ?= $(shell expr 2 \* $(CORES))
 # The subtests that `make test` leaves to `make test-long`, and their packages.
 LONG          = ^(TestSeedsTwice|TestRegressions|TestScale)$$/^long$$
 LONG_PACKAGES = ./sim ./placement
+# The packages that `make test` leaves to `make test-long` as a whole. They fill disks and memory, or move much data.
+HEAVY = ./test/badinput ./test/elastic ./test/memory
 
 # The simulator is single-threaded and takes longest, so it starts first. Go's test cache is disabled,
 # because it does not know that the tests on real processes depend on the binaries.
 test: ## run the tests, including those on real processes; .ci/run adds test-long, check, mutants, test-packages and race
-	$(TEST) -p $(JOBS) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos ./...
+	$(TEST) -p $(JOBS) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos $$($(GO) list ./... | grep -vxF "$$($(GO) list $(HEAVY))")
 	$(GO) test -C client/kvotel -tags invariants ./...
 	$(GO) test -C tools ./...
 
-test-long: ## run the long tests of the simulator and the placement planner
+test-long: ## run the long tests of the simulator and the placement planner, and those that fill disks and memory
+	$(TEST) -count=1 -timeout 20m $(HEAVY)
 	$(TEST) -timeout 30m -run '$(LONG)' $(LONG_PACKAGES)
 
 # These packages start processes, or do nothing under -short.
