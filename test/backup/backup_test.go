@@ -46,12 +46,14 @@ func load(t testing.TB, c *cluster.Cluster, partitions, keys, size int, opts ...
 		for i, b := range values {
 			values[i] = 'a' + b%26
 		}
-		_, err := db.Update(t.Context(), func(_ context.Context, tx *client.Tx) error {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*cluster.Patience) // the load can outrun the nodes
+		_, err := db.Update(ctx, func(_ context.Context, tx *client.Tx) error {
 			for i := range min(each, keys-first) {
 				tx.Put(key(first+i), values[i*size:][:size], opts...)
 			}
 			return nil
 		})
+		cancel()
 		must(t, err)
 	}
 }
