@@ -93,6 +93,10 @@ func (p *Pacer) Pause() {
 	if p.began = now; p.worked < paceSlice {
 		return
 	}
+	if p.Least == nil && time.Duration(now-p.asked) > paceAgeMax {
+		p.worked = 0 // when CPUs are starved, yields alone would throttle the read
+		return
+	}
 	p.yield()
 	p.began = p.now()
 	yielded := time.Duration(p.began - now)
@@ -112,7 +116,7 @@ func (p *Pacer) Pause() {
 		share = max(share, p.Least(p.began))
 	}
 	p.owed = min(p.owed+time.Duration(float64(min(p.worked, paceWorkMax))*(1/share-1)), paceRestMax)
-	if p.worked = 0; p.owed < paceRestMin || p.Least == nil && time.Duration(now-p.asked) > paceAgeMax {
+	if p.worked = 0; p.owed < paceRestMin {
 		return
 	}
 	p.sleep(p.owed)

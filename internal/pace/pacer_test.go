@@ -130,3 +130,13 @@ func TestBulkKeepsItsShare(t *testing.T) {
 		}
 	}
 }
+
+// A read that is overdue gets its full share even if each yield would last a whole round of the
+// operating system's scheduler.
+func TestOverdueReadDoesNotYield(t *testing.T) {
+	w := pacedWorld{wait: 20 * time.Millisecond}
+	w.work(w.pacer(), time.Second)
+	if took, most := time.Duration(w.now), time.Second+paceAgeMax+2*paceRestMax; took > most {
+		t.Errorf("a second of work took %v, want at most %v", took, most)
+	}
+}
