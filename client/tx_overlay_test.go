@@ -185,3 +185,26 @@ func TestScanMarks(t *testing.T) {
 		t.Errorf("a deleted range has %s", got)
 	}
 }
+
+// TestDeleteRangeReadsLargePages checks that a deletion does not scan in the small pages of other
+// reads, each of which a busy node throttles.
+func TestDeleteRangeReadsLargePages(t *testing.T) {
+	c := newWorld(t, 1).open(t)
+	update := func(fn func(*client.Tx)) client.Commit {
+		done, err := c.Update(t.Context(), func(_ context.Context, tx *client.Tx) error { fn(tx); return nil })
+		if err != nil {
+			t.Fatal(err)
+		}
+		return done
+	}
+	const keys, smallPages = 500, 50
+	update(func(tx *client.Tx) {
+		for i := range keys {
+			tx.Put(fmt.Appendf(nil, "k%d", i), nil)
+		}
+	})
+	done := update(func(tx *client.Tx) { tx.DeleteRange(client.Prefix([]byte("k"))) })
+	if s := done.Stats; s.WrittenKeys != keys || s.RPCs > smallPages/2 {
+		t.Errorf("%d keys were deleted with %d requests", s.WrittenKeys, s.RPCs)
+	}
+}

@@ -207,6 +207,7 @@ func (a *attempt) deleteIn(ctx context.Context, s *space, r Range, limit int) (n
 		return 0, err
 	}
 	q, _ := queryOf(ks, r, &scanSettings{keysOnly: true})
+	q.Urgent = true // the commit waits for the scan, and conflicts with every write meanwhile
 	found, err := a.view.scan(ctx, q)
 	if err != nil {
 		return 0, err

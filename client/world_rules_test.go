@@ -107,7 +107,7 @@ func (n *node) scan(p *part, q *kv.Scan) *kv.Response {
 	if q.Reverse {
 		slices.Reverse(rows)
 	}
-	most := cmp.Or(q.Keys, 10) // small pages
+	most := cmp.Or(q.Keys, 10*max(q.Bytes>>17, 1)) // small pages: 10 rows for each 128 KiB
 	if len(rows) > most {
 		a.Resume = rows[most].Key
 		if q.Reverse {

@@ -17,6 +17,7 @@ type ScanQuery struct {
 	KeysOnly bool
 	Limit    int    // 0 means no limit
 	Alone    bool   // no other read will use the scan's timestamp
+	Urgent   bool   // use few, large pages, because a busy node throttles each page for a second
 	Meter    *Meter // optional
 }
 
@@ -25,6 +26,18 @@ type ScanQuery struct {
 // page: their median latency was measured at 6.4 times the normal value with 1 MiB pages, and 2.1
 // times with 128 KiB pages.
 const scanPageBytes = 128 << 10
+
+// pageBytes returns the size of the query's pages. The buckets of a hash keyspace share one large
+// page, because their pages are in memory together.
+func (q *ScanQuery) pageBytes() int {
+	switch {
+	case !q.Urgent:
+		return scanPageBytes
+	case q.Keyspace.Scheme == kv.SchemeHash:
+		return max(scanPageBytes, kv.ScanPageBytesMax/q.Keyspace.Partitions)
+	}
+	return kv.ScanPageBytesMax
+}
 
 // Spans converts the query to spans of full keys: one for a range keyspace, or one per bucket for a
 // hash keyspace. Within each span, full keys sort like user keys.
@@ -82,7 +95,7 @@ func (r *Router) prepareFetch(q *ScanQuery, s kv.Span, at kv.Timestamp, rows int
 	c.Op = session.Op{
 		Key: s.Start, Anywhere: from.anywhere(r),
 		Request: kv.Request{Scan: &kv.Scan{
-			Span: s, Timestamp: at, Reverse: q.Reverse, KeysOnly: q.KeysOnly, CountOnly: count, Keys: rows, Bytes: scanPageBytes, Newest: from.Newest, Stale: from.Stale,
+			Span: s, Timestamp: at, Reverse: q.Reverse, KeysOnly: q.KeysOnly, CountOnly: count, Keys: rows, Bytes: q.pageBytes(), Newest: from.Newest, Stale: from.Stale,
 		}},
 	}
 	if q.Reverse {
