@@ -250,13 +250,23 @@ func FuzzGatewayBody(f *testing.F) {
 			f.Add(uint8(i), body, i%2 == 0)
 		}
 	}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		f.Fatal(err)
+	}
+	s := New(Options{Keyspace: 9, Store: storeFunc(func(context.Context, *kv.Revised) (*kv.Response, *kv.Error) {
+		return nil, kv.Errorf(kv.Invalid, "refused")
+	})})
+	defer s.Close()
+	s.Serve(mux.OpenWith(l, s.Protocols(), mux.Options{}))
+	client := &http.Client{Transport: &http.Transport{}}
+	defer client.CloseIdleConnections()
 	f.Fuzz(func(t *testing.T, route uint8, body string, chunked bool) {
 		var from io.Reader = strings.NewReader(body)
 		if chunked {
 			from = io.MultiReader(from) // hides the length
 		}
-		w := serveWeb(t, Options{}, mux.Options{})
-		r, err := w.send(t.Context(), "POST "+routes[int(route)%len(routes)], from)
+		r, err := client.Post("http://"+l.Addr().String()+routes[int(route)%len(routes)], "", from)
 		if err != nil {
 			t.Fatal(err)
 		}
