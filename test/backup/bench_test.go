@@ -82,7 +82,7 @@ func BenchmarkS3Follower(b *testing.B) {
 	b.ReportMetric(median(ratios), "with/without")
 
 	var mu sync.Mutex
-	var delays []time.Duration // one for each millisecond in which writes may have committed
+	stored := map[int64]time.Duration{} // how long after each Unix millisecond its changes were in S3
 	proxy := w.proxy(b, func(out http.ResponseWriter, q *http.Request, body []byte, forward func() *httptest.ResponseRecorder) {
 		a := forward()
 		copyResponse(out, a.Header(), a.Code, a.Body)
@@ -96,20 +96,29 @@ func BenchmarkS3Follower(b *testing.B) {
 			mu.Lock()
 			defer mu.Unlock()
 			for ms := s.Backup.From.UnixMillis(); ms < s.Backup.To.UnixMillis(); ms++ {
-				delays = append(delays, time.Since(time.UnixMilli(ms)))
+				stored[ms] = time.Since(time.UnixMilli(ms))
 			}
 		}
 	})
 	follower := start(b, command(b, c, "backup", "--follow", "s3://open/risk", "--s3-endpoint", proxy, encrypt))
 	awaitRestorable(b, c)
-	mu.Lock()
-	delays = nil
-	mu.Unlock()
-	rate := puts(b, c, "--skip-load", "--rate", "5000", "--duration", (*period * time.Duration(*rounds)).String())
+	length := *period * time.Duration(*rounds)
+	rate := puts(b, c, "--skip-load", "--rate", "5000", "--duration", length.String())
+	end := time.Now()
+	time.Sleep(time.Second) // the cluster's time may be slightly behind this clock
 	awaitRestorable(b, c)
 	follower.end(syscall.SIGTERM)
 	mu.Lock()
 	defer mu.Unlock()
+	// Only the time under load counts. An idle follower writes every five seconds, with nothing at risk.
+	var delays []time.Duration
+	for ms := end.Add(-length).UnixMilli(); ms < end.UnixMilli(); ms++ {
+		delay, ok := stored[ms]
+		if !ok {
+			b.Fatalf("no segment covers %v", time.UnixMilli(ms))
+		}
+		delays = append(delays, delay)
+	}
 	slices.Sort(delays)
 	b.Logf("at %.0f puts/s, a write is at risk for %v in the median, and at most %v", rate, median(delays), slices.Max(delays))
 	b.ReportMetric(delays[len(delays)*99/100].Seconds(), "s-at-risk-p99")
