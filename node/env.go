@@ -114,8 +114,7 @@ func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.present()
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 
 func (s revisionSink) FollowersAhead(p *revision.Partition) bool {
-	r := s.n.loop.replicas[p.ID()]
-	return r != nil && r.group.FollowersAhead()
+	return s.n.loop.groups.FollowersAhead(p.ID())
 }
 
 // coreSink carries out the side effects of the core's state machine.

@@ -300,10 +300,13 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 	g.set.env.Send(to, f)
 }
 
-// FollowersAhead reports whether a follower may have applied an entry that this leader has not yet
-// passed to Env.Apply. Raft holds back a committed entry until it is on the local disk, and while
-// too many earlier entries are being applied.
-func (g *Group) FollowersAhead() bool { return g.lead.announced > g.lead.delivered }
+// FollowersAhead reports whether a follower may have applied an entry that this node, as the leader
+// of a partition, has not yet passed to Env.Apply. Raft holds back a committed entry until it is on
+// the local disk, and while too many earlier entries are being applied.
+func (s *Set) FollowersAhead(id kv.PartitionID) bool {
+	g := s.byID[id]
+	return g != nil && g.lead.announced > g.lead.delivered
+}
 
 // Stored notifies the Set that a log write and all earlier writes have completed. If a.Sync is set,
 // they must be durable.

@@ -14,8 +14,7 @@ type leader struct {
 	term      kv.Term
 	desc      *kv.Descriptor
 	index     kv.LogIndex // the applied index
-	restoring bool        // the term's initial state is still being loaded
-	failed    bool        // loading failed, and the next tick retries it
+	loading
 
 	requests  lead.Requests
 	proposals lead.Proposals
@@ -28,6 +27,12 @@ type leader struct {
 	imports   imports
 	receipts  receipts
 	endpoints []kv.Endpoint // sorted by node ID
+}
+
+// loading tells how far a leader has come with loading the term's initial state.
+type loading struct {
+	restoring bool // the state is still being loaded
+	failed    bool // loading failed, and the next tick retries it
 }
 
 // parked is a request that waits until the leader has loaded its initial state, or until a large

@@ -62,7 +62,7 @@ func (p *Partition) ID() kv.PartitionID { return p.id }
 func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, _, _ kv.Timestamp) {
 	invariant.Check(p.lead == nil, "partition %d begins to lead once per term", p.id)
 	l := &leader{
-		partition: p, term: term, desc: desc, restoring: true,
+		partition: p, term: term, desc: desc, loading: loading{restoring: true},
 		requests: lead.NewRequests(p.sink), proposals: lead.NewProposals(func() { p.sink.Propose(p) }),
 		history: newHistory(),
 	}
