@@ -83,6 +83,10 @@ const VersionPieces = 9
 // keep the TTL of an earlier version.
 const VersionLifetimes = 9
 
+// VersionIndexes is the cluster version from which stores index the versions of revisioned keyspaces
+// (mvcc.Engine.EnableIndexes).
+const VersionIndexes = 9
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

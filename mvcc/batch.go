@@ -31,6 +31,7 @@ type Batch struct {
 	// resolved holds the engine keys of the versions that lock resolution wrote in this batch.
 	resolved map[string]bool
 	deletes  int // number of point deletions
+	changes  changeListWriter
 	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
 	// pause, if not nil, is called between the steps of a large batch. paused is the value of Len
@@ -232,7 +233,11 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 		}
 	}
 	putStored(op.Value, id, value, tombstone)
-	return wrapError("writing a version", op.Finish())
+	stored := op.Value
+	if err := op.Finish(); err != nil || !b.e.indexes(k) {
+		return wrapError("writing a version", err)
+	}
+	return b.index(k, ts, stored)
 }
 
 // checkOrder asserts rule B4: the versions of a key are written in timestamp order, and writes at
@@ -373,9 +378,11 @@ func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 			delete(b.resolved, ek)
 		}
 	}
-	for _, kind := range spanKinds {
-		lo, hi := spanBounds(kind, span)
-		if err := b.b.DeleteRange(lo, hi, nil); err != nil {
+	if err := b.changes.finish(b); err != nil { // the list may be in the span
+		return err
+	}
+	for _, s := range append((&SnapshotArgs{Span: span}).sections(), indexSections(span)...) {
+		if err := b.b.DeleteRange(s.lo, s.hi, nil); err != nil {
 			return wrapError("deleting the data of a replica", err)
 		}
 	}
@@ -420,6 +427,9 @@ func (b *Batch) Commit() error {
 		return err // the batch is unchanged, so the caller may retry
 	}
 	if err := b.e.waitForCapacity(b.Len(), b.pause); err != nil {
+		return err
+	}
+	if err := b.changes.finish(b); err != nil {
 		return err
 	}
 	// Sort the rows by key. Each memtable insert can then resume the search where the previous one

@@ -24,8 +24,9 @@ type Changed struct {
 // below the GC threshold may be missing. Versions with the same timestamp are never separated, and
 // those of the first timestamp are returned even if they exceed the limit.
 //
-// ChangesAfter makes one pass over the span and skips blocks without versions in the interval. It
-// uses about twice as much memory as it returns.
+// ChangesAfter reads the change lists where there are any. Otherwise it makes one pass over the span
+// and skips blocks without versions in the interval. It uses about twice as much memory as it
+// returns.
 func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes}
 	return c.read(s, upTo)
@@ -57,7 +58,12 @@ func (c *changeScan) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, comp
 	}
 	c.upTo = min(upTo, MaxTimestamp-1)
 	c.lo, c.hi = spanBounds(kindData, s)
-	if err := c.find(); err != nil {
+	if k := s.Start.Keyspace(); k.Revisioned() && !c.piece && (kv.Keyspace{ID: k}).Span().ContainsSpan(s) {
+		err = c.findListed(s)
+	} else {
+		err = c.find()
+	}
+	if err != nil {
 		return nil, 0, err
 	}
 	c.drop()
@@ -108,7 +114,9 @@ type changeScan struct {
 	it     *pebble.Iterator
 	passes kv.Timestamp // upper timestamp bound of the iterator's block filter
 	prefix []byte
-	looked int
+	looked int // versions examined so far
+	// lookedMax, if not zero, makes find stop once looked has exceeded it.
+	lookedMax int
 }
 
 // foundVersion is a candidate for the result of a changeScan.
@@ -127,8 +135,11 @@ func (c *changeScan) find() error {
 	if err := c.open(c.lo); err != nil {
 		return err
 	}
-	defer func() { _ = c.it.Close() }() // the iterator's error is checked below
-	for c.it.Valid() && c.upTo > c.after && c.resume == nil {
+	defer func() {
+		_ = c.it.Close() // the iterator's error is checked below
+		c.it = nil
+	}()
+	for c.it.Valid() && c.upTo > c.after && c.resume == nil && (c.lookedMax == 0 || c.looked <= c.lookedMax) {
 		k, ts, err := splitDataKey(c.it.Key())
 		if err != nil {
 			return err
@@ -185,21 +196,34 @@ func (c *changeScan) older() error {
 	return nil
 }
 
-// take adds the version at the iterator's position to the candidates in c.found and advances the
-// iterator.
+// take keeps the version at the iterator's position and advances the iterator.
 func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
+	dropped, err := c.keep(c.it, k, ts)
+	if err != nil {
+		return err
+	}
+	if dropped && c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // upTo has halved the interval, so reopen with a filter that skips more blocks
+		return c.open(appendDataKey(nil, k, ts-1))
+	}
+	c.it.Next()
+	return nil
+}
+
+// keep adds the version at the position of it to the candidates in c.found. It reports whether it
+// has called drop.
+func (c *changeScan) keep(it *pebble.Iterator, k kv.Key, ts kv.Timestamp) (bool, error) {
 	x := foundVersion{}
-	if lv := c.it.LazyValue(); lv.Len() > copyBytesMax {
+	if lv := it.LazyValue(); lv.Len() > copyBytesMax {
 		x = foundVersion{size: len(k) + lv.Len() - 1 - idBytes, later: true}
 		x.Key = bytes.Clone(k)
 	} else {
-		b, err := c.it.ValueAndErr()
+		b, err := it.ValueAndErr()
 		if err != nil {
-			return wrapError("reading a value", err)
+			return false, wrapError("reading a value", err)
 		}
 		v, err := splitStored(b)
 		if err != nil {
-			return err
+			return false, err
 		}
 		x = foundVersion{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
 		both := append(append(make([]byte, 0, x.size), k...), v.Value...)
@@ -210,17 +234,14 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 	x.Timestamp, x.size = ts, x.size+c.overhead
 	if c.piece && c.size > 0 && c.size+x.size > c.bytes {
 		c.resume = x.Key
-		return nil
+		return false, nil
 	}
 	c.found = append(c.found, x)
-	if c.size += x.size; c.size > max(c.kept, c.bytes)+c.bytes {
-		c.drop()
-		if c.upTo > c.after && c.upTo-c.after <= (c.passes-c.after)/2 { // upTo has halved the interval, so reopen with a filter that skips more blocks
-			return c.open(appendDataKey(nil, x.Key, ts-1))
-		}
+	if c.size += x.size; c.size <= max(c.kept, c.bytes)+c.bytes {
+		return false, nil
 	}
-	c.it.Next()
-	return nil
+	c.drop()
+	return true, nil
 }
 
 // drop discards all but the oldest versions that fit in the limit. Versions with the same timestamp

@@ -14,7 +14,7 @@
 //
 //	engine key = [kind][bytes][0x00][suffix][suffix length]    (see docs/format.md)
 //	  0x01 replica state   0x02 system   0x03 data   0x04 locks   0x05 transaction records
-//	  0x06 unversioned rows
+//	  0x06 unversioned rows   0x07 heads of long values   0x08 change lists (see EnableIndexes)
 //
 // Data, locks, records and rows are all keyed by full key (a user key with its keyspace prefix)
 // within their kind, so a split or a replica snapshot selects all four with the same span.

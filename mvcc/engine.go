@@ -33,6 +33,7 @@ type Engine struct {
 
 	spans     *spans        // the key span of each replica; nil until the first ClaimSpan
 	receivers atomic.Uint64 // counter for unique names of staged sstables
+	indexing  atomic.Bool   // see EnableIndexes
 }
 
 // caches holds in-memory state that would otherwise have to be read from Pebble.
@@ -212,19 +213,19 @@ func (e *Engine) Metrics() Metrics {
 }
 
 // DiskBytes estimates the disk usage of the versions in s. It attributes blob files to the span in
-// proportion to the span's share of sstable bytes.
+// proportion to its share of the sstable bytes of all versions.
 func (e *Engine) DiskBytes(s kv.Span) (uint64, error) {
 	return e.diskBytes(spanBounds(kindData, s))
 }
 
 func (e *Engine) diskBytes(lo, hi []byte) (uint64, error) {
 	n, err := e.tableBytes(lo, hi)
-	m := e.pebbleMetrics.newest(e)
-	total := m.Total()
-	if all := uint64(total.TablesSize); err == nil && all > 0 {
-		n += uint64(float64(m.BlobFiles.LiveSize) * min(1, float64(n)/float64(all)))
+	blobs := e.pebbleMetrics.newest(e).BlobFiles.LiveSize
+	if err != nil || n == 0 || blobs == 0 {
+		return n, err
 	}
-	return n, err
+	all, err := e.tableBytes(spanBounds(kindData, kv.Span{}))
+	return n + uint64(float64(blobs)*float64(n)/float64(max(all, n))), err
 }
 
 func wrapFatal(format string, args ...any) string {

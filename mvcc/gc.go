@@ -62,7 +62,10 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 	}
 	defer r.Close()
 	g := collector{r: r, a: a, b: e.NewBatch()}
-	if err := g.run(); err != nil {
+	if err = g.run(); err == nil && g.res.Resume == nil {
+		err = g.b.trimChangeLists(a.Span, a.Threshold)
+	}
+	if err != nil {
 		g.b.Discard()
 		return GCResult{}, err
 	}
@@ -218,5 +221,9 @@ func (g *collector) delete(ek []byte, storedBytes int) error {
 	g.res.Examined++
 	g.res.Versions++
 	g.res.Bytes += int64(len(ek) + storedBytes)
-	return wrapError("collecting garbage", g.b.deleteKey(ek))
+	err := g.b.deleteKey(ek)
+	if err == nil && storedBytes >= headFromBytes && g.b.e.indexes(ek[1:]) {
+		err = g.b.deleteKey(headKeyOf(nil, ek))
+	}
+	return wrapError("collecting garbage", err)
 }

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"context"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -18,6 +19,7 @@ type SnapshotSink struct {
 	args   SnapshotArgs
 	state  ReplicaState
 	tables tables
+	index  tables // replaces the indexes: it holds the heads of the versions, and no change lists
 	number uint32 // number of the next expected chunk
 	totals snapshotTotals
 	last   []byte // last engine key received
@@ -36,6 +38,7 @@ func (e *Engine) NewSnapshotSink(a SnapshotArgs) (*SnapshotSink, error) {
 	return &SnapshotSink{
 		e: e, args: a, excise: pebble.KeyRange{Start: lo, End: hi},
 		tables: tables{e: e, id: e.receivers.Add(1), sections: a.sections(), bytesMax: tableBytesMax},
+		index:  tables{e: e, id: e.receivers.Add(1), sections: indexSections(a.Span), bytesMax: tableBytesMax},
 	}, nil
 }
 
@@ -108,6 +111,11 @@ func (s *SnapshotSink) entries(body []byte) error {
 		if err := s.tables.set(k, v); err != nil {
 			return err
 		}
+		if k[0] == kindData && len(v) >= headFromBytes && len(s.index.sections) > 0 && s.e.indexes(k[1:]) {
+			if err := s.index.set(headKeyOf(nil, k), v[:headBytes]); err != nil {
+				return err
+			}
+		}
 		s.last = append(s.last[:0], k...)
 		s.totals.entries++
 		s.totals.bytes += uint64(len(k) + len(v))
@@ -123,10 +131,13 @@ func (s *SnapshotSink) end(body []byte) error {
 	if t != s.totals {
 		return kv.Errorf(kv.Corruption, "snapshot of partition %d declares %d entries (%d bytes), but %d entries (%d bytes) were received; send the snapshot again", s.args.Partition, t.entries, t.bytes, s.totals.entries, s.totals.bytes)
 	}
-	// Finish the last sstable now, so that a full disk is detected while the snapshot can still be
+	// Finish the last sstables now, so that a full disk is detected while the snapshot can still be
 	// rejected.
-	if s.tables.w != nil {
-		if err := s.tables.finishSection(); err != nil {
+	for _, t := range []*tables{&s.tables, &s.index} {
+		if t.w == nil {
+			continue
+		}
+		if err := t.finishSection(); err != nil {
 			return err
 		}
 	}
@@ -153,9 +164,12 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if err := s.e.Flush(); err != nil {
 		return err
 	}
-	was := s.tables.received()
+	was, indexWas := s.tables.received(), s.index.received()
 	s.widen()
 	err := s.tables.finish(state)
+	if err == nil {
+		err = s.index.finishSections()
+	}
 	if err == nil && len(s.beyond.Start) > 0 {
 		err = s.tables.clear(s.beyond)
 	}
@@ -166,7 +180,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		s.e.retained.set(s.args.Partition, state)
 		done := s.e.pace.suspendPacing() // commits block while an overlapping memtable is flushed
 		err = s.e.versionCache.replace(func() error {
-			_, err := s.e.db.IngestAndExcise(context.Background(), s.tables.paths, nil, nil, s.excise)
+			_, err := s.e.db.IngestAndExcise(context.Background(), slices.Concat(s.tables.paths, s.index.paths), nil, nil, s.excise)
 			return err
 		})
 		done()
@@ -175,15 +189,19 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	}
 	if err != nil {
 		s.tables.rollback(was)
+		s.index.rollback(indexWas)
 		return err
 	}
-	s.tables.paths = nil
+	s.tables.paths, s.index.paths = nil, nil
 	s.e.HoldSpan(s.args.Partition, s.args.Span)
 	return nil
 }
 
 // Close releases the sink's resources. It must be called even after a successful Ingest.
-func (s *SnapshotSink) Close() { s.tables.remove() }
+func (s *SnapshotSink) Close() {
+	s.tables.remove()
+	s.index.remove()
+}
 
 // IngestSnapshot ingests a snapshot whose chunks are all in memory. See SnapshotSink.Ingest.
 func (e *Engine) IngestSnapshot(a SnapshotArgs, chunks [][]byte, state *ReplicaState) error {

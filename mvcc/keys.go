@@ -21,6 +21,9 @@ const (
 	kindLock    byte = 0x04 // locks, by full key
 	kindRecord  byte = 0x05 // transaction records, by the full key of the transaction's first write
 	kindRow     byte = 0x06 // unversioned rows, by full key
+
+	kindHead       byte = 0x07 // the first bytes of long versions, by full key
+	kindChangeList byte = 0x08 // the keys that revisions changed, by keyspace and revision
 )
 
 // spanKinds lists, in key order, the kinds that are keyed by full key. A partition owns the keys of

@@ -53,7 +53,8 @@ type Options struct {
 	// false when it resumes. It may be called during Open.
 	Waits func(forSpace bool)
 
-	tune func(*pebble.Options) // lets tests use unrealistically small blocks and sstables
+	tune        func(*pebble.Options) // lets tests use unrealistically small blocks and sstables
+	listedFirst int                   // lets tests lower the constant of this name
 }
 
 func (o *Options) setDefaults() {
@@ -68,6 +69,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.BlockBytes == 0 {
 		o.BlockBytes = dataBlockBytes
+	}
+	if o.listedFirst == 0 {
+		o.listedFirst = listedFirst
 	}
 	if o.FS == nil {
 		o.FS = vfs.Default

@@ -72,6 +72,8 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 	if s.a.Bytes <= 0 || s.a.Bytes > kv.ScanPageBytesMax {
 		s.a.Bytes = kv.ScanPageBytesMax
 	}
+	s.heads = newHeadReader(r, &a)
+	defer s.heads.close()
 	runs := &r.e.versionCache.dead
 	if a.After != 0 || len(a.Span.Start) == 0 || len(a.Span.End) == 0 || runs.keysMin == 0 {
 		runs = nil
@@ -143,6 +145,7 @@ type scan struct {
 	prefix []byte // engine key prefix of the current key
 	stored []byte // stored value of the candidate version in a reverse scan
 	arena  []byte // buffer into which rows are copied
+	heads  headReader
 
 	gap    *cachedSpan // span being collected for the scan cache, or nil
 	shared bool        // rows come from immutable cache memory and are not copied
@@ -241,9 +244,9 @@ func (s *scan) addCurrent(k kv.Key, ts kv.Timestamp) (more bool, err error) {
 			return s.row(k, ts, nil), nil
 		}
 	}
-	b, err := s.it.ValueAndErr()
+	b, err := s.heads.valueAt(s.it)
 	if err != nil {
-		return false, wrapError("reading a value", err)
+		return false, err
 	}
 	return s.candidate(k, ts, b)
 }
@@ -427,9 +430,9 @@ func (s *scan) keep() error {
 			return nil
 		}
 	}
-	b, err := s.it.ValueAndErr()
+	b, err := s.heads.valueAt(s.it)
 	if err != nil {
-		return wrapError("reading a value", err)
+		return err
 	}
 	if n := 1 + idBytes + s.a.ValueBytes; s.a.ValueBytes > 0 && len(b) > n {
 		b = b[:n]

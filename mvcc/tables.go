@@ -183,12 +183,17 @@ func (t *tables) rollback(was received) {
 	t.sections, t.paths, t.from = was.sections, t.paths[:was.paths], nil
 }
 
+func (t *tables) finishSections() (err error) {
+	for len(t.sections) > 0 && err == nil {
+		err = t.finishSection()
+	}
+	return err
+}
+
 // finish completes all sections and writes the replica state to a separate sstable.
 func (t *tables) finish(s *ReplicaState) error {
-	for len(t.sections) > 0 {
-		if err := t.finishSection(); err != nil {
-			return err
-		}
+	if err := t.finishSections(); err != nil {
+		return err
 	}
 	if err := t.openTable(); err != nil {
 		return err

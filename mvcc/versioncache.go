@@ -180,6 +180,8 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 			return false
 		case !ok:
 			return true
+		case ek[0] == kindChangeList: // a range deletion of these concerns no cache
+			continue
 		case kind == pebble.InternalKeyKindRangeDelete:
 			return false
 		case ek[0] != kindData:

@@ -43,9 +43,15 @@ type Apply struct {
 	digests   []*DigestTask      // consistency checks that the entries requested
 	fromSplit []*kv.Descriptor   // partitions that the entries split off
 	summary   applied            // output: the applied state; input: the latest Counters
-	reached   reached
-	damage    error // why the entries could not be applied
-	deferred  bool
+	progress
+	deferred bool
+	indexed  bool // the cluster has reached kv.VersionIndexes
+}
+
+// progress tells how far the entries of an Apply were applied.
+type progress struct {
+	reached reached
+	damage  error // why the other entries could not be applied
 }
 
 // making holds the fields of an Apply that concern a replica being created.
@@ -227,6 +233,9 @@ func (r *runner) commit() error {
 }
 
 func (r *runner) run(a *Apply) error {
+	if a.indexed {
+		r.engine.EnableIndexes()
+	}
 	switch a.kind {
 	case applyClaim:
 		return r.claim(a)

@@ -1,0 +1,218 @@
+package mvcc
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/kv/codec"
+)
+
+// A change list names the keys of all versions in some consecutive revisions of a revisioned
+// keyspace. Versions are sorted by key, so without the lists a watcher that is behind would scan its
+// whole range for each page.
+//
+//	key:   [keyspace 4][last revision 8]
+//	value: [revision before the first 8], then [revisions since that, uvarint][user key, bytes]...
+const (
+	// changeListBytes is the size from which a list ends with its current revision. It keeps most
+	// lists out of blob files.
+	changeListBytes = BlobValueBytesDefault * 3 / 4
+	// changeListBytesMax is the maximum size of a list. A revision with more keys is not listed.
+	changeListBytesMax = 64 << 10
+)
+
+func appendChangeListKey(dst []byte, k kv.KeyspaceID, last kv.Timestamp) []byte {
+	dst = binary.BigEndian.AppendUint32(append(dst, kindChangeList), uint32(k))
+	return append(binary.BigEndian.AppendUint64(dst, uint64(last)), sentinel)
+}
+
+const changeListKeyBytes = 1 + kv.KeyspacePrefixBytes + 8 + 1
+
+// changeListWriter builds the change lists of a batch. The batch must write all versions of a
+// revision together, and the revisions of a keyspace in ascending order.
+type changeListWriter struct {
+	keyspace    kv.KeyspaceID
+	after, last kv.Timestamp // the current list covers the revisions in (after, last]
+	value       []byte       // empty if there is no current list
+	lastAt      int          // offset in value of the first key of the revision last
+	unlisted    bool         // the revision last has too many keys
+}
+
+func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp) error {
+	if same := k.Keyspace() == w.keyspace; !same || ts != w.last || len(w.value) == 0 && !w.unlisted {
+		if !same || ts != w.last+1 || len(w.value) >= changeListBytes {
+			if err := w.finish(b); err != nil {
+				return err
+			}
+		}
+		if len(w.value) == 0 {
+			w.keyspace, w.after = k.Keyspace(), ts-1
+			w.value = binary.BigEndian.AppendUint64(w.value, uint64(w.after))
+		}
+		w.last, w.lastAt, w.unlisted = ts, len(w.value), false
+	}
+	if w.unlisted {
+		return nil
+	}
+	w.value = kv.AppendBytes(binary.AppendUvarint(w.value, uint64(ts-w.after)), k[kv.KeyspacePrefixBytes:])
+	if len(w.value) <= changeListBytesMax {
+		return nil
+	}
+	w.value, w.last = w.value[:w.lastAt], ts-1
+	err := w.finish(b)
+	w.last, w.unlisted = ts, true
+	return err
+}
+
+// finish writes the current list, if there is one.
+func (w *changeListWriter) finish(b *Batch) error {
+	value := w.value
+	if w.value = value[:0]; len(value) == 0 || w.last == w.after {
+		return nil
+	}
+	var key [changeListKeyBytes]byte
+	return b.set(appendChangeListKey(key[:0], w.keyspace, w.last), value)
+}
+
+// changeList is a stored list of the revisions in (after, last].
+type changeList struct {
+	after, last kv.Timestamp
+	entries     codec.Reader
+}
+
+func decodeChangeList(ek, value []byte) (changeList, error) {
+	l := changeList{entries: codec.NewReader(value)}
+	if l.after = kv.Timestamp(l.entries.Uint64()); len(ek) == changeListKeyBytes {
+		l.last = kv.Timestamp(binary.BigEndian.Uint64(ek[1+kv.KeyspacePrefixBytes:]))
+	}
+	if l.entries.Failed() || l.after >= l.last {
+		return l, kv.Errorf(kv.Corruption, "cannot decode the change list with the engine key %x; replace this replica", ek)
+	}
+	return l, nil
+}
+
+// each calls fn with the revision and the user key of each version, in the order of the revisions.
+func (l *changeList) each(fn func(ts kv.Timestamp, key []byte) error) error {
+	for c := &l.entries; len(c.Rest()) > 0 && !c.Failed(); {
+		since, key := c.Uvarint(), c.Bytes()
+		if c.Failed() || since == 0 || since > uint64(l.last-l.after) {
+			c.Fail("an entry is outside the list's revisions")
+		} else if err := fn(l.after+kv.Timestamp(since), key); err != nil {
+			return err
+		}
+	}
+	return decoded(&l.entries, "a change list")
+}
+
+// trimChangeLists deletes the lists of a span's keyspace that end at or below a revision.
+func (b *Batch) trimChangeLists(s kv.Span, upTo kv.Timestamp) error {
+	k := s.Start.Keyspace()
+	if !k.Revisioned() {
+		return nil
+	}
+	lo, hi := appendChangeListKey(nil, k, 0), appendChangeListKey(nil, k, upTo+1)
+	if some, err := b.e.holds(lo, hi); err != nil || !some {
+		return err
+	}
+	return wrapError("deleting change lists", b.b.DeleteRange(lo, hi, nil))
+}
+
+// The lists are the quicker way to the changes of a large span, and a scan to those of a small span
+// in a busy keyspace. findListed tries both in turn, with allowances that double, so it takes at most
+// a few times as long as the quicker one.
+const (
+	listedFirst      = 8 << 10 // entries of lists that the first turn may pass over
+	listedPerScanned = 8       // entries that cost about as much as one scanned version
+)
+
+// findListed is like find for a span within one revisioned keyspace.
+func (c *changeScan) findListed(s kv.Span) error {
+	k, upTo := s.Start.Keyspace(), c.upTo
+	lists, err := c.r.clone(&pebble.IterOptions{LowerBound: appendChangeListKey(nil, k, c.after+1), UpperBound: appendChangeListKey(nil, k, MaxTimestamp)})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = lists.Close() }() // the iterator's error is checked below
+	// With the filter, a lookup does not load the blocks that hold a key's older versions.
+	versions, err := c.r.clone(&pebble.IterOptions{PointKeyFilters: filters(versionsBetween(c.after, upTo))})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = versions.Close() }() // takeListed checks the iterator's error
+	x := listedScan{c: c, span: s, versions: versions, key: kv.MakeKey(k, nil)}
+	allowed := c.r.e.opts.listedFirst
+	for ok := lists.First(); ok && !c.dropped && c.after < upTo; ok = lists.Next() {
+		if x.passed >= allowed {
+			trial := *c
+			trial.found, trial.lookedMax = append([]foundVersion(nil), c.found...), c.looked+allowed/listedPerScanned
+			if err := trial.find(); err != nil || trial.looked <= trial.lookedMax {
+				*c = trial
+				return err
+			}
+			allowed *= 2
+		}
+		if err := x.takeList(lists, upTo); err != nil {
+			return err
+		}
+	}
+	if err := lists.Error(); err != nil || c.dropped || c.after >= upTo {
+		return wrapError("reading change lists", err)
+	}
+	return c.find()
+}
+
+// listedScan looks up the versions that change lists name, for a changeScan.
+type listedScan struct {
+	c        *changeScan
+	span     kv.Span
+	versions *pebble.Iterator
+	key      kv.Key // the current full key
+	seek     []byte
+	passed   int // entries of lists seen so far
+}
+
+// takeList adds the versions up to the end of the list at the iterator's position, and advances
+// c.after to there. It scans for the versions between c.after and the start of the list.
+func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
+	c := x.c
+	value, err := lists.ValueAndErr()
+	if err != nil {
+		return wrapError("reading a change list", err)
+	}
+	l, err := decodeChangeList(lists.Key(), value)
+	if err != nil {
+		return err
+	}
+	if l.after > c.after {
+		c.upTo = min(l.after, upTo)
+		if err := c.find(); err != nil || c.dropped {
+			return err
+		}
+		c.upTo = upTo
+	}
+	if err := l.each(x.take); err != nil {
+		return err
+	}
+	if c.after = l.last; c.size > max(c.kept, c.bytes) {
+		c.drop()
+	}
+	return nil
+}
+
+func (x *listedScan) take(ts kv.Timestamp, key []byte) error {
+	c := x.c
+	if x.passed++; x.passed%yieldEvery == 0 && c.r.yield != nil {
+		c.r.yield()
+	}
+	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts <= c.after || ts > c.upTo || !x.span.Contains(x.key) {
+		return nil
+	}
+	if x.seek = appendDataKey(x.seek[:0], x.key, ts); !x.versions.SeekPrefixGE(x.seek) || !bytes.Equal(x.versions.Key(), x.seek) {
+		return wrapError("reading a listed version", x.versions.Error()) // garbage collection has removed it
+	}
+	_, err := c.keep(x.versions, x.key, ts)
+	return err
+}

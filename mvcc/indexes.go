@@ -1,0 +1,46 @@
+package mvcc
+
+import "github.com/kvd-db/kvd/kv"
+
+// A store keeps two indexes of the versions in revisioned keyspaces: heads (heads.go) and change
+// lists (changelist.go). Both are derived from the versions, in the same batch, and may cover only
+// some of them. A read uses the versions themselves where an index has no entry. The indexes can
+// therefore differ between replicas, and are not part of snapshots or digests.
+
+// indexKinds lists the kinds of the indexes in key order. Their keys start with a full key.
+var indexKinds = [...]byte{kindHead, kindChangeList}
+
+// EnableIndexes makes the store index the versions of revisioned keyspaces that are written from
+// now on. Earlier releases do not maintain the indexes, so it must not be called before the cluster
+// has reached kv.VersionIndexes.
+func (e *Engine) EnableIndexes() { e.indexing.Store(true) }
+
+// indexes reports whether new versions of k are indexed.
+func (e *Engine) indexes(k kv.Key) bool { return k.Keyspace().Revisioned() && e.indexing.Load() }
+
+// indexSections returns the engine key ranges of the indexes of a partition's span.
+func indexSections(s kv.Span) (all []section) {
+	if !s.Start.Keyspace().Revisioned() {
+		return nil
+	}
+	for _, kind := range indexKinds {
+		lo, hi := spanBounds(kind, s)
+		all = append(all, newSection(kind, lo, hi))
+	}
+	return all
+}
+
+// index adds a version to the indexes. stored is its encoded value, which index reads before it
+// writes to the batch.
+func (b *Batch) index(k kv.Key, ts kv.Timestamp, stored []byte) error {
+	if len(stored) >= headFromBytes {
+		head := [headBytes]byte(stored)
+		if err := b.set(appendHeadKey(nil, k, ts), head[:]); err != nil {
+			return err
+		}
+	}
+	if b.late {
+		return nil // the versions may not arrive in the order of their revisions
+	}
+	return b.changes.add(b, k, ts)
+}
