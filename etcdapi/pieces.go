@@ -29,9 +29,17 @@ func inPieces(answer any) any {
 	if err != nil {
 		return answer
 	}
-	const aroundValue = 128 // typical size of a row without its value
-	b = slices.Grow(b, aroundValue*len(r.Kvs))
-	pieces := make(wire.Pieces, 0, 2*len(r.Kvs)+1)
+	const aroundRow = 48 // tags, lengths and numbers of a typical row
+	size, long := aroundRow, 0
+	for _, x := range r.Kvs {
+		if size += aroundRow + len(x.Key); len(x.Value) < pieceBytesMin {
+			size += len(x.Value)
+		} else {
+			long++
+		}
+	}
+	b = slices.Grow(b, size)
+	pieces := make(wire.Pieces, 0, 2*long+1)
 	for _, x := range r.Kvs {
 		b = protowire.AppendVarint(protowire.AppendTag(b, fieldKVs, protowire.BytesType), uint64(proto.Size(x)))
 		b = appendBytes(b, fieldKey, x.Key)
