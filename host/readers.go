@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
@@ -20,13 +21,16 @@ const readChunkMax = 64 // maximum number of short reads that share one engine v
 //     long ones.
 //   - laneLong is for long work that is not throttled: digests, and the span evaluations and
 //     encodings of large commits, which hold latches.
-//   - laneScan is for scans, which a pacer throttles.
+//   - laneScan is for scans, which a pacer throttles. It throttles less while a listing is in the
+//     lane, because the listing also waits for the scans before it.
 type readers struct {
 	engine     *mvcc.Engine
 	memory     *memory.Budget
 	now        func() kv.Instant
 	done       func([]readDone)
 	digestDone func(*node.DigestTask)
+
+	listings atomic.Int32 // tasks of the class view.Listing that are queued or running
 
 	mu     sync.Mutex
 	queues [3][]readWork // indexed by lane
@@ -71,6 +75,7 @@ func startReaders(r *readers) {
 	}
 	for range n - 1 {
 		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: pace.New(r.now, pace.Sleeper(r.ending.Done()))}
+		w.pace.Awaited = func() bool { return r.listings.Load() > 0 }
 		r.group.Go(func() { w.work(r) })
 	}
 }
@@ -84,6 +89,7 @@ func (r *readers) put(work []readWork) {
 		l := w.lane()
 		if l == laneScan {
 			w.at = r.now()
+			r.listings.Add(w.listings())
 		}
 		r.queues[l] = append(r.queues[l], w)
 		added[l]++
@@ -103,12 +109,20 @@ func (w *readWork) lane() lane {
 		return laneLong
 	}
 	switch w.read.Task.Length() {
-	case view.Scan:
+	case view.Scan, view.Listing:
 		return laneScan
 	case view.Long:
 		return laneLong
 	}
 	return laneShort
+}
+
+// listings returns what the work adds to readers.listings.
+func (w *readWork) listings() int32 {
+	if w.read != nil && w.read.Task.Length() == view.Listing {
+		return 1
+	}
+	return 0
 }
 
 // close waits for the workers to finish the queued work and exit.
@@ -181,7 +195,9 @@ func (w *worker) work(r *readers) {
 			return
 		}
 		w.chunk = chunk
+		listings := chunk[0].listings()
 		w.run(r)
+		r.listings.Add(-listings)
 	}
 }
 

@@ -87,8 +87,8 @@ type changesLook struct {
 	upTo, compacted kv.Revision
 }
 
-// Length makes the search for changes a scan that yields to other reads.
-func (x *changesLook) Length() view.Length { return view.Scan }
+// Length returns view.Listing, because a watcher must read faster than others write to catch up.
+func (x *changesLook) Length() view.Length { return view.Listing }
 
 // Execute reads one page of changes, with their previous values if requested.
 func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {

@@ -15,8 +15,7 @@ type rangeLook struct {
 	growth growth      // of the range, up to at
 }
 
-// pageKeysMax is the largest page that is read without yielding to other work. Clients that list
-// with pagination, as Kubernetes does, wait for each page in turn.
+// pageKeysMax is the largest page that is read without yielding to other work.
 const pageKeysMax = 1000
 
 // Length returns the range's scheduling class, based on its limit and on whether it needs counting,
@@ -27,6 +26,8 @@ func (x *rangeLook) Length() view.Length {
 		return view.Short
 	case n > 0 && n <= pageKeysMax && plain(x.q):
 		return view.Long
+	case (n > 0 || x.q.Bytes > 0) && plain(x.q): // pages or a stream, as Kubernetes lists
+		return view.Listing
 	}
 	return view.Scan
 }

@@ -36,15 +36,18 @@ type Pacer struct {
 	yield func() // lets other goroutines and processes run
 	// Least returns the minimum CPU share at a given time. If it is nil, the minimum is
 	// paceShareMin, and reads older than paceAgeMax are not throttled.
-	Least  func(kv.Instant) float64
-	asked  kv.Instant          // arrival time of the current read
-	Slept  time.Duration       // total time slept
-	sleep  func(time.Duration) // sleeps for about the given time
-	Share  float64             // share of one CPU, from paceShareMin to 1
-	worked time.Duration       // working time since the last yield
-	owed   time.Duration       // sleep that is due; negative after oversleeping
-	bulk   bool                // created by Bulk: a long yield counts as sleep
-	began  kv.Instant          // when work last resumed
+	Least func(kv.Instant) float64
+	// Awaited, if not nil, reports whether a client waits for the work. The minimum share is then
+	// bulkShareMin.
+	Awaited func() bool
+	asked   kv.Instant          // arrival time of the current read
+	Slept   time.Duration       // total time slept
+	sleep   func(time.Duration) // sleeps for about the given time
+	Share   float64             // share of one CPU, from paceShareMin to 1
+	worked  time.Duration       // working time since the last yield
+	owed    time.Duration       // sleep that is due; negative after oversleeping
+	bulk    bool                // created by Bulk: a long yield counts as sleep
+	began   kv.Instant          // when work last resumed
 }
 
 func New(now func() kv.Instant, sleep func(time.Duration)) *Pacer {
@@ -114,6 +117,9 @@ func (p *Pacer) Pause() {
 	share := p.Share
 	if p.Least != nil {
 		share = max(share, p.Least(p.began))
+	}
+	if p.Awaited != nil && p.Awaited() {
+		share = max(share, bulkShareMin)
 	}
 	p.owed = min(p.owed+time.Duration(float64(min(p.worked, paceWorkMax))*(1/share-1)), paceRestMax)
 	if p.worked = 0; p.owed < paceRestMin {

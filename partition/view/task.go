@@ -116,9 +116,10 @@ type Length uint8
 
 // The task classes, by which the node schedules reads.
 const (
-	Short Length = iota
-	Long         // long-running, and other requests wait for it
-	Scan         // long-running, and yields to other tasks
+	Short   Length = iota
+	Long           // long-running, and other requests wait for it
+	Scan           // long-running, and yields to other tasks
+	Listing        // like Scan, but a client waits for each page in turn, so it yields less
 )
 
 // ShortScanKeysMax is the largest key limit with which a scan counts as Short.
