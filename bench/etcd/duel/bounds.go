@@ -36,6 +36,7 @@ func scaled(n int, scale float64) int { return max(1, int(float64(n)*scale)) }
 func (m *modes) boundsFlags(f *flag.FlagSet) {
 	m.limits, m.crowds = []int64{512 << 20, 1 << 30}, []int{1, 10}
 	f.BoolVar(&m.bounds, "bounds", false, "instead: memory and latency under heavy loads, and the cost of deleted data, each against its target")
+	f.BoolVar(&m.growth, "growth", false, "instead: how the cost of counts, lists, watches and gets grows with the data, each against its target")
 	f.Func("limits", "with -bounds: the `SIZES` for --memory-limit (default 512MiB,1GiB)", func(text string) (err error) {
 		m.limits, err = parsePositive(text, kv.ParseBytes)
 		return err
@@ -87,16 +88,23 @@ func (b *boundsRun) record(ctx context.Context, r boundsResult, err error) {
 	fmt.Fprint(b.out, r)
 }
 
-// runBounds measures all rounds and prints the tables.
+// runBounds measures all rounds of -bounds or -growth, and prints the tables.
 func runBounds(ctx context.Context, s settings, about string, out io.Writer) error {
+	title, rows := "Bounds", boundsRows()
+	if s.growth {
+		title, rows = "Growth", growthRowNames()
+	}
 	for _, name := range s.rows {
-		if !slices.Contains(boundsRows(), name) {
-			return fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(boundsRows(), ", "))
+		if !slices.Contains(rows, name) {
+			return fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(rows, ", "))
 		}
 	}
 	s.doors = true
 	b := &boundsRun{out: out}
-	for round := 1; round <= s.rounds && ctx.Err() == nil; round++ {
+	if s.growth {
+		b.growth(ctx, s)
+	}
+	for round := 1; s.bounds && round <= s.rounds && ctx.Err() == nil; round++ {
 		began := time.Now()
 		b.round(ctx, s, round)
 		fmt.Fprintf(out, "round %d took %.0f s\n", round, time.Since(began).Seconds())
@@ -109,7 +117,7 @@ func runBounds(ctx context.Context, s settings, about string, out io.Writer) err
 		tables = fmt.Sprintf("All amounts of data are scaled by %v.\n\n%s", s.scale, tables)
 	}
 	fmt.Fprintf(out, "\n%s", tables)
-	return errors.Join(append(b.errs, writeFile(s.markdown, "# Bounds\n\n"+about+"\n"+tables))...)
+	return errors.Join(append(b.errs, writeFile(s.markdown, "# "+title+"\n\n"+about+"\n"+tables))...)
 }
 
 // round begins with the garbage, whose cluster then idles beside the other rows.

@@ -15,7 +15,6 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/tuple"
 )
@@ -150,7 +149,6 @@ func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult,
 		return r, err
 	}
 	defer c.close()
-	key := func(i int) string { return string(ycsb.AppendKey(nil, uint64(i), ycsb.Ordered)) }
 	var deletes []clientv3.Op
 	live, first := 0, 0
 	for _, bytes := range []int{objectBytes / 10, objectBytes} {
@@ -159,8 +157,8 @@ func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult,
 			return r, err
 		}
 		for ; first < end; first += group {
-			deletes = append(deletes, clientv3.OpDelete(key(first+1), clientv3.WithRange(key(first+group))))
-			live += len(key(first)) + bytes
+			deletes = append(deletes, clientv3.OpDelete(objectKey(first+1), clientv3.WithRange(objectKey(first+group))))
+			live += len(objectKey(first)) + bytes
 		}
 	}
 	if err := c.door.apply(ctx, deletes); err != nil {

@@ -14,6 +14,7 @@ type boundsTarget struct {
 	text        string
 	floor, goal float64
 	worst       bool // the worst round counts instead of the median
+	atLeast     bool // the floor and the goal are minimums instead
 }
 
 var (
@@ -103,20 +104,27 @@ func boundsTables(results []boundsResult) string {
 
 // ratioRows has a line for each ratio of a row. Of two middle rounds the worse one counts.
 func ratioRows(rounds []boundsResult) (rows [][]string) {
-	for _, t := range []boundsTarget{targetMemory, targetPuts, targetGets, targetWatch, targetSpace, targetTake} {
+	var targets []boundsTarget
+	for _, r := range rounds {
+		for _, x := range r.ratios {
+			if !slices.Contains(targets, x.target) {
+				targets = append(targets, x.target)
+			}
+		}
+	}
+	for _, t := range targets {
 		var all []boundsRatio
 		for _, r := range rounds {
 			all = append(all, slices.DeleteFunc(slices.Clone(r.ratios), func(x boundsRatio) bool { return x.target != t })...)
-		}
-		if len(all) == 0 {
-			continue
 		}
 		slices.SortFunc(all, func(a, b boundsRatio) int { return cmp.Compare(a.value, b.value) })
 		chosen, worst := all[len(all)/2], all[len(all)-1]
 		if t.worst {
 			chosen = worst
+		} else if t.atLeast {
+			chosen = all[(len(all)-1)/2]
 		}
-		v := verdict{floor: t.floor, goal: t.goal, atMost: true}
+		v := verdict{floor: t.floor, goal: t.goal, atMost: !t.atLeast}
 		judged := v.judge(chosen.value)
 		if len(all) < len(rounds) {
 			judged += fmt.Sprintf(" in %d of %d rounds; the others FAILED", len(all), len(rounds))

@@ -60,6 +60,7 @@
 //     situation is a faultRun with a new cluster and a load per client, whose observations are
 //     checked and printed as a table.
 //   - -bounds measures the memory of kvd's nodes under heavy load, and the cost of deleted data.
+//   - -growth measures how the cost of counts, lists, watches and gets grows with the data.
 //   - -baseline BINARY compares two builds of kvd, and -snapshot-cost compares two kinds of client
 //     snapshot. Both alternate short turns and compare the turns pairwise.
 //

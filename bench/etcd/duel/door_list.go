@@ -22,7 +22,7 @@ func measureLists(ctx context.Context, v *visit) (figures, error) {
 	}
 	began, rows := time.Now(), 0
 	for rows == 0 || time.Since(began) < v.length {
-		if err := v.target.list(ctx, v.objects); err != nil {
+		if err := v.target.list(ctx, v.objects, listPage); err != nil {
 			return f, err
 		}
 		rows += v.objects
@@ -35,9 +35,9 @@ func measureLists(ctx context.Context, v *visit) (figures, error) {
 }
 
 // list reads the first objects in pages, all at the revision of the first page.
-func (t *doorTarget) list(ctx context.Context, objects int) error {
+func (t *doorTarget) list(ctx context.Context, objects int, page int64) error {
 	end := clientv3.WithRange(string(ycsb.AppendKey(nil, uint64(objects), ycsb.Ordered)))
-	options := []clientv3.OpOption{end, clientv3.WithLimit(listPage)}
+	options := []clientv3.OpOption{end, clientv3.WithLimit(page)}
 	found := 0
 	for from := ycsb.KeyPrefix; ; {
 		r, err := t.one().client.Get(ctx, from, options...)

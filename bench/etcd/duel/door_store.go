@@ -35,7 +35,7 @@ func measureStore(ctx context.Context, v *visit) (f figures, err error) {
 // use reads all objects by each server, and puts for a while.
 func (v *visit) use(ctx context.Context) error {
 	for i := range nodes {
-		if err := (&doorTarget{clients: v.target.clients[i : i+1]}).list(ctx, v.objects); err != nil {
+		if err := (&doorTarget{clients: v.target.clients[i : i+1]}).list(ctx, v.objects, listPage); err != nil {
 			return err
 		}
 	}

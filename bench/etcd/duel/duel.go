@@ -48,11 +48,12 @@ type modes struct {
 	snapshotCost bool
 
 	badDay   bool
-	rows     []string // of -bad-day or -bounds; none: all
+	rows     []string // of -bad-day, -bounds or -growth; none: all
 	clients  []string
 	stops    int // kills, and freezes, of the leader
 	parallel bool
 
+	growth bool
 	bounds bool
 	limits []int64 // values of --memory-limit, in bytes
 	crowds []int   // factors for the number of clients of each load

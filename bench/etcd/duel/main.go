@@ -54,7 +54,7 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.points, "points", "", "points or groups of them to measure, with commas between (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
 	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "sides that take part, as far as points need them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured part of a round, 10 by default; a quarter of it, 3 at most, is warm-up before it. With -idle: how long is looked on, 30 by default. With -bad-day: how long a lasting fault lasts, 15 to 60 by default. With -bounds: how long a load lasts at least, 4 by default")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured part of a round, 10 by default; a quarter of it, 3 at most, is warm-up before it. With -idle: how long is looked on, 30 by default. With -bad-day: how long a lasting fault lasts, 15 to 60 by default. With -bounds: how long a load lasts at least, 4 by default. With -growth: 3 by default")
 	f.IntVar(&s.keys, "keys", 100_000, "keys that are loaded")
 	f.DurationVar(&s.rest, "rest", time.Second, "pause after a side was resumed")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
@@ -73,7 +73,7 @@ func parse(args []string) (settings, error) {
 		return err
 	})
 	f.BoolVar(&s.badDay, "bad-day", false, "instead: slow disks, busy CPUs, lost leaders and restarts, each against its target; slow disks need strace")
-	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ","))
+	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ",")+". With -growth: "+strings.Join(growthRowNames(), ","))
 	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: whose client libraries send the requests")
 	f.IntVar(&s.stops, "stops", 10, "with -bad-day: how often the leader is killed, and how often it is frozen")
 	f.BoolVar(&s.parallel, "parallel", false, "with -bad-day: run clusters side by side in the situations that need little CPU")
@@ -90,6 +90,9 @@ func parse(args []string) (settings, error) {
 	}
 	if s.bounds {
 		s.seconds = cmp.Or(s.seconds, pressureSeconds)
+	}
+	if s.growth {
+		s.seconds = cmp.Or(s.seconds, growthSeconds)
 	}
 	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
@@ -128,7 +131,7 @@ func describeGroups() string {
 
 // given counts the modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds} {
+	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth} {
 		if is {
 			n++
 		}
@@ -151,7 +154,7 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, it must lie in 1..%d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions, -size, -bad-day and -bounds are modes of their own: give one of them")
+		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds and -growth are modes of their own: give one of them")
 	case s.paired() && s.modes.given() > 0:
 		return errors.New("-baseline and -snapshot-cost compare points, and go with no other mode except -baseline with -bad-day")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
@@ -160,14 +163,14 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-delay is %v, it must lie in 0s..%v", s.delay, delayMax)
 	case s.delay > 0 && s.idle > 0:
 		return errors.New("-idle asks for nothing that late links would change: leave out -delay")
-	case s.bounds && (s.tls || !slices.Contains(s.sides, "kvd")):
-		return errors.New("-bounds measures kvd, without TLS: leave out -tls and -sides")
-	case s.delay > 0 && (s.badDay || s.bounds):
-		return errors.New("-bad-day and -bounds run on the loopback interface: leave out -delay")
+	case (s.bounds || s.growth) && (s.tls || !slices.Contains(s.sides, "kvd")):
+		return errors.New("-bounds and -growth measure kvd, without TLS: leave out -tls and -sides")
+	case s.delay > 0 && (s.badDay || s.bounds || s.growth):
+		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: leave out -delay")
 	case s.stops < 1:
 		return fmt.Errorf("-stops is %d, it must be 1 or more", s.stops)
-	case len(s.rows) > 0 && !s.badDay && !s.bounds:
-		return errors.New("-rows selects rows of -bad-day or -bounds: add one of them, or select with -points")
+	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth:
+		return errors.New("-rows selects rows of -bad-day, -bounds or -growth: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
 		return fmt.Errorf("-clients is %q: there are only etcd and kvd", s.clients)
 	}
@@ -226,7 +229,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return runPaired(ctx, s, about, chosen, out)
 	case s.badDay:
 		return runBadDay(ctx, s, about, out)
-	case s.bounds:
+	case s.bounds || s.growth:
 		return runBounds(ctx, s, about, out)
 	case s.failovers > 0:
 		return runFailover(ctx, s, about, out)
@@ -247,10 +250,10 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
 	}
-	if s.bounds && !s.measures(rowDelete) {
+	if s.bounds && !s.measures(rowDelete) || s.growth && !s.measures(rowLists) {
 		s.sides = without("etcd")
 	}
-	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay || s.bounds {
+	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth {
 		s.sides = without("postgres")
 		return nil, nil
 	}

@@ -12,12 +12,22 @@ func doorPoints() []point {
 		point{
 			name: "doorget64", title: "linearizable ranges of one key, 64 clients", workload: "get", workers: 64,
 			contenders: bothByDoor(64, contender{}),
-			verdicts:   []verdict{{text: "linearizable ranges/s of one key by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 1.3, goal: 2}},
+			verdicts:   []verdict{{text: "linearizable ranges/s of one key by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 1.8, goal: 2.5}},
 		},
 		point{
 			name: "doorupdate64", title: "updates under the condition of a revision, as Kubernetes makes them, 64 clients", workload: "put", workers: 64,
 			contenders: bothByDoor(64, contender{guarded: true}),
-			verdicts:   []verdict{{text: "guarded updates/s by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 1.3, goal: 2}},
+			verdicts:   []verdict{{text: "guarded updates/s by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 2.2, goal: 3}},
+		},
+		point{
+			name: "doorput1", title: "puts of 100 B, one client", workload: "put", workers: 1,
+			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
+			verdicts:   []verdict{{text: "put p50 by etcd's client, one client", metric: p50MS, of: 1, floor: 0.9, goal: 0.7, atMost: true}},
+		},
+		point{
+			name: "doorscan100", title: "ranges of 100 keys, 16 clients", workload: "scan", workers: 16,
+			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
+			verdicts:   []verdict{{text: "ranges/s of 100 keys by etcd's client, 16 clients", metric: opsPerSecond, of: 1, floor: 1.5, goal: 2.5}},
 		},
 	)
 	all = append(all, point{

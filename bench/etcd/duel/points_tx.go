@@ -28,7 +28,7 @@ func transactionPoints() []point {
 				{label: "kvd, one partition", side: "kvd", space: spaceHash8},
 			},
 			verdicts: []verdict{
-				{text: "2-key transactions/s across two partitions, 16 workers", metric: opsPerSecond, of: 1, floor: 1.3, goal: 2.5},
+				{text: "2-key transactions/s across two partitions, 16 workers", metric: opsPerSecond, of: 1, floor: 1.8, goal: 2.5},
 				{
 					text: "server CPU of a 2-key transaction, two partitions against one", metric: serverCPUMicros,
 					of: 1, to: 2, floor: 2, goal: 1.6, atMost: true,
