@@ -31,7 +31,7 @@ func (m *image) read(f File, size int, buf []byte) {
 		m.incomplete = !readAll(f, m.data, 0)
 		return
 	}
-	const chunkBytes = 256 << 10 // fits in the CPU cache
+	const chunkBytes = 2 << 20 // large, because an uncached file has no readahead
 	m.data, m.zeroTail = make([]byte, size), size
 	chunk, zeros := make([]byte, min(size, chunkBytes)), make([]byte, min(size, chunkBytes))
 	for off := 0; off < size; off += chunkBytes {

@@ -263,7 +263,7 @@ func (l *Log) load(n uint64, buf []byte) (*image, error) {
 		return nil, l.fault.set("log segment "+path, err)
 	}
 	if !l.closed() {
-		err = f.Evict()
+		err, f = f.Evict(), uncached(f)
 	}
 	if err == nil {
 		s.size, err = f.Size()

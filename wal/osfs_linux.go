@@ -31,6 +31,33 @@ func (f osFile) Evict() error {
 	return retryEINTR(func() error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 }
 
+// uncached returns a view of f that reads past the page cache where it can. That takes a fraction of
+// the CPU time of filling the cache. Nothing else may use f during a read.
+func uncached(f File) File {
+	if own, ok := f.(osFile); ok {
+		return directFile{own}
+	}
+	return f
+}
+
+type directFile struct{ osFile }
+
+// ReadAt tries direct I/O first. That fails unless the filesystem supports it and the read is aligned,
+// and an ordinary read then decides whether there is an error.
+func (f directFile) ReadAt(p []byte, off int64) (int, error) {
+	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
+	if err == nil {
+		_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags|unix.O_DIRECT)
+	}
+	if err == nil {
+		n, _ := f.osFile.ReadAt(p, off)
+		if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, flags); err != nil || n == len(p) {
+			return n, err
+		}
+	}
+	return f.osFile.ReadAt(p, off)
+}
+
 func retryEINTR(call func() error) error {
 	for {
 		if err := call(); err != syscall.EINTR {

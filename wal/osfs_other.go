@@ -7,3 +7,5 @@ func (f osFile) Sync() error { return f.File.Sync() }
 
 // Evict does nothing: there is no portable way to drop a file from the page cache.
 func (f osFile) Evict() error { return nil }
+
+func uncached(f File) File { return f }
