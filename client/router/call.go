@@ -264,7 +264,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.startRefresh(refreshKey{keyspace: area}) // in the background; the core's leader may have moved
+		r.startRefresh(refreshKey{keyspace: area, precaution: true}) // in the background; the core's leader may have moved
 	}
 	if after != before && after != 0 {
 		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"net"
 	"sync"
-	"syscall"
 	"time"
 
 	"google.golang.org/grpc/connectivity"
@@ -39,18 +38,22 @@ func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began := time.Now()
-	l.spare.Store(began.Add(handshakeTimeout).UnixNano())
+	troubled := l.spare.Swap(began.Add(handshakeTimeout).UnixNano()) > began.UnixNano()
 	s, err := l.openPipe(ctx)
 	if errors.Is(err, errGRPCOnly) {
 		s, err = l.openGRPC(ctx, cut)
 	}
 	rest := time.Since(began)
-	if errors.Is(err, syscall.ECONNREFUSED) {
-		rest = connectMax
+	if err != nil || troubled {
+		rest = max(rest, spareAfterFailure)
 	}
 	l.spare.Store(time.Now().Add(rest).UnixNano())
 	return s, err
 }
+
+// spareAfterFailure is how long a node is spared after a connection to it has failed, and again
+// after the next one has opened. A request tries three replicas within that time.
+const spareAfterFailure = 5 * connectMax
 
 // spared reports whether a gRPC connection to the node should be avoided for now, because the node
 // is down or slow to complete handshakes. After a restart, a second connection from every client

@@ -61,6 +61,7 @@ func (l *link) serve() {
 	}()
 	why := l.receive(stream)
 	cut()
+	l.spare.Store(time.Now().Add(spareAfterFailure).UnixNano())
 	l.mu.Lock()
 	l.watchdog.cut = nil
 	l.work.Broadcast() // wake the sender
