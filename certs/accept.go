@@ -7,6 +7,7 @@ import (
 	"net"
 	"runtime"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -31,6 +32,47 @@ func IsHello(first []byte) bool { return len(first) >= 2 && first[0] == 0x16 && 
 type Acceptor struct {
 	folder         *Folder
 	clients, nodes slots
+
+	mu       sync.Mutex
+	starting chan struct{} // closed when the node has started; nil without a call of Starting
+	turn     time.Time     // when the next client may begin its handshake while the node is starting
+}
+
+// While a node starts, it admits startingBurst handshakes of clients at once, and then one every
+// startingEvery. That leaves room for operators and probes, but not for a crowd.
+const (
+	startingBurst = 8
+	startingEvery = 250 * time.Millisecond
+)
+
+// Starting slows down the handshakes on the node's own port until started is called. After an outage,
+// all clients reconnect at once. They cannot be served yet, and would take the CPU time that the node
+// needs for its recovery. Other nodes and other ports are not affected.
+func (a *Acceptor) Starting() (started func()) {
+	if a == nil {
+		return func() {}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	done := make(chan struct{})
+	a.starting = done
+	return func() { close(done) }
+}
+
+// awaitTurn delays a client's handshake as Starting describes.
+func (a *Acceptor) awaitTurn(ended <-chan struct{}) {
+	a.mu.Lock()
+	starting, wait := a.starting, max(time.Until(a.turn), -(startingBurst-1)*startingEvery)
+	a.turn = time.Now().Add(min(wait+startingEvery, time.Minute))
+	a.mu.Unlock()
+	if starting == nil {
+		return
+	}
+	select {
+	case <-starting:
+	case <-ended:
+	case <-time.After(wait):
+	}
 }
 
 // NewAcceptor returns an Acceptor that presents the node certificate in f.
@@ -49,6 +91,8 @@ func (a *Acceptor) Accept(plain net.Conn, first []byte, protocols []string, dead
 	c.tls = tls.Server(&c.socket, &tls.Config{SessionTicketsDisabled: true, GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		if gate.slots = &a.clients; slices.Contains(hello.SupportedProtos, NodeName) {
 			gate.slots = &a.nodes
+		} else if slices.Contains(protocols, ProtocolKVD) {
+			a.awaitTurn(ended)
 		}
 		return id.serverConfig(protocols), gate.acquire(false)
 	}})

@@ -156,6 +156,7 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 // nodes of the cluster until ctx is done.
 func (h *Host) Start(ctx context.Context) error {
 	h.startTLS()
+	started := h.net.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
 	h.net.server = newServer(h.admission()...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
 	plain := mux.Protocols{}
@@ -187,6 +188,10 @@ func (h *Host) Start(ctx context.Context) error {
 	h.running.Store(r)
 	tasksCtx, stop := context.WithCancel(context.Background())
 	h.stop = stop
+	h.group.Go(func() {
+		defer started()
+		r.awaitCore(tasksCtx)
+	})
 	h.group.Go(func() { returnMemory(tasksCtx) })
 	h.group.Go(func() { h.reclaimSpace(tasksCtx, r) })
 	h.group.Go(func() { h.watchRoom(tasksCtx, r) })

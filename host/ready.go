@@ -94,6 +94,15 @@ func (h *Host) notReady() error {
 	}
 }
 
+// awaitCore returns once the core has responded, or after the time that an election takes on busy
+// CPUs.
+func (r *running) awaitCore(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for r.coreAnswered() == 0 && sleep(ctx, readyCheckMin) {
+	}
+}
+
 // coreAnswered returns when the core last responded to this node, or 0 if it has not responded yet.
 func (r *running) coreAnswered() (at kv.Instant) {
 	for _, l := range r.loops {
