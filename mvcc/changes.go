@@ -275,7 +275,7 @@ func (c *changeScan) fetch() error {
 		if !x.later {
 			continue
 		}
-		v, ok, err := c.r.get(x.Key, x.Timestamp)
+		v, ok, err := c.r.get(x.Key, x.Timestamp, false)
 		if err != nil {
 			return err
 		}

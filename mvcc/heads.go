@@ -10,7 +10,7 @@ import (
 
 // A head is a copy of the first bytes of a long stored value, under a key of its own. A revisioned
 // keyspace keeps a key's metadata at the start of its value, and a long value is in a blob file.
-// With heads, a scan that needs only the metadata reads no blob file.
+// With heads, a read that needs only the metadata reads no blob file.
 const (
 	headBytes      = 1 + idBytes + headValueBytes
 	headValueBytes = 32                    // bytes of the value that every head includes
@@ -23,6 +23,22 @@ func appendHeadKey(dst []byte, k kv.Key, ts kv.Timestamp) []byte {
 
 // headKeyOf appends the engine key of the head of the version with the engine key ek.
 func headKeyOf(dst, ek []byte) []byte { return append(append(dst, kindHead), ek[1:]...) }
+
+// head returns the version at the iterator's position from its head, or false if it has none. It
+// moves the iterator.
+func (r *Reader) head() (Version, bool, error) {
+	_, ts, err := splitDataKey(r.it.Key())
+	if err != nil {
+		return Version{}, false, err
+	}
+	stored, ok, err := r.raw(headKeyOf(nil, r.it.Key()))
+	if !ok {
+		return Version{}, false, err
+	}
+	v, err := splitStored(stored)
+	v.Timestamp, v.Cut = ts, true
+	return v, err == nil, err
+}
 
 // headReader looks up the heads for one scan. The zero value finds none.
 type headReader struct {

@@ -89,6 +89,12 @@ func checkIndexedReads(t *testing.T, e *Engine, m *modelReplica, rng *rand.Rand,
 		}) {
 			t.Fatalf("the scan %+v does not return the beginnings of the values", a)
 		}
+		for _, w := range want {
+			v, _, err := r.Beginning(w.Key, a.Timestamp)
+			if err != nil || v.Timestamp != w.Version || !bytes.HasPrefix(w.Value, v.Value) || v.Cut != (len(v.Value) < len(w.Value)) || v.Cut && len(v.Value) < headValueBytes {
+				t.Fatalf("the beginning of %q at %d is %+v, %v", w.Key, a.Timestamp, v, err)
+			}
+		}
 	}
 }
 

@@ -78,8 +78,16 @@ func (r *Reader) seekPrefix() bool {
 
 // Get returns the newest version of k at or below ts, which may be a tombstone, or false if there
 // is none. Pass MaxTimestamp to read the newest version.
-func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
-	v, res := r.e.versionCache.get(k, ts, r.lastBatch, false)
+func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) { return r.lookup(k, ts, false) }
+
+// Beginning is like Get for callers that need only the first 32 bytes of the value. It sets
+// Version.Cut if the value is truncated.
+func (r *Reader) Beginning(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
+	return r.lookup(k, ts, true)
+}
+
+func (r *Reader) lookup(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, error) {
+	v, res := r.e.versionCache.get(k, ts, r.lastBatch, mayCut)
 	if res == cacheHit {
 		r.e.versionCache.hits.Add(1)
 		return v, true, nil
@@ -88,19 +96,25 @@ func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
 	if res == cacheMiss && ts != MaxTimestamp {
 		var ok bool
 		var err error
-		if v, ok, err = r.get(k, MaxTimestamp); err != nil || !ok || v.Timestamp <= ts {
+		if v, ok, err = r.get(k, MaxTimestamp, mayCut); err != nil || !ok || v.Timestamp <= ts {
 			return v, ok, err
 		}
 	}
-	return r.get(k, ts)
+	return r.get(k, ts, mayCut)
 }
 
-// get is like Get but always reads from Pebble. If ts is MaxTimestamp, it adds the result to the
-// version cache.
-func (r *Reader) get(k kv.Key, ts kv.Timestamp) (Version, bool, error) {
+// get is like lookup but always reads from Pebble. If ts is MaxTimestamp, it adds a whole value to
+// the version cache.
+func (r *Reader) get(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, error) {
 	r.key = appendDataKey(r.key[:0], k, ts)
 	if !r.seekPrefix() {
 		return Version{}, false, wrapError("reading a key", r.it.Error())
+	}
+	if lv := r.it.LazyValue(); mayCut && lv.Len() >= headFromBytes && k.Keyspace().Revisioned() {
+		if v, ok, err := r.head(); ok || err != nil {
+			return v, ok, err
+		}
+		return r.get(k, ts, false)
 	}
 	v, stored, err := r.version()
 	if err != nil {

@@ -71,7 +71,7 @@ func reads(e *Engine) map[string]func() error {
 		}
 	}
 	return map[string]func() error{
-		"a key": with(func(r *Reader) error { _, _, err := r.get(kv.Key("key007"), MaxTimestamp); return err }),
+		"a key": with(func(r *Reader) error { _, _, err := r.get(kv.Key("key007"), MaxTimestamp, false); return err }),
 		"a scan": with(func(r *Reader) error {
 			_, _, _, err := r.Scan(ScanArgs{Span: span, Timestamp: MaxTimestamp})
 			return err

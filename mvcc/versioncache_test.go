@@ -295,7 +295,7 @@ func TestCacheShowsTheEnginesState(t *testing.T) {
 						ts = kv.Timestamp(1 + rng.IntN(batches))
 					}
 					got, ok, err := r.Get(k, ts)
-					want, ok2, err2 := r.get(k, ts)
+					want, ok2, err2 := r.get(k, ts, false)
 					if err != nil || err2 != nil || ok != ok2 || !sameVersion(got, want) {
 						t.Errorf("%s as of %d is %+v %v %v, and %+v %v %v in the engine", k, ts, got, ok, err, want, ok2, err2)
 					}

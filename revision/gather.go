@@ -153,7 +153,11 @@ func (g *gather) read(r *mvcc.Reader) error {
 			}
 			continue
 		}
-		v, ok, err := r.Get(w.Key, readTimestamp(w.at))
+		get := r.Get
+		if w.heads {
+			get = r.Beginning
+		}
+		v, ok, err := get(w.Key, readTimestamp(w.at))
 		if err == nil && ok {
 			err = g.take(i, &v)
 		}
