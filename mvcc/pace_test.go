@@ -197,11 +197,13 @@ func TestWhatIsWaitedForDoesNotRest(t *testing.T) {
 	fill(t, e, 1000, 1)
 	must(t, e.Flush())
 	must(t, e.Compact())
+	fill(t, e, 1000, 2)
+	must(t, e.Defragment(t.Context(), kv.Span{Start: kv.Key{0}}))
 	if s := math.Float64frombits(least.Load()); s != 1 {
 		t.Errorf("what somebody waits for has a least share of %v", s)
 	}
 	least.Store(math.Float64bits(2))
-	fill(t, e, 1000, 2)
+	fill(t, e, 1000, 3)
 	done, err := e.db.AsyncFlush()
 	must(t, err)
 	<-done

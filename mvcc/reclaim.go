@@ -134,11 +134,12 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 	})
 }
 
-// Defragment compacts the versions in s, regardless of how much was deleted.
+// Defragment compacts the versions in s, regardless of how much was deleted. It is not paced.
 func (e *Engine) Defragment(ctx context.Context, s kv.Span) error {
 	if s.IsEmpty() {
 		return nil
 	}
+	defer e.pace.suspendPacing()()
 	lo, hi := spanBounds(kindData, s)
 	return e.compacting(ctx, func(ctx context.Context) error {
 		return wrapError("defragmenting", e.compactInSteps(ctx, lo, hi))
