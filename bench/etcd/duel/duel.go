@@ -27,6 +27,7 @@ type settings struct {
 	rest          time.Duration
 	markdown      string
 	keep          bool
+	stages        bool // profile kvd's nodes in each round
 	tls           bool
 	doors         bool          // servers of kvd listen for etcd's clients
 	kvdFlags      string        // more of them for kvd start
@@ -352,6 +353,10 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 	if err != nil {
 		return nil, figures{}, err
 	}
+	if c.watchers > 0 {
+		defer t.(*guardedTarget).watchAll(ctx, c.watchers)()
+	}
+	finishStages := d.startStages(ctx, c, o.Warmup, o.Duration)
 	r, err := bench.Run(ctx, seen, o)
 	rate := beside.stop()
 	renewed, leasesErr := leases.stop(ctx)
@@ -367,7 +372,9 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 	if r.Verdict == bench.VerdictInvalid {
 		return nil, figures{}, kv.Errorf(kv.Corruption, "something wrong was read: %s", strings.Join(r.ViolationExamples, "; "))
 	}
-	return r, figuresOf(r, rate+renewed), nil
+	f := figuresOf(r, rate+renewed)
+	err = finishStages(&f)
+	return r, f, err
 }
 
 // options are what package bench is asked for.

@@ -22,6 +22,7 @@ const (
 	othersPercent
 	besidePerSecond // scans, or renewals of leases
 	attemptsPerTx   // 0 without transactions
+	stageMicros     // of the busiest serial stage; only with -stages
 	residentMiB     // this and what follows: of trials alone
 	startSeconds
 	stallMS
@@ -31,7 +32,7 @@ const (
 // metricNames are the heads of the tables' columns.
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
-	"dev bytes/op", "flushes/op", "others %", "others/s beside", "attempts/tx",
+	"dev bytes/op", "flushes/op", "others %", "others/s beside", "attempts/tx", "busiest stage µs/op",
 	"resident MiB", "start s", "longest put ms",
 }
 
@@ -43,7 +44,7 @@ func figuresOf(r *bench.Result, beside float64) figures {
 	if r.Total.Ops == 0 {
 		f[p50MS], f[p99MS] = math.NaN(), math.NaN()
 	}
-	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent} {
+	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent, stageMicros} {
 		f[m] = math.NaN()
 	}
 	if u := r.Resources; u != nil && r.Total.Ops > 0 {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"strconv"
 	"strings"
 	"time"
@@ -229,16 +228,7 @@ func (s *kvdSide) countAsleep(ctx context.Context, into []idleFigures) (all, asl
 func liveHeap(ctx context.Context, c certificates, admin string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(admin)+"/debug/pprof/heap?gc=1&debug=1", nil)
-	if err != nil {
-		return 0, err
-	}
-	answer, err := (&http.Transport{TLSClientConfig: c.config, DisableKeepAlives: true}).RoundTrip(req)
-	if err != nil {
-		return 0, err
-	}
-	defer answer.Body.Close()
-	text, err := io.ReadAll(answer.Body)
+	text, err := fetchProfile(ctx, c, admin, "heap?gc=1&debug=1")
 	if err != nil {
 		return 0, err
 	}

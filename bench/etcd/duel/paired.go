@@ -46,6 +46,9 @@ func pairingsOf(p point, s settings) (all []pairing) {
 		if len(metrics) == 0 {
 			continue
 		}
+		if s.stages && p.trial == nil {
+			metrics = append(metrics, stageMicros)
+		}
 		lazy := c
 		lazy.lazy = c.connections == 0
 		if s.baseline != "" {

@@ -46,6 +46,7 @@ type contender struct {
 	// connections is how many etcd's own client makes, whoever the server is; 0: each side has the client that is its own.
 	connections int
 	guarded     bool // puts are made under the condition of a revision
+	watchers    int  // of all keys, beside guarded puts
 	lazy        bool // kvd's client has WithLazySnapshots
 	leases      int  // that are kept meanwhile, each by a renewal a second
 }

@@ -20,6 +20,11 @@ func doorPoints() []point {
 			verdicts:   []verdict{{text: "guarded updates/s by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 2.2, goal: 3}},
 		},
 		point{
+			name: "doorwatched64", title: "the same updates, with a watcher of all keys at each server", workload: "put", workers: 64,
+			contenders: bothByDoor(64, contender{guarded: true, watchers: nodes}),
+			verdicts:   []verdict{{text: "guarded updates/s by etcd's client with three watchers, 64 clients", metric: opsPerSecond, of: 1}},
+		},
+		point{
 			name: "doorput1", title: "puts of 100 B, one client", workload: "put", workers: 1,
 			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
 			verdicts:   []verdict{{text: "put p50 by etcd's client, one client", metric: p50MS, of: 1, floor: 0.9, goal: 0.7, atMost: true}},

@@ -65,8 +65,8 @@ func TestChoose(t *testing.T) {
 		t.Errorf("%v, %v; want the points of cloud", cloud, err)
 	}
 	door, err := choose("door", both)
-	if err != nil || len(door) != 12 || door[0].name != "doorput64" || door[1].name != "doorput256" || !door[0].byDoor() || speed[0].byDoor() {
-		t.Errorf("%v, %v; want the twelve points of door", door, err)
+	if err != nil || len(door) != 13 || door[0].name != "doorput64" || door[1].name != "doorput256" || !door[0].byDoor() || speed[0].byDoor() {
+		t.Errorf("%v, %v; want the thirteen points of door", door, err)
 	}
 	if all, err := choose("transactions,speed,cloud,door", both); err != nil || len(all) != len(points) {
 		t.Errorf("%d points, %v; want all %d", len(all), err, len(points))

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/google/pprof/profile"
+	clientv3 "go.etcd.io/etcd/client/v3"
+)
+
+// stages names the goroutines through which all writes of a keyspace pass, and their functions in
+// package host. A keyspace can do no more operations per second than the busiest of them.
+var stages = [...]struct{ name, function string }{
+	{"loop", "/host.(*loop).run"}, {"applier", "/host.(*applier).run"}, {"log", "/host.(*disk).run"},
+}
+
+// stageLoad is the number of CPUs that each stage uses on the node where it is busiest.
+type stageLoad [len(stages)]float64
+
+// describe returns the CPU time per operation of each stage, and the largest of them, in µs.
+func (l stageLoad) describe(opsPerSecond float64) (text string, busiest float64) {
+	var all []string
+	for i, s := range stages {
+		all = append(all, fmt.Sprint(s.name, " ", format(ratio(l[i]*1e6, opsPerSecond))))
+	}
+	return strings.Join(all, ", "), ratio(slices.Max(l[:])*1e6, opsPerSecond)
+}
+
+// profileStages takes a CPU profile of each node. Unlike a timer in the node, a profile excludes the
+// time spent waiting for a CPU, and works with earlier releases. length is rounded down to seconds.
+func (s *kvdSide) profileStages(ctx context.Context, length time.Duration) (load stageLoad, err error) {
+	var mu sync.Mutex
+	err = inParallel(ctx, len(s.members), len(s.members), func(ctx context.Context, node int) error {
+		data, err := fetchProfile(ctx, s.certs, s.members[node].Admin, fmt.Sprint("profile?seconds=", int(length.Seconds())))
+		if err != nil {
+			return err
+		}
+		p, err := profile.ParseData(data)
+		if err != nil {
+			return err
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for i, stage := range stages {
+			load[i] = max(load[i], float64(nanosecondsIn(p, stage.function))/float64(length.Truncate(time.Second)))
+		}
+		return nil
+	})
+	return load, err
+}
+
+// nanosecondsIn returns the CPU time of the samples whose stack includes a function.
+func nanosecondsIn(p *profile.Profile, function string) (sum int64) {
+	for _, s := range p.Sample {
+		if slices.ContainsFunc(s.Location, func(l *profile.Location) bool {
+			return slices.ContainsFunc(l.Line, func(x profile.Line) bool { return strings.HasSuffix(x.Function.Name, function) })
+		}) {
+			sum += s.Value[len(s.Value)-1]
+		}
+	}
+	return sum
+}
+
+// fetchProfile returns a page below /debug/pprof/ of a node's admin port.
+func fetchProfile(ctx context.Context, c certificates, admin, page string) ([]byte, error) {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, c.url(admin)+"/debug/pprof/"+page, nil)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := (&http.Transport{TLSClientConfig: c.config, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		return nil, err
+	}
+	defer answer.Body.Close()
+	return io.ReadAll(answer.Body)
+}
+
+// startStages profiles the measured part of a round, if -stages is given and the side is kvd. finish
+// waits for the profiles, prints the stages' times and adds the largest to the figures.
+func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time.Duration) (finish func(*figures) error) {
+	s, ok := d.side(c.side).(*kvdSide)
+	if !ok || !d.stages {
+		return func(*figures) error { return nil }
+	}
+	var load stageLoad
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		pause(ctx, warmUp)
+		load, err = s.profileStages(ctx, length)
+		done <- err
+	}()
+	return func(f *figures) error {
+		if err := <-done; err != nil {
+			return fmt.Errorf("profiling the nodes: %w", err)
+		}
+		var text string
+		text, f[stageMicros] = load.describe(f[opsPerSecond])
+		fmt.Fprintf(d.out, "           %s, µs/op of the serial stages: %s\n", c.side, text)
+		return nil
+	}
+}
+
+// watchAll watches all keys with their previous values, as an API server does, on the first n
+// connections. stop ends the watches.
+func (t *doorTarget) watchAll(ctx context.Context, n int) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	for _, c := range t.clients[:n] {
+		events := c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithPrevKV())
+		group.Go(func() {
+			for range events {
+			}
+		})
+	}
+	return func() {
+		cancel()
+		group.Wait()
+	}
+}
