@@ -38,6 +38,8 @@ var regressions = []struct {
 	{"both rounds of a parallel commit that come once more when all is over are refused", "parallel-late", 0, 0, 322, 6 * time.Second},
 	{"draws of terms that have ended do not pile up while the oracle cannot be reached", "feeds-moving", 0, 0, 382208188, 0},
 	{"a partition that is split off while replicas are compared is compared too", "split-sizes", 0, 0, 666108628, 0},
+	{"the final versions include those of a partition that is just being split off", "split-sizes", 0, 0, 407332042, 0},
+	{"a trap cuts no link after the faults have ended", "slowacks", 0, 0, 938957735, 0},
 	{"the copy of the core at a node that has just started is no proof that a keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second},
 	{"a node whose replica of the core was removed behind its back finds the next leader", "live-removed", 0, 0, 5, 0},
 	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second},

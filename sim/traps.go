@@ -105,14 +105,23 @@ func trapIso(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 func trapMark(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cut(y, z, 2500*ms, true)
 	w.transfer(id, y)
-	w.after(w.upTo(100*ms), func() { w.net.cutBoth(x, y, 2*s, false) })
+	faultAfter(w, w.upTo(100*ms), func() { w.net.cutBoth(x, y, 2*s, false) })
+}
+
+// faultAfter calls inject after a delay, unless the faults have ended by then.
+func faultAfter(w *World, delay ns, inject func()) {
+	w.after(delay, func() {
+		if !w.phase.calm {
+			inject()
+		}
+	})
 }
 
 // trapSlowAcks: answers to x take 450 ms; then x is heard no more, while the last answers are under way.
 func trapSlowAcks(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.slow(y, x, 2500*ms, 450*ms)
 	w.net.slow(z, x, 2500*ms, 450*ms)
-	w.after(600*ms+w.upTo(300*ms), func() {
+	faultAfter(w, 600*ms+w.upTo(300*ms), func() {
 		w.net.cut(x, y, 1800*ms, false)
 		w.net.cut(x, z, 1800*ms, false)
 	})
@@ -134,14 +143,14 @@ func trapEpoch(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	d := 620*ms + w.upTo(300*ms)
 	w.net.cutBoth(x, y, d, false)
 	w.net.cut(x, y, 3*s, true)
-	w.after(d+w.upTo(150*ms), func() { w.net.cutBoth(x, z, 1500*ms, false) })
+	faultAfter(w, d+w.upTo(150*ms), func() { w.net.cutBoth(x, z, 1500*ms, false) })
 }
 
 // trapSticky: x's lease rests on y, and y gets a late rejection of a pre-vote, of a higher term.
 func trapSticky(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cutBoth(x, z, 4*s, false)
 	w.traps.hold, w.traps.avoid, w.traps.avoidUntil = w.now+2800*ms, x, w.now+3100*ms
-	w.after(700*ms+w.upTo(300*ms), func() {
+	faultAfter(w, 700*ms+w.upTo(300*ms), func() {
 		w.net.cut(y, x, 3*s, true)
 		p := w.machine(y).alive()
 		if p == nil {
@@ -226,7 +235,7 @@ func (t *traps) appended(w *World, p *process, a *replication.Append) {
 		}
 		if _, _, leads := p.lease(a.Partition()); leads {
 			d := w.upTo(3 * s)
-			w.after(w.upTo(3*ms), func() {
+			faultAfter(w, w.upTo(3*ms), func() {
 				for _, m := range w.machines {
 					w.net.cutBoth(p.m.id, m.id, d, false)
 				}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 	"time"
@@ -327,15 +328,23 @@ func (c *comparison) ask(id kv.PartitionID) {
 }
 
 // awaitLeaders lets time pass while a partition changes its leader, which the core may ask for at any
-// moment.
+// moment, and while a partition that has just been split off has none.
 func (w *World) awaitLeaders() {
 	led := func() bool {
+		var spans []kv.Span
 		for _, id := range w.traps.partitions {
-			if p, _ := w.leader(id); p == nil {
+			p, _ := w.leader(id)
+			if p == nil {
 				return false
 			}
+			if r, ok := p.applier.engine.Newest().Replica(id); ok {
+				spans = append(spans, r.Descriptor.Span)
+			}
 		}
-		return true
+		return !w.splits() || !slices.ContainsFunc(spans, func(s kv.Span) bool {
+			follows := func(next kv.Span) bool { return bytes.Equal(next.Start, s.End) }
+			return kv.Keyspace{ID: s.Start.Keyspace()}.Span().Contains(s.End) && !slices.ContainsFunc(spans, follows)
+		})
 	}
 	for end := w.now + quiesceMax; w.phase.broken == nil && !led() && w.step(end); {
 	}
