@@ -40,6 +40,13 @@ func (r *run) openWatch(q *pb.WatchCreateRequest) {
 	// Fragments change only the framing, and etcd takes quadratic time to cut them.
 	whole := proto.CloneOf(q)
 	whole.Fragment = false
+	if q.StartRevision == 0 {
+		// Such a watch starts after the newest revision that its node knows, as at a follower of etcd.
+		// A linearizable read brings the node up to date.
+		if _, err := pb.NewKVClient(r.kvd[w.node]).Range(ctx, &pb.RangeRequest{Key: everything, CountOnly: true}); err != nil {
+			r.t.Fatal(err)
+		}
+	}
 	var got, want *pb.WatchResponse
 	w.kvd, got = open(r.kvd[w.node], q)
 	w.etcd, want = open(r.etcd, whole)
