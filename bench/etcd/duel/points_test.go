@@ -145,7 +145,7 @@ func outcomeOf(name string, rounds ...[]figures) outcome {
 func TestCrossingPoint(t *testing.T) {
 	o := outcomeOf("tx2cross",
 		[]figures{{opsPerSecond: 1000, serverCPUMicros: 900}},
-		[]figures{{opsPerSecond: 1500, serverCPUMicros: 700, attemptsPerTx: 1.25}},
+		[]figures{{opsPerSecond: 1900, serverCPUMicros: 700, attemptsPerTx: 1.25}},
 		[]figures{{opsPerSecond: 4000, serverCPUMicros: 400}})
 	rows := verdictTable([]outcome{o}).rows
 	if len(rows) != 2 || rows[0][1] != "etcd" || rows[0][6] != "floor reached" || rows[1][1] != "kvd, one partition" || rows[1][2] != "1.75" || rows[1][6] != "floor reached" {
