@@ -87,8 +87,14 @@ type changesLook struct {
 	upTo, compacted kv.Revision
 }
 
-// Length returns view.Listing, because a watcher must read faster than others write to catch up.
-func (x *changesLook) Length() view.Length { return view.Listing }
+// Length favors large pages, because a watcher must read faster than others write to catch up. A
+// watcher's pages grow only as its client reads them, so a crowd that reads nothing stays a scan.
+func (x *changesLook) Length() view.Length {
+	if pageBytes(x.q) >= 1<<20 {
+		return view.Listing
+	}
+	return view.Scan
+}
 
 // Execute reads one page of changes, with their previous values if requested.
 func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
