@@ -39,7 +39,8 @@ type Acceptor struct {
 }
 
 // While a node starts, it admits startingBurst handshakes of clients at once, and then one every
-// startingEvery. That leaves room for operators and probes, but not for a crowd.
+// startingEvery. A few clients are not delayed. During a crowd, an operator's kvcli waits in the same
+// queue, but the admin port does not.
 const (
 	startingBurst = 8
 	startingEvery = 250 * time.Millisecond
@@ -56,7 +57,7 @@ func (a *Acceptor) Starting() (started func()) {
 	defer a.mu.Unlock()
 	done := make(chan struct{})
 	a.starting = done
-	return func() { close(done) }
+	return sync.OnceFunc(func() { close(done) })
 }
 
 // awaitTurn delays a client's handshake as Starting describes.
