@@ -87,8 +87,9 @@ type changesLook struct {
 	upTo, compacted kv.Revision
 }
 
-// Length favors large pages, because a watcher must read faster than others write to catch up. A
-// watcher's pages grow only as its client reads them, so a crowd that reads nothing stays a scan.
+// Length gives pages of 1 MiB or more the class Listing, because a watcher catches up only if it
+// reads faster than others write. A watcher's page size grows as its client accepts responses, so
+// the requests for a client that does not read keep the lower priority of a scan.
 func (x *changesLook) Length() view.Length {
 	if pageBytes(x.q) >= 1<<20 {
 		return view.Listing

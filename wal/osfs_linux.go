@@ -31,8 +31,8 @@ func (f osFile) Evict() error {
 	return retryEINTR(func() error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 }
 
-// uncached returns a view of f that reads past the page cache where it can. That takes a fraction of
-// the CPU time of filling the cache. Nothing else may use f during a read.
+// uncached returns a view of f that reads past the page cache where it can. That saves the CPU
+// time of filling the cache. Nothing else may use f during a read.
 func uncached(f File) File {
 	if own, ok := f.(osFile); ok {
 		return directFile{own}
