@@ -1,6 +1,10 @@
 package access
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"cmp"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // Request authorizes access to everything that q refers to. revisioned is the keyspace of the
 // request's partition. It is needed only for kv.Revised requests, some of which contain no key.
@@ -11,9 +15,9 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 	case r.all:
 		return nil
 	case q.Read != nil:
-		return r.read(q.Read)
+		return cmp.Or(r.read(q.Read), r.portions(q.Read.Across))
 	case q.Scan != nil:
-		return r.Span(kv.VerbRead, q.Scan.Span)
+		return cmp.Or(r.Span(kv.VerbRead, q.Scan.Span), r.portions(q.Scan.Across))
 	case q.Commit != nil:
 		return r.commit(q.Commit)
 	case q.Outcome != nil:
@@ -40,6 +44,18 @@ func (r *Rights) read(q *kv.Read) *kv.Error {
 		}
 	}
 	return r.Known()
+}
+
+// portions authorizes the parts of a read or scan that lie in other partitions.
+func (r *Rights) portions(all []kv.Portion) (err *kv.Error) {
+	for i := 0; i < len(all) && err == nil; i++ {
+		if p := &all[i]; len(p.Keys) > 0 {
+			err = r.read(&kv.Read{Keys: p.Keys})
+		} else {
+			err = r.Span(kv.VerbRead, p.Span)
+		}
+	}
+	return err
 }
 
 func (r *Rights) commit(q *kv.Commit) *kv.Error {

@@ -40,6 +40,7 @@ const (
 // needs is the verb that each field of a request needs, by the end of its path.
 var needs = map[string]kv.Verb{
 	".Read.Keys": kv.VerbRead, ".Scan.Span": kv.VerbRead, ".Reads.Key": kv.VerbRead, ".Spans": kv.VerbRead,
+	".Across.Keys": kv.VerbRead, ".Across.Span": kv.VerbRead,
 	".Range.Keys": kv.VerbRead, ".Compares.Keys": kv.VerbRead, ".Changes.Keys": kv.VerbRead,
 	".Writes.Key": kv.VerbWrite, ".Anchor": kv.VerbWrite, ".Put.Key": kv.VerbWrite, ".Delete.Keys": kv.VerbWrite,
 	".Stage": noUser, ".Resolve": noUser, ".Import": noUser, ".Announce": noUser, ".Compact": noUser, ".Digest": noUser, ".Receipt": noUser, ".Jump": noUser,
@@ -104,6 +105,9 @@ func (w *walker) try(v reflect.Value, path string, needed kv.Verb) {
 			p.Ahead, p.Anchor = true, key(etcd, "w")
 		}
 		k := key(etcd, user)
+		if s := w.request.Scan; s != nil { // a scan across partitions also has a span of its own
+			s.Span = kv.Span{Start: key(etcd, "r"), End: key(etcd, "r").Next()}
+		}
 		switch field := v.Addr().Interface().(type) {
 		case *kv.Key:
 			*field = k

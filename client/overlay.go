@@ -85,12 +85,20 @@ func (o *overlay) set(b *buffered) {
 	}
 }
 
-// put buffers a put or a deletion. Conditions refer to the state before the transaction, so the
-// condition of a key's first write is kept, and a condition on a later write is rejected.
-func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life lifetime) *kv.Error {
-	old, written := o.find(key)
+// checkCondition rejects a condition on a key that is already written. Conditions refer to the state
+// before the transaction, so only a key's first write may have one, and later writes keep it.
+func (o *overlay) checkCondition(key []byte, expect kv.Expect, written bool) *kv.Error {
 	if expect.Kind != kv.ExpectNothing && (written || o.isCleared(key)) {
 		return kv.Errorf(kv.Invalid, "key %q: cannot set a condition on a key that the transaction has already written: read it in the transaction instead", key)
+	}
+	return nil
+}
+
+// put buffers a put or a deletion.
+func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, life lifetime) *kv.Error {
+	old, written := o.find(key)
+	if err := o.checkCondition(key, expect, written); err != nil {
+		return err
 	}
 	if written {
 		expect = old.expect
@@ -107,17 +115,20 @@ func (o *overlay) put(key, value []byte, kind kv.WriteKind, expect kv.Expect, li
 }
 
 // add buffers an addition.
-func (o *overlay) add(key []byte, delta int64) *kv.Error {
+func (o *overlay) add(key []byte, delta int64, expect kv.Expect) *kv.Error {
 	old, written := o.find(key)
+	if err := o.checkCondition(key, expect, written); err != nil {
+		return err
+	}
 	if written && old.kind == kv.WriteAdd {
 		if overflows(old.delta, delta) {
 			return kv.Errorf(kv.Invalid, "key %q: the sum of the additions overflows 64 bits", key)
 		}
-		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta})
+		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: old.delta + delta, expect: old.expect})
 		return nil
 	}
 	if !written && !o.isCleared(key) {
-		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: delta})
+		o.set(&buffered{key: key, kind: kv.WriteAdd, delta: delta, expect: expect})
 		return nil
 	}
 	next := &buffered{key: key, kind: kv.WritePut}

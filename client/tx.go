@@ -145,9 +145,18 @@ func (t *Tx) Delete(key []byte) {
 // Add adds delta to a key that holds a decimal integer. A missing key counts as 0. Add does not
 // read the key, so transactions that only add to a key do not conflict. Reading the sum within the
 // transaction counts as an ordinary read, and can conflict.
-func (t *Tx) Add(key []byte, delta int64) {
+func (t *Tx) Add(key []byte, delta int64) { t.AddIf(key, Expect{}, delta) }
+
+// AddIf is like Add, but the commit fails with an *ExpectationError, and writes nothing, unless the
+// key meets the condition want. The key's leader checks the condition, so a transfer needs no read:
+//
+//	tx.AddIf(from, client.AtLeast(amount), -amount)
+//	tx.Add(to, amount)
+//
+// The condition refers to the key before the transaction, so AddIf must be the key's first write.
+func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
 	key = slices.Clone(key)
-	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.add(key, delta) })
+	t.write(key, checkKey(key), func(o *overlay) *kv.Error { return o.add(key, delta, want.expect) })
 }
 
 // DeleteRange deletes all keys in a range. The commit scans the range at the transaction's

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"math"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -88,3 +89,16 @@ func VersionIs(t Timestamp) Expect {
 
 // ValueIs expects that the key's newest value is v.
 func ValueIs(v []byte) Expect { return Expect{kv.Expect{Kind: kv.ExpectValue, Value: v}} }
+
+// Between expects that the key holds a decimal integer from lowest to highest, inclusive. A missing
+// key counts as 0. Like every condition, it refers to the value before the write. It requires cluster
+// version 9.
+func Between(lowest, highest int64) Expect {
+	return Expect{kv.Expect{Kind: kv.ExpectBetween, Min: lowest, Max: highest}}
+}
+
+// AtLeast is Between without an upper bound.
+func AtLeast(n int64) Expect { return Between(n, math.MaxInt64) }
+
+// AtMost is Between without a lower bound.
+func AtMost(n int64) Expect { return Between(math.MinInt64, n) }

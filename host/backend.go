@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -23,7 +22,7 @@ func (h *Host) Submit(batch []*kv.Submission) {
 	if q := h.quotas.Load(); q != nil {
 		batch = h.refuse(batch, q.admit)
 	}
-	r.loops.submit(batch)
+	r.loops.submit(gatherAcross(r.loops, &h.metrics.requests, batch))
 }
 
 // refuse rejects each request for which why returns an error, and returns the remaining requests.
@@ -50,7 +49,7 @@ func (h *Host) notRunning() *kv.Error {
 // exactly one response.
 func (h *Host) Cancel(s *kv.Submission) {
 	if r := h.running.Load(); r != nil {
-		r.loops.cancel(atomic.LoadUint64(&s.Handle))
+		r.loops.cancelSubmission(s)
 	}
 }
 

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -73,6 +74,9 @@ func (ls loops) cancel(id uint64) {
 		ls[i].inbox.cancel(id)
 	}
 }
+
+// cancelSubmission is like cancel, for a request that may not have been admitted.
+func (ls loops) cancelSubmission(s *kv.Submission) { ls.cancel(atomic.LoadUint64(&s.Handle)) }
 
 // receive routes messages from another node to their loops. It blocks while one of those loops is
 // behind, which applies backpressure to the sender. It returns false if the node is stopping.

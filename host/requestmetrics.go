@@ -105,6 +105,10 @@ func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
 // answer records and delivers the response to an admitted request. It strips the timing breakdown
 // unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
+	if p, ok := s.Caller.(*portion); ok {
+		p.Answer(resp, err)
+		return
+	}
 	var failed kv.Kind
 	var timing *kv.Timing
 	if err != nil {

@@ -100,10 +100,15 @@ const (
 	GhostNoTerm        Mutant = "GhostNoTerm"
 	ResolveBelowGC     Mutant = "ResolveBelowGC"
 	GCApplied          Mutant = "GCApplied"
-	FirstUnproven      Mutant = "FirstUnproven" // resolving locks skips the check for existing versions without proof (rule F3)
-	StageOver          Mutant = "StageOver"     // a late duplicate of a resolved transaction is staged (rule P2)
-	LockUnapplied      Mutant = "LockUnapplied" // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
-	AheadAcked         Mutant = "AheadAcked"    // a Prepare is acknowledged while its locks are being removed (rule H10)
+	FirstUnproven      Mutant = "FirstUnproven"  // resolving locks skips the check for existing versions without proof (rule F3)
+	StageOver          Mutant = "StageOver"      // a late duplicate of a resolved transaction is staged (rule P2)
+	LockUnapplied      Mutant = "LockUnapplied"  // a read does not wait for a lock that it must see to be applied (docs/adr/0025)
+	HandOnUnqueued     Mutant = "HandOnUnqueued" // locks are handed on while their resolution is still deferred (rule F8)
+	HandOnUnread       Mutant = "HandOnUnread"   // reads overlook the locks that were handed on (rule F8)
+	HandOnLate         Mutant = "HandOnLate"     // the locks of a late duplicate are handed on as the newest versions (rule F8)
+	HandOnStaged       Mutant = "HandOnStaged"   // a parallel commit hands on its locks while it can still abort (rule F8)
+	BoundSkipped       Mutant = "BoundSkipped"   // the upper bound of a condition is not checked (rule C3)
+	AheadAcked         Mutant = "AheadAcked"     // a Prepare is acknowledged while its locks are being removed (rule H10)
 )
 
 // Mutants of parallel commit (rules P).
@@ -244,6 +249,7 @@ const (
 	ImportsMix            Mutant = "ImportsMix"            // an import in progress accepts pages from another import
 	ImportForgotten       Mutant = "ImportForgotten"       // a new leader does not know that an import is in progress
 	LatePageShown         Mutant = "LatePageShown"         // a late duplicate of an import page puts old versions into the version cache
+	ListSkipsEntry        Mutant = "ListSkipsEntry"        // a change list leaves out all but the first key of a revision
 	RevisedTwice          Mutant = "RevisedTwice"          // the client resends a write whose response was lost
 	WriteRepeated         Mutant = "WriteRepeated"         // a node retries a write with a new ID without querying its receipt
 	IDLeftOpen            Mutant = "IDLeftOpen"            // a leader responds "not executed" but executes the write when it arrives

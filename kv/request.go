@@ -45,6 +45,9 @@ type Read struct {
 	// revalidates its earlier reads).
 	Unchanged Timestamp
 	Stale
+	// Across, if set, makes the node read these portions instead of Keys. Rows and Found of the
+	// response cover the keys of all portions in order. Both are empty if any portion was not read.
+	Across []Portion
 }
 
 // Stale lets a replica other than the leader serve a read, possibly from an older state.
@@ -75,6 +78,9 @@ type Scan struct {
 	After Timestamp
 	Feed  *Feed
 	Stale
+	// Across, if set, makes the node search these portions instead of Span, and return no rows.
+	// Response.Found is false for each portion that certainly has no row or, with Feed, no change.
+	Across []Portion
 }
 
 // WriteKind is the operation that a Write performs.
@@ -90,21 +96,23 @@ const (
 // Expect is a condition on the newest version of a key. If it does not hold, the commit fails with
 // an Expectation error.
 type Expect struct {
-	Kind    ExpectKind
-	Version Timestamp // for ExpectVersion
-	Value   []byte    // for ExpectValue
+	Kind     ExpectKind
+	Version  Timestamp // for ExpectVersion
+	Value    []byte    // for ExpectValue
+	Min, Max int64     // for ExpectBetween; both are inclusive
 }
 
 // ExpectKind selects the condition of an Expect.
 type ExpectKind uint8
 
-// The kinds of condition: none, the key is absent, the key has a given version, and the key has a
-// given value.
+// The kinds of condition: none, the key is absent, the key has a given version, the key has a given
+// value, and the key holds a decimal integer within bounds. For the last, an absent key counts as 0.
 const (
 	ExpectNothing ExpectKind = 0
 	ExpectAbsent  ExpectKind = 1
 	ExpectVersion ExpectKind = 2
 	ExpectValue   ExpectKind = 3
+	ExpectBetween ExpectKind = 4 // requires VersionBounds
 )
 
 // Write is one put, delete or add within a Commit.

@@ -87,6 +87,9 @@ const VersionLifetimes = 9
 // (mvcc.Engine.EnableIndexes).
 const VersionIndexes = 9
 
+// VersionBounds is the first version in which nodes understand ExpectBetween.
+const VersionBounds = 9
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -168,14 +168,14 @@ func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 }
 
 // awaited is called when waiter starts waiting for the commit's locks. It aborts the commit if it
-// is still preparing and the waiter is older (wound-wait). If the commit is already committed, it
-// asks the node to apply it immediately.
+// is still preparing and the waiter is older (wound-wait). If the commit is proposed, the waiter may
+// be able to pass.
 func (c *commit) awaited(waiter *intent) {
 	id, age := waiter.owner.transaction()
 	if age.OlderThan(c.req.Age) && c.phase == phasePreparing {
 		c.in.abort(c, c.in.wounded(c, id))
-	} else if c.phase == phaseCommitted {
-		c.in.sink.Hasten(c.in.partition)
+	} else if c.phase >= phaseQueued {
+		c.coordination.handOn()
 	}
 }
 

@@ -60,10 +60,19 @@ func (o *distributedCommit) ready() { o.in.locked(o.c) }
 
 func (o *distributedCommit) drawn() bool {
 	if o.staging == nil {
+		o.handOn() // the waiters resume only after the caller has queued the record
 		return false
 	}
 	o.in.stageAll(o.c)
 	return true
+}
+
+// handOn lets the waiting writers pass the locks of a proposed commit (rule F8). A parallel commit
+// can still abort until all its parts are durable, and keeps its locks until then.
+func (o *distributedCommit) handOn() {
+	if o.c.guard.Waiters() > 0 && (o.staging == nil || o.c.phase == phaseCommitted) {
+		o.in.table.HandOn(&o.c.guard)
+	}
 }
 
 func (o *distributedCommit) committed() bool {
@@ -73,7 +82,7 @@ func (o *distributedCommit) committed() bool {
 		o.in.commits.feeds.committed(&o.c.guard, o.c.timestamp)
 	}
 	o.in.resolver.add(o.record(o.c))
-	return o.c.guard.Awaited() || o.c.guard.Waiters() > 0
+	return o.c.guard.Awaited()
 }
 
 func (o *distributedCommit) killed() { o.in.abortParticipants(o.c) }

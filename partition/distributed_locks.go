@@ -117,24 +117,42 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 
 func (pa *participant) resolve(p *prepared) {
 	p.phase = resolving
-	r := &resolution{p: p, first: p.since.proven && p.finalOutcome.commit > p.since.at}
+	r := &resolution{p: p}
 	if p.guard.Waiters() > 0 {
 		pa.proposals.Add(r)
+		p.handOn()
 		return
 	}
 	pa.proposals.AddDeferred(r)
 }
 
+// neverResolved reports whether the keys are known to have no versions from this transaction yet.
+// Had the transaction been resolved here before, in any term, its commit timestamp would not be above
+// prepared.since.
+func (p *prepared) neverResolved() bool {
+	return p.since.proven && p.finalOutcome.commit > p.since.at
+}
+
+// handOnBytesMax is the size of a part's writes up to which its values stay in memory while it is
+// locked. The next writer of a key may need them before they are applied.
+const handOnBytesMax = 4 << 10
+
+// handOn lets the waiting writers pass the locks, whose resolution must be queued ahead of all later
+// commands (rule F8). It returns false if the writers must wait until the resolution is applied:
+// either the values are only in the engine, or the locks may be a late duplicate below newer versions.
+func (p *prepared) handOn() bool {
+	c := p.finalOutcome.commit
+	if c != 0 && !(p.filled && p.neverResolved()) {
+		return false
+	}
+	p.in.table.HandOnResolved(&p.guard, c)
+	return true
+}
+
 // resolution is the command that converts a transaction's locks into versions, or drops them if it
 // aborted. It is proposed once, and only while the locks are in the log, so it always finds them
 // (rules F5, F6).
-type resolution struct {
-	p *prepared
-	// first is true if the keys are known to have no versions from this transaction yet. Had the
-	// transaction been resolved here before, in any term, its commit timestamp would not be above
-	// prepared.since.
-	first bool
-}
+type resolution struct{ p *prepared }
 
 func (r *resolution) EncodedLen() int {
 	n := 1 + len(kv.TxID{}) + 8 + 1 + command.UvarintLen(uint64(len(r.p.guard.Latches)))
@@ -145,7 +163,7 @@ func (r *resolution) EncodedLen() int {
 }
 
 func (r *resolution) Append(dst []byte) []byte {
-	dst = command.AppendResolveHeader(dst, r.p.ID, r.p.finalOutcome.commit, r.first)
+	dst = command.AppendResolveHeader(dst, r.p.ID, r.p.finalOutcome.commit, r.p.neverResolved())
 	dst = binary.AppendUvarint(dst, uint64(len(r.p.guard.Latches)))
 	for i := range r.p.guard.Latches {
 		strength, key := lockOf(&r.p.guard.Latches[i])
@@ -158,7 +176,7 @@ func (r *resolution) Taken() {}
 
 // Committed confirms the resolution to the anchor. This must wait for the commit, because only then
 // will the locks be removed even if the leader changes (rule H7, docs/adr/0025). Until the entry is
-// applied, readers take the values from the locks and writers wait.
+// applied, readers take the values from the locks.
 func (r *resolution) Committed() bool {
 	p := r.p
 	p.phase = unlocking
@@ -185,8 +203,11 @@ func (p *prepared) awaited(waiter *intent) {
 	switch p.phase {
 	case resolving:
 		p.in.proposals.FlushDeferred()
+		p.handOn()
 	case unlocking:
-		p.in.sink.Hasten(p.in.partition)
+		if !p.handOn() {
+			p.in.sink.Hasten(p.in.partition)
+		}
 	}
 	p.in.queryAnchor(p, pushKind(p, age))
 }

@@ -116,6 +116,7 @@ func (co *coordinator) commitIfAllStaged(c *commit) {
 	co.commits.answerAll(c)
 	co.notifyCommitted(c, func(t *lead.Ticket) bool { return t.Reads })
 	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, participants: distributedOf(c).participants, guard: &c.guard})
+	distributedOf(c).handOn()
 }
 
 // notifyCommitted responds "committed" to the waiting outcome queries for which the filter returns

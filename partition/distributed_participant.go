@@ -189,6 +189,9 @@ func (p *prepared) ready() {
 		p.refuse(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
 		return
 	}
+	if p.declared.bytes <= handOnBytesMax {
+		p.fillLatches()
+	}
 	if p.staged.inMemory {
 		p.in.hold(p)
 		return
@@ -293,15 +296,12 @@ func (p *prepared) Committed() bool {
 	return false
 }
 
-// Applied frees the values in memory once the locks are in the engine, and resumes the reads that
-// waited for them.
+// Applied frees the request once the locks are in the engine, and resumes the reads that waited for
+// them.
 func (p *prepared) Applied() {
 	p.in.admitted -= p.declared.bytes
 	p.unapplied = false
 	p.req, p.declared = nil, declared{}
-	for i := range p.guard.Latches {
-		p.guard.Latches[i].Write = txn.Pending{} // the engine now stores the value
-	}
 	for _, r := range p.readers {
 		p.in.lockedReads.lockAnswered(r)
 	}

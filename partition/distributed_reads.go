@@ -34,17 +34,15 @@ type lockConflict struct {
 // readLocked reports whether locks affect the read. If so, it takes over the read and serves it
 // once the anchors have responded.
 func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
+	note := func(key kv.Key, g *txn.Guard) bool {
+		noteLock(r, key, g)
+		return true
+	}
 	if r.task.Scan != nil {
-		lr.table.LocksIn(r.task.Scan.Span, func(key kv.Key, g *txn.Guard) bool {
-			noteLock(r, key, g)
-			return true
-		})
-	} else {
-		for _, key := range r.keys {
-			if g := lr.table.LockOn(key); g != nil {
-				noteLock(r, key, g)
-			}
-		}
+		lr.table.LocksIn(r.task.Scan.Span, note)
+	}
+	for _, key := range r.keys {
+		lr.table.LocksOn(key, note)
 	}
 	if r.conflicts == nil {
 		return false

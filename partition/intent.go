@@ -22,6 +22,7 @@ type intent struct {
 	task     *view.Task  // in-flight evaluation or encoding task, or nil
 	timer    *view.Timer // nil unless the request is timed
 	locks    bool        // the keys stay locked after evaluation, until the outcome is known
+	filled   bool        // the latches hold the written values
 	encoded  []byte      // writes encoded in advance, starting at offset room; or nil
 	room     int
 	latch    [1]txn.Latch
@@ -177,6 +178,7 @@ func (x *intent) written(i int) (v []byte, tombstone bool) {
 
 // fillLatches stores the evaluated value of each write in its latch.
 func (x *intent) fillLatches() {
+	x.filled = true
 	for i := range x.req.Writes {
 		v, tombstone := x.written(i)
 		x.latchOf(i).Write = txn.Pending{Value: v, Tombstone: tombstone}

@@ -190,16 +190,25 @@ func meets(x *kv.Expect, v *view.FoundVersion) bool {
 		return v.Present() && v.Timestamp == x.Version
 	case kv.ExpectValue:
 		return v.Present() && bytes.Equal(v.Value, x.Value)
+	case kv.ExpectBetween:
+		n, ok := integerOf(v)
+		return ok && x.Min <= n && n <= x.Max
 	}
 	return true
 }
 
-func add(w *kv.Write, v *view.FoundVersion) (int64, *kv.Error) {
+// integerOf returns the decimal integer in a version, or 0 if the key is absent.
+func integerOf(v *view.FoundVersion) (n int64, ok bool) {
 	if !v.Present() {
-		return w.Delta, nil
+		return 0, true
 	}
 	n, err := strconv.ParseInt(string(v.Value), 10, 64)
-	if err != nil {
+	return n, err == nil
+}
+
+func add(w *kv.Write, v *view.FoundVersion) (int64, *kv.Error) {
+	n, ok := integerOf(v)
+	if !ok {
 		return 0, limits.KeyError(kv.Invalid, w.Key, "cannot add to the value because it is not a 64-bit decimal integer")
 	}
 	if w.Delta > 0 && n > math.MaxInt64-w.Delta || w.Delta < 0 && n < math.MinInt64-w.Delta {

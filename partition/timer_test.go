@@ -96,9 +96,9 @@ func TestTimingOfAPrepare(t *testing.T) {
 	w.agree(0, 0)
 	w.now = 5 * ms
 	w.p.Request(2, &kv.Request{Prepare: prepareOf(2, "k"), Trace: true})
-	w.now = 12 * ms
+	w.now = 25 * ms // the wait ends as soon as the release is queued
 	w.p.Request(3, &kv.Request{Resolve: &kv.Resolve{ID: testID(1)}})
-	w.agree(20*ms, 25*ms)
+	w.agree(25*ms, 25*ms)
 	w.readOne(millis(1))
 	w.now = 26 * ms
 	w.agree(30*ms, 37*ms)
@@ -196,9 +196,9 @@ func TestTimingOfARefusedPrepare(t *testing.T) {
 	q := prepareOf(2, "k")
 	q.Writes[0].Expect = kv.Expect{Kind: kv.ExpectValue, Value: []byte("x")}
 	w.p.Request(2, &kv.Request{Prepare: q, Trace: true})
-	w.now = 12 * ms
+	w.now = 25 * ms // the wait ends as soon as the release is queued
 	w.p.Request(3, &kv.Request{Resolve: &kv.Resolve{ID: testID(1)}})
-	w.agree(20*ms, 25*ms)
+	w.agree(25*ms, 25*ms)
 	w.readOne(millis(1))
 	w.agree(30*ms, 37*ms)
 	if want := (&kv.Timing{Node: 4, Spent: kv.Spent{LockWait: millis(25), Storage: millis(1)}}); refusal == nil || refusal.Kind != kv.Expectation || !reflect.DeepEqual(refusal.Timing, want) {

@@ -106,7 +106,7 @@ func (s *stream) charge(o *streamRequest, n int) *kv.Error {
 		u.charge.Move(&c.body, cost)
 		return nil
 	}
-	cost += requestBytes
+	cost += requestBytes + portionBytes*int64(len(o.Request.Portions()))
 	if o.Request.IsLongPoll() {
 		c.body = b.Open(memory.Standing)
 		return c.body.Grow(cost)

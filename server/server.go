@@ -162,6 +162,8 @@ func checkLimits(q *kv.Request) *kv.Error {
 	switch {
 	case q.Partition == 0:
 		return kv.Errorf(kv.Invalid, "a request must name its partition")
+	case len(q.Portions()) > 0:
+		return checkPortions(q)
 	case q.Read != nil:
 		if n := len(q.Read.Keys); n == 0 {
 			return kv.Errorf(kv.Invalid, "a read must name at least one key")

@@ -378,6 +378,9 @@ func twins(c *client, then func()) {
 	if w.rng.IntN(2) == 0 {
 		x.timeout, x.once = d, d
 	}
+	if n == 3 { // a bound, on the anchor or on the participant, that only some values meet
+		x.writes[d%2].Expect = kv.Expect{Kind: kv.ExpectBetween, Max: int64(d % 128)}
+	}
 	c.commit(x, func(*check.Op) { then() })
 }
 

@@ -206,6 +206,7 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.CompactedYoung, Scenarios: []string{"revised-auto"}, Seeds: 3},
 		{Mutant: invariant.CompactedWhileHeld, Scenarios: []string{"revised-auto"}, Seeds: 3},
 		{Mutant: invariant.HoldLostWithLeader, Scenarios: []string{"revised-auto"}, Seeds: 10},
+		{Mutant: invariant.ListSkipsEntry, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},

@@ -129,10 +129,11 @@ func (k *keyState) undecided() *Latch {
 	return k.asked
 }
 
-// pendingAt returns the newest pending version that is visible to a read at r, or nil.
+// pendingAt returns the newest pending version that a read at r must wait for, or nil. It skips the
+// versions from HandOnResolved, which reads treat as locks.
 func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 	l := k.pending.tail
-	for l != nil && l.Write.Timestamp > r {
+	for l != nil && (l.Write.Timestamp > r || l.guard.locks != nil && l.guard.locks.resolved) {
 		l = l.position.prev
 	}
 	return l

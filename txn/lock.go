@@ -11,6 +11,9 @@ import (
 type locks struct {
 	order   uint64   // Table.sequence when the locks were taken
 	waiters []*Guard // guards that wait for these locks, in arrival order
+	// handedOn is true once the locks no longer block writers. resolved is true if HandOnResolved
+	// has also made them pending versions.
+	handedOn, resolved bool
 }
 
 func lessLocked(a, b *Latch) bool {
@@ -126,6 +129,20 @@ func (t *Table) Withdraw(g *Guard) {
 
 // endLocks removes the locks of an idle guard from the table and queues its waiters again.
 func (t *Table) endLocks(g *Guard) {
+	if g.locks.handedOn {
+		t.endHandedOn(g)
+	} else {
+		t.dropLocks(g)
+	}
+	for i := range g.Latches {
+		g.Latches[i].position.key = nil
+	}
+	g.locks = nil
+	t.locks--
+}
+
+// dropLocks stops the guard's locks from blocking other guards, and queues its waiters again.
+func (t *Table) dropLocks(g *Guard) {
 	for i := range g.Latches {
 		l := &g.Latches[i]
 		if l.Wide {
@@ -133,7 +150,6 @@ func (t *Table) endLocks(g *Guard) {
 			continue
 		}
 		k := l.position.key
-		l.position.key = nil
 		if l.Mode == Shared {
 			k.shared.remove(l)
 		} else {
@@ -142,8 +158,7 @@ func (t *Table) endLocks(g *Guard) {
 		t.removeIfEmpty(k)
 	}
 	waiters := g.locks.waiters
-	g.locks = nil
-	t.locks--
+	g.locks.waiters = nil
 	t.declareAgain(waiters)
 }
 
@@ -161,11 +176,12 @@ func (t *Table) LockOn(key kv.Key) *Guard {
 	return nil
 }
 
-// LocksIn calls f for each exclusive lock in a span, in key order, until f returns false. f must
-// not modify the table.
+// LocksIn calls f for each exclusive lock in a span, in key order, until f returns false. A key may
+// have several, if the earlier ones were handed on and are not applied yet. f must not modify the
+// table.
 func (t *Table) LocksIn(s kv.Span, f func(key kv.Key, g *Guard) bool) {
 	if t.locks == 0 {
 		return
 	}
-	t.eachKey(s, func(k *keyState) bool { return k.lock == nil || f(k.key, k.lock.guard) })
+	t.eachKey(s, func(k *keyState) bool { return k.eachLock(f) })
 }

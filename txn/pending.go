@@ -31,8 +31,8 @@ func (t *Table) Asked(g *Guard) {
 
 // Propose records that the guard's writes were queued for the log at timestamp c. They become
 // pending versions and no longer block other writers (rule C5b). Read latches are released, because
-// the next writer will receive a timestamp above c. Locks are kept until the guard is applied (rule
-// H5).
+// the next writer will receive a timestamp above c. Locks are kept until the guard is applied or
+// hands them on (rules H5, F8).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
 	invariant.Check(g.state == asked, "a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
 	g.state = pending

@@ -26,6 +26,7 @@ type Table struct {
 	lockedSpans *btree.BTreeG[*Latch] // span locks, by start key
 	probe       keyState              // reusable search key
 	free        []*keyState
+	handedOn    []*Guard // guards whose locks were handed on, until their release is applied
 
 	granted FIFO[granted]
 	ready   FIFO[*Await]

@@ -23,6 +23,9 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		}
 		return look(k.lock) && look(k.queue.head) && look(k.pending.head)
 	}
+	if i := slices.IndexFunc(t.handedOn, func(g *Guard) bool { return g.touches(s) }); i >= 0 {
+		return t.handedOn[i]
+	}
 	t.eachKey(s, lookAtKey)
 	t.spans.Ascend(look)
 	t.lockedSpans.Ascend(look)

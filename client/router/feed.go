@@ -25,8 +25,9 @@ type FeedQuery struct {
 // for concurrent use. The caller must call Close.
 //
 // One long-polling request waits at each partition. When a partition reports a change, the feed
-// queries all others up to that timestamp, because they may have earlier changes. An idle feed
-// therefore costs a request every few seconds, and a change is delivered after two round trips.
+// queries all others up to that timestamp, because they may have earlier changes. One request covers
+// all quiet partitions of a node. An idle feed therefore costs each partition a request every few
+// seconds, and a change is delivered after two round trips.
 type Feed struct {
 	router *Router
 	query  FeedQuery
@@ -34,6 +35,7 @@ type Feed struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	waits  map[*session.FeedPlace]bool // spans with a long poll in flight
+	busy   map[*session.FeedPlace]bool // spans that catchUp last found changed, or could not query
 	heard  chan feedAnswer
 	run    sync.WaitGroup
 	asked  time.Time    // when catchUp last queried the lagging partitions
@@ -72,6 +74,7 @@ func (r *Router) Feed(ctx context.Context, q FeedQuery) *Feed {
 	}
 	r.mu.Unlock()
 	f := &Feed{router: r, query: q, told: q.After, merged: session.NewFeed(spans, q.After, q.Previous), waits: map[*session.FeedPlace]bool{}, heard: make(chan feedAnswer)}
+	f.busy = map[*session.FeedPlace]bool{}
 	f.ctx, f.cancel = context.WithCancel(ctx)
 	f.keep(q.After)
 	return f
@@ -141,7 +144,7 @@ func (f *Feed) catchUp(places []*session.FeedPlace, upTo kv.Timestamp) *kv.Error
 		return f.wait(t.C)
 	}
 	f.asked = time.Now()
-	for len(places) > 0 {
+	for places = f.passQuiet(places, upTo); len(places) > 0; {
 		n := min(len(places), parallelMax)
 		calls := make([]*ClientCall, n)
 		for i, p := range places[:n] {
@@ -223,6 +226,8 @@ func (f *Feed) readPrevious(changes []kv.Changed) *kv.Error {
 // the request is retried.
 func (f *Feed) take(a feedAnswer) *kv.Error {
 	if a.err == nil {
+		// One change often finds its partition through the long poll, and says nothing about the next.
+		f.busy[a.place] = len(a.answer.Changes) > 0 && a.sent.Feed.Wait == 0
 		f.merged.Answered(a.place, a.sent, &a.answer)
 		return nil
 	}

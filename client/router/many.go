@@ -106,7 +106,7 @@ func (m *multiRead) round(ctx context.Context, groups [][]int) (again []int, err
 		again = append(again, wrong...)
 		groups = groups[1:]
 	}
-	for len(groups) > 0 {
+	for groups = m.readAcross(ctx, groups); len(groups) > 0; {
 		n := min(len(groups), parallelMax)
 		wrong, err := m.together(ctx, groups[:n])
 		if err != nil {

@@ -177,6 +177,10 @@ func (s *Scan) beginAt() *kv.Error {
 	if s.at != 0 {
 		s.hold = s.router.Hold(s.at)
 	}
+	// An empty first bucket suggests that most buckets are empty.
+	if len(waiting) > parallelMax && len(s.all[0].rows) == 0 && s.all[0].rest.IsEmpty() && s.looksAhead() {
+		waiting = s.withoutEmpty(waiting)
+	}
 	for _, c := range s.all {
 		if c.next.call == nil && len(c.rows) == 0 {
 			waiting = s.startAll(waiting)

@@ -107,6 +107,8 @@ type Change struct {
 
 // Router routes requests to one cluster. It is safe for concurrent use.
 type Router struct {
+	acrossPausedUntil atomic.Int64 // in Unix nanoseconds; see acrossPause
+
 	config  Config
 	log     *slog.Logger
 	calls   sync.Pool

@@ -137,10 +137,11 @@ func rest(whole, sent kv.Span, resume kv.Key, reverse bool) kv.Span {
 
 // cursor iterates over one span, and prefetches the next page while the current page is consumed.
 type cursor struct {
-	scan *Scan
-	rows []kv.Row
-	rest kv.Span
-	next fetch // next.call is nil if no request is in flight
+	scan  *Scan
+	rows  []kv.Row
+	rest  kv.Span
+	next  fetch // next.call is nil if no request is in flight
+	ahead lookahead
 
 	newest []kv.Row // rows read so far by a scan of the newest versions
 	unread kv.Span  // the part of the span after the rows in newest
@@ -185,6 +186,10 @@ func (c *cursor) finish() *kv.Error {
 		return p.err
 	}
 	c.rows, c.rest = p.rows, p.rest
+	if c.ahead.emptyPages++; len(c.rows) > 0 {
+		c.ahead.emptyPages = 0
+	}
+	c.skipEmpty()
 	if c.scan.at == 0 {
 		c.scan.at = p.at
 	}
@@ -200,6 +205,7 @@ func (c *cursor) fill() *kv.Error {
 		if err := c.finish(); err != nil {
 			return err
 		}
+		c.lookAhead()
 	}
 	return nil
 }

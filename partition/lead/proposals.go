@@ -193,7 +193,7 @@ func (g *Proposals) Apply(index kv.LogIndex) {
 // waits for them.
 //
 // Deferred commands need no ordering relative to the partition's other commands. A lock blocks
-// writers of its key until its removal is applied, and a record is removed only after all
+// writers of its key at least until its removal is queued, and a record is removed only after all
 // participants have confirmed.
 
 // DeferredMax is the number of deferred commands at which they are proposed without waiting for

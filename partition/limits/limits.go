@@ -153,8 +153,11 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 	if w.Kind < kv.WritePut || w.Kind > kv.WriteAdd {
 		return KeyError(kv.Invalid, w.Key, "unknown write kind %d", w.Kind)
 	}
-	if w.Expect.Kind > kv.ExpectValue || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
+	if w.Expect.Kind > kv.ExpectBetween || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
 		return KeyError(kv.Invalid, w.Key, "invalid write condition of kind %d; to require a missing key, expect absence instead of version 0", w.Expect.Kind)
+	}
+	if x := &w.Expect; x.Kind == kv.ExpectBetween && x.Min > x.Max {
+		return KeyError(kv.Invalid, w.Key, "the condition's lower bound %d is above its upper bound %d; swap them", x.Min, x.Max)
 	}
 	if len(w.Value) > kv.ValueBytesMax {
 		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)), "split the value across several keys")

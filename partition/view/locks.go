@@ -2,6 +2,7 @@ package view
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -53,17 +54,22 @@ type Candidate struct {
 // candidate returns the committed lock's value if it supersedes found as the newest version of key.
 // Otherwise it returns nil.
 func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool) (*mvcc.Version, error) {
-	for i := range t.Candidates {
-		c := &t.Candidates[i]
+	first := slices.IndexFunc(t.Candidates, func(c Candidate) bool { return bytes.Equal(c.Key, key) })
+	if first < 0 {
+		return nil, nil
+	}
+	k, there, err := r.LockOn(key)
+	if err != nil || !there {
+		return nil, err
+	}
+	// A key has several candidates if locks were handed on (rule F8). The engine has at most one of
+	// those locks.
+	for _, c := range t.Candidates[first:] {
 		if !bytes.Equal(c.Key, key) {
-			continue
+			break
 		}
-		k, there, err := r.LockOn(key)
-		if err != nil {
-			return nil, err
-		}
-		if !there || k.ID != c.ID || ok && found.Timestamp >= c.Timestamp {
-			return nil, nil // the lock is gone, or is a late duplicate below newer versions
+		if k.ID != c.ID || ok && found.Timestamp >= c.Timestamp {
+			continue // the lock is gone, or is a late duplicate below newer versions
 		}
 		return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
 	}

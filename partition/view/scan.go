@@ -134,6 +134,9 @@ func (p *scanPage) add(k *committedLock) {
 func (t *Task) committedLocks(r *mvcc.Reader) (locks []committedLock, err error) {
 	for i := range t.Candidates {
 		key := t.Candidates[i].Key
+		if i > 0 && bytes.Equal(key, t.Candidates[i-1].Key) {
+			continue
+		}
 		found, ok, err := r.Get(key, t.At)
 		if err != nil {
 			return nil, err

@@ -67,11 +67,13 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 		if rng.IntN(2) == 0 {
 			q.Read.Unchanged = kv.Timestamp(rng.Uint64())
 		}
+		q.Read.Across = list(rng, 3, func() kv.Portion { return kv.Portion{Partition: q.Partition, Keys: []kv.Key{key(), key()}} })
 	case 1:
 		q.Scan = &kv.Scan{
 			Span: randomSpan(rng), Timestamp: at, Reverse: rng.IntN(2) == 0, KeysOnly: rng.IntN(2) == 0, CountOnly: rng.IntN(2) == 0, Newest: rng.IntN(2) == 0,
 			Keys: rng.IntN(kv.ScanPageKeysMax), Bytes: rng.IntN(kv.ScanPageBytesMax), Stale: randomStale(rng), After: at % 2 * (at / 3),
 		}
+		q.Scan.Across = list(rng, 3, func() kv.Portion { return kv.Portion{Partition: q.Partition, Span: randomSpan(rng), After: at} })
 	case 2:
 		q.Commit = &kv.Commit{
 			ID: randomID(rng), Term: kv.Term(rng.Uint64()), AsOf: at, Start: at / 3,
@@ -137,12 +139,14 @@ func randomWrite(rng *rand.Rand) kv.Write {
 	case kv.WriteAdd:
 		w.Delta = int64(rng.Uint64())
 	}
-	w.Expect.Kind = kv.ExpectKind(rng.IntN(4))
+	w.Expect.Kind = kv.ExpectKind(rng.IntN(5))
 	switch w.Expect.Kind {
 	case kv.ExpectVersion:
 		w.Expect.Version = kv.Timestamp(rng.Uint64())
 	case kv.ExpectValue:
 		w.Expect.Value = randomBytes(rng, 30)
+	case kv.ExpectBetween:
+		w.Expect.Min, w.Expect.Max = int64(rng.Uint64()), int64(rng.Uint64())
 	}
 	return w
 }

@@ -30,7 +30,8 @@ const (
 	partAhead          = 13 // a Prepare with Ahead
 	partRevised        = 14
 	partFeed           = 15 // a scan with a Feed
-	lastClientOnlyPart = partFeed
+	partAcross         = 16 // a list of kv.Portion, and then a read, scan or feed; unknown to release 0368116 too
+	lastClientOnlyPart = partAcross
 
 	partTraced = 0x80 // added to any part number to request timing
 )
@@ -83,6 +84,9 @@ func appendRequest(b []byte, q *kv.Request) []byte {
 	b = binary.AppendUvarint(b, uint64(q.Partition))
 	b = binary.AppendUvarint(b, uint64(q.Generation))
 	part := len(b)
+	if all := q.Portions(); len(all) > 0 {
+		b = appendPortions(append(b, partAcross), all)
+	}
 	b = appendPart(b, q)
 	b[part] |= flag(q.Trace, partTraced)
 	return b
@@ -225,6 +229,8 @@ func appendWrite(b []byte, w *kv.Write) []byte {
 		b = appendTimestamp(b, w.Expect.Version)
 	case kv.ExpectValue:
 		b = kv.AppendBytes(b, w.Expect.Value)
+	case kv.ExpectBetween:
+		b = appendVarint(appendVarint(b, w.Expect.Min), w.Expect.Max)
 	}
 	return b
 }
@@ -258,6 +264,10 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	part := r.Byte()
 	op.Request.Trace = part&partTraced != 0
 	part &^= partTraced
+	var portions []kv.Portion
+	if part == partAcross && parts == lastSharedPart {
+		portions, part = decodePortions(r), r.Byte()
+	}
 	if part > parts && (parts != lastSharedPart || part < partAhead || part > lastClientOnlyPart) {
 		return invalid("unsupported request part (operation code) %d: expected 1 to %d", part, parts)
 	}
@@ -306,7 +316,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 	default:
 		return invalid("the request has no operation: expected part (operation code) 1 to %d", parts)
 	}
-	if !r.Done() {
+	if op.setPortions(r, portions); !r.Done() {
 		return invalid("malformed request: its contents are invalid or do not match its length")
 	}
 	return nil
@@ -416,6 +426,8 @@ func decodeWrite(r *reader) (w kv.Write) {
 		w.Expect.Version = r.timestamp()
 	case kv.ExpectValue:
 		w.Expect.Value = r.Bytes()
+	case kv.ExpectBetween:
+		w.Expect.Min, w.Expect.Max = r.varint(), r.varint()
 	default:
 		r.fail()
 	}

@@ -89,7 +89,11 @@ func TestCallsSurvive(t *testing.T) {
 			t.Fatalf("a client asked %+v: %v", q, err)
 		}
 		q = randomRequest(rng)
-		if got, err := DecodeCall(AppendCall(nil, q)); err != nil || !reflect.DeepEqual(got, q) {
+		if got, err := DecodeCall(AppendCall(nil, q)); len(q.Portions()) > 0 {
+			if err == nil {
+				t.Fatalf("a node sent a request across partitions: %+v", got)
+			}
+		} else if err != nil || !reflect.DeepEqual(got, q) {
 			t.Fatalf("%v\ngot  %+v\nwant %+v", err, got, q)
 		}
 	}

@@ -135,6 +135,10 @@ func holds(e kv.Expect, before Version) bool {
 		return !before.Deleted && before.At == e.Version
 	case kv.ExpectValue:
 		return !before.Deleted && before.Value == string(e.Value)
+	case kv.ExpectBetween:
+		value, _, ok := after(kv.Write{Kind: kv.WriteAdd}, before)
+		n, _ := strconv.ParseInt(value, 10, 64)
+		return ok && e.Min <= n && n <= e.Max
 	}
 	return true
 }
