@@ -140,3 +140,15 @@ func TestOverdueReadDoesNotYield(t *testing.T) {
 		t.Errorf("a second of work took %v, want at most %v", took, most)
 	}
 }
+
+func TestAwaitedWorkGetsALargerShare(t *testing.T) {
+	w := pacedWorld{wait: paceLate + 1}
+	p := w.pacer()
+	p.Share, p.Awaited = paceShareMin, func() bool { return true }
+	for range 100 {
+		w.work(p, 10*time.Millisecond)
+	}
+	if want := time.Duration(float64(time.Second) * (1/bulkShareMin - 1)); w.slept < want*9/10 || w.slept > want*11/10 {
+		t.Errorf("it rested %v for a second of work, want about %v", w.slept, want)
+	}
+}
