@@ -23,6 +23,7 @@ type bank struct {
 	plain
 	run      *run
 	tx       Transactor
+	unread   Transferer // nil unless BankOptions.Unread is set
 	accounts [][]byte
 	total    int64
 	// since is when all accounts were there: what was before says nothing.
@@ -32,6 +33,12 @@ type bank struct {
 func newBank(r *run) (*bank, error) {
 	n := r.options.Bank.Accounts
 	b := &bank{run: r, accounts: accountKeys(n), total: int64(n) * balanceAtFirst}
+	if r.options.Bank.Unread {
+		var ok bool
+		if b.unread, ok = as[Transferer](r.target); !ok {
+			return nil, kv.Errorf(kv.Invalid, "%s cannot transfer without reading: choose another workload", describe(r.target).Name)
+		}
+	}
 	var err error
 	b.tx, err = transactorOf(r.target)
 	return b, err
@@ -136,6 +143,10 @@ func (j *bankJob) operate(ctx context.Context, s *sample) {
 	to := (from + 1 + j.rand.IntN(len(j.accounts)-1)) % len(j.accounts)
 	amount := 1 + j.rand.Int64N(transferMax)
 	a, b := j.accounts[from], j.accounts[to]
+	if j.unread != nil {
+		s.attempts, s.err = j.unread.Transfer(ctx, a, b, amount)
+		return
+	}
 	s.attempts, s.err = j.tx.Update(ctx, func(ctx context.Context, tx Tx) error {
 		found, err := tx.GetMany(ctx, a, b)
 		if err != nil {

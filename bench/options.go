@@ -39,6 +39,8 @@ type BankOptions struct {
 	Accounts int // default 100
 	// StaleBy is how old the state is that every other audit reads; default 1 s, negative: none.
 	StaleBy time.Duration
+	// Unread makes each transfer a single call of a Transferer, without reading the accounts.
+	Unread bool
 }
 
 // TxOptions are the dials of tx, and the first two of list-append.

@@ -56,6 +56,14 @@ type Tx interface {
 	Put(key, value []byte)
 }
 
+// Transferer is a Transactor that can move an amount between two decimal balances without the caller
+// reading them.
+type Transferer interface {
+	// Transfer moves the amount atomically if from holds at least that much, and otherwise changes
+	// nothing and reports success.
+	Transfer(ctx context.Context, from, to []byte, amount int64) (Attempts, error)
+}
+
 // Attempts is what a transaction took.
 type Attempts struct {
 	Made    int // how many times it was tried

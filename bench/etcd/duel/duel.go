@@ -354,7 +354,7 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 		return nil, figures{}, err
 	}
 	if c.watchers > 0 {
-		defer t.(*guardedTarget).watchAll(ctx, c.watchers)()
+		defer t.(watchable).watchAll(ctx, c.watchers)()
 	}
 	finishStages := d.startStages(ctx, c, o.Warmup, o.Duration)
 	r, err := bench.Run(ctx, seen, o)
@@ -384,7 +384,7 @@ func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 		Workload: cmp.Or(c.workload, p.workload), Workers: p.workers, Keys: min(d.keys, cmp.Or(p.keys, d.keys)), ValueBytes: cmp.Or(p.valueBytes, 100),
 		SkipLoad: p.workload != workloadBank, Duration: measured, Warmup: warmupOf(measured), Seed: uint64(number) + 1, Ordered: true,
 		Tx: p.txOptions(c), Rate: p.rate,
-		Bank:    bench.BankOptions{StaleBy: -1}, // PostgreSQL keeps no older state that an audit could read
+		Bank:    bench.BankOptions{StaleBy: -1, Accounts: p.accounts, Unread: c.unread}, // PostgreSQL keeps no older state that an audit could read
 		Observe: bench.Observe{PIDs: s.processes().pids(), Carriers: d.ground.carriers(), Device: d.dir},
 	}
 	if p.oneKey {

@@ -24,6 +24,7 @@ type point struct {
 	keys       int             // at most, of those that are loaded; 0: all
 	valueBytes int             // 0: 100
 	trial      trial           // in place of a workload
+	accounts   int             // of the workload bank; 0: 100
 	objects    int             // of valueBytes, that a trial works on
 	apart      bool            // its sides have clusters that are only for this point
 	tx         bench.TxOptions // of the workload tx
@@ -46,7 +47,8 @@ type contender struct {
 	// connections is how many etcd's own client makes, whoever the server is; 0: each side has the client that is its own.
 	connections int
 	guarded     bool // puts are made under the condition of a revision
-	watchers    int  // of all keys, beside guarded puts
+	watchers    int  // of all keys, beside the workload
+	unread      bool // transfers do not read the accounts
 	lazy        bool // kvd's client has WithLazySnapshots
 	leases      int  // that are kept meanwhile, each by a renewal a second
 }

@@ -57,6 +57,15 @@ func transactionPoints() []point {
 				{text: "bank of 100 accounts, p99 of a commit, 64 workers", metric: p99MS, of: 1, atMost: true},
 			},
 		},
+		hotAccounts(),
+		{
+			name: "watched", title: "50 puts a second beside one watcher of all keys, 64 hash partitions against 2", workload: "put", workers: 2, rate: 50,
+			contenders: []contender{
+				{label: "kvd, 2 partitions", side: "kvd", space: spaceHash2, watchers: 1},
+				{label: "kvd, 64 partitions", side: "kvd", space: spaceHash64, watchers: 1},
+			},
+			verdicts: []verdict{{text: "server CPU of a watched commit, 64 partitions against 2", metric: serverCPUMicros, of: 1, floor: 1.5, goal: 1.1, atMost: true}},
+		},
 		besideSnapshots("putsbesidescan", "puts, 64 workers", 0),
 		besideSnapshots("ratedbesidescan", fmt.Sprintf("%d puts a second", besideRate), besideRate),
 	}
@@ -77,6 +86,25 @@ func transactionPoints() []point {
 		all[i].group = groupTransactions
 	}
 	return all
+}
+
+// hotAccounts compares transfers that read their accounts, and transfers that do not, with the same
+// kind in PostgreSQL.
+func hotAccounts() point {
+	return point{
+		name: "bank5", title: "bank: transfers between 5 accounts, 16 workers, audits beside", workload: workloadBank, workers: 16, accounts: 5,
+		contenders: []contender{
+			postgres, kvdHash,
+			{label: "postgres, no read", side: "postgres", unread: true},
+			{label: "kvd, no read", side: "kvd", space: spaceHash8, unread: true},
+			{label: "kvd, no read, 1 partition", side: "kvd", space: spaceHash1, unread: true},
+		},
+		verdicts: []verdict{
+			{text: "transfers/s among 5 accounts", metric: opsPerSecond, of: 1, floor: 0.8, goal: 1.2},
+			{text: "the same without a read", metric: opsPerSecond, of: 3, to: 2, floor: 0.8, goal: 1.2},
+			{text: "the same without a read, in one partition", metric: opsPerSecond, of: 4, to: 2, floor: 0.8, goal: 1.2},
+		},
+	}
 }
 
 // besideRate is a load of writes that leaves a part of two CPUs free.

@@ -11,6 +11,8 @@ import (
 const (
 	spaceHash8  = "hash8"
 	spaceHash1  = "hash1"
+	spaceHash2  = "hash2"
+	spaceHash64 = "hash64"
 	spaceHash16 = "hash16"
 	spaceRange8 = "range8"
 )
@@ -31,7 +33,7 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 
 // bucketsOf is how many hash partitions a key space has; 0: it is no such one.
 func bucketsOf(space string) int {
-	return map[string]int{spaceHash1: 1, spaceHash8: 8, spaceHash16: 16}[space]
+	return map[string]int{spaceHash1: 1, spaceHash2: 2, spaceHash8: 8, spaceHash16: 16, spaceHash64: 64}[space]
 }
 
 // evenSplits cuts the harness' keys into n ranges of the same size.

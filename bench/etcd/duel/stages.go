@@ -107,6 +107,11 @@ func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time
 	}
 }
 
+// watchable is a target that can run n watchers of all keys until stop is called.
+type watchable interface {
+	watchAll(ctx context.Context, n int) (stop func())
+}
+
 // watchAll watches all keys with their previous values, as an API server does, on the first n
 // connections. stop ends the watches.
 func (t *doorTarget) watchAll(ctx context.Context, n int) (stop func()) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/bench"
@@ -92,6 +93,38 @@ func (t *kvdTarget) Update(ctx context.Context, fn func(ctx context.Context, tx 
 		err = fmt.Errorf("%w: %w", bench.ErrConflict, err)
 	}
 	return took, err
+}
+
+// Transfer implements bench.Transferer.
+func (t *kvdTarget) Transfer(ctx context.Context, from, to []byte, amount int64) (bench.Attempts, error) {
+	took, err := t.Update(ctx, func(_ context.Context, tx bench.Tx) error {
+		tx.(kvdTx).tx.AddIf(from, client.AtLeast(amount), -amount)
+		tx.(kvdTx).tx.Add(to, amount)
+		return nil
+	})
+	if errors.Is(err, client.ErrCAS) {
+		err = nil
+	}
+	return took, err
+}
+
+// watchAll implements watchable.
+func (t *kvdTarget) watchAll(ctx context.Context, n int) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	for range n {
+		group.Go(func() {
+			for _, err := range t.client.Watch(ctx, client.All()) {
+				if err != nil && ctx.Err() == nil {
+					panic(fmt.Sprint("the watch beside the workload failed: ", err)) // the figures would be too good
+				}
+			}
+		})
+	}
+	return func() {
+		cancel()
+		group.Wait()
+	}
 }
 
 // View implements bench.Transactor.

@@ -119,6 +119,24 @@ func (t *postgresTarget) Update(ctx context.Context, fn func(ctx context.Context
 	})
 }
 
+// postgresTransfer locks both rows in key order and updates them, in one statement. The lock makes it
+// correct at read committed, where a transfer waits for another instead of failing.
+const postgresTransfer = `with locked as (
+	select key, convert_from(value, 'UTF8')::bigint as balance from accounts where key in ($1, $2) order by key for update)
+update accounts a set value = convert_to((l.balance + case when l.key = $1 then -$3::bigint else $3::bigint end)::text, 'UTF8')
+from locked l where a.key = l.key and (select min(balance) filter (where key = $1) from locked) >= $3::bigint`
+
+// Transfer implements bench.Transferer, with a single message.
+func (t *postgresTarget) Transfer(ctx context.Context, from, to []byte, amount int64) (bench.Attempts, error) {
+	return t.retry(ctx, func(c *pgx.Conn) error {
+		var b pgx.Batch
+		b.Queue("begin isolation level read committed")
+		b.Queue(postgresTransfer, from, to, amount)
+		b.Queue(postgresCommit)
+		return c.SendBatch(ctx, &b).Close()
+	})
+}
+
 // View implements bench.Transactor. Nothing in it is stale: older states are not kept.
 func (t *postgresTarget) View(ctx context.Context, keys [][]byte, _ time.Duration) (at uint64, found []bench.Record, err error) {
 	_, err = t.retry(ctx, func(c *pgx.Conn) (err error) {
