@@ -384,6 +384,8 @@ func (s *story) parseWrite(f []string) kv.Write {
 		w.Expect.Kind = kv.ExpectAbsent
 	case "if-version":
 		w.Expect = kv.Expect{Kind: kv.ExpectVersion, Version: s.stamp(rest[1])}
+	case "if-at-most":
+		w.Expect = kv.Expect{Kind: kv.ExpectBetween, Max: int64(s.stamp(rest[1]))}
 	case "if-value":
 		w.Expect = kv.Expect{Kind: kv.ExpectValue, Value: []byte(rest[1])}
 	}
