@@ -3,6 +3,7 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -141,11 +142,14 @@ func (c *changeScan) findListed(s kv.Span) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = versions.Close() }() // takeListed checks the iterator's error
-	x := listedScan{c: c, span: s, versions: versions, key: kv.MakeKey(k, nil)}
+	defer func() { _ = versions.Close() }() // lookUp checks the iterator's error
+	x := listedScan{c: c, span: s, versions: versions, key: kv.MakeKey(k, nil), listed: c.after, batch: lookupsFirst}
 	allowed := c.r.e.opts.listedFirst
-	for ok := lists.First(); ok && !c.dropped && c.after < upTo; ok = lists.Next() {
+	for ok := lists.First(); ok && !c.dropped && x.listed < upTo; ok = lists.Next() {
 		if x.passed >= allowed {
+			if err := x.lookUp(); err != nil || c.dropped {
+				return err
+			}
 			trial := *c
 			trial.found, trial.lookedMax = append([]foundVersion(nil), c.found...), c.looked+allowed/listedPerScanned
 			if err := trial.find(); err != nil || trial.looked <= trial.lookedMax {
@@ -158,11 +162,21 @@ func (c *changeScan) findListed(s kv.Span) error {
 			return err
 		}
 	}
-	if err := lists.Error(); err != nil || c.dropped || c.after >= upTo {
+	if err := lists.Error(); err != nil {
 		return wrapError("reading change lists", err)
+	}
+	if err := x.lookUp(); err != nil || c.dropped || c.after >= upTo {
+		return err
 	}
 	return c.find()
 }
+
+// The versions that the lists name are looked up in batches, in key order. Consecutive lookups then
+// share the blocks and the iterator positions of each level.
+const (
+	lookupsFirst = 64      // size of the first batch, which shows how many versions fill the page
+	lookupsMax   = 8 << 10 // size of any batch
+)
 
 // listedScan looks up the versions that change lists name, for a changeScan.
 type listedScan struct {
@@ -170,12 +184,15 @@ type listedScan struct {
 	span     kv.Span
 	versions *pebble.Iterator
 	key      kv.Key // the current full key
-	seek     []byte
-	passed   int // entries of lists seen so far
+	passed   int    // entries of lists seen so far
+
+	listed  kv.Timestamp // the versions in (c.after, listed] are in pending
+	pending [][]byte     // their engine keys
+	batch   int          // length of pending at which they are looked up
 }
 
-// takeList adds the versions up to the end of the list at the iterator's position, and advances
-// c.after to there. It scans for the versions between c.after and the start of the list.
+// takeList adds the versions of the list at the iterator's position to the batch. It first scans for
+// the versions between the previous list and this one, if there is a gap.
 func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	c := x.c
 	value, err := lists.ValueAndErr()
@@ -186,7 +203,10 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	if err != nil {
 		return err
 	}
-	if l.after > c.after {
+	if l.after > x.listed {
+		if err := x.lookUp(); err != nil || c.dropped {
+			return err
+		}
 		c.upTo = min(l.after, upTo)
 		if err := c.find(); err != nil || c.dropped {
 			return err
@@ -196,10 +216,10 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	if err := l.each(x.take); err != nil {
 		return err
 	}
-	if c.after = l.last; c.size > max(c.kept, c.bytes) {
-		c.drop()
+	if x.listed = l.last; len(x.pending) < x.batch {
+		return nil
 	}
-	return nil
+	return x.lookUp()
 }
 
 func (x *listedScan) take(ts kv.Timestamp, key []byte) error {
@@ -207,12 +227,38 @@ func (x *listedScan) take(ts kv.Timestamp, key []byte) error {
 	if x.passed++; x.passed%yieldEvery == 0 && c.r.yield != nil {
 		c.r.yield()
 	}
-	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts <= c.after || ts > c.upTo || !x.span.Contains(x.key) {
-		return nil
+	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts > c.after && ts <= c.upTo && x.span.Contains(x.key) {
+		x.pending = append(x.pending, appendDataKey(make([]byte, 0, len(x.key)+2+versionSuffixBytes), x.key, ts))
 	}
-	if x.seek = appendDataKey(x.seek[:0], x.key, ts); !x.versions.SeekPrefixGE(x.seek) || !bytes.Equal(x.versions.Key(), x.seek) {
-		return wrapError("reading a listed version", x.versions.Error()) // garbage collection has removed it
+	return nil
+}
+
+// lookUp adds the versions of the batch to the candidates, and advances c.after past them. It sizes the
+// next batch to fill the rest of the page.
+func (x *listedScan) lookUp() error {
+	c := x.c
+	slices.SortFunc(x.pending, compareKeys)
+	for i, ek := range x.pending {
+		if i%yieldEvery == yieldEvery-1 && c.r.yield != nil {
+			c.r.yield()
+		}
+		k, ts, err := splitDataKey(ek)
+		switch {
+		case err != nil || ts > c.upTo:
+		case x.versions.SeekPrefixGE(ek) && bytes.Equal(x.versions.Key(), ek):
+			_, err = c.keep(x.versions, k, ts)
+		default: // garbage collection has removed the version
+			err = wrapError("reading a listed version", x.versions.Error())
+		}
+		if err != nil {
+			return err
+		}
 	}
-	_, err := c.keep(x.versions, x.key, ts)
-	return err
+	if x.pending, c.after = x.pending[:0], x.listed; c.size > max(c.kept, c.bytes) {
+		c.drop()
+	}
+	if c.size > 0 {
+		x.batch = min(1+(c.bytes-c.size)*len(c.found)/c.size, lookupsMax)
+	}
+	return nil
 }

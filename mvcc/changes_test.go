@@ -127,3 +127,38 @@ func BenchmarkChangesAfter(b *testing.B) {
 		}
 	}
 }
+
+// BenchmarkListedChanges reads 50,000 updates of random keys through the change lists, in full pages.
+func BenchmarkListedChanges(b *testing.B) {
+	const updates = 50_000
+	for _, keys := range []int{10_000, 1_000_000} {
+		e, space, at := benchStore(b, 0, 0, false), kv.Keyspace{ID: indexedKeyspace}, kv.Timestamp(1)
+		e.EnableIndexes()
+		write := func(n int, key func(i int) int) {
+			for i := 0; i < n; {
+				batch := e.NewBatch()
+				for range 1000 {
+					i, at = i+1, at+1
+					must(b, batch.Put(kv.MakeKey(space.ID, fmt.Appendf(nil, "user%012d", key(i))), at, kv.TxID{}, make([]byte, 100)))
+				}
+				must(b, batch.Commit())
+			}
+		}
+		write(keys, func(i int) int { return i % keys })
+		write(updates, func(i int) int { return int(uint32(i)*2654435761>>8) % keys })
+		must(b, e.Flush())
+		b.Run(fmt.Sprint("keys=", keys), func(b *testing.B) {
+			for b.Loop() {
+				for after, seen := at-updates, 0; seen < updates; {
+					r, err := e.NewReader()
+					must(b, err)
+					found, complete, err := r.BoundedChangesAfter(space.Span(), after, at, 1<<20)
+					must(b, err)
+					r.Close()
+					after, seen = complete, seen+len(found)
+				}
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*updates), "ns/event")
+		})
+	}
+}
