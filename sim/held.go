@@ -68,7 +68,11 @@ func (x *snapshot) renew() {
 	if x.closed || w.now >= x.lapses {
 		return
 	}
-	w.after(holdEvery, x.renew)
+	every := holdEvery
+	if len(w.hist.shifts) > 0 { // otherwise a renewal nearly always repairs a hold that a step has expired
+		every *= 3
+	}
+	w.after(every, x.renew)
 	if x.asking {
 		return
 	}

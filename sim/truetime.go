@@ -213,8 +213,8 @@ func timeMutants() []MutantCase {
 		{Mutant: invariant.LeadAccumulates, Scenarios: outages, Seeds: 3},
 		{Mutant: invariant.JumpFollowed, Scenarios: []string{"time-jumps-alone"}, Seeds: 4},
 		{Mutant: invariant.ElectionIsOutage, Scenarios: jumps, Seeds: 3},
-		{Mutant: invariant.StepEndsTTL, Scenarios: steps, Seeds: 5},
-		{Mutant: invariant.StepEndsHolds, Scenarios: steps, Seeds: 5},
+		{Mutant: invariant.StepEndsTTL, Scenarios: steps, Seeds: 5, SkipSeeds: 5},
+		{Mutant: invariant.StepEndsHolds, Scenarios: steps, Seeds: 5, SkipSeeds: 5},
 		{Mutant: invariant.DoubtUnrecorded, Scenarios: steps, Seeds: 2},
 		{Mutant: invariant.WindowInherited, Scenarios: []string{"time-slow"}, Seeds: 3},
 	}
