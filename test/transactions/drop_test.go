@@ -212,7 +212,12 @@ func strand(t *testing.T, c *cluster.Cluster, w *crossWriters, name string) (kil
 		}
 		return errors.New(c.CLI(t, "move-leader", fmt.Sprint(anchor.ID)).String())
 	})
-	stay := slices.DeleteFunc(on(kept), func(n *cluster.Node) bool { return slices.Contains(killed, n) })
+	// A client anchors a commit at the core's leader if it can, so that node must not lead "default".
+	status, err := c.Status(t)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stay := slices.DeleteFunc(on(kept), func(n *cluster.Node) bool { return slices.Contains(killed, n) || n.ID == status.CoreLeader })
 	c.MustCLI(t, "move-leader", fmt.Sprint(kept.ID), fmt.Sprint(stay[0].ID))
 	stop := w.start(t, c, c.Client(t), name, false)
 	for _, n := range killed {
