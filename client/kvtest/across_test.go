@@ -15,7 +15,8 @@ import (
 )
 
 // TestRequestsPerNode checks that reads, scans and watches over many partitions take few requests,
-// and that their results stay exact when the client's map is stale. It shows D14.
+// and that their results stay exact when the client's map is stale.
+// Shows D14.
 func TestRequestsPerNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates hundreds of partitions")
