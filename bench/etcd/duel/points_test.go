@@ -57,8 +57,8 @@ func TestChoose(t *testing.T) {
 		t.Errorf("%d points, %v; want the %d of speed", len(speed), err, len(speedPoints))
 	}
 	second, err := choose("transactions", both)
-	if err != nil || len(second) != 13 || second[0].name != "tx2one" || second[12].name != "ycsb-f" {
-		t.Errorf("%v, %v; want the thirteen points of transactions", second, err)
+	if err != nil || len(second) != 15 || second[0].name != "tx2one" || second[14].name != "ycsb-f" {
+		t.Errorf("%v, %v; want the fifteen points of transactions", second, err)
 	}
 	cloud, err := choose("cloud", both)
 	if err != nil || len(cloud) != len(cloudPoints) || cloud[0].name != "cloudput1" {
@@ -71,7 +71,7 @@ func TestChoose(t *testing.T) {
 	if all, err := choose("transactions,speed,cloud,door", both); err != nil || len(all) != len(points) {
 		t.Errorf("%d points, %v; want all %d", len(all), err, len(points))
 	}
-	if mixed, err := choose("transactions,put64", both); err != nil || len(mixed) != 14 || mixed[0].name != "put64" {
+	if mixed, err := choose("transactions,put64", both); err != nil || len(mixed) != 16 || mixed[0].name != "put64" {
 		t.Errorf("%v, %v; want a point and a group", mixed, err)
 	}
 	two, err := choose("scan100,put1", both)
