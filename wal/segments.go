@@ -19,10 +19,14 @@ const (
 	sparePrefix   = "spare-"      // a released segment kept for reuse
 	prepareName   = "prepare"     // a segment that is being zero-filled
 	reserveName   = "reserve"     // ballast file that is deleted when the disk is full
-	fillBytes     = 1 << 20       // bytes zeroed in one write
 	fillSyncBytes = 4 << 20       // bytes zeroed between two syncs
 	segmentMax    = 1<<31 - 1<<20 // maximum segment size; offsets have 32 bits
 )
+
+// fillBytes is the number of bytes that one write zeroes. Linux caches a file in units as large as
+// the writes that filled it, and ext4 visits every block of a unit for each later write and sync.
+// With units of 1 MiB, a small append took a fifth more CPU time.
+const fillBytes = 64 << 10
 
 func segmentName(n uint64) string { return fmt.Sprintf("%016x%s", n, segmentSuffix) }
 
