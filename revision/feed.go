@@ -5,39 +5,20 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
-	"github.com/kvd-db/kvd/txn"
 )
 
 // feed serves requests for changes. While requests keep arriving, it holds the newest committed
 // revisions in memory. Older revisions are read from the engine. It reports only committed changes,
 // so its responses do not need the leader's lease.
-//
-// Invariant: ring contains every revision in (from, committed], either with all its changes or, if
-// there are very many, as the span of their keys.
 type feed struct {
 	leader      *leader
-	ring        txn.FIFO[ringEntry]
-	from        kv.Revision
-	bytes       int
+	ring        ring // ends at the committed revision
 	lastRequest kv.Instant // time of the latest request; 0 while the feed is idle
 	waiting     []*poll    // oldest first
 	// previous is set once a request has asked for previous values. Transactions then read those
 	// values ahead, which saves the feed a second engine read.
 	previous bool
 }
-
-// ringEntry holds the changes of one revision.
-type ringEntry struct {
-	revision kv.Revision
-	changes  []change // nil if there are too many; they are then read from the engine
-	span     kv.Span  // covers the changed keys if changes is nil
-	bytes    int
-}
-
-// ringBytesPerChange limits the number of changes that the feed keeps in memory for one revision to
-// RecentBytesMax / ringBytesPerChange, which is 4,096 by default. The event loop searches them for
-// every request.
-const ringBytesPerChange = 8 << 10
 
 // feedIdleTimeout is how long recent changes are kept in memory after the last request.
 const feedIdleTimeout = kv.Instant(30 * time.Second)
@@ -52,46 +33,19 @@ type poll struct {
 	finished bool
 }
 
-func (f *feed) begin() { f.from = f.leader.history.committed }
+func (f *feed) begin() { f.ring.from = f.leader.history.committed }
 
 // add appends a committed revision, given either its changes or a span that covers their keys.
 func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 	if f.lastRequest == 0 {
-		f.from = r
+		f.ring.from = r
 		return
 	}
 	if len(changes) == 0 && unlisted == nil { // revisions were skipped; empty the ring, whose revisions must be consecutive
-		f.ring, f.from, f.bytes = txn.FIFO[ringEntry]{}, r, 0
+		f.ring = ring{from: r}
 		return
 	}
-	x := ringEntry{revision: r, changes: changes}
-	if len(changes) > max(f.leader.partition.opts.RecentBytesMax/ringBytesPerChange, 2) {
-		unlisted = new(spanOf(len(changes), func(i int) kv.Key { return changes[i].Key }))
-	}
-	if unlisted != nil {
-		x.changes, x.span, x.bytes = nil, *unlisted, len(unlisted.Start)+len(unlisted.End)
-	}
-	for i := range x.changes {
-		x.bytes += bytesOf(&changes[i])
-	}
-	f.ring.Push(x)
-	f.bytes += x.bytes
-	for f.bytes > f.leader.partition.opts.RecentBytesMax && f.ring.Len() > 1 {
-		f.drop()
-	}
-}
-
-func bytesOf(c *change) int {
-	n := len(c.Key) + len(c.Value)
-	if c.previous.value != nil {
-		n += len(c.previous.value.Value)
-	}
-	return n
-}
-
-func (f *feed) drop() {
-	x, _ := f.ring.Pop()
-	f.from, f.bytes = x.revision, f.bytes-x.bytes
+	f.ring.add(r, changes, unlisted, f.leader.partition.opts.RecentBytesMax)
 }
 
 func (f *feed) admit(id RequestID, q *kv.Changes) {
@@ -100,11 +54,11 @@ func (f *feed) admit(id RequestID, q *kv.Changes) {
 	f.previous = f.previous || q.Previous
 	// A long-polling watcher is served from the ring even after a compaction, so that a compaction
 	// cannot cancel a watcher that is keeping up.
-	if q.After+1 < h.compacted && (q.Wait <= 0 || q.After < f.from) {
+	if q.After+1 < h.compacted && (q.Wait <= 0 || q.After < f.ring.from) {
 		f.leader.replyUnderLease(id, nil, compacted(q.After+1, h.compacted))
 		return
 	}
-	if q.After < f.from || q.Before != 0 || q.Piece { // skipped revisions are all older than the ring, so check them only here
+	if q.After < f.ring.from || q.Before != 0 || q.Piece { // skipped revisions are all older than the ring, so check them only here
 		if err := checkWatchStart(h.gaps.Between(0, h.committed), q.After); err != nil {
 			f.leader.replyUnderLease(id, nil, err)
 			return
@@ -136,24 +90,30 @@ func (f *feed) reply(id RequestID, p page) {
 	f.leader.partition.sink.Reply(id, f.leader.response(p.answer(f.leader.history.compacted)), nil)
 }
 
+// pageChangesExpected bounds the space that a page reserves for changes that may not match.
+const pageChangesExpected = 128
+
 // page returns the changes in the ring that come after revision seen and match q.
 func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
 	left := pageBytes(q)
 	p, span := page{upTo: f.leader.history.committed}, q.Span()
-	for i := max(0, int(seen-f.from)); i < f.ring.Len(); i++ {
-		r := f.ring.At(i)
+	for i := max(0, int(seen-f.ring.from)); i < f.ring.entries.Len(); i++ {
+		r := f.ring.entries.At(i)
 		before := len(p.changes)
 		for j := range r.changes {
 			c := &r.changes[j]
 			if !span.Contains(c.Key) {
 				continue
 			}
+			if p.changes == nil { // most revisions have one change, and most polls are for all keys
+				p.changes = make([]kv.Change, 0, min(f.ring.entries.Len()-i, pageChangesExpected))
+			}
 			x := publicChange(c, q.Previous)
 			left -= changeBytes(q, &x)
 			p.changes = append(p.changes, x)
 			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
 		}
-		absent := r.changes == nil && r.span.Overlaps(span)
+		absent := r.span != nil && r.span.Overlaps(span)
 		switch {
 		case before > 0 && (left < 0 || absent):
 			p.changes, p.upTo = p.changes[:before], r.revision-1
@@ -212,7 +172,7 @@ func (f *feed) waits(p *poll) bool {
 		return false
 	case p.seen >= committed:
 		return true
-	case p.seen < f.from: // no longer in memory; the client's next request reads the engine
+	case p.seen < f.ring.from: // no longer in memory; the client's next request reads the engine
 		f.leader.requests.Remove(&p.ticket)
 		f.reply(p.ticket.ID, page{upTo: p.seen})
 		return false
@@ -239,9 +199,7 @@ func (f *feed) tick() {
 	}
 	if f.lastRequest != 0 && len(f.waiting) == 0 && now-f.lastRequest > feedIdleTimeout {
 		f.lastRequest, f.previous = 0, false
-		for f.ring.Len() > 0 {
-			f.drop()
-		}
+		f.ring = ring{from: f.leader.history.committed}
 	}
 }
 

@@ -14,7 +14,8 @@ type Options struct {
 	// CommitBytesMax bounds the total size of the keys and values of transactions that are admitted
 	// but not yet applied. A larger transaction is admitted only when no other is in flight.
 	CommitBytesMax int
-	// RecentBytesMax bounds the size of the recent changes that are kept in memory for watchers.
+	// RecentBytesMax bounds the keys and values of the recent changes that are kept in memory for
+	// watchers.
 	RecentBytesMax int
 	// RangeKeysMax bounds the number of keys in ranges that the event loop processes for one
 	// transaction. A transaction that needs more is evaluated off the event loop, while other

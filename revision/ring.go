@@ -1,0 +1,101 @@
+package revision
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/txn"
+)
+
+// ring holds the newest committed revisions in memory, for the feed.
+//
+// Invariant: it contains every revision after from, either with all its changes or, if there are
+// very many, as the span of their keys.
+type ring struct {
+	entries txn.FIFO[ringEntry]
+	from    kv.Revision
+	bytes   int // size of the keys and values
+	items   int // number of changes and spans
+}
+
+// ringEntry holds one revision.
+type ringEntry struct {
+	revision kv.Revision
+	changes  []change // nil if there are too many; they are then read from the engine
+	span     *kv.Span // covers the changed keys if changes is nil
+	bytes    int
+}
+
+const (
+	// ringBytesPerChange limits the changes that the ring keeps for one revision to
+	// RecentBytesMax / ringBytesPerChange, which is 4,096 by default. The event loop searches them
+	// for every request.
+	ringBytesPerChange = 8 << 10
+	// ringItemsMax limits the number of changes in the ring. Each takes about 300 bytes beside its
+	// key and values, so their size alone would not bound the memory of small changes.
+	ringItemsMax = 64 << 10
+	// ringCopyBytesMax is the size above which a value is shared with its request, which then
+	// cannot be many times larger.
+	ringCopyBytesMax = 256 << 10
+)
+
+// add appends the next revision, and drops the oldest ones that exceed bytesMax or ringItemsMax.
+func (r *ring) add(revision kv.Revision, changes []change, unlisted *kv.Span, bytesMax int) {
+	if len(changes) > max(bytesMax/ringBytesPerChange, 2) {
+		unlisted = new(spanOf(len(changes), func(i int) kv.Key { return changes[i].Key }))
+	}
+	x := ringEntry{revision: revision}
+	if unlisted != nil {
+		x.span = &kv.Span{Start: slices.Clone(unlisted.Start), End: slices.Clone(unlisted.End)}
+		x.bytes = len(unlisted.Start) + len(unlisted.End)
+	} else {
+		x.changes, x.bytes = copyChanges(changes)
+	}
+	r.entries.Push(x)
+	r.bytes, r.items = r.bytes+x.bytes, r.items+x.items()
+	for (r.bytes > bytesMax || r.items > ringItemsMax) && r.entries.Len() > 1 {
+		x, _ := r.entries.Pop()
+		r.from, r.bytes, r.items = x.revision, r.bytes-x.bytes, r.items-x.items()
+	}
+}
+
+func (x *ringEntry) items() int { return max(len(x.changes), 1) }
+
+// copyChanges returns a deep copy of changes, and the size of their keys and values. The originals
+// point into their request and into the others that arrived with it, so keeping them could retain
+// megabytes for a change of one byte.
+func copyChanges(changes []change) (copies []change, bytes int) {
+	copied := 0
+	count := func(b []byte) {
+		if bytes += len(b); len(b) <= ringCopyBytesMax {
+			copied += len(b)
+		}
+	}
+	for i := range changes {
+		c := &changes[i]
+		count(c.Key)
+		count(c.Value)
+		if c.previous.value != nil {
+			count(c.previous.value.Value)
+		}
+	}
+	buf := make([]byte, 0, copied)
+	own := func(b []byte) []byte {
+		if b == nil || len(b) > ringCopyBytesMax {
+			return b
+		}
+		buf = append(buf, b...)
+		return buf[len(buf)-len(b) : len(buf) : len(buf)]
+	}
+	copies = make([]change, len(changes))
+	for i, c := range changes {
+		c.Key, c.Value = own(c.Key), own(c.Value)
+		if c.previous.value != nil {
+			before := *c.previous.value
+			before.Key, before.Value = c.Key, own(before.Value)
+			c.previous.value = &before
+		}
+		copies[i] = c
+	}
+	return copies, bytes
+}

@@ -1,0 +1,34 @@
+package revision
+
+import (
+	"runtime"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+func liveHeapBytes() int {
+	var m runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&m)
+	return int(m.HeapAlloc)
+}
+
+// TestRingMemoryIsBounded adds changes of one byte, which point into requests of various sizes.
+func TestRingMemoryIsBounded(t *testing.T) {
+	for _, c := range []struct{ requestBytes, requests int }{{8, 5 * ringItemsMax}, {1 << 20, 100}} {
+		var r ring
+		before := liveHeapBytes()
+		for i := range c.requests {
+			request := make([]byte, c.requestBytes)
+			x := kv.KeyValue{Key: request[:5], Value: request[5:6]}
+			r.add(kv.Revision(i+1), []change{{KeyValue: x, previous: previous{known: true, value: &x}}}, nil, RecentBytesMaxDefault)
+		}
+		if used := liveHeapBytes() - before; used > RecentBytesMaxDefault {
+			t.Errorf("%d changes from requests of %d bytes take %d bytes", c.requests, c.requestBytes, used)
+		}
+		if kept := min(c.requests, ringItemsMax); r.entries.Len() != kept || int(r.from) != c.requests-kept {
+			t.Errorf("of %d revisions, the ring has %d after revision %d", c.requests, r.entries.Len(), r.from)
+		}
+	}
+}
