@@ -368,7 +368,7 @@ func (e *evaluation) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 		}
 	}
 	if r := e.history.newest(k.Key, at); r != nil {
-		return present(&r.change)
+		return present(r.change)
 	}
 	return rows
 }
@@ -384,7 +384,7 @@ func present(c *change) []kv.KeyValue {
 // key, and has only the newest change of each key.
 func (e *evaluation) newer(s kv.Span, at kv.Revision) (newer []*change) {
 	if e.history != nil {
-		e.history.in(s, at, func(r *recent) { newer = append(newer, &r.change) })
+		e.history.in(s, at, func(r *recent) { newer = append(newer, r.change) })
 	}
 	if at == 0 {
 		for i := range e.changes {

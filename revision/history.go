@@ -28,15 +28,23 @@ type history struct {
 	// so it is replaced and never modified.
 	gaps kv.RevisionGaps
 
-	byKey *btree.BTreeG[*recent]
 	order txn.FIFO[*recent]
-	probe recent // reusable search key for byKey
+	byKey map[string]*recent // the newest change to each key
+	// sorted holds the newest change to each key among the first indexed changes of order. Most
+	// changes are dropped before any request reads a range, so they are sorted only on demand.
+	sorted  *btree.BTreeG[*recent]
+	indexed int
+	probe   recent // reusable search key for sorted
 }
+
+// unsortedMax bounds the changes that the event loop sorts for one request.
+const unsortedMax = 1024
 
 // recent is a change that the leader keeps in memory because the engine may not contain it yet.
 type recent struct {
-	change
+	*change
 	older, newer *recent // adjacent changes to the same key
+	inSorted     bool
 }
 
 // change is the effect of a transaction on one key.
@@ -53,7 +61,10 @@ type previous struct {
 }
 
 func newHistory() history {
-	return history{byKey: btree.NewG(32, func(a, b *recent) bool { return bytes.Compare(a.Key, b.Key) < 0 })}
+	return history{
+		byKey: map[string]*recent{}, probe: recent{change: &change{}},
+		sorted: btree.NewG(32, func(a, b *recent) bool { return bytes.Compare(a.Key, b.Key) < 0 }),
+	}
 }
 
 func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
@@ -63,12 +74,25 @@ func (h *history) begin(newest, compacted kv.Revision, gaps kv.RevisionGaps) {
 }
 
 // add records a proposed change. Changes to one key must be added in revision order.
-func (h *history) add(c change) {
-	r := &recent{change: c}
-	if older, ok := h.byKey.ReplaceOrInsert(r); ok {
-		r.older, older.newer = older, r
+func (h *history) add(c *change) {
+	r := &recent{change: c, older: h.byKey[string(c.Key)]}
+	if r.older != nil {
+		r.older.newer = r
 	}
+	h.byKey[string(c.Key)] = r
 	h.order.Push(r)
+	h.sort(h.order.Len() - unsortedMax)
+}
+
+// sort extends h.sorted to the first n changes.
+func (h *history) sort(n int) {
+	for ; h.indexed < n; h.indexed++ {
+		r := *h.order.At(h.indexed)
+		if replaced, ok := h.sorted.ReplaceOrInsert(r); ok {
+			replaced.inSorted = false
+		}
+		r.inSorted = true
+	}
 }
 
 // trim drops the changes up to a revision, provided that they are applied.
@@ -76,8 +100,11 @@ func (h *history) trim(upTo kv.Revision) {
 	upTo = min(upTo, h.applied)
 	for h.order.Len() > 0 && (*h.order.At(0)).ModRevision <= upTo {
 		r, _ := h.order.Pop()
+		if h.indexed = max(h.indexed-1, 0); r.inSorted {
+			h.sorted.Delete(r)
+		}
 		if r.newer == nil {
-			h.byKey.Delete(r)
+			delete(h.byKey, string(r.Key))
 		} else {
 			r.newer.older = nil
 		}
@@ -87,9 +114,7 @@ func (h *history) trim(upTo kv.Revision) {
 // newest returns the newest change to a key at or below a revision, where 0 means no bound. It
 // returns nil if there is none, in which case the engine's version is current.
 func (h *history) newest(k kv.Key, at kv.Revision) *recent {
-	h.probe.Key = k
-	r, _ := h.byKey.Get(&h.probe)
-	return r.atOrBelow(at)
+	return h.byKey[string(k)].atOrBelow(at)
 }
 
 func (r *recent) atOrBelow(at kv.Revision) *recent {
@@ -111,14 +136,19 @@ func (h *history) in(s kv.Span, at kv.Revision, fn func(*recent)) {
 		}
 		return true
 	}
+	h.sort(h.order.Len())
 	h.probe.Key = s.Start
-	h.byKey.AscendGreaterOrEqual(&h.probe, visit)
+	h.sorted.AscendGreaterOrEqual(&h.probe, visit)
 }
 
 // unappliedIn reports whether any of the keys has an unapplied change at or below a revision.
 func (h *history) unappliedIn(k kv.Keys, at kv.Revision) bool {
 	if at <= h.applied {
 		return false
+	}
+	if len(k.End) == 0 {
+		r := h.newest(k.Key, at)
+		return r != nil && r.ModRevision > h.applied
 	}
 	lacks := false
 	h.in(k.Span(), at, func(r *recent) { lacks = lacks || r.ModRevision > h.applied })

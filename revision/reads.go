@@ -50,7 +50,7 @@ func (s *reads) admitRange(id RequestID, q *kv.Range) {
 	if len(q.End) == 0 && known {
 		if r := h.newest(q.Key, at); r != nil { // committed, but possibly not yet applied
 			c := newSelection(q)
-			for _, x := range present(&r.change) {
+			for _, x := range present(r.change) {
 				c.add(x)
 			}
 			l.replyUnderLease(id, &kv.RevisedAnswer{Revision: h.committed, Result: c.result()}, nil)

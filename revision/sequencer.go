@@ -205,7 +205,7 @@ func (s *sequencer) propose(e *entry) {
 	}
 	for i := range e.changes {
 		c := &e.changes[i]
-		h.add(*c)
+		h.add(c)
 		e.versions = append(e.versions, version(c))
 		e.rows = s.leader.leases.changed(e.rows, c)
 	}
