@@ -15,9 +15,16 @@ import (
 type gather struct {
 	lookups   []lookup
 	found     [][]kv.KeyValue // the rows of each lookup, in key order
-	small     [3]lookup       // inline storage for lookups, enough for most transactions
 	whole     bool            // also read the values of overwritten keys
 	rangeKeys int             // maximum total number of keys read for ranges
+
+	// small has room for a conditional update of one key, which then needs no further allocations.
+	small struct {
+		lookups [3]lookup
+		found   [3][]kv.KeyValue
+		row     [1]kv.KeyValue // the row of the first lookup
+		result  view.Result
+	}
 }
 
 // lookup describes the rows that one comparison or operation needs.
@@ -34,7 +41,7 @@ type lookup struct {
 // read even if the transaction does not need them, so that watchers can receive them.
 func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 	g := &gather{whole: whole, rangeKeys: rangeKeys}
-	g.lookups = g.small[:0]
+	g.lookups = g.small.lookups[:0]
 	g.plan(t)
 	return g
 }
@@ -136,11 +143,21 @@ func (g *gather) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 	if err := g.read(r); err != nil {
 		return view.Failed(err)
 	}
-	return &view.Result{Found: g}
+	return g.result()
+}
+
+func (g *gather) result() *view.Result {
+	g.small.result.Found = g
+	return &g.small.result
+}
+
+// clearRows makes room for the rows of all lookups.
+func (g *gather) clearRows() {
+	g.found = append(g.small.found[:0], make([][]kv.KeyValue, len(g.lookups))...)
 }
 
 func (g *gather) read(r *mvcc.Reader) error {
-	g.found = make([][]kv.KeyValue, len(g.lookups))
+	g.clearRows()
 	left := gatherBudget{keys: g.rangeKeys, bytes: gatherBytesMax}
 	for i := range g.lookups {
 		w := &g.lookups[i]
@@ -173,13 +190,18 @@ func (g *gather) read(r *mvcc.Reader) error {
 
 // take stores v as the result of the single-key lookup i.
 func (g *gather) take(i int, v *mvcc.Version) error {
-	x, err := decodeVersion(g.lookups[i].Key, v)
-	if g.lookups[i].cut = v.Cut; x != nil {
-		if v.Cut {
-			x.Value = nil
-		}
-		g.found[i] = []kv.KeyValue{*x}
+	if g.lookups[i].cut = v.Cut; v.Tombstone {
+		return nil
 	}
+	x, err := decodeKeyValue(g.lookups[i].Key, v.Timestamp, v.Value)
+	if v.Cut {
+		x.Value = nil
+	}
+	var room []kv.KeyValue
+	if i == 0 {
+		room = g.small.row[:0]
+	}
+	g.found[i] = append(room, x)
 	return err
 }
 
@@ -242,7 +264,7 @@ func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool)
 	if len(g.lookups) > view.AtHandKeysMax || g.Length() != view.Short {
 		return nil, false
 	}
-	g.found = make([][]kv.KeyValue, len(g.lookups))
+	g.clearRows()
 	for i := range g.lookups {
 		w := &g.lookups[i]
 		if w.same != 0 {
@@ -261,5 +283,5 @@ func (g *gather) ExecuteAtHand(_ *view.Task, n mvcc.Newest) (*view.Result, bool)
 		}
 	}
 	n.CountHits(len(g.lookups))
-	return &view.Result{Found: g}, true
+	return g.result(), true
 }
