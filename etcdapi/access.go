@@ -84,7 +84,7 @@ var errTooManyConnections = grpcstatus.Error(codes.Unavailable, "etcdserver: "+m
 
 // admit authorizes a call based on its headers, before its body is read. It must not block.
 func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, error) {
-	c := s.authority.newUserCall(ctx, info.FullMethodName)
+	c := s.authority.newUserCall(ctx, info.FullMethodName, info.Header)
 	if c == nil {
 		return ctx, nil
 	}

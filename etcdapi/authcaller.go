@@ -74,13 +74,13 @@ type userCall struct {
 }
 
 // newUserCall identifies the caller. It returns nil if the caller is exempt from authorization.
-func (a *authority) newUserCall(ctx context.Context, method string) *userCall {
+func (a *authority) newUserCall(ctx context.Context, method string, header metadata.MD) *userCall {
 	o, peer := a.options, certs.PeerOfCall(ctx)
 	if o.Guard == nil {
 		return nil
 	}
 	c := &userCall{authority: a, method: method, plain: !peer.Encrypted, name: peer.Name}
-	token, ofCluster := tokenOf(ctx, o.Anonymous)
+	token, ofCluster := tokenOf(header, o.Anonymous)
 	if ofCluster {
 		c.own, c.name = o.Guard.CallerOf(ctx), ""
 		return c
@@ -95,12 +95,12 @@ func (a *authority) newUserCall(ctx context.Context, method string) *userCall {
 
 // tokenOf returns the etcd token of a call. ofCluster reports that the call has a token of one of
 // the cluster's users instead.
-func tokenOf(ctx context.Context, anonymous bool) (token string, ofCluster bool) {
-	values := metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameGRPC)
+func tokenOf(header metadata.MD, anonymous bool) (token string, ofCluster bool) {
+	values := header[rpctypes.TokenFieldNameGRPC]
 	if len(values) > 0 {
 		return strings.TrimPrefix(values[0], "Bearer "), false
 	}
-	if values = metadata.ValueFromIncomingContext(ctx, rpctypes.TokenFieldNameSwagger); len(values) == 0 {
+	if values = header[rpctypes.TokenFieldNameSwagger]; len(values) == 0 {
 		return "", false
 	}
 	token = strings.TrimPrefix(values[0], "Bearer ")
