@@ -51,7 +51,7 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt, Inspect: inspectRequest,
+		Exempt: exempt, Inspect: inspectRequest, Decode: decodeCommon,
 		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }

@@ -83,10 +83,10 @@ func (s *Server) unary(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 	return response, err
 }
 
-// unaryInPieces is unary for the gRPC server, which can send a response without copying its values.
-func (s *Server) unaryInPieces(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+// unaryEncoded is unary for the gRPC server, whose codec accepts responses that encode themselves.
+func (s *Server) unaryEncoded(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 	response, err := s.unary(ctx, request, info, handle)
-	return inPieces(response), err
+	return encoded(response), err
 }
 
 // endless lists the streams that run until the client closes them. Drain cancels them instead of
