@@ -12,7 +12,7 @@ import (
 // so its responses do not need the leader's lease.
 type feed struct {
 	leader      *leader
-	ring        ring // ends at the committed revision
+	ring        ring       // ends at the committed revision
 	lastRequest kv.Instant // time of the latest request; 0 while the feed is idle
 	waiting     []*poll    // oldest first
 	// previous is set once a request has asked for previous values. Transactions then read those
