@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -182,4 +183,55 @@ func FuzzDecodeEnd(f *testing.F) {
 			t.Fatalf("version %d: %+v became %+v", version, x, again)
 		}
 	})
+}
+
+// readCounter counts the bytes that are read from the files that it opens.
+type readCounter struct {
+	FS
+	bytes int
+}
+
+type countedFile struct {
+	File
+	counter *readCounter
+}
+
+func (c *readCounter) Open(path string) (File, error) {
+	f, err := c.FS.Open(path)
+	return countedFile{f, c}, err
+}
+
+func (f countedFile) ReadAt(p []byte, off int64) (int, error) {
+	f.counter.bytes += len(p)
+	return f.File.ReadAt(p, off)
+}
+
+// TestPreparedSegmentIsReadOnlyIfNeeded opens a log after a crash, first with an unused second
+// segment, and then with one whose beginning is lost and which the end file does not know.
+func TestPreparedSegmentIsReadOnlyIfNeeded(t *testing.T) {
+	l := &testLog{T: t, fs: NewMemFS(), views: map[kv.PartitionID]*View{}}
+	reads := &readCounter{FS: l.fs}
+	l.opt = Options{FS: reads, Dir: "/log", StoreID: 9, SegmentBytes: 4 * peekBytes}
+	var err error
+	if l.log, l.rec, err = Create(l.opt); err != nil {
+		t.Fatal(err)
+	}
+	l.write(true, creation(1))
+	if err := l.log.PrepareNext(); err != nil {
+		t.Fatal(err)
+	}
+	l.reopen()
+	if l.wantFaulty("unused"); reads.bytes > 6*peekBytes {
+		t.Errorf("opening read %d bytes of two segments of %d", reads.bytes, l.opt.SegmentBytes)
+	}
+
+	outdated := slices.Clone(l.fs.names[l.end()].view)
+	for l.log.end.segment.number < 2 || l.log.end.off < 3*peekBytes {
+		l.write(true, entry(1, l.views[1].LastIndex()+1, 1, string(make([]byte, peekBytes/4))))
+	}
+	if err := errors.Join(l.fs.Overwrite(l.end(), 0, outdated), l.fs.Overwrite(l.segment(2), headerBytes, make([]byte, 2*peekBytes))); err != nil {
+		t.Fatal(err)
+	}
+	l.reopen()
+	l.wantFaulty("beginning lost", 1)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 // image is the in-memory content of one segment during recovery. Its methods locate data with valid
@@ -33,14 +34,23 @@ func (m *image) read(f File, size int, buf []byte) {
 	}
 	const chunkBytes = 2 << 20 // large, because an uncached file has no readahead
 	m.data, m.zeroTail = make([]byte, size), size
-	chunk, zeros := make([]byte, min(size, chunkBytes)), make([]byte, min(size, chunkBytes))
+	chunk := make([]byte, min(size, chunkBytes))
 	for off := 0; off < size; off += chunkBytes {
 		b := chunk[:min(size-off, chunkBytes)]
 		m.incomplete = !readAll(f, b, off) || m.incomplete
-		if !bytes.Equal(b, zeros[:len(b)]) {
+		if !allZeros(b) {
 			m.zeroTail = size - off - copy(m.data[off:], b)
 		}
 	}
+}
+
+func allZeros(b []byte) bool {
+	for page := range slices.Chunk(b, len(zeroPad)) {
+		if !bytes.Equal(page, zeroPad[:len(page)]) {
+			return false
+		}
+	}
+	return true
 }
 
 // frameAt returns the frame at off if its header is valid. It does not verify the body.

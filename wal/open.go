@@ -166,18 +166,9 @@ func (s *segments) adopt(name string) error {
 // order.
 func (l *Log) recover(inv *inventory) (*Recovered, error) {
 	r := newReplay()
-	var last *image
-	empty := []*image{} // segments after the last one with a valid frame, newest first
-	for i := len(inv.segments) - 1; i >= 0; i-- {
-		m, err := l.load(inv.segments[i], nil)
-		if err != nil {
-			return nil, err
-		}
-		if f, ok := m.lastFrame(); ok {
-			last, r.lastSegment, r.synced, l.base = m, m.segment, f.synced, f.base
-			break
-		}
-		empty = append(empty, m)
+	last, empty, err := l.findEnd(inv)
+	if err != nil {
+		return nil, err
 	}
 	if last == nil {
 		if inv.segments[0] != 1 {
@@ -185,6 +176,9 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 		}
 		last, empty = empty[len(empty)-1], empty[:len(empty)-1]
 		r.lastSegment, l.base = 1, 1
+	} else {
+		f, _ := last.lastFrame()
+		r.lastSegment, r.synced, l.base = last.segment, f.synced, f.base
 	}
 	r.synced = max(r.synced, l.endFile.written.next)
 	if err := l.replay(r, inv, last); err != nil {
@@ -195,6 +189,45 @@ func (l *Log) recover(inv *inventory) (*Recovered, error) {
 		return nil, err
 	}
 	return l.recovered(r, last), nil
+}
+
+// peekBytes is how much findEnd reads of a segment that it expects to be empty.
+const peekBytes = 1 << 20
+
+// findEnd returns the newest segment with a valid frame, or nil, and the segments after it, newest
+// first.
+//
+// The segment after the one that the end file names is usually prepared and unused, and reading all
+// its zeros would delay a restart. Its beginning suffices if the named segment is not sealed. Writes
+// could then hide in it only if the end file were outdated and both segments were damaged.
+func (l *Log) findEnd(inv *inventory) (last *image, empty []*image, err error) {
+	named := l.endFile.written.segment
+	if !l.closed() && named != 0 && inv.segments[len(inv.segments)-1] == named+1 {
+		if last, empty, err = l.loadNewest(inv, peekBytes); err != nil {
+			return nil, nil, err
+		}
+		if last != nil && last.segment == named {
+			if f, _ := last.lastFrame(); f.typ != frameClosing {
+				return last, empty, nil
+			}
+		}
+	}
+	return l.loadNewest(inv, segmentMax)
+}
+
+// loadNewest is findEnd, reading at most bytesMax of the newest segment.
+func (l *Log) loadNewest(inv *inventory, bytesMax int64) (last *image, empty []*image, err error) {
+	for _, n := range slices.Backward(inv.segments) {
+		m, err := l.load(n, nil, bytesMax)
+		if err != nil {
+			return nil, nil, err
+		}
+		if _, ok := m.lastFrame(); ok {
+			return m, empty, nil
+		}
+		empty, bytesMax = append(empty, m), segmentMax
+	}
+	return nil, empty, nil
 }
 
 // replay passes the segments that are still needed to r, in order. last is the newest segment with
@@ -220,7 +253,7 @@ func (l *Log) replay(r *replay, inv *inventory, last *image) error {
 			r.missing(n)
 			continue
 		}
-		m, err := l.load(n, buf)
+		m, err := l.load(n, buf, segmentMax)
 		if err != nil {
 			return err
 		}
@@ -248,22 +281,30 @@ func (l *Log) drop(n uint64) error {
 	return l.files.discard(&segment{number: n, file: f, size: size})
 }
 
-// load opens a segment and reads the part that can contain data. It first syncs the file and evicts
-// it from the page cache, so that the data comes from the device (rule 57). The eviction is
-// unnecessary after a clean close.
-func (l *Log) load(n uint64, buf []byte) (*image, error) {
+// load opens a segment and reads the part that can contain data, up to bytesMax. It first syncs
+// the file and evicts it from the page cache, so that the data comes from the device (rule 57). The
+// eviction is unnecessary after a clean close.
+func (l *Log) load(n uint64, buf []byte, bytesMax int64) (*image, error) {
 	path := l.files.path(segmentName(n))
-	f, err := l.files.fs.Open(path)
-	if err != nil {
-		return nil, kv.Errorf(kv.Internal, "opening log segment %s: %v", path, err)
+	s := l.files.files[n]
+	if s == nil {
+		f, err := l.files.fs.Open(path)
+		if err != nil {
+			return nil, kv.Errorf(kv.Internal, "opening log segment %s: %v", path, err)
+		}
+		s = &segment{number: n, file: f, seed: segmentSeed(l.files.store, n)}
+		l.files.files[n] = s
 	}
-	s := &segment{number: n, file: f, seed: segmentSeed(l.files.store, n)}
-	l.files.files[n] = s
-	if err = f.Sync(); err != nil {
+	f := s.file
+	err := f.Sync()
+	if err != nil {
 		return nil, l.fault.set("log segment "+path, err)
 	}
 	if !l.closed() {
-		err, f = f.Evict(), uncached(f)
+		if bytesMax > peekBytes { // an unused segment has seen no failed sync, and its cached pages speed up the appends
+			err = f.Evict()
+		}
+		f = uncached(f)
 	}
 	if err == nil {
 		s.size, err = f.Size()
@@ -275,7 +316,7 @@ func (l *Log) load(n uint64, buf []byte) (*image, error) {
 		return nil, kv.Errorf(kv.Invalid, "%s is not a valid log segment: it has %d bytes, and the limit is %d", path, s.size, segmentMax)
 	}
 	m := &image{segment: n, seed: s.seed}
-	m.read(f, int(l.used(n, s.size)), buf)
+	m.read(f, int(min(l.used(n, s.size), bytesMax)), buf)
 	return m, l.checkHeader(m, s.size, path)
 }
 
