@@ -31,7 +31,10 @@ const (
 	smallEvery = 10 * time.Millisecond
 	// smallGrace is how long the last small requests may take beside the load before they fail.
 	smallGrace = 3 * time.Second
-	smallKey   = "small"
+	// smallWarmUp is how long small requests run before they count. The work that follows a restart
+	// would otherwise raise their p99 alone, and so flatter every ratio.
+	smallWarmUp = 3 * time.Second
+	smallKey    = "small"
 )
 
 // pressureBench restarts one cluster on a copy of the same data for each measurement, so that the
@@ -172,6 +175,8 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 		}
 	}
 
+	warm := time.Now().Add(time.Duration(float64(smallWarmUp) * min(m.settings.scale, 1)))
+	sendSteadily(ctx, smallGrace, func() bool { return time.Now().Before(warm) }, small...)
 	processes := m.processes().processes
 	g := newGuard(ctx)
 	g.watch(killFactor*limit, processes...)
