@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -16,7 +17,8 @@ import (
 // kvService implements etcd's KV service.
 type kvService struct {
 	pb.UnimplementedKVServer
-	server *Server
+	server   *Server
+	listings atomic.Int32 // calls of Range in progress that may take several pages
 }
 
 // Range implements pb.KVServer.

@@ -56,7 +56,7 @@ func serveWith(t *testing.T, m Store, replica Replica, lostAfter time.Duration) 
 	return s, c
 }
 
-func serveKV(t *testing.T, m *model) pb.KVClient {
+func serveKV(t *testing.T, m Store) pb.KVClient {
 	_, c := serve(t, m)
 	return pb.NewKVClient(c)
 }

@@ -8,6 +8,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -15,6 +16,20 @@ import (
 type rangeRequest struct {
 	kv.Revised
 	keys kv.Range
+}
+
+// A listing estimates its size from its first page, and drops that page if it must then wait for
+// memory (rule M3). While more than fullFirstPagesMax listings are in progress, the first page is
+// therefore only a sample. Otherwise a crowd would read gigabytes before any listing could finish.
+const (
+	fullFirstPagesMax = 4
+	samplePageBytes   = 64 << 10
+)
+
+// mayBeLong reports whether the range is a listing that may take several pages.
+func (q *rangeRequest) mayBeLong() bool {
+	k := &q.keys
+	return len(k.End) > 0 && !k.CountOnly && (k.Limit == 0 || k.Limit > shortKeysMax) && q.plain()
 }
 
 // pages reads a range page by page at a single revision, and calls each for every page. It returns
@@ -25,7 +40,12 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 		q := &rangeRequest{} // not reused, because the node may still be reading the previous request
 		if head == nil {
 			s.server.space.fillRange(&q.keys, r)
-			q.keys.Bytes = bytes
+			if q.keys.Bytes = bytes; bytes == 0 && q.mayBeLong() {
+				defer s.listings.Add(-1)
+				if s.listings.Add(1) > fullFirstPagesMax && !memory.CallOf(ctx).HoldsBulk() {
+					q.keys.Bytes = samplePageBytes
+				}
+			}
 		} else {
 			q.keys = at
 		}
@@ -49,7 +69,7 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 			return head, page.More || page.Resume != nil, nil
 		}
 		at = q.keys
-		at.Limit, at.Uncounted = max(left, 0), true
+		at.Limit, at.Bytes, at.Uncounted = max(left, 0), bytes, true
 		if at.Descending {
 			at.End = page.Resume
 		} else {

@@ -1,9 +1,12 @@
 package etcdapi
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -44,5 +47,52 @@ func TestTxnDepth(t *testing.T) {
 			t.Errorf("depth %d: %v", depth, err)
 		}
 		r = &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: r}}}}
+	}
+}
+
+// crowdedStore holds the first pages of listings until all have arrived, and counts the samples.
+type crowdedStore struct {
+	Store
+	arrived        sync.WaitGroup
+	samples, later atomic.Int32
+}
+
+func (s *crowdedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	if r := q.Range; r != nil && r.Limit > shortKeysMax {
+		if r.Bytes != 0 && r.Uncounted {
+			s.later.Add(1)
+		} else if r.Bytes != 0 {
+			s.samples.Add(1)
+		}
+		if !r.Uncounted {
+			s.arrived.Done()
+			s.arrived.Wait()
+		}
+	}
+	return s.Store.Ask(ctx, q)
+}
+
+func TestCrowdOfListingsBeginsWithSamples(t *testing.T) {
+	const crowd, keys = 10, 9
+	m := newModel()
+	m.pageRows = 3
+	store := &crowdedStore{Store: m}
+	store.arrived.Add(crowd)
+	c := serveKV(t, store)
+	for i := range keys {
+		put(t, c, fmt.Sprint(i), "v")
+	}
+	var listings sync.WaitGroup
+	for range crowd {
+		listings.Go(func() {
+			a, err := c.Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Limit: 1000})
+			if err != nil || len(a.Kvs) != keys || a.Count != keys || a.More {
+				t.Errorf("got %v and the error %v, want all %d keys", a, err, keys)
+			}
+		})
+	}
+	listings.Wait()
+	if first, later := store.samples.Load(), store.later.Load(); first != crowd-fullFirstPagesMax || later != 0 {
+		t.Errorf("%d first and %d later pages were samples, want %d and 0", first, later, crowd-fullFirstPagesMax)
 	}
 }
