@@ -98,6 +98,7 @@ func start(cfg *config, out *logWriter) error {
 		cfg.announce(log)
 	}
 	tuneMemory(cfg, log)
+	defer followLiveHeap(cfg)()
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
 	if err := cfg.listeners.listen(); err != nil {
