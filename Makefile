@@ -3,6 +3,8 @@ GO       ?= go
 BIN      := bin
 VERSION  ?= $(shell git describe --tags --always --abbrev=7 --dirty 2>/dev/null || echo devel)
 LDFLAGS  := -X main.version=$(VERSION)
+# The compiler optimizes the binaries for this CPU profile, which `make profile` renews. PGO=off builds faster.
+PGO      ?= cmd/kvd/cpu.pgo
 TOOL     := $(GO) tool -modfile=tools/go.mod
 SEEDS    ?= 20
 DURATION ?= 60s
@@ -10,13 +12,13 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
 
 build: ## build bin/kvd and bin/kvcli
-	$(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/kvd ./cmd/kvcli
+	$(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/kvd ./cmd/kvcli
 
 PREFIX ?= /usr/local
 install: build ## install kvd and kvcli in PREFIX/bin (default /usr/local/bin)
@@ -85,7 +87,7 @@ COMMIT = $(shell git describe --always --abbrev=40 --exclude='*' --dirty=+change
 PINNED = CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
 cross: ## build bin/OS-ARCH/kvd and kvcli for all PLATFORMS, without cgo
 	@for p in $(PLATFORMS); do os=$${p%/*} arch=$${p#*/}; echo "building for $$p"; \
-		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -ldflags '$(LDFLAGS) -X main.commit=$(COMMIT)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; done
+		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS) -X main.commit=$(COMMIT)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; done
 
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --no-show-signature --format=%ct 2>/dev/null || echo 0)
 dist: cross ## build a reproducible archive for each of PLATFORMS, and SHA256SUMS, in dist/
@@ -147,6 +149,10 @@ bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB parti
 
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points door", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
+
+profile: ## renew the CPU profile for which kvd is compiled; do so before a release
+	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile $(abspath cmd/kvd/cpu.pgo) -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
+		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,doorput64,doorget64,doorwatched64,doorscan100,doorput1"
 
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.

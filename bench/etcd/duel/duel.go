@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/pprof/profile"
+
 	"github.com/kvd-db/kvd/bench"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -27,7 +29,8 @@ type settings struct {
 	rest          time.Duration
 	markdown      string
 	keep          bool
-	stages        bool // profile kvd's nodes in each round
+	stages        bool   // profile kvd's nodes in each round
+	profile       string // file for the sum of those profiles; may be empty
 	tls           bool
 	doors         bool          // servers of kvd listen for etcd's clients
 	kvdFlags      string        // more of them for kvd start
@@ -71,6 +74,8 @@ type duel struct {
 	loaded map[string]time.Time // when the keys of a key space were all there
 	etcds  connections
 	errors errorCounts
+
+	profiles []*profile.Profile // taken so far, for -profile
 }
 
 // errorCounts are errors by what failed and how.

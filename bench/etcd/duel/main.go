@@ -60,6 +60,7 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
 	f.Float64Var(&s.scale, "scale", 1, "part of the objects that large points have, as 0.01 for a quick run")
 	f.StringVar(&s.kvdFlags, "kvd-flags", "", "more flags for kvd start, as \"--memory-limit 512MiB\"")
+	f.StringVar(&s.profile, "profile", "", "with -stages: write the sum of all CPU profiles to `FILE`")
 	f.BoolVar(&s.stages, "stages", false, "profile kvd's nodes in each round of a workload, and print the CPU time per operation of the event loop, the applier and the log")
 	f.BoolVar(&s.tls, "tls", false, "etcd and kvd encrypt all connections, and check the certificates of clients and peers; postgres is left out")
 	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs; with -bad-day, only the logs")
@@ -148,6 +149,8 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-rounds is %d, it must lie in 1..%d", s.rounds, bench.RoundsMax)
 	case s.seconds < 0.1 && s.seconds != 0:
 		return fmt.Errorf("-seconds is %v, it must be 0.1 or more", s.seconds)
+	case s.profile != "" && !s.stages:
+		return errors.New("-profile needs -stages")
 	case s.stages && s.seconds < 1:
 		return errors.New("-stages needs rounds of at least a second: raise -seconds")
 	case s.scale <= 0 || s.scale > 1:

@@ -1,10 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -34,7 +37,7 @@ func (l stageLoad) describe(opsPerSecond float64) (text string, busiest float64)
 
 // profileStages takes a CPU profile of each node. Unlike a timer in the node, a profile excludes the
 // time spent waiting for a CPU, and works with earlier releases. length is rounded down to seconds.
-func (s *kvdSide) profileStages(ctx context.Context, length time.Duration) (load stageLoad, err error) {
+func (s *kvdSide) profileStages(ctx context.Context, length time.Duration) (load stageLoad, all []*profile.Profile, err error) {
 	var mu sync.Mutex
 	err = inParallel(ctx, len(s.members), len(s.members), func(ctx context.Context, node int) error {
 		data, err := fetchProfile(ctx, s.certs, s.members[node].Admin, fmt.Sprint("profile?seconds=", int(length.Seconds())))
@@ -47,12 +50,34 @@ func (s *kvdSide) profileStages(ctx context.Context, length time.Duration) (load
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		all = append(all, p)
 		for i, stage := range stages {
 			load[i] = max(load[i], float64(nanosecondsIn(p, stage.function))/float64(length.Truncate(time.Second)))
 		}
 		return nil
 	})
-	return load, err
+	return load, all, err
+}
+
+// saveProfiles merges more profiles into those of the run so far, and writes the result to the file
+// of -profile, without the paths of this machine.
+func (d *duel) saveProfiles(more []*profile.Profile) error {
+	if d.profile == "" {
+		return nil
+	}
+	d.profiles = append(d.profiles, more...)
+	merged, err := profile.Merge(d.profiles)
+	if err != nil {
+		return err
+	}
+	for _, m := range merged.Mapping {
+		m.File = path.Base(m.File)
+	}
+	var encoded bytes.Buffer
+	if err := merged.Write(&encoded); err != nil {
+		return err
+	}
+	return os.WriteFile(d.profile, encoded.Bytes(), 0o644)
 }
 
 // nanosecondsIn returns the CPU time of the samples whose stack includes a function.
@@ -89,11 +114,12 @@ func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time
 		return func(*figures) error { return nil }
 	}
 	var load stageLoad
+	var profiles []*profile.Profile
 	done := make(chan error, 1)
 	go func() {
 		var err error
 		pause(ctx, warmUp)
-		load, err = s.profileStages(ctx, length)
+		load, profiles, err = s.profileStages(ctx, length)
 		done <- err
 	}()
 	return func(f *figures) error {
@@ -103,7 +129,7 @@ func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time
 		var text string
 		text, f[stageMicros] = load.describe(f[opsPerSecond])
 		fmt.Fprintf(d.out, "           %s, µs/op of the serial stages: %s\n", c.side, text)
-		return nil
+		return d.saveProfiles(profiles)
 	}
 }
 
