@@ -121,3 +121,13 @@ func FuzzDecodeCommon(f *testing.F) {
 		}
 	})
 }
+
+func TestLargeRequestsAreLeftToProtobuf(t *testing.T) {
+	const aroundValue = 4 // the tag and the length
+	for size, want := range map[int]bool{decodedBytesMax: true, decodedBytesMax + 1: false} {
+		b, _ := proto.Marshal(&pb.PutRequest{Value: make([]byte, size-aroundValue)})
+		if got := decodeCommon(&pb.PutRequest{}, mem.BufferSlice{mem.SliceBuffer(b)}); got != want || len(b) != size {
+			t.Errorf("a request of %d bytes: decoded is %v, want %v at %d bytes", len(b), got, want, size)
+		}
+	}
+}

@@ -34,8 +34,8 @@ const (
 	// ringItemsMax limits the number of changes in the ring. Each takes about 300 bytes beside its
 	// key and values, so their size alone would not bound the memory of small changes.
 	ringItemsMax = 64 << 10
-	// ringCopyBytesMax is the size above which a value is shared with its request, which then
-	// cannot be many times larger.
+	// ringCopyBytesMax is the size above which a value is not copied, because that would delay the
+	// event loop. Such a value keeps its request in memory, which the ring does not count.
 	ringCopyBytesMax = 256 << 10
 )
 

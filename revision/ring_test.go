@@ -32,3 +32,13 @@ func TestRingMemoryIsBounded(t *testing.T) {
 		}
 	}
 }
+
+func TestRingCopiesValuesUpToALimit(t *testing.T) {
+	for size, wantShared := range map[int]bool{ringCopyBytesMax: false, ringCopyBytesMax + 1: true} {
+		x := kv.KeyValue{Key: kv.Key("k"), Value: make([]byte, size)}
+		copies, bytes := copyChanges([]change{{KeyValue: x}})
+		if shared := &copies[0].Value[0] == &x.Value[0]; shared != wantShared || bytes != size+1 {
+			t.Errorf("a value of %d bytes: shared is %v, and %d bytes are counted", size, shared, bytes)
+		}
+	}
+}
