@@ -80,3 +80,19 @@ func TestLeaderStandsStill(t *testing.T) {
 		})
 	}
 }
+
+// TestProbeIsOnTime checks that the watchdog runs when a silent node is due to be probed, even if
+// it was armed between two of its regular checks.
+func TestProbeIsOnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newIdleLink()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.watchdog.received = time.Now().Add(checkEvery/4 - probeAfter)
+		l.arm()
+		defer l.watchdog.timer.Stop()
+		if got := l.watchdog.due.Sub(l.watchdog.received); got != probeAfter {
+			t.Errorf("the next check is after %s of silence, want %s", got, probeAfter)
+		}
+	})
+}

@@ -319,11 +319,15 @@ const checkEvery = probeAfter / 2
 
 // arm schedules the next checkTimeouts. l.mu must be held.
 func (l *link) arm() {
-	l.watchdog.armed, l.watchdog.due = true, time.Now().Add(checkEvery)
+	now, wait := time.Now(), checkEvery
+	if untilProbe := l.watchdog.received.Add(probeAfter).Sub(now); untilProbe > 0 {
+		wait = min(wait, untilProbe) // a later probe could miss the end of the election
+	}
+	l.watchdog.armed, l.watchdog.due = true, now.Add(wait)
 	if l.watchdog.timer == nil {
-		l.watchdog.timer = time.AfterFunc(checkEvery, l.checkTimeouts)
+		l.watchdog.timer = time.AfterFunc(wait, l.checkTimeouts)
 	} else {
-		l.watchdog.timer.Reset(checkEvery)
+		l.watchdog.timer.Reset(wait)
 	}
 }
 
