@@ -34,9 +34,10 @@ const (
 	// ringItemsMax limits the number of changes in the ring. Each takes about 300 bytes beside its
 	// key and values, so their size alone would not bound the memory of small changes.
 	ringItemsMax = 64 << 10
-	// ringCopyBytesMax is the size above which a value is not copied, because that would delay the
-	// event loop. Such a value keeps its request in memory, which the ring does not count.
-	ringCopyBytesMax = 256 << 10
+	// ringCopyBytesMax is the size above which the keys and values of a revision are not copied,
+	// because that would delay the event loop. Such a revision keeps its request in memory, but only
+	// a few of them fit into the ring.
+	ringCopyBytesMax = 4 << 20
 )
 
 // add appends the next revision, and drops the oldest ones that exceed bytesMax or ringItemsMax.
@@ -61,27 +62,23 @@ func (r *ring) add(revision kv.Revision, changes []change, unlisted *kv.Span, by
 
 func (x *ringEntry) items() int { return max(len(x.changes), 1) }
 
-// copyChanges returns a deep copy of changes, and the size of their keys and values. The originals
-// point into their request and into the others that arrived with it, so keeping them could retain
-// megabytes for a change of one byte.
+// copyChanges returns a copy of changes, and the size of their keys and values. Up to
+// ringCopyBytesMax, the copy is deep. The originals point into their request and into the others
+// that arrived with it, so keeping them could retain megabytes for a change of one byte.
 func copyChanges(changes []change) (copies []change, bytes int) {
-	copied := 0
-	count := func(b []byte) {
-		if bytes += len(b); len(b) <= ringCopyBytesMax {
-			copied += len(b)
-		}
-	}
 	for i := range changes {
 		c := &changes[i]
-		count(c.Key)
-		count(c.Value)
+		bytes += len(c.Key) + len(c.Value)
 		if c.previous.value != nil {
-			count(c.previous.value.Value)
+			bytes += len(c.previous.value.Value)
 		}
 	}
-	buf := make([]byte, 0, copied)
+	var buf []byte
+	if bytes <= ringCopyBytesMax {
+		buf = make([]byte, 0, bytes)
+	}
 	own := func(b []byte) []byte {
-		if b == nil || len(b) > ringCopyBytesMax {
+		if b == nil || buf == nil {
 			return b
 		}
 		buf = append(buf, b...)

@@ -14,14 +14,14 @@ func liveHeapBytes() int {
 	return int(m.HeapAlloc)
 }
 
-// TestRingMemoryIsBounded adds changes of one byte, which point into requests of various sizes.
+// TestRingMemoryIsBounded adds changes that point into much larger requests.
 func TestRingMemoryIsBounded(t *testing.T) {
-	for _, c := range []struct{ requestBytes, requests int }{{8, 5 * ringItemsMax}, {1 << 20, 100}} {
+	for _, c := range []struct{ requestBytes, valueBytes, requests int }{{8, 1, 5 * ringItemsMax}, {1 << 20, 1, 100}, {2 << 20, 300 << 10, 50}} {
 		var r ring
 		before := liveHeapBytes()
 		for i := range c.requests {
 			request := make([]byte, c.requestBytes)
-			x := kv.KeyValue{Key: request[:5], Value: request[5:6]}
+			x := kv.KeyValue{Key: request[:5], Value: request[5:][:c.valueBytes]}
 			r.add(kv.Revision(i+1), []change{{KeyValue: x, previous: previous{known: true, value: &x}}}, nil, RecentBytesMaxDefault)
 		}
 		if used := liveHeapBytes() - before; used > RecentBytesMaxDefault {
@@ -33,8 +33,8 @@ func TestRingMemoryIsBounded(t *testing.T) {
 	}
 }
 
-func TestRingCopiesValuesUpToALimit(t *testing.T) {
-	for size, wantShared := range map[int]bool{ringCopyBytesMax: false, ringCopyBytesMax + 1: true} {
+func TestRingCopiesRevisionsUpToALimit(t *testing.T) {
+	for size, wantShared := range map[int]bool{ringCopyBytesMax - 1: false, ringCopyBytesMax: true} {
 		x := kv.KeyValue{Key: kv.Key("k"), Value: make([]byte, size)}
 		copies, bytes := copyChanges([]change{{KeyValue: x}})
 		if shared := &copies[0].Value[0] == &x.Value[0]; shared != wantShared || bytes != size+1 {
