@@ -59,6 +59,9 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		g.learnCommit(f)
 		if !g.admitVote(m) {
+			if m.GetType() == raftpb.MsgPreVote && g.bound() {
+				g.elect.early = earlyPreVote{from, f, g.set.env.Now().Add(g.set.params.CampaignRetry)}
+			}
 			return
 		}
 	case raftpb.MsgTimeoutNow:
@@ -135,7 +138,10 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	switch {
 	case g.aheadOf(m):
 		// The candidate cannot win our vote, but we might win its vote, so do not delay our
-		// campaign.
+		// campaign. After the loss of a leader, the candidate's turn need not be waited for (L34).
+		if g.elect.silent.node != 0 && g.elect.at > now {
+			g.elect.at = max(now, g.elect.at.Add(-p.CampaignRank))
+		}
 	case m.GetType() == raftpb.MsgVote: // let the candidate try first (L35)
 		g.elect.at = now.Add(p.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*p.CandidateRetry)))
 		g.elect.silent, g.elect.voting = silentLeader{}, true
@@ -194,6 +200,10 @@ func (s *Set) promiseEnded(p *pair) {
 			}
 			g.campaignAfterLapse(p.node)
 			g.elect.silent = silentLeader{p.node, p.theirIncarnation}
+			early := g.elect.early
+			if g.elect.early = (earlyPreVote{}); s.env.Now() < early.until {
+				g.receive(early.from, early.frame) // its sender's promise ended just before ours (L32)
+			}
 		}
 		s.addAwake(g)
 	}

@@ -25,6 +25,13 @@ type election struct {
 	voting   bool          // a vote is in progress, so the next campaign waits longer for slow disks (L86)
 	deferred int           // campaigns skipped for healthier voters since the last known leader (L84)
 	stretch  time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
+	early    earlyPreVote  // latest pre-vote request that arrived while this replica was bound (L32)
+}
+
+type earlyPreVote struct {
+	from  kv.NodeID
+	frame Frame
+	until kv.Instant // after this time, the candidate has retried or given up
 }
 
 // deferralsMax is the number of campaigns that a replica with a slow disk skips in favor of other

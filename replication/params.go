@@ -28,7 +28,7 @@ func DefaultParams() Params {
 	return Params{
 		HeartbeatInterval: 100 * time.Millisecond, SupportDuration: 600 * time.Millisecond, ClockRateErrorPPM: 10_000,
 		RaftTick: 50 * time.Millisecond, ElectionTicks: 12, HeartbeatTicks: 2,
-		CampaignWait: 20 * time.Millisecond, CampaignRank: 100 * time.Millisecond, CampaignJitter: 10 * time.Millisecond,
+		CampaignWait: 5 * time.Millisecond, CampaignRank: 100 * time.Millisecond, CampaignJitter: 10 * time.Millisecond,
 		CampaignRetry: 60 * time.Millisecond, CandidateRetry: 150 * time.Millisecond, CampaignsPerTick: 64,
 		ProposalAgeMax: 2 * time.Second,
 	}

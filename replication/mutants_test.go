@@ -1,0 +1,19 @@
+//go:build mutants
+
+package replication
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/test/planted"
+)
+
+// TestTestsShowMutants covers the bugs that only delay an election by less than the simulator's
+// variation between seeds.
+func TestTestsShowMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){
+		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
+		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
+	})
+}
