@@ -22,11 +22,25 @@ type coreReplica struct {
 	commands   [][]byte    // commands queued for the next entry
 	announced  kv.Revision // core revision at the last call to announce
 	notifiedAt kv.Instant  // when the registry was last sent to unresponsive nodes
+	// early holds the timestamp requests that arrived between this replica's election and the start
+	// of its oracle. Followers send them as soon as they learn of the election, and would retry
+	// only after drawTimeout.
+	early []earlyDraw
+}
+
+type earlyDraw struct {
+	from kv.NodeID
+	draw *core.Draw
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	c.machine.Lead(term)
 	c.form()
+	early := c.early
+	c.early = nil
+	for _, e := range early {
+		c.draw(e.from, e.draw)
+	}
 }
 
 func (c *coreReplica) Unlead(kv.NodeID, kv.Term) {
@@ -73,15 +87,17 @@ func (c *coreReplica) form() {
 // draw handles a timestamp request sent to this node as the oracle.
 func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
 	r := c.loop.replicas[kv.SystemPartition]
-	if r == nil || !r.leading {
+	switch {
+	case r == nil || !r.leading:
+		if r != nil && r.group.Leads() && len(c.early) < core.DrawsWaitingMax {
+			c.early = append(c.early, earlyDraw{from, d})
+		}
 		c.locator.redirect(from)
-		return
-	}
-	if c.loop.cfg.QuorumReads {
+	case c.loop.cfg.QuorumReads:
 		c.reads.prove(r, &indexRead{draw: d, from: from})
-		return
+	default:
+		c.machine.DrawAt(c.loop.now, from, *d)
 	}
-	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
 // grant sends the oracle's response, guarded by the system partition's lease. The host drops the

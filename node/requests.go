@@ -80,10 +80,11 @@ func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 }
 
 // wait queues a request until the replica becomes the leader. The request is rejected as soon as
-// another replica is known to lead.
+// another replica is known to lead, unless that leader is overdue. The sender would then fail to
+// reach the leader, and would still be backing off when the election ends (L89).
 func (q *requests) wait(r *replica, w waitingRequest) {
 	g := r.group
-	if g.LeaderNode() != 0 && !g.Leads() || r.waiting.len() >= waitingMax {
+	if q.ledElsewhere(g) || r.waiting.len() >= waitingMax {
 		q.refuse(w, notLeader(g))
 		return
 	}
@@ -95,15 +96,24 @@ func (q *requests) wait(r *replica, w waitingRequest) {
 	r.waiting.add(w)
 }
 
+// ledElsewhere reports whether a request for the group should be sent to another node.
+func (q *requests) ledElsewhere(g *replication.Group) bool {
+	return g.LeaderNode() != 0 && !g.Leads() && !q.loop.groups.Overdue(g.LeaderNode())
+}
+
 // leaderWaitMax is how long a request waits for a leader to be elected. It then fails, and the
 // sender can try another node.
 const leaderWaitMax = kv.Instant(500 * time.Millisecond)
 
-// tick fails the requests that have waited too long for a leader.
+// tick fails the requests that have waited too long for a leader, and redirects those whose overdue
+// leader has resumed.
 func (q *requests) tick() {
 	list := q.waiting
 	q.waiting = nil
 	for _, r := range list {
+		if r.waiting.len() > 0 && q.ledElsewhere(r.group) {
+			q.rejectWaiting(r)
+		}
 		for _, w := range r.waiting.takeOlderThan(q.loop.now - leaderWaitMax) {
 			q.refuse(w, leaderless(r))
 		}

@@ -49,6 +49,13 @@ func (a *arrivals) arrived(now kv.Instant, p *Params) {
 	a.last, a.lost = now, false
 }
 
+// Overdue reports whether another node's heartbeat is late, or the connection to it has broken.
+// Elections are then likely in the partitions that the node leads.
+func (s *Set) Overdue(node kv.NodeID) bool {
+	p := s.support.pair(node)
+	return p != nil && p.active && (p.arrivals.lost || s.env.Now() > p.arrivals.last.Add(s.params.lateAfter()))
+}
+
 // notePause detects that this loop has not run for a while. The absence of heartbeats during such a
 // pause is no evidence that the peers have failed.
 func (s *Set) notePause(now kv.Instant) {

@@ -73,7 +73,7 @@ func grayLeader(name, about string, elections int, gap time.Duration, act func(w
 
 func grayScenarios() []*Scenario {
 	return []*Scenario{
-		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(),
+		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(),
 		grayStage("gray-stalls", "every tenth sync takes 0.4, 0.8 or 2 s, on all nodes", 2, func(w *World, _ *machine) {
 			by := []ns{400 * ms, 800 * ms, 2 * s}[w.rng.IntN(3)]
 			for _, m := range w.machines {
@@ -215,6 +215,29 @@ func grayFreezes() *Scenario {
 	return c
 }
 
+// grayCrashes crashes the leaders of the core and of a partition in turn, while one follower is
+// behind. Writes must resume within one election of the end of the promises, without waiting for
+// any timeout (L89, L90).
+func grayCrashes() *Scenario {
+	const crashes = 10
+	// The promises last 600 ms and the follower is cut off 20 ms earlier. The rest allows for the
+	// campaign, one retry of it, and the client's next write.
+	const gap = 750 * time.Millisecond
+	c := grayLeader("gray-crashes", "a leader crashes every few seconds", crashes, gap, func(w *World, _ *machine) {
+		for i := range ns(crashes) {
+			w.after(i*3*s+w.upTo(100*ms), func() {
+				if p, _ := w.leader([]kv.PartitionID{kv.SystemPartition, w.traps.partitions[0]}[i%2]); p != nil {
+					w.net.cut(p.m.id, w.anyMachine(false).id, 100*ms, true)
+					w.after(20*ms, func() { p.m.crash(s) })
+				}
+			})
+		}
+	})
+	c.Duration, c.Load.Clients, c.Load.CopyTimeout = 34*time.Second, 2, 3*s
+	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // only failovers count
+	return c
+}
+
 func grayMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.YieldToAnyone, Scenarios: []string{"gray-stalls"}, Seeds: 3},
@@ -227,5 +250,7 @@ func grayMutants() []MutantCase {
 		{Mutant: invariant.NoGrace, Scenarios: []string{"gray-cpu"}, Seeds: 5},
 		{Mutant: invariant.FreezeCounts, Scenarios: []string{"gray-freezes"}, Seeds: 3},
 		{Mutant: invariant.ResetEndsPromise, Scenarios: []string{"gray-reset"}, Seeds: 2},
+		{Mutant: invariant.OverdueNamed, Scenarios: []string{"gray-crashes"}, Seeds: 8},
+		{Mutant: invariant.EarlyDrawDropped, Scenarios: []string{"gray-crashes"}, Seeds: 3},
 	}
 }
