@@ -85,7 +85,7 @@ func TestRulesHaveMutants(t *testing.T) {
 	shown := map[string]bool{} // by tests of packages, where nothing simulated meets the bug: a view that is open while something is written, a link of TCP
 	for _, tests := range []string{
 		"../mvcc/mutants_test.go", "../host/internal/link/mutants_test.go", "../wal/mutant_test.go",
-		"../etcdapi/mutants_test.go", "../client/kvtest/mutants_test.go", "../cmd/kvcli/backup/mutants_test.go",
+		"../replication/mutants_test.go", "../etcdapi/mutants_test.go", "../client/kvtest/mutants_test.go", "../cmd/kvcli/backup/mutants_test.go",
 	} {
 		for _, m := range regexp.MustCompile(`invariant\.(\w+)[:,] `).FindAllStringSubmatch(read(t, tests), -1) {
 			shown[m[1]] = true
