@@ -170,14 +170,10 @@ func (f *flags) run(out io.Writer) (err error) {
 
 // explainFailure runs a seed that failed once more, and keeps the events that led to the failure.
 func explainFailure(c Config, r *Result) (*Result, error) {
-	key := printableKey(r.Violation.Key)
-	want := []string{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}
-	if key != "" {
-		want = append(want, key)
-	}
 	c.Trace = nil
-	c.story = func(line string) bool {
-		return slices.ContainsFunc(want, func(w string) bool { return strings.Contains(line, w) })
+	c.story = [][]string{{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
+	if key := printableKey(r.Violation.Key); key != "" {
+		c.story = append(c.story, []string{key})
 	}
 	again, err := Run(c)
 	if err != nil {

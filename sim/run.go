@@ -19,7 +19,7 @@ type Config struct {
 	LoopsMax int           // of a process; 0: the scenario's
 	Workload string        // only this one; "": the scenario's mix
 	Trace    io.Writer     // nil: none
-	story    func(line string) bool
+	story    [][]string    // the words of each topic of the story
 }
 
 // Result is what came of a run. It is a function of the Config.
@@ -77,8 +77,8 @@ func newWorld(cfg *Scenario, c Config) *World {
 	if c.Trace != nil {
 		w.trace.writeTo(c.Trace)
 	}
-	if c.story != nil {
-		w.trace.remember(storyLines, c.story)
+	for _, words := range c.story {
+		w.trace.remember(words)
 	}
 	return w
 }
@@ -197,9 +197,6 @@ func (w *World) place() {
 		return 0
 	}
 }
-
-// storyLines is how many events a story has at most.
-const storyLines = 60
 
 // Names are the names of all scenarios.
 func Names() []string {

@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -13,11 +15,25 @@ type trace struct {
 	sched  *scheduler
 	digest uint64
 	out    *bufio.Writer // nil: nobody reads it all
-	ring   []string      // the last lines, if a story is wanted
-	next   int
-	keep   func(line string) bool // which lines the story wants
+	topics []topic       // the parts of the story, if one is wanted
+	count  int           // number of lines so far
 	lines  bool
 }
+
+// A topic keeps the latest lines that contain one of its words. Each topic has its own limit, so
+// that the requests for a busy key do not displace the faults and elections that explain them.
+type topic struct {
+	words []string
+	lines []numberedLine
+}
+
+type numberedLine struct {
+	number int
+	text   string
+}
+
+// topicLines is the number of lines that a topic keeps.
+const topicLines = 60
 
 const fnvOffset, fnvPrime = 14695981039346656037, 1099511628211
 
@@ -29,9 +45,9 @@ func (t *trace) writeTo(w io.Writer) {
 	t.lines = true
 }
 
-// remember makes the trace keep the last n lines that keep wants.
-func (t *trace) remember(n int, keep func(string) bool) {
-	t.ring, t.keep, t.lines = make([]string, n), keep, true
+// remember adds a topic to the story.
+func (t *trace) remember(words []string) {
+	t.topics, t.lines = append(t.topics, topic{words: words}), true
 }
 
 // note puts numbers into the digest; every event of the world notes itself.
@@ -55,19 +71,28 @@ func (t *trace) line(format string, args ...any) {
 	if t.out != nil {
 		_, _ = t.out.WriteString(l + "\n") // Flush reports the error
 	}
-	if t.ring != nil && t.keep(l) {
-		t.ring[t.next%len(t.ring)] = l
-		t.next++
+	t.count++
+	for i := range t.topics {
+		p := &t.topics[i]
+		if slices.ContainsFunc(p.words, func(w string) bool { return strings.Contains(l, w) }) {
+			p.lines = append(p.lines[max(0, len(p.lines)+1-topicLines):], numberedLine{t.count, l})
+			break
+		}
 	}
 }
 
 // story is the remembered lines, oldest first.
 func (t *trace) story() []string {
-	if t.next <= len(t.ring) {
-		return t.ring[:t.next]
+	var all []numberedLine
+	for _, p := range t.topics {
+		all = append(all, p.lines...)
 	}
-	i := t.next % len(t.ring)
-	return append(append([]string(nil), t.ring[i:]...), t.ring[:i]...)
+	slices.SortFunc(all, func(a, b numberedLine) int { return a.number - b.number })
+	var story []string
+	for _, l := range all {
+		story = append(story, l.text)
+	}
+	return story
 }
 
 func (t *trace) flush() error {
