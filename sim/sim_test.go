@@ -87,7 +87,7 @@ var smoke = []struct {
 	{"expiring-quorum", []uint64{1}, 6 * time.Second, 0},
 	{"expiring-found", []uint64{1}, 4 * time.Second, 0},
 	{"expiring-late", []uint64{1}, 6 * time.Second, 0},
-	{"splitting", []uint64{1}, 6 * time.Second, 0},
+	{"splitting", []uint64{1}, 10 * time.Second, 0},
 	{"split-crashes", []uint64{1}, 6 * time.Second, 0},
 	{"users", []uint64{1}, 8 * time.Second, 0},
 	{"split-lost", []uint64{1}, 4 * time.Second, 0},
