@@ -38,6 +38,8 @@ type disk struct {
 	staging staging
 	held    atomic.Int64 // size of the work queued in line
 
+	removing sync.Mutex // serializes the removal of released segments
+
 	health  diskHealth
 	metrics *diskMetrics
 	end     chan struct{}
@@ -206,9 +208,18 @@ func (d *disk) becameFull(err error) {
 	}
 }
 
+// release releases old segments. Their files are removed in the background, so that appends do not
+// wait for the filesystem to free them.
 func (d *disk) release(segment uint64) bool {
-	switch err := d.log.ReleaseBefore(segment); {
+	switch remove, err := d.log.RetireBefore(segment); {
 	case err == nil:
+		d.group.Go(func() {
+			d.removing.Lock()
+			defer d.removing.Unlock()
+			if err := remove(); err != nil {
+				d.fail(err)
+			}
+		})
 	case kv.KindOf(err) == kv.DiskFull:
 		d.becameFull(err) // deleting old segments is retried with the next segment
 	default:

@@ -56,7 +56,8 @@ func (o Options) withDefaults() (Options, error) {
 	return o, nil
 }
 
-// Log is a node's write-ahead log. Calls of Write, ReleaseBefore and Close must be serialized.
+// Log is a node's write-ahead log. Calls of Write, ReleaseBefore, RetireBefore and Close must be
+// serialized.
 // Read, PrepareNext, Stats and the methods for the reserve file may run concurrently with them.
 type Log struct {
 	files  *segments
@@ -152,6 +153,25 @@ func (l *Log) PrepareNext() error {
 // missing segment as corruption. ReleaseBefore fails if a released segment holds a group's newest
 // state.
 func (l *Log) ReleaseBefore(segment uint64) error {
+	remove, err := l.RetireBefore(segment)
+	if err != nil {
+		return err
+	}
+	return remove()
+}
+
+// RetireBefore is like ReleaseBefore, but leaves the files to remove, because deleting a large file
+// can take as long as many syncs. remove may run concurrently with writes, but not with Close or
+// with another remove. If it never runs, the next Open removes the files.
+func (l *Log) RetireBefore(segment uint64) (remove func() error, err error) {
+	if err := l.raiseBase(segment); err != nil {
+		return nil, err
+	}
+	return func() error { return l.files.release(segment) }, nil
+}
+
+// raiseBase records durably that the segments below segment are no longer needed.
+func (l *Log) raiseBase(segment uint64) error {
 	if err := l.fault.get(); err != nil {
 		return err
 	}
@@ -175,7 +195,7 @@ func (l *Log) ReleaseBefore(segment uint64) error {
 		l.base = was
 		return err
 	}
-	return l.files.release(l.base)
+	return nil
 }
 
 // checkRelease rejects a release that would lose a HardState or tombstone, for example of a group
