@@ -441,6 +441,9 @@ func (b *Batch) Commit() error {
 		}
 	}
 	size := b.b.Len() + perEntryBytes*int(b.b.Count())
+	if b.e.isLarge(b.Len(), b.pause) {
+		b.e.health.large.committed.Add(int64(size)) // in advance, because the commit starts the flush
+	}
 	err := wrapError("committing a batch", b.e.versionCache.commit(b.b, b.late, func() error { return b.b.Commit(pebble.NoSync) }))
 	if err == nil {
 		b.e.recent.committed(&b.locks)

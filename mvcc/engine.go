@@ -65,7 +65,8 @@ func Open(opts Options) (*Engine, error) {
 	if err := checkFormat(fs, opts.Dir); err != nil {
 		return nil, err
 	}
-	e := &Engine{opts: opts, health: newHealth(), pace: newPace(&opts), staging: fs.PathJoin(opts.Dir, stagingDirName)}
+	e := &Engine{opts: opts, health: newHealth(), staging: fs.PathJoin(opts.Dir, stagingDirName)}
+	e.pace = newPace(&opts, e.health)
 	e.closing, e.beginClosing = context.WithCancel(context.Background())
 	e.readers = map[*Reader]struct{}{}
 	e.retained.byPartition = map[kv.PartitionID]Retained{}

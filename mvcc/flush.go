@@ -86,21 +86,27 @@ const (
 // not be closed.
 //
 // A batch with a pause function always checks for a stall, and calls pause while it waits. Its size
-// does not count toward the next check, so that the small batches that overtake it do not stall.
+// does not count toward the next check, so that the small batches that overtake it do not stall. A
+// large batch also waits while flushes are merely behind, so that it does not stall all writes.
 func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 	part := int64(e.opts.MemTableBytes / capacityCheckDivisor)
 	if e.opts.Deterministic || pause == nil && e.uncheckedBytes.Add(int64(bytes)) < part {
 		return nil
 	}
-	for waits := false; ; waits = true {
-		why := stallReason(e.pebbleMetrics.newest(e), uint64(e.opts.MemTableBytes))
-		if why == "" {
+	for stalled := false; ; {
+		m, memTable := e.pebbleMetrics.newest(e), uint64(e.opts.MemTableBytes)
+		why := stallReason(m, memTable)
+		if why == "" && !(e.isLarge(bytes, pause) && flushBehind(m.MemTable.Size, memTable)) {
 			e.uncheckedBytes.Store(0)
 			return nil
 		}
-		if !waits {
+		if why != "" && !stalled {
+			stalled = true
 			e.health.stalls.Add(1)
 			e.opts.Logger.Infof("write stall: %s", why)
+			if !e.isLarge(bytes, pause) {
+				defer e.pace.suspendPacing()()
+			}
 		}
 		if err := e.health.flushError(); err != nil {
 			return err
@@ -117,6 +123,12 @@ func (e *Engine) waitForCapacity(bytes int, pause func()) error {
 			}
 		}
 	}
+}
+
+// isLarge reports whether a batch exceeds a memtable, and other batches can overtake it. A follower
+// that catches up also pauses, but must not be limited to the speed of a paced flush.
+func (e *Engine) isLarge(bytes int, pause func()) bool {
+	return pause != nil && bytes > e.opts.MemTableBytes
 }
 
 // stallReason returns the reason why writes must stall, or "" if they can proceed.

@@ -172,7 +172,7 @@ func TestManifestWaitsForSpace(t *testing.T) {
 	mem := NewMemFS()
 	h, told := newHealth(), []bool{}
 	h.waits = func(forSpace bool) { told = append(told, forSpace) }
-	fs := fullDiskFS{stingyFS{mem, &left}, h, newPace(&Options{})}
+	fs := fullDiskFS{stingyFS{mem, &left}, h, newPace(&Options{}, h)}
 	f, err := fs.Create("MANIFEST-000001", vfs.WriteCategoryUnspecified)
 	must(t, err)
 	begun := time.Now()

@@ -24,6 +24,7 @@ type health struct {
 	stalls  atomic.Int64
 	flushes atomic.Int64
 	written writtenBytes
+	large   writtenBytes // the part of written in large batches (see Engine.isLarge)
 
 	mu       sync.Mutex
 	ended    error               // result of the most recent flush
@@ -76,8 +77,11 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 			}
 			h.report(kv.Errorf(kv.Corruption, "store file %s is damaged (%v): damaged data is never served; replace the replicas on this store", i.Path, i.Details))
 		},
-		FlushBegin: func(pebble.FlushInfo) { h.written.flushing.Store(h.written.committed.Load()) },
-		FlushEnd:   func(i pebble.FlushInfo) { h.flushEnded(i.Err) },
+		FlushBegin: func(pebble.FlushInfo) {
+			h.written.flushBegan()
+			h.large.flushBegan()
+		},
+		FlushEnd: func(i pebble.FlushInfo) { h.flushEnded(i.Err) },
 		WriteStallBegin: func(i pebble.WriteStallBeginInfo) {
 			h.stalls.Add(1)
 			log.Infof("write stall: %s", i.Reason)
@@ -113,7 +117,8 @@ const emptyFlush = "pebble: empty table"
 // error.
 func (h *health) flushEnded(err error) {
 	if err == nil || err.Error() == emptyFlush {
-		h.written.flushed.Store(h.written.flushing.Load())
+		h.written.flushSucceeded()
+		h.large.flushSucceeded()
 	}
 	h.mu.Lock()
 	h.ended = err

@@ -55,6 +55,7 @@ const (
 // pace holds the pacing state for the flushes and compactions of one store.
 type pace struct {
 	begin     func(Background) func() // Options.Pace; nil disables pacing
+	large     *writtenBytes           // bytes in large batches
 	memTable  uint64                  // size of a full memtable in bytes
 	ended     chan struct{}
 	ending    atomic.Bool
@@ -69,8 +70,8 @@ type pace struct {
 	tableBytes  atomic.Uint64
 }
 
-func newPace(o *Options) *pace {
-	p := &pace{begin: o.Pace, memTable: uint64(o.MemTableBytes), ended: make(chan struct{})}
+func newPace(o *Options, h *health) *pace {
+	p := &pace{begin: o.Pace, large: &h.large, memTable: uint64(o.MemTableBytes), ended: make(chan struct{})}
 	if o.Deterministic {
 		p.begin = nil
 	}
@@ -95,7 +96,10 @@ func (p *pace) flushShare(now kv.Instant) float64 {
 	if p.urgent(now) {
 		return 1
 	}
-	return flushShareFor(p.queuedBytes.Load(), p.memTable)
+	// A large batch alone can fill several memtables. The flush is not behind because of it, since
+	// the next large batch waits (see Engine.waitForCapacity).
+	queued := p.queuedBytes.Load()
+	return flushShareFor(queued-min(queued, uint64(p.large.unflushed())), p.memTable)
 }
 
 func (p *pace) compactionShare(now kv.Instant) float64 {
@@ -128,10 +132,14 @@ func (p *pace) urgent(now kv.Instant) bool {
 // flushShareFor returns the minimum CPU share of a flush, given the total size of all memtables and
 // the size of a full memtable.
 func flushShareFor(queued, memTable uint64) float64 {
-	if float64(queued) >= flushBehindTables*float64(memTable) {
+	if flushBehind(queued, memTable) {
 		return 1
 	}
 	return flushShare
+}
+
+func flushBehind(queued, memTable uint64) bool {
+	return float64(queued) >= flushBehindTables*float64(memTable)
 }
 
 // compactionShareFor returns the minimum CPU share of each compaction, given the number of L0
@@ -159,9 +167,19 @@ type pacedFile struct {
 	rest func()
 }
 
-func (f pacedFile) Write(b []byte) (int, error) {
-	n, err := f.File.Write(b)
-	f.rest()
+// Write pauses after every pauseBytes. A large value is a single block, and one pause would not make
+// up for the time that it took to build.
+func (f pacedFile) Write(b []byte) (n int, err error) {
+	for n < len(b) && err == nil {
+		piece := b[n:]
+		if len(piece) >= 2*pauseBytes { // a blobFile would take a short piece for its last write
+			piece = piece[:pauseBytes]
+		}
+		var m int
+		m, err = f.File.Write(piece)
+		n += m
+		f.rest()
+	}
 	return n, err
 }
 

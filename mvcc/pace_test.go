@@ -1,7 +1,9 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"fmt"
 	"math"
 	"sync/atomic"
@@ -223,4 +225,56 @@ func TestDeterministicStoreIsNotPaced(t *testing.T) {
 	must(t, e.Flush())
 	must(t, e.Compact())
 	must(t, e.Close())
+}
+
+// The flush of a large batch stays paced, although the batch fills several memtables. The next large
+// batch waits for it, and only a stall of ordinary batches ends the pacing.
+func TestFlushOfLargeBatchIsPaced(t *testing.T) {
+	const memTable = 1 << 20
+	var clock, rests atomic.Int64
+	paced := make(chan struct{}, 1)
+	e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable, Pace: func(w Background) func() {
+		return func() {
+			rests.Add(1)
+			for w.Flush && w.Share(kv.Instant(clock.Add(int64(shareCheckInterval)))) < 1 {
+				select {
+				case paced <- struct{}{}:
+				case <-time.After(time.Millisecond):
+				}
+			}
+		}
+	}})
+	value := make([]byte, 3*memTable)
+	rand.Read(value)
+	commit := func(key string, pause func()) error {
+		b := e.NewBatch()
+		b.SetPause(pause)
+		return cmp.Or(b.Put(kv.Key(key), 1, kv.TxID{1}, value), b.Commit())
+	}
+	must(t, commit("first", func() {}))
+	select {
+	case <-paced:
+	case <-time.After(time.Minute):
+		t.Fatal("the flush of a large batch is not paced")
+	}
+
+	// Copying the value calls pause once per pauseBytes. All further calls come from the wait.
+	pauses := 0
+	must(t, commit("second", func() {
+		if pauses++; pauses != 2*len(value)/pauseBytes {
+			return
+		}
+		if n := e.Metrics().Flushes; n != 0 {
+			t.Errorf("%d flushes have ended, although only a large batch waits", n)
+		}
+		for i := 0; e.Metrics().Flushes == 0; i++ {
+			put(t, e, fmt.Sprint("small", i), 1, value[:memTable/16])
+		}
+	}))
+	if pauses < 2*len(value)/pauseBytes {
+		t.Error("the second large batch did not wait for the flush of the first")
+	}
+	if n, want := rests.Load(), int64(len(value)/pauseBytes); n < want {
+		t.Errorf("the flush of one large value paused %d times, want at least %d", n, want)
+	}
 }

@@ -58,9 +58,14 @@ type writtenBytes struct {
 	flushed   atomic.Int64 // total committed bytes when the latest successful flush started
 }
 
+func (w *writtenBytes) flushBegan()     { w.flushing.Store(w.committed.Load()) }
+func (w *writtenBytes) flushSucceeded() { w.flushed.Store(w.flushing.Load()) }
+
+func (w *writtenBytes) unflushed() int64 {
+	flushed := w.flushed.Load() // first, so that the difference is never negative
+	return w.committed.Load() - flushed
+}
+
 // UnflushedBytes estimates the committed bytes that do not occupy disk space yet. It may
 // underestimate by one memtable. It never blocks.
-func (e *Engine) UnflushedBytes() int64 {
-	flushed := e.health.written.flushed.Load()
-	return e.health.written.committed.Load() - flushed
-}
+func (e *Engine) UnflushedBytes() int64 { return e.health.written.unflushed() }
