@@ -1,7 +1,6 @@
 package host
 
 import (
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -108,7 +108,7 @@ func (l *loop) run() {
 		l.usage.sleep()
 		select {
 		case <-l.inbox.wake:
-			runtime.Gosched() // let runnable producers add to this iteration
+			pace.Gather()
 		case <-l.ticker.C:
 			l.inbox.wokenByTimer()
 		}

@@ -100,6 +100,9 @@ func (p *Pacer) Pause() {
 		p.worked = 0 // when CPUs are starved, yields alone would throttle the read
 		return
 	}
+	if p.bulk {
+		noteBulk()
+	}
 	p.yield()
 	p.began = p.now()
 	yielded := time.Duration(p.began - now)
