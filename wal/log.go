@@ -57,8 +57,8 @@ func (o Options) withDefaults() (Options, error) {
 }
 
 // Log is a node's write-ahead log. Calls of Write, ReleaseBefore, RetireBefore and Close must be
-// serialized.
-// Read, PrepareNext, Stats and the methods for the reserve file may run concurrently with them.
+// serialized. Read, PrepareNext, Stats and the methods for the reserve file may run concurrently
+// with them.
 type Log struct {
 	files  *segments
 	fault  fault
