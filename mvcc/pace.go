@@ -172,7 +172,8 @@ type pacedFile struct {
 func (f pacedFile) Write(b []byte) (n int, err error) {
 	for n < len(b) && err == nil {
 		piece := b[n:]
-		if len(piece) >= 2*pauseBytes { // a blobFile would take a short piece for its last write
+		// Leave no short remainder, because a blobFile treats a short write as its last one.
+		if len(piece) >= 2*pauseBytes {
 			piece = piece[:pauseBytes]
 		}
 		var m int

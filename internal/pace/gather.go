@@ -20,9 +20,9 @@ func noteBulk() { bulkUntil.Store(int64(time.Since(processStart) + bulkLasts)) }
 
 func inBulk() bool { return int64(time.Since(processStart)) < bulkUntil.Load() }
 
-// Gather lets the runnable goroutines add to the batch that the caller is about to process. It does
-// nothing beside the work of a Bulk pacer, because the caller would then queue behind copies and
-// garbage collection, which hold a processor for 10 ms or more.
+// Gather yields the processor, so that runnable goroutines can add to the batch that the caller is
+// about to process. It does not yield while a Bulk pacer is active, because the caller would then
+// wait behind copies and garbage collection, which hold a processor for 10 ms or more.
 func Gather() {
 	if !inBulk() {
 		runtime.Gosched()
