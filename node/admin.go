@@ -49,6 +49,8 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)
 	case req.Policy != nil && req.Policy.Local && a.locator.isMember():
 		a.core.admin(id, req)
+	case req.Status != nil && *req.Status == kv.StatusQuery{}:
+		a.withLeader(id, req, kv.SystemPartition, a.clusterStatus)
 	default:
 		a.withLeader(id, req, kv.SystemPartition, func(_ *replica, id RequestID, req *kv.AdminRequest) {
 			a.core.admin(id, req)
@@ -82,6 +84,16 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 	default:
 		a.requests.wait(r, waitingRequest{id: id, admin: req})
 	}
+}
+
+// clusterStatus responds only while the core's leader has its lease. A leader that has lost its
+// majority takes a while to step down, and would report a healthy cluster until then.
+func (a *admin) clusterStatus(r *replica, id RequestID, req *kv.AdminRequest) {
+	if r.group.LeaseUntil() <= a.loop.now {
+		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the core's leader has lost contact with its majority, or is handing over; try again"))
+		return
+	}
+	a.core.admin(id, req)
 }
 
 func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
