@@ -1,6 +1,6 @@
 package invariant
 
-// Mutants of node health and adaptive timeouts (rules L83 to L87), and of failover (L32, L34, L89, L90).
+// Mutants of node health and adaptive timeouts (rules L83 to L87, L91), and of failover (L32, L34, L89, L90).
 const (
 	YieldToAnyone    Mutant = "YieldToAnyone"    // a leader transfers leadership after a fixed stall, regardless of its peers' health
 	StallsForgotten  Mutant = "StallsForgotten"  // a leader compares its disk with its peers' current writes, not their recent worst
@@ -12,6 +12,7 @@ const (
 	NoGrace          Mutant = "NoGrace"          // election timeouts do not allow for recently delayed heartbeats
 	FreezeCounts     Mutant = "FreezeCounts"     // missed heartbeats from a frozen node lengthen the grace period
 	ResetEndsPromise Mutant = "ResetEndsPromise" // a broken connection ends a node's promise not to vote, not just the extra wait for its leader
+	ToTheStopping    Mutant = "ToTheStopping"    // a node that is shutting down transfers leadership to another such node
 	TurnAwaited      Mutant = "TurnAwaited"      // a voter waits for the turn of a candidate that cannot win
 	EarlyVoteDropped Mutant = "EarlyVoteDropped" // a follower drops a pre-vote request that arrives just before its promise expires
 	OverdueNamed     Mutant = "OverdueNamed"     // a follower redirects requests to a leader whose heartbeats have stopped

@@ -300,7 +300,7 @@ func (n *Node) Damaged(now kv.Instant, p kv.PartitionID, err error) {
 func (n *Node) Drain(now kv.Instant) int {
 	n.at(now)
 	n.health.draining = true
-	return n.leading.terms.handOver()
+	return n.loop.groups.Stop()
 }
 
 // Marked reports that the versions from Effects.Versions are now durably recorded in the store.

@@ -129,18 +129,6 @@ func (l *leaderships) tick() {
 	}
 }
 
-// handOver starts a transfer of every leadership that another voter could take, and returns the
-// number of such leaderships.
-func (l *leaderships) handOver() (left int) {
-	for _, g := range l.loop.groups.Groups() {
-		if g.Leads() && len(g.Conf().Voters) > 1 {
-			left++
-			g.HandOver()
-		}
-	}
-	return left
-}
-
 // proposer packs the commands that this loop's leaders have queued into Raft entries.
 type proposer struct{ queued []*replica }
 

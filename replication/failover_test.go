@@ -61,3 +61,33 @@ func shorterLogYieldsItsTurn(t testing.TB) {
 		t.Errorf("node %d leads, want node %d", got.id, second.id)
 	}
 }
+
+// TestStoppingNodesKeepTheirLeader checks that nodes that shut down together do not pass a
+// leadership back and forth (L91).
+func TestStoppingNodesKeepTheirLeader(t *testing.T) { stoppingNodesKeepTheirLeader(t) }
+
+func stoppingNodesKeepTheirLeader(t testing.TB) {
+	w, leader, first, second := beforeFailover(t)
+	term := leader.set.Group(1).Term()
+	stop := func(nodes ...*machine) (left int) {
+		for range 10 {
+			left = 0
+			for _, m := range nodes {
+				left += m.set.Stop()
+			}
+			w.run(20 * time.Millisecond)
+		}
+		return left
+	}
+	stop(first)
+	if err := leader.set.Group(1).Transfer(first.set.Group(1).replica); err == nil {
+		t.Fatal("a transfer to a stopping node was accepted")
+	}
+	if left := stop(first, leader); left != 0 || w.leader(1) != second {
+		t.Fatalf("node %d leads and %d transfers are left, want node %d and none", w.leader(1).id, left, second.id)
+	}
+	left := stop(first, leader, second)
+	if got := second.set.Group(1).Term(); left != 0 || got != term+1 {
+		t.Errorf("term %d and %d transfers left, want term %d and none", got, left, term+1)
+	}
+}

@@ -22,6 +22,8 @@ type Health struct {
 	// Resting is set while the node should not be given leaderships: it is slower than most of its
 	// peers, it recently had to give up a leadership, or it observes irregular heartbeats (L85).
 	Resting bool
+	// Stopping is set once the node has begun to shut down (L91).
+	Stopping bool
 	// Room is the number of bytes of new data that the node's disks can accept. It is valid only if
 	// RoomKnown is set. The Set ignores it.
 	Room      int64
@@ -77,6 +79,7 @@ type peerHealth struct {
 type ownHealth struct {
 	disk           delay.Times
 	diskBlocked    bool
+	stopping       bool
 	stalledSince   kv.Instant // when another loop of this node stalled; 0 if none is stalled
 	loopStalled    bool       // a loop's stall has outlasted the grace period for delayed heartbeats
 	healthierPeers int        // number of peers whose disk makes them better leaders
@@ -116,7 +119,7 @@ func (s *Set) PeerHealth(from kv.NodeID, h Health) {
 func (s *Set) Health() Health {
 	h := &s.health
 	return Health{
-		Disk: h.disk, Blocked: h.diskBlocked || h.loopStalled,
+		Disk: h.disk, Blocked: h.diskBlocked || h.loopStalled, Stopping: h.stopping,
 		Resting: h.outlier || s.env.Now() < h.restUntil || s.jitter.grace > 0,
 	}
 }
@@ -184,7 +187,7 @@ func (s *Set) advantageOf(now kv.Instant, p *peerHealth) advantage {
 		p.slowerSince = max(now, 1)
 	}
 	switch {
-	case p.report.Blocked:
+	case p.report.Blocked, p.report.Stopping:
 	case s.health.diskBlocked:
 		return workingDisk
 	case peer.Pending > max(peerPendingMax, 2*peer.Median):

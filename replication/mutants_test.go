@@ -14,6 +14,7 @@ import (
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
+		invariant.ToTheStopping:    stoppingNodesKeepTheirLeader,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 	})
 }

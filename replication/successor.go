@@ -26,6 +26,9 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	if g.restarted(to) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it has only just started; try again in a second", node, g.id)
 	}
+	if g.healthOf(to).report.Stopping {
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d because it is shutting down; choose another node", node, g.id)
+	}
 	if h := g.healthOf(to).report; h.Blocked || g.set.stalled(&h.Disk, &g.set.health.disk) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because its disk is full or stalled; repair it or choose another node", node, g.id)
 	}
@@ -72,10 +75,29 @@ func (g *Group) bestSuccessor() (best kv.ReplicaID) {
 // later ones combined.
 func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
 	h := g.healthOf(id)
-	for _, has := range [...]bool{g.restarted(id), g.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
+	for _, has := range [...]bool{h.report.Stopping, g.restarted(id), g.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
 		if n <<= 1; has {
 			n++
 		}
 	}
 	return n
+}
+
+// Stop tells the other nodes that this node is shutting down, and starts a transfer of every
+// leadership that a running node could take (L91). It returns the number of those leaderships, and
+// is called repeatedly until that is 0.
+func (s *Set) Stop() (left int) {
+	if !s.health.stopping {
+		s.health.stopping = true
+		if s.support.loop == 0 {
+			s.sendHealth()
+		}
+	}
+	for _, g := range s.Groups() {
+		if g.Leads() && len(g.conf.Voters) > 1 && !g.healthOf(g.bestSuccessor()).report.Stopping {
+			left++
+			g.HandOver()
+		}
+	}
+	return left
 }
