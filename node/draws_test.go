@@ -116,3 +116,33 @@ func clientDrawsAreFresh(t testing.TB) {
 		t.Errorf("a canceled request got %+v", r)
 	}
 }
+
+// A new leader of the core keeps a limited number of timestamp requests until its oracle starts, and
+// then grants them (L90).
+func TestEarlyDrawsAreLimited(t *testing.T) {
+	w := newTrio(t)
+	w.run(4 * time.Second)
+	old, _ := w.leads(kv.SystemPartition)
+	const firstSeq = 1 << 40 // above those of the nodes' own requests
+	sent, granted := false, 0
+	w.lose = func(m *Message) bool {
+		if m.Grant != nil && m.Grant.Seq >= firstSeq {
+			granted++
+			return true
+		}
+		for i, n := range w.nodes {
+			if r := n.loop.replicas[kv.SystemPartition]; !sent && i != old && r.group.Leads() && !r.leading {
+				sent = true
+				follower := kv.NodeID(3 - old - i + 1)
+				for seq := range uint64(core.DrawsWaitingMax + 10) {
+					n.Receive(w.now, follower, Message{Draw: &core.Draw{Seq: firstSeq + seq, Count: 1}})
+				}
+			}
+		}
+		return false
+	}
+	w.without(old, 3*time.Second)
+	if granted != core.DrawsWaitingMax {
+		t.Errorf("%d early requests were granted, want %d", granted, core.DrawsWaitingMax)
+	}
+}
