@@ -3,6 +3,7 @@ package host
 import (
 	"sync"
 	"time"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 
@@ -65,10 +66,12 @@ func (s *sleepClock) now() kv.Instant {
 	return kv.Instant(raw + s.asleep)
 }
 
+// clockGet reads a clock. Unlike unix.ClockGettime, it does not tell the scheduler that the call may
+// block, which would wake the runtime's monitor thread.
 func clockGet(id int32) (int64, error) {
 	var t unix.Timespec
-	if err := unix.ClockGettime(id, &t); err != nil {
-		return 0, err
+	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(id), uintptr(unsafe.Pointer(&t)), 0); errno != 0 {
+		return 0, errno
 	}
 	return t.Nano(), nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -132,7 +133,7 @@ func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
 func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
 	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
 	o.Refused = func(r mux.Report) { h.noteRefusal(port, r) }
-	d := mux.OpenWith(l, protocols, o)
+	d := mux.OpenWith(socket.Listener(l), protocols, o)
 	h.metrics.connections.opened(port, d)
 	return d
 }

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -27,10 +28,14 @@ const (
 	handshakeTimeout = 20 * time.Second
 )
 
-func connectTCP(ctx context.Context, address string) (net.Conn, error) {
+func (r *Router) connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	return certs.TCP(ctx, address)
+	c, err := certs.TCP(ctx, address)
+	if r.config.Local != nil {
+		c = socket.Wrap(c)
+	}
+	return c, err
 }
 
 // dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
@@ -99,7 +104,7 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := l.router.config.Certs.Dial(dialing, connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := l.router.config.Certs.Dial(dialing, l.router.connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}

@@ -60,8 +60,8 @@ func (c *conn) refuse(reason, why string, sendRefusal Refusal) {
 	}
 	_ = c.SetDeadline(time.Now().Add(refuseTimeout))
 	sendRefusal(c.Conn, why)
-	if t, ok := c.socket.(*net.TCPConn); ok && t.CloseWrite() == nil {
-		_, _ = io.CopyN(io.Discard, t, refusedBytesMax) // closing with unread data would discard the refusal
+	if t, ok := c.socket.(interface{ CloseWrite() error }); ok && t.CloseWrite() == nil {
+		_, _ = io.CopyN(io.Discard, c.socket, refusedBytesMax) // closing with unread data would discard the refusal
 	}
 }
 

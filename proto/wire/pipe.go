@@ -41,8 +41,8 @@ type Pipe struct {
 	split   split
 }
 
-// pairWriter is implemented by encrypted connections. They have no writev, and two separate writes
-// would cost two TLS records and two system calls.
+// pairWriter is implemented by encrypted connections, and by those of package socket. Two separate
+// writes would cost two system calls, and two TLS records.
 type pairWriter interface {
 	WritePair(head, body []byte) error
 }
