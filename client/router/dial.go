@@ -28,11 +28,11 @@ const (
 	handshakeTimeout = 20 * time.Second
 )
 
-func (r *Router) connectTCP(ctx context.Context, address string) (net.Conn, error) {
+func (l *link) connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	c, err := certs.TCP(ctx, address)
-	if r.config.Local != nil {
+	if l.router.config.Local != nil {
 		c = socket.Wrap(c)
 	}
 	return c, err
@@ -104,7 +104,7 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := l.router.config.Certs.Dial(dialing, l.router.connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := l.router.config.Certs.Dial(dialing, l.connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}
