@@ -177,8 +177,8 @@ func (s *Scan) beginAt() *kv.Error {
 	if s.at != 0 {
 		s.hold = s.router.Hold(s.at)
 	}
-	// An empty first bucket suggests that most buckets are empty.
-	if len(waiting) > parallelMax && len(s.all[0].rows) == 0 && s.all[0].rest.IsEmpty() && s.looksAhead() {
+	// A first bucket with at most one row suggests that many buckets are empty.
+	if len(waiting) > parallelMax && len(s.all[0].rows) <= 1 && s.all[0].rest.IsEmpty() && s.looksAhead() {
 		waiting = s.withoutEmpty(waiting)
 	}
 	for _, c := range s.all {
