@@ -16,13 +16,15 @@ import (
 
 const readChunkMax = 64 // maximum number of short reads that share one engine view
 
-// readers is the goroutine pool that reads the engine outside the event loops. It has three lanes:
+// readers is the goroutine pool that reads the engine outside the event loops. It has four lanes:
 //   - laneShort is for short reads. One worker serves only this lane, so short reads never wait for
 //     long ones.
 //   - laneLong is for long work that is not throttled: digests, and the span evaluations and
 //     encodings of large commits, which hold latches.
 //   - laneScan is for scans, which a pacer throttles. It throttles less while a listing is in the
 //     lane, because the listing also waits for the scans before it.
+//   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
+//     start again in this lane, where a pacer throttles them.
 type readers struct {
 	engine     *mvcc.Engine
 	memory     *memory.Budget
@@ -33,9 +35,10 @@ type readers struct {
 	listings atomic.Int32 // tasks of the class view.Listing that are queued or running
 
 	mu     sync.Mutex
-	queues [3][]readWork // indexed by lane
-	filled sync.Cond     // signals work in laneShort or laneLong
-	scans  sync.Cond     // signals work in laneScan
+	queues [lanes][]readWork
+	filled sync.Cond // signals work in laneShort or laneLong
+	scans  sync.Cond // signals work in laneScan
+	large  sync.Cond // signals work in laneLarge
 	closed bool
 	ending context.Context // canceled by close; interrupts sleeps and waits for memory
 	end    context.CancelFunc
@@ -48,6 +51,8 @@ const (
 	laneShort lane = iota
 	laneLong
 	laneScan
+	laneLarge
+	lanes
 )
 
 // readWork is one task for a reader: either a digest, or a read and the request that it may respond
@@ -60,10 +65,11 @@ type readWork struct {
 	charge  *memory.Charge
 	credit  memory.Credited
 	refused bool // the wait for memory timed out; the result holds the error
+	large   bool // the read has outgrown laneShort
 }
 
 func startReaders(r *readers) {
-	r.filled.L, r.scans.L = &r.mu, &r.mu
+	r.filled.L, r.scans.L, r.large.L = &r.mu, &r.mu, &r.mu
 	r.ending, r.end = context.WithCancel(context.Background())
 	n := max(runtime.GOMAXPROCS(0), 2)
 	for i := range n {
@@ -77,6 +83,8 @@ func startReaders(r *readers) {
 		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: pace.New(r.now, pace.Sleeper(r.ending.Done()))}
 		w.pace.Awaited = func() bool { return r.listings.Load() > 0 }
 		r.group.Go(func() { w.work(r) })
+		large := &worker{lanes: []lane{laneLarge}, filled: &r.large, pace: pace.Bulk(pace.Sleeper(r.ending.Done()))}
+		r.group.Go(func() { large.work(r) })
 	}
 }
 
@@ -84,7 +92,7 @@ func startReaders(r *readers) {
 func (r *readers) put(work []readWork) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var added [3]int
+	var added [lanes]int
 	for _, w := range work {
 		l := w.lane()
 		if l == laneScan {
@@ -102,11 +110,17 @@ func (r *readers) put(work []readWork) {
 	if added[laneScan] > 0 {
 		r.scans.Broadcast()
 	}
+	if added[laneLarge] > 0 {
+		r.large.Broadcast()
+	}
 }
 
 func (w *readWork) lane() lane {
 	if w.read == nil {
 		return laneLong
+	}
+	if w.large {
+		return laneLarge
 	}
 	switch w.read.Task.Length() {
 	case view.Scan, view.Listing:
@@ -133,6 +147,7 @@ func (r *readers) close() {
 	r.mu.Unlock()
 	r.filled.Broadcast()
 	r.scans.Broadcast()
+	r.large.Broadcast()
 	r.group.Wait()
 }
 
@@ -217,7 +232,7 @@ func (w *worker) run(r *readers) {
 			x.charge.Release()
 		case x.refused:
 		default:
-			w.meters[i].begin(r.memory, x)
+			w.meters[i].begin(r.memory, x, w.pace)
 			x.read.Meter = &w.meters[i]
 			w.reads = append(w.reads, x.read)
 		}
@@ -232,7 +247,12 @@ func (w *worker) run(r *readers) {
 			continue
 		}
 		if m := &w.meters[i]; !x.refused && !m.end(x) {
-			r.awaitMemory(*x, m.want)
+			if m.outgrown {
+				x.large = true
+				r.put([]readWork{*x})
+			} else {
+				r.awaitMemory(*x, m.want)
+			}
 			continue
 		}
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}

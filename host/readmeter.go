@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/view"
 )
@@ -20,14 +21,30 @@ type readMeter struct {
 	credit memory.Credited
 	held   int64
 	want   int64 // bytes to wait for; 0 if the budget sufficed
+
+	kept     int         // the total of the last call of Keep
+	short    bool        // the read must stop once it has kept more than shortBytesMax
+	outgrown bool        // it has stopped for that reason
+	pace     *pace.Pacer // throttles a large read after each row
 }
+
+// shortBytesMax is how much a short read may collect before it moves to the lane for large reads.
+// A request does not show how large its values are, and the other reads of a chunk wait for it.
+// The last row may exceed the limit, so that a read of one large value is not repeated.
+const shortBytesMax = 1 << 20
+
+// errOutgrown aborts a read that exceeds shortBytesMax. It never reaches a client.
+var errOutgrown = kv.Errorf(kv.Unavailable, "the read is too large for the lane of short reads")
 
 // meterStep is the minimum growth of a charge, so that most rows take no lock.
 const meterStep = 512 << 10
 
-// begin prepares the meter for a read.
-func (m *readMeter) begin(b *memory.Budget, x *readWork) {
+// begin prepares the meter for a read. p is the pacer of its worker.
+func (m *readMeter) begin(b *memory.Budget, x *readWork, p *pace.Pacer) {
 	*m = readMeter{budget: b, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
+	if m.short = !m.urgent && x.lane() == laneShort; x.large {
+		m.pace = p
+	}
 	if _, held := x.recipient(); held > b.Share() { // a client that is not reading gets a smaller allowance
 		m.free = memory.SmallBytesMax / 64
 	}
@@ -47,6 +64,12 @@ func (w *readWork) recipient() (id any, held int64) {
 // Keep charges the memory budget for the total bytes of rows that the read retains so far. An error
 // aborts the read. It implements mvcc.Meter.
 func (m *readMeter) Keep(total int) error {
+	if m.outgrown = m.short && m.kept > shortBytesMax; m.outgrown {
+		return errOutgrown
+	}
+	if m.kept = total; m.pace != nil {
+		m.pace.Pause()
+	}
 	if err := m.cover(memory.RowCost(total)); err != nil {
 		m.want = min(4*m.want, m.budget.Max()) // wait for extra, since the final size is unknown
 		return err
@@ -82,7 +105,7 @@ func (m *readMeter) cover(total int64) *kv.Error {
 }
 
 // end charges the budget for the response of a finished read. It returns false if the read must
-// wait for memory and run again.
+// run again, after a wait for memory or in another lane.
 func (m *readMeter) end(x *readWork) bool {
 	res := x.read.Result
 	// The response to a write with an ID may report a commit, so it must not be rejected.
@@ -95,7 +118,7 @@ func (m *readMeter) end(x *readWork) bool {
 	if x.read.Result.Err != nil {
 		x.charge.Release()
 	}
-	return m.want == 0 || m.urgent
+	return m.want == 0 && !m.outgrown || m.urgent
 }
 
 // prepareRead lets a read use the memory that its caller on this node has already reserved. It also

@@ -1,0 +1,83 @@
+package host
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/partition/view"
+)
+
+// rowsLook is a short read that keeps rows of one size.
+type rowsLook struct {
+	rows, rowBytes int
+	runs           int
+	last           func() // called before the last row, unless it is nil
+}
+
+func (*rowsLook) Length() view.Length { return view.Short }
+
+func (*rowsLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { return nil, false }
+
+func (x *rowsLook) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
+	x.runs++
+	for i := 1; i <= x.rows; i++ {
+		if i == x.rows && x.last != nil {
+			x.last()
+		}
+		if err := r.Keep(i * x.rowBytes); err != nil {
+			return view.Failed(err)
+		}
+	}
+	return &view.Result{}
+}
+
+func TestShortReadsDoNotWaitForLargeValues(t *testing.T) {
+	e, err := mvcc.Open(mvcc.Options{Dir: "state", FS: mvcc.NewMemFS(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	done := make(chan *node.Read, 4)
+	r := &readers{engine: e, now: NewClock().Now, done: func(all []readDone) {
+		for _, d := range all {
+			done <- d.read
+		}
+	}}
+	startReaders(r)
+	defer r.close()
+
+	// The large read comes first in the chunk, and cannot finish until all others have.
+	others := make(chan struct{})
+	large := &rowsLook{rows: 100, rowBytes: shortBytesMax / 4, last: func() {
+		select {
+		case <-others:
+		case <-r.ending.Done():
+		}
+	}}
+	oneValue, small := &rowsLook{rows: 1, rowBytes: 4 * shortBytesMax}, &rowsLook{rows: 100, rowBytes: 100}
+	forLoop := &rowsLook{rows: large.rows, rowBytes: large.rowBytes}
+	work := []readWork{{read: &node.Read{Task: &view.Task{Look: forLoop}}}}
+	for _, x := range []*rowsLook{large, oneValue, small} {
+		work = append(work, readWork{read: &node.Read{Task: &view.Task{Look: x}}, request: &openRequest{submission: &kv.Submission{}}})
+	}
+	r.put(work)
+	for i := range work {
+		if i == len(work)-1 {
+			close(others)
+		}
+		select {
+		case read := <-done:
+			if read.Result.Err != nil {
+				t.Errorf("a read failed: %v", read.Result.Err)
+			}
+		case <-time.After(time.Minute):
+			t.Fatalf("only %d reads finished beside the large one", i)
+		}
+	}
+	if large.runs != 2 || oneValue.runs != 1 || small.runs != 1 || forLoop.runs != 1 {
+		t.Errorf("the large read ran %d times, want 2; the others ran %d, %d and %d times, want once", large.runs, oneValue.runs, small.runs, forLoop.runs)
+	}
+}
