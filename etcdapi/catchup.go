@@ -109,6 +109,8 @@ func (s *watchStream) catchUp(w *watcher) *kv.Error {
 		return err
 	case a.Omitted != nil && w.yielded < yieldsMax && s.othersBehind():
 		w.yielded++
+	case a.Omitted != nil && c.cover(pageBytesMax) != nil:
+		s.page = pageBytesMax // wait for the memory of a piece before reading it
 	case a.Omitted != nil:
 		w.yielded = 0
 		h.advance(w, a.Revision-1, true)
@@ -157,9 +159,9 @@ func (s *watchStream) sendFetched(w *watcher, events []*event, upTo kv.Revision,
 }
 
 // catchUpInPieces reads revision w.next, which is larger than a page, in pieces (rule R36) and
-// sends it. If the claim cannot grow to hold the revision, it only measures the size and stores it
-// in w.needs. Watchers would deadlock if each kept part of a revision while waiting for more
-// memory.
+// sends it. The claim must cover one piece. If it cannot grow to hold the revision, catchUpInPieces
+// only measures the size and stores it in w.needs. Watchers would deadlock if each kept part of a
+// revision while waiting for more memory.
 func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 	var events []*event
 	size, fits := 0, true
@@ -174,11 +176,7 @@ func (s *watchStream) catchUpInPieces(w *watcher, c *claim) *kv.Error {
 		}
 		if fits && c.cover(size) != nil {
 			fits, events = false, nil
-			c.release()
-			if c, err = s.server.hub.memory.claim(s.ctx, s.connection, &s.outlet, pageBytesMax); err != nil {
-				return err
-			}
-			defer c.release()
+			c.keepOnePiece()
 		}
 		if fits {
 			events = append(events, piece...)

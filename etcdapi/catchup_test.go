@@ -33,6 +33,7 @@ type paged struct {
 	kv      pb.KVClient
 
 	previous atomic.Int64 // requests for previous values
+	pieces   atomic.Int64 // requests for a piece of a large revision
 	polls    atomic.Int64 // requests that wait, in flight
 	broken   atomic.Bool  // changes that include the key "bad" cannot be read
 }
@@ -85,6 +86,7 @@ func (p *paged) Ask(ctx context.Context, r *kv.Revised) (*kv.Response, *kv.Error
 		return nil, kv.Errorf(kv.Limit, "the response is too long")
 	}
 	if q.Piece {
+		p.pieces.Add(1)
 		a.Revision = q.After + 1
 		a.Changes = slices.DeleteFunc(a.Changes, func(c kv.Change) bool { return c.ModRevision != a.Revision })
 		for i := range a.Changes {
@@ -214,6 +216,28 @@ func TestRevisionThatNeverFits(t *testing.T) {
 	}
 	if !slices.Equal(keysOf(heard[1]), keys) || said(heard[2]) != "2@53 other=1@53" {
 		t.Errorf("the others get %v and %v", keysOf(heard[1]), heard[2])
+	}
+}
+
+// A watcher that waited for memory with a piece in hand would hold that piece without a charge.
+func TestPieceIsChargedBeforeItIsRead(t *testing.T) {
+	p := servePaged(t, 64<<20)
+	keys := p.fill(8, 100<<10)
+	p.removeAll(keys)
+	others, refused := p.budget.Take(t.Context(), nil, p.budget.Max()-pageBytesMax/2)
+	if refused != nil {
+		t.Fatal(refused)
+	}
+	defer others.Release()
+	l := listen(t, p.dial())
+	l.create(bigKeys(&pb.WatchCreateRequest{StartRevision: 10, PrevKv: true}))
+	p.await("the watcher waits for memory", func() bool { return p.budget.Usage().Waiting > 0 })
+	if n := p.pieces.Load(); n > 0 {
+		t.Errorf("%d pieces were read without memory for them", n)
+	}
+	others.Release()
+	if got := keysOf(l.next()); !slices.Equal(got, keys) {
+		t.Errorf("the revision arrives as %v", got)
 	}
 }
 

@@ -180,6 +180,14 @@ func (c *claim) settle(bytes int) {
 	c.catchUp.Shrink(int64(bytes))
 }
 
+// keepOnePiece releases what the claim has grown beyond a piece of a large revision. The claim must
+// not grow afterward.
+func (c *claim) keepOnePiece() {
+	c.first.Shrink(pageBytesMax)
+	c.more.Shrink(pageBytesMax - c.first.Bytes())
+	c.catchUp.Shrink(catchUpReadBytes)
+}
+
 // release frees the claim. It may be called more than once.
 func (c *claim) release() {
 	c.first.Release()
