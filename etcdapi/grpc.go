@@ -60,6 +60,7 @@ func (o *Options) admissionPort() *admission.Port {
 // etcd's clients ping every few seconds even when idle.
 func (o *Options) grpcOptions() []grpc.ServerOption {
 	const writeBytes = 256 << 10 // large, since each write wakes the client; connections share the buffers
+	const readBytes = 8 << 10    // small, since every connection keeps its own buffer
 	return append(wire.ServerOptions(),
 		grpc.Creds(certs.ServerCredentials()),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
@@ -70,7 +71,7 @@ func (o *Options) grpcOptions() []grpc.ServerOption {
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: o.KeepaliveMinTime, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepaliveInterval, Timeout: o.KeepaliveTimeout, MaxConnectionIdle: 5 * time.Minute}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4<<20),
-		grpc.WriteBufferSize(writeBytes),
+		grpc.WriteBufferSize(writeBytes), grpc.ReadBufferSize(readBytes),
 		grpc.WaitForHandlers(true),
 		grpc.NumStreamWorkers(workers),
 	)
