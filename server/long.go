@@ -78,7 +78,9 @@ func (s *stream) sendPart(buf []byte) (_ []byte, err error) {
 	canceled := r.canceled
 	s.mu.Unlock()
 	if !canceled {
-		buf = r.body.AppendPart(wire.AppendHead(buf[:0], 0), r.id, partBytes)
+		const headersBytes = 64 // of the batch and the frame
+		buf = wire.Reserve(buf[:0], headersBytes+partBytes)
+		buf = r.body.AppendPart(wire.AppendHead(buf, 0), r.id, partBytes)
 		err = s.sendBatch(buf)
 	}
 	s.mu.Lock()

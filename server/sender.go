@@ -9,6 +9,10 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
+// keptBytesMax is the largest buffer that a busy stream keeps between batches. An idle stream keeps
+// none, because the buffer is not charged to the memory budget.
+const keptBytesMax = 96 << 10
+
 // send is the loop of the sending goroutine. It sends ready replies and heartbeats, and expires
 // requests, until the stream ends.
 func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error {
@@ -51,6 +55,10 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			}
 			quiet = true
 		}
+		if quiet || cap(buf) > keptBytesMax {
+			wire.Recycle(buf)
+			buf = nil
+		}
 	}
 	return nil // the connection is closed
 }
@@ -69,7 +77,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 	}
 	var err error
 	sent, reserved, rights := 0, 0, s.caller.Load().Rights()
-	buf = wire.AppendHead(buf[:0], 0)
+	buf = wire.AppendHead(wire.Reserve(buf[:0], s.sender.lastBytes), 0)
 	for i := range s.sender.replies {
 		r := &s.sender.replies[i]
 		if len(buf) >= wire.BatchBytes {
@@ -99,10 +107,7 @@ func (s *stream) flush(buf []byte) ([]byte, error) {
 		s.release(s.sender.replies[i].charges)
 	}
 	clear(s.sender.replies)
-	if cap(buf) > 4*wire.BatchBytes {
-		wire.Recycle(buf) // do not retain the buffer of one large response forever
-		buf = nil
-	}
+	s.sender.lastBytes = min(len(buf), wire.BatchBytes)
 	return buf, err
 }
 

@@ -83,8 +83,9 @@ type receiver struct {
 
 // sender holds the state that only the sending goroutine accesses.
 type sender struct {
-	replies []reply
-	known   time.Time // when the caller was last found to be authenticated
+	replies   []reply
+	known     time.Time // when the caller was last found to be authenticated
+	lastBytes int       // size of the last batch, as an estimate for the next one
 }
 
 // transport carries the batches of a stream. One goroutine receives while another sends.
