@@ -62,9 +62,25 @@ func (s fileShares) perPort(ports int) fileShares {
 	return s
 }
 
+// connectionBytes is the approximate memory of an idle client connection: its buffers, the stacks
+// of its goroutines, and the state of TLS and gRPC.
+const connectionBytes = 64 << 10
+
+// portShares returns the connection limits of each port for clients. Connections are not charged to
+// the memory budget, because a crowd at one port must not close the others. Instead, those of one
+// port may take half as much memory as the budget has.
+func portShares(l *Limits) fileShares {
+	const least = 256 // for programs that embed a node with a very small budget
+	s := divideFiles(filesMax()).perPort(1 + l.Ports)
+	if budget := l.MemoryBytes; budget > 0 {
+		s.clients = int(min(int64(s.clients), max(budget/2/connectionBytes, least)))
+	}
+	return s
+}
+
 // openPort starts accepting nodes and clients on the main port.
 func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
-	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
+	s := portShares(&h.options.Limits)
 	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	o := h.clientPortOptions(s)
 	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
@@ -75,7 +91,7 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 // name labels the port in logs and metrics and must be unique among open ports; the name of a
 // closed port may be reused. The caller must close the returned listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	o := h.clientPortOptions(divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports))
+	o := h.clientPortOptions(portShares(&h.options.Limits))
 	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC clients only the second
 	// A paused client acknowledges no data once its socket is full. The port's server decides how
 	// long to wait for it, and TCP keepalive still detects a vanished machine.
@@ -87,7 +103,7 @@ func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *m
 // accepts TLS if acceptor is not nil, and plaintext if plain is set. The server behind the port must
 // authorize its callers, because no connection counts as anonymous.
 func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool) *mux.Listener {
-	s := divideFiles(filesMax()).perPort(1 + h.options.Limits.Ports)
+	s := portShares(&h.options.Limits)
 	return h.open(name, l, protocols, mux.Options{
 		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1,
 		TLS: acceptor, ALPN: []string{certs.ProtocolHTTP1, certs.ProtocolGRPC}, EncryptedOnly: !plain,

@@ -48,6 +48,9 @@ func (h *Host) noteRefusal(port string, r mux.Report) {
 	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
 	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
+		if why == mux.TooMany && h.memory != nil {
+			why += " or a higher --memory-limit"
+		}
 		h.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}
 }

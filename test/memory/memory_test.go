@@ -57,6 +57,8 @@ func TestBudget(t *testing.T) {
 		{"transactions", w.transactions},
 		{"abandoned", w.abandoned},
 		{"stalled", w.stalled},
+		{"idle", w.idle},
+		{"connections", w.connections},
 		{"crash", w.crash},
 	} {
 		t.Run(step.name, func(t *testing.T) {

@@ -1,0 +1,78 @@
+package memory
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+var heapAlloc = regexp.MustCompile(`(?m)^# HeapAlloc = (\d+)$`)
+
+// liveBytes returns the sum of the nodes' heaps after a garbage collection.
+func (w *world) liveBytes(t *testing.T) (sum int) {
+	for _, n := range w.Nodes {
+		r, err := http.Get("http://" + n.Admin + "/debug/pprof/heap?gc=1&debug=1")
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := io.ReadAll(r.Body)
+		found := heapAlloc.FindSubmatch(text)
+		if _ = r.Body.Close(); found == nil {
+			t.Fatalf("node %d has no heap profile: %.200s (%v)", n.ID, text, err)
+		}
+		bytes, _ := strconv.Atoi(string(found[1]))
+		sum += bytes
+	}
+	return sum
+}
+
+// idle has many clients read one large value each, and then stay connected.
+func (w *world) idle(t *testing.T) {
+	const clients = 100
+	if _, err := w.Client(t).Put(w.ctx, []byte("idle"), megabyte); err != nil {
+		t.Fatal(err)
+	}
+	w.liveBytes(t) // it takes two collections to empty the pools
+	before := w.liveBytes(t)
+	for range clients {
+		if _, err := w.Client(t).Get(w.ctx, []byte("idle")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.Eventually(t, "the connections keep no responses", func() error {
+		if each := (w.liveBytes(t) - before) / clients; each > len(megabyte)/4 {
+			return fmt.Errorf("each client takes %d bytes", each)
+		}
+		return nil
+	})
+}
+
+// connections opens more connections to one port than its node has memory for.
+func (w *world) connections(t *testing.T) {
+	const least, most = 500, 600 // around half of the budget, at 64 KiB each
+	var err error
+	served := -1
+	for ; err == nil && served <= most; served++ {
+		_, err = pb.NewKVClient(dial(t, w.ports[0])).Range(w.ctx, &pb.RangeRequest{Key: []byte("k")}, grpc.WaitForReady(false))
+	}
+	if status.Code(err) != codes.Unavailable || served < least {
+		t.Fatalf("after %d connections, got %v; want a refusal after %d to %d", served, err, least, most)
+	}
+	w.MustCLI(t, "--target", w.Nodes[0].Address, "put", "beside", "a full port")
+	w.Eventually(t, "the log names the remedy", func() error {
+		if !strings.Contains(w.Nodes[0].Log(), "or a higher --memory-limit") {
+			return errors.New(w.Nodes[0].LogTail())
+		}
+		return nil
+	})
+}
