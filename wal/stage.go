@@ -197,7 +197,7 @@ func (s *segments) replaceNext(file File, size int64) error {
 }
 
 // stepWriter writes a file sequentially and keeps a running checksum. It starts writeback after
-// every MiB, because one long sync would delay the log's own syncs on the same device.
+// each step, because one long sync would delay the log's own syncs on the same device.
 type stepWriter struct {
 	file         File
 	fault        *fault
