@@ -122,7 +122,9 @@ func (f *Feed) Next() []kv.Changed {
 		for n < len(p.changes) && p.changes[n].Version == at {
 			n++
 		}
-		all, p.changes = append(all, p.changes[:n]...), p.changes[n:]
+		all = append(all, p.changes[:n]...)
+		clear(p.changes[:n]) // otherwise an idle feed would keep the values of its last page
+		p.changes = p.changes[n:]
 	}
 	return all
 }

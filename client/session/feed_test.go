@@ -3,8 +3,10 @@ package session_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
+	"weak"
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
@@ -137,4 +139,18 @@ func TestFeedWaitsForLittle(t *testing.T) {
 		}
 		n = next
 	}
+}
+
+func TestFeedKeepsNoDeliveredValue(t *testing.T) {
+	f := session.NewFeed([]kv.Span{{Start: kv.Key("a"), End: kv.Key("k")}}, 1, false)
+	p, value := f.Places()[0], make([]byte, 1<<20)
+	kept := weak.Make(&value[0])
+	f.Answered(p, f.Op(p, 0).Request.Scan, &kv.Response{Timestamp: 2, Changes: []kv.Changed{{Row: kv.Row{Key: kv.Key("a"), Value: value, Version: 2}}}})
+	if n := len(f.Next()); n != 1 {
+		t.Fatalf("%d changes were delivered", n)
+	}
+	if runtime.GC(); kept.Value() != nil {
+		t.Error("the feed keeps the value in memory")
+	}
+	runtime.KeepAlive(f)
 }
