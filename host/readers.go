@@ -246,7 +246,7 @@ func (w *worker) run(r *readers) {
 		if x.read == nil {
 			continue
 		}
-		if m := &w.meters[i]; !x.refused && !m.end(x) {
+		if m := &w.meters[i]; !x.refused && !m.end() {
 			if m.outgrown {
 				x.large = true
 				r.put([]readWork{*x})
@@ -258,7 +258,8 @@ func (w *worker) run(r *readers) {
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {
 			if reply, ok := x.read.Finish(fresh); ok {
-				d.back, d.charge = false, nil
+				// An idle loop takes the read only at its next tick, and must not keep the rows until then.
+				d.back, d.charge, x.read.Result = false, nil, nil
 				if id, _ := x.recipient(); id == nil {
 					x.charge.Release() // release first: a caller on this node charges the response again
 				}

@@ -15,6 +15,7 @@ import (
 // Other reads fail, because an event loop is waiting for them.
 type readMeter struct {
 	budget *memory.Budget
+	work   *readWork
 	charge *memory.Charge // nil until the read retains more than the free allowance
 	urgent bool
 	free   int64 // bytes allowed without a charge
@@ -41,7 +42,7 @@ const meterStep = 512 << 10
 
 // begin prepares the meter for a read. p is the pacer of its worker.
 func (m *readMeter) begin(b *memory.Budget, x *readWork, p *pace.Pacer) {
-	*m = readMeter{budget: b, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
+	*m = readMeter{budget: b, work: x, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
 	if m.short = !m.urgent && x.lane() == laneShort; x.large {
 		m.pace = p
 	}
@@ -104,9 +105,11 @@ func (m *readMeter) cover(total int64) *kv.Error {
 	return nil
 }
 
-// end charges the budget for the response of a finished read. It returns false if the read must
-// run again, after a wait for memory or in another lane.
-func (m *readMeter) end(x *readWork) bool {
+// Executed charges the budget for the response of the read, or drops it. Not every read calls Keep,
+// so a chunk could otherwise collect dozens of full pages without a charge. It implements
+// node.ResultMeter.
+func (m *readMeter) Executed() {
+	x := m.work
 	res := x.read.Result
 	// The response to a write with an ID may report a commit, so it must not be rejected.
 	if x.request != nil && res.Response != nil && x.read.Task.Known == nil && !x.request.submission.Request.UsesWriteID() {
@@ -114,8 +117,16 @@ func (m *readMeter) end(x *readWork) bool {
 			x.read.Result = view.Failed(err)
 		}
 	}
-	x.charge = m.charge
 	if x.read.Result.Err != nil {
+		m.charge.Release()
+	}
+}
+
+// end passes the charge to the finished read. It returns false if the read must run again, after a
+// wait for memory or in another lane.
+func (m *readMeter) end() bool {
+	x := m.work
+	if x.charge = m.charge; x.read.Result.Err != nil { // Executed is skipped if the engine cannot be read
 		x.charge.Release()
 	}
 	return m.want == 0 && !m.outgrown || m.urgent

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -34,14 +35,18 @@ func (x *rowsLook) Execute(_ *view.Task, r *mvcc.Reader) *view.Result {
 	return &view.Result{}
 }
 
-func TestShortReadsDoNotWaitForLargeValues(t *testing.T) {
+func emptyEngine(t *testing.T) *mvcc.Engine {
 	e, err := mvcc.Open(mvcc.Options{Dir: "state", FS: mvcc.NewMemFS(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer e.Close()
+	t.Cleanup(func() { _ = e.Close() })
+	return e
+}
+
+func TestShortReadsDoNotWaitForLargeValues(t *testing.T) {
 	done := make(chan *node.Read, 4)
-	r := &readers{engine: e, now: NewClock().Now, done: func(all []readDone) {
+	r := &readers{engine: emptyEngine(t), now: NewClock().Now, done: func(all []readDone) {
 		for _, d := range all {
 			done <- d.read
 		}
@@ -79,5 +84,37 @@ func TestShortReadsDoNotWaitForLargeValues(t *testing.T) {
 	}
 	if large.runs != 2 || oneValue.runs != 1 || small.runs != 1 || forLoop.runs != 1 {
 		t.Errorf("the large read ran %d times, want 2; the others ran %d, %d and %d times, want once", large.runs, oneValue.runs, small.runs, forLoop.runs)
+	}
+}
+
+// pageLook returns a page of rows without calling Keep.
+type pageLook struct {
+	rowsLook
+	run func()
+}
+
+func (x *pageLook) Execute(*view.Task, *mvcc.Reader) *view.Result {
+	x.run()
+	return &view.Result{Response: &kv.Response{Rows: []kv.Row{{Value: make([]byte, x.rowBytes)}}}}
+}
+
+func TestEachReadOfAChunkIsChargedBeforeTheNext(t *testing.T) {
+	const reads, pageBytes = 4, 1 << 20
+	done := make(chan []readDone, reads)
+	r := &readers{engine: emptyEngine(t), memory: memory.New(256 << 20), now: NewClock().Now, done: func(d []readDone) { done <- d }}
+	startReaders(r)
+	defer r.close()
+	var work []readWork
+	for i := range int64(reads) {
+		x := &pageLook{rowsLook: rowsLook{rowBytes: pageBytes}, run: func() {
+			if used := r.memory.Usage().Used[memory.Page]; used < i*pageBytes {
+				t.Errorf("after %d pages, only %d bytes are charged", i, used)
+			}
+		}}
+		work = append(work, readWork{read: &node.Read{Task: &view.Task{Look: x}}, request: &openRequest{submission: &kv.Submission{Request: &kv.Request{}}}})
+	}
+	r.put(work)
+	if chunk := <-done; len(chunk) != reads {
+		t.Errorf("the chunk has %d reads, want %d", len(chunk), reads)
 	}
 }

@@ -156,12 +156,22 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 		r.SetMeter(x.Meter)
 		if clock == nil || !x.Task.Timed() {
 			x.Result = x.Task.Execute(r)
-			continue
+		} else {
+			begin := clock()
+			x.Result = x.Task.Execute(r)
+			x.Result.Took = time.Duration(clock() - begin)
 		}
-		begin := clock()
-		x.Result = x.Task.Execute(r)
-		x.Result.Took = time.Duration(clock() - begin)
+		if m, ok := x.Meter.(ResultMeter); ok {
+			m.Executed()
+		}
 	}
+}
+
+// ResultMeter is an optional interface of Read.Meter.
+type ResultMeter interface {
+	// Executed is called by RunReads once the read has its Result, and before the next read starts.
+	// It may replace the result with an error.
+	Executed()
 }
 
 // RunAtHand tries to execute the read from in-memory data only, so it may be called in the event

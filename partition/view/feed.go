@@ -53,7 +53,8 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 // changes returns the changed versions in the engine, and the timestamp up to which the list is
 // complete.
 func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
-	left := limit(t.Scan.Bytes, kv.ScanPageBytesMax)
+	page := limit(t.Scan.Bytes, kv.ScanPageBytesMax)
+	left := page
 	if t.Recent == nil {
 		return r.ChangesAfter(t.Scan.Span, t.Scan.Feed.After, t.At, left)
 	}
@@ -71,6 +72,9 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 			return nil, 0, kv.Errorf(kv.Internal, "the version written at %v in partition %d is missing; please report this bug", w.At, t.Partition)
 		}
 		left -= len(w.Key) + len(v.Value)
+		if err := r.Keep(page - left); err != nil {
+			return nil, 0, err
+		}
 		all = append(all, mvcc.Changed{Key: w.Key, Version: v})
 	}
 	return all, t.Recent.Complete, nil
@@ -134,6 +138,9 @@ func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 		}
 		if size > kv.CommitBytesMax { // the client then reads the values separately
 			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or upgrade the client")
+		}
+		if err := r.Keep(size); err != nil {
+			return err
 		}
 		c.Previous = &kv.Row{Key: c.Key, Value: v.Value, Version: v.Timestamp}
 	}
