@@ -360,6 +360,38 @@ func TestSlowStreamKeepsPosition(t *testing.T) {
 	}
 }
 
+// A stream's fixed charge covers neither thousands of small messages in gRPC nor a full queue.
+func TestUnreadStreamHoldsFewSmallMessages(t *testing.T) {
+	const window, messageBytesMin = 64 << 10, 100
+	p := servePaged(t, 256<<20)
+	h := p.server.hub
+	h.queueBytesMax = 1 << 30
+	l := listen(t, p.dial(grpc.WithStaticStreamWindowSize(window)))
+	l.create(bigKeys(&pb.WatchCreateRequest{}))
+	puts := 0
+	p.await("the watcher is behind", func() bool {
+		puts++
+		put(t, p.kv, "big/k", strings.Repeat("v", messageBytesMin))
+		_, _, behind := h.counts()
+		return behind == 1
+	})
+	h.mu.Lock()
+	for s := range h.streams {
+		if sent, most := s.steps.Load(), uint64(window/messageBytesMin+64); sent > most {
+			t.Errorf("gRPC took %d messages, want at most %d", sent, most)
+		}
+	}
+	h.mu.Unlock()
+	for next := int64(2); next < int64(puts)+2; {
+		for _, e := range l.next().Events {
+			if e.Kv.ModRevision != next {
+				t.Fatalf("got revision %d, want %d", e.Kv.ModRevision, next)
+			}
+			next++
+		}
+	}
+}
+
 // TestWaitersShareOnePoll: each costs a fixed charge and no request. One too many is refused,
 // while another client can still watch.
 func TestWaitersShareOnePoll(t *testing.T) {

@@ -39,6 +39,7 @@ type hub struct {
 
 	mu             sync.Mutex
 	streams        map[*watchStream]struct{}
+	checkedStreams time.Time              // when the streams were last checked for blocked senders
 	connections    map[string]*connection // connections with watch streams, by client address
 	polling        bool
 	ready          chan struct{} // closed once dispatched is initialized
@@ -256,6 +257,12 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	if h.recent.add(events, q.Previous, h.recentBytesMax, h.memory) {
 		for s := range h.streams {
 			s.rewind(h.recent.from)
+		}
+	}
+	if time.Since(h.checkedStreams) >= blockedEvery {
+		h.checkedStreams = time.Now()
+		for s := range h.streams {
+			s.rewindIfBlocked()
 		}
 	}
 	for s := range h.progressWanted {

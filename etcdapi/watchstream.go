@@ -35,14 +35,15 @@ type watchStream struct {
 	fetcher sync.WaitGroup
 	page    int // size of the next read, in bytes; owned by the fetcher
 
-	mu       sync.Mutex
-	change   sync.Cond // signaled when the queue has space or the stream ends
-	wake     chan struct{}
-	queue    []*notice
-	bytes    int // size of the events in queue
-	behind   []*watcher
-	fetching bool
-	err      error // the error that terminated the stream
+	mu           sync.Mutex
+	change       sync.Cond // signaled when the queue has space or the stream ends
+	wake         chan struct{}
+	queue        []*notice
+	bytes        int    // size of the events in queue
+	checkedSteps uint64 // outlet.steps at the last call of rewindIfBlocked
+	behind       []*watcher
+	fetching     bool
+	err          error // the error that terminated the stream
 }
 
 // Limits of a stream. While queueNoticesMax notices are queued, no further requests are read from
@@ -175,6 +176,23 @@ func (s *watchStream) rewind(dropped kv.Revision) {
 		return
 	}
 	s.rewindAll()
+}
+
+// blockedEvery is the interval between calls of rewindIfBlocked. The notices that the hub can queue
+// for all streams in twice that time take some tens of MiB.
+const blockedEvery = 250 * time.Millisecond
+
+// rewindIfBlocked calls rewindAll if the client has accepted nothing since the last call. The queue
+// is not charged to the memory budget, so only a stream that moves may have a long one. The caller
+// must hold the hub's mu.
+func (s *watchStream) rewindIfBlocked() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	steps := s.steps.Load()
+	if steps == s.checkedSteps && s.busy.Load() && s.bytes > unchargedBytes {
+		s.rewindAll()
+	}
+	s.checkedSteps = steps
 }
 
 // rewindAll discards all queued events, and makes their watchers fall behind at the first discarded

@@ -74,7 +74,7 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 		d.Methods = append(d.Methods, m)
 	}
 	for _, s := range desc.Streams {
-		s.Handler = r.port.Stream("/"+d.ServiceName+"/"+s.StreamName, s.Handler)
+		s.Handler = limitQueue(r.port.Stream("/"+d.ServiceName+"/"+s.StreamName, s.Handler))
 		d.Streams = append(d.Streams, s)
 	}
 	r.next.RegisterService(&d, service)
