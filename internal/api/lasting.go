@@ -121,9 +121,13 @@ func (l *lasting) recheck(rights *access.Rights) *kv.Error {
 	return rights.Known()
 }
 
+// streamCost adds a third copy to the cost of rows in a response. Besides a page and its encoding, a
+// stream holds the client library's copy of the rows, or the page that a scan has prefetched.
+func streamCost(cost int64) int64 { return cost + cost/2 }
+
 // receive charges a response, or cancels the call if there is no memory for it.
 func (l *lasting) receive(a *kv.Response) *kv.Error {
-	cost := memory.ResponseCost(a)
+	cost := streamCost(memory.ResponseCost(a))
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if cost == 0 || l.ended || l.small.Bytes()+cost <= standingBytesMax && l.small.Grow(cost) == nil {
@@ -142,7 +146,7 @@ func (l *lasting) buffered() int64 { return l.small.Bytes() + l.large.Bytes() }
 func (l *lasting) sent(cost int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.shrink(max(l.buffered()-cost, 0))
+	l.shrink(max(l.buffered()-streamCost(cost), 0))
 }
 
 // caughtUp releases the memory of all responses, except for the bytes that the call keeps.
