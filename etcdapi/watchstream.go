@@ -183,8 +183,8 @@ func (s *watchStream) rewind(dropped kv.Revision) {
 const blockedEvery = 250 * time.Millisecond
 
 // rewindIfBlocked calls rewindAll if the client has accepted nothing since the last call. The queue
-// is not charged to the memory budget, so only a stream that moves may have a long one. The caller
-// must hold the hub's mu.
+// is not charged to the memory budget, so it may be long only while the client keeps reading. The
+// caller must hold the hub's mu.
 func (s *watchStream) rewindIfBlocked() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

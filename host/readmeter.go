@@ -43,7 +43,8 @@ const meterStep = 512 << 10
 // begin prepares the meter for a read. p is the pacer of its worker.
 func (m *readMeter) begin(b *memory.Budget, x *readWork, p *pace.Pacer) {
 	*m = readMeter{budget: b, work: x, charge: x.charge, held: x.charge.Bytes(), urgent: x.request == nil, free: memory.SmallBytesMax, credit: x.credit}
-	if m.short = !m.urgent && x.lane() == laneShort; x.large {
+	m.short = !m.urgent && x.lane() == laneShort
+	if x.large {
 		m.pace = p
 	}
 	if _, held := x.recipient(); held > b.Share() { // a client that is not reading gets a smaller allowance
@@ -65,10 +66,12 @@ func (w *readWork) recipient() (id any, held int64) {
 // Keep charges the memory budget for the total bytes of rows that the read retains so far. An error
 // aborts the read. It implements mvcc.Meter.
 func (m *readMeter) Keep(total int) error {
-	if m.outgrown = m.short && m.kept > shortBytesMax; m.outgrown {
+	if m.short && m.kept > shortBytesMax {
+		m.outgrown = true
 		return errOutgrown
 	}
-	if m.kept = total; m.pace != nil {
+	m.kept = total
+	if m.pace != nil {
 		m.pace.Pause()
 	}
 	if err := m.cover(memory.RowCost(total)); err != nil {
@@ -126,7 +129,8 @@ func (m *readMeter) Executed() {
 // wait for memory or in another lane.
 func (m *readMeter) end() bool {
 	x := m.work
-	if x.charge = m.charge; x.read.Result.Err != nil { // Executed is skipped if the engine cannot be read
+	x.charge = m.charge
+	if x.read.Result.Err != nil { // Executed is skipped if the engine cannot be read
 		x.charge.Release()
 	}
 	return m.want == 0 && !m.outgrown || m.urgent

@@ -18,7 +18,7 @@ func limitQueue(handler grpc.StreamHandler) grpc.StreamHandler {
 }
 
 // markedStream tracks one in every markEvery messages. Before it queues such a mark, it waits until
-// the previous one is written, so the transport of a client that keeps up never runs dry.
+// the previous one is written, so gRPC always has messages for a client that keeps reading.
 type markedStream struct {
 	grpc.ServerStream
 	messages int
