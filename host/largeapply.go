@@ -30,7 +30,7 @@ func (a *applier) applyLarge() bool {
 		ok := true
 		others := func() { ok = ok && a.apply(a.admit(a.work.poll()), nil) }
 		sleep := pace.Sleeper(a.end)
-		p := pace.Bulk(func(d time.Duration) {
+		p := pace.Stage(func(d time.Duration) {
 			for until := time.Now().Add(d); time.Now().Before(until) && !a.ended(); others() {
 				sleep(time.Millisecond)
 			}

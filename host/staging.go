@@ -90,7 +90,7 @@ func (d *disk) stage(w diskWork) {
 	s := staging{work: w, staged: d.log.Stage(&w.append.Log), filled: make(chan struct{})}
 	d.staging = s
 	d.group.Go(func() {
-		s.staged.Fill(pace.Bulk(pace.Sleeper(d.end)).Pause)
+		s.staged.Fill(pace.Stage(pace.Sleeper(d.end)).Pause)
 		close(s.filled)
 		d.work.put(diskWork{}) // an empty item wakes the log writer
 	})

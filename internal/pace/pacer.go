@@ -46,7 +46,8 @@ type Pacer struct {
 	Share   float64             // share of one CPU, from paceShareMin to 1
 	worked  time.Duration       // working time since the last yield
 	owed    time.Duration       // sleep that is due; negative after oversleeping
-	bulk    bool                // created by Bulk: a long yield counts as sleep
+	bulk    bool                // created by Bulk or Stage: a long yield counts as sleep
+	burst   burst               // used if bulk is set
 	began   kv.Instant          // when work last resumed
 }
 
@@ -54,16 +55,25 @@ func New(now func() kv.Instant, sleep func(time.Duration)) *Pacer {
 	return &Pacer{now: now, sleep: sleep, Share: 1, yield: func() { runtime.Gosched(); Yield() }}
 }
 
-// bulkShareMin is the minimum share of one CPU for a Pacer created by Bulk. A client waits for that
-// work, and its timeout assumes a few MiB per second (replication.ExtraTimeout).
-const bulkShareMin = 0.25
+// The minimum shares of one CPU for work that a client waits for. Its timeout assumes a few MiB per
+// second (replication.ExtraTimeout).
+const (
+	bulkShareMin = 0.25
+	// stageShareMin is lower because the stages of consecutive commits run at the same time.
+	stageShareMin = bulkShareMin / 2
+)
 
-// Bulk returns a Pacer for work that a client waits for, such as one stage of a large commit. It
-// allows at least bulkShareMin of a CPU, and needs no call of Begin.
-func Bulk(sleep func(time.Duration)) *Pacer {
+// Bulk returns a Pacer for work that a client waits for. It allows at least bulkShareMin of a CPU,
+// and needs no call of Begin.
+func Bulk(sleep func(time.Duration)) *Pacer { return newBulk(bulkShareMin, sleep) }
+
+// Stage is like Bulk, for the upload, the log write or the application of a large commit.
+func Stage(sleep func(time.Duration)) *Pacer { return newBulk(stageShareMin, sleep) }
+
+func newBulk(share float64, sleep func(time.Duration)) *Pacer {
 	began := time.Now()
 	p := New(func() kv.Instant { return kv.Instant(time.Since(began)) }, sleep)
-	p.bulk, p.Least = true, func(kv.Instant) float64 { return bulkShareMin }
+	p.bulk, p.Least = true, func(kv.Instant) float64 { return share }
 	return p
 }
 
@@ -101,15 +111,15 @@ func (p *Pacer) Pause() {
 		return
 	}
 	if p.bulk {
-		noteBulk()
+		p.burst.add(now, p.worked)
 	}
 	p.yield()
 	p.began = p.now()
 	yielded := time.Duration(p.began - now)
 	if p.bulk && yielded > paceRestMin {
 		// When CPUs are starved, one yield lasts as long as many sleeps, so count it as sleep.
-		p.Share, p.owed = bulkShareMin, 0
-		p.worked = paceSlice - time.Duration(float64(yielded)*bulkShareMin/(1-bulkShareMin))
+		p.Share, p.owed = p.Least(p.began), 0
+		p.worked = paceSlice - time.Duration(float64(yielded)*p.Share/(1-p.Share))
 		return
 	}
 	if yielded > paceLate {

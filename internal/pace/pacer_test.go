@@ -121,12 +121,14 @@ func TestPaceKeepsTheLeastShare(t *testing.T) {
 // operating system's scheduler.
 func TestBulkKeepsItsShare(t *testing.T) {
 	for _, wait := range []time.Duration{paceLate + 1, 5 * time.Millisecond, 200 * time.Millisecond} {
-		w := pacedWorld{wait: wait}
-		p, clock := Bulk(nil), w.pacer()
-		p.now, p.sleep, p.yield = clock.now, clock.sleep, clock.yield
-		w.work(p, 10*time.Second)
-		if share := float64(10*time.Second) / float64(w.now); share < 0.8*bulkShareMin || share > 1.2*bulkShareMin {
-			t.Errorf("with yields of %v the share is %.3f, want about %v", wait, share, bulkShareMin)
+		for want, p := range map[float64]*Pacer{bulkShareMin: Bulk(nil), stageShareMin: Stage(nil)} {
+			w := pacedWorld{wait: wait}
+			clock := w.pacer()
+			p.now, p.sleep, p.yield = clock.now, clock.sleep, clock.yield
+			w.work(p, 10*time.Second)
+			if share := float64(10*time.Second) / float64(w.now); share < 0.8*want || share > 1.2*want {
+				t.Errorf("with yields of %v the share is %.3f, want about %v", wait, share, want)
+			}
 		}
 	}
 }
