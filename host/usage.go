@@ -46,7 +46,7 @@ func cgroupLimit(groups string) string {
 // not enough, because Go rounds a cgroup limit up, to at least 2: a saturated node limited to one
 // CPU would look half idle. The limit is read each time because it may change.
 func (u *usage) cpus() float64 {
-	cpus := float64(runtime.GOMAXPROCS(0))
+	cpus := float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU()))
 	text, err := os.ReadFile(u.limit)
 	if err != nil {
 		return cpus

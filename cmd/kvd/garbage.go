@@ -29,18 +29,25 @@ func followLiveHeap(c *config) (stop func()) {
 	if os.Getenv("GOGC") != "" || c.gcPercent <= 0 || engineOffHeap {
 		return func() {}
 	}
+	current, live := gcPercent(c), []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	return every(garbageCheckEvery, func() {
+		metrics.Read(live)
+		if percent := gcPercentFor(c, int64(live[0].Value.Uint64())); percent != current {
+			current = percent
+			debug.SetGCPercent(percent)
+		}
+	})
+}
+
+// every calls f on another goroutine, at once and then at each interval, until stop is called.
+func every(interval time.Duration, f func()) (stop func()) {
 	done := make(chan struct{})
-	var following sync.WaitGroup
-	following.Go(func() {
-		tick := time.NewTicker(garbageCheckEvery)
+	var calling sync.WaitGroup
+	calling.Go(func() {
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
-		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		for current := gcPercent(c); ; {
-			metrics.Read(live)
-			if percent := gcPercentFor(c, int64(live[0].Value.Uint64())); percent != current {
-				current = percent
-				debug.SetGCPercent(percent)
-			}
+		for {
+			f()
 			select {
 			case <-done:
 				return
@@ -50,6 +57,6 @@ func followLiveHeap(c *config) (stop func()) {
 	})
 	return func() {
 		close(done)
-		following.Wait()
+		calling.Wait()
 	}
 }
