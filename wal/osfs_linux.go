@@ -31,8 +31,8 @@ func (f osFile) Evict() error {
 	return retryEINTR(func() error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 }
 
-// uncached returns a view of f that reads past the page cache where it can. That saves the CPU
-// time of filling the cache. Nothing else may use f during a read.
+// uncached returns a view of f that reads and writes past the page cache where it can. That saves
+// the CPU time of filling the cache. Nothing else may use f during a read or write.
 func uncached(f File) File {
 	if own, ok := f.(osFile); ok {
 		return directFile{own}
@@ -42,20 +42,28 @@ func uncached(f File) File {
 
 type directFile struct{ osFile }
 
-// ReadAt tries direct I/O first. That fails unless the filesystem supports it and the read is aligned,
-// and an ordinary read then decides whether there is an error.
 func (f directFile) ReadAt(p []byte, off int64) (int, error) {
+	return f.transfer(f.osFile.ReadAt, p, off)
+}
+
+func (f directFile) WriteAt(p []byte, off int64) (int, error) {
+	return f.transfer(f.osFile.WriteAt, p, off)
+}
+
+// transfer tries direct I/O first. That fails unless the filesystem supports it and the transfer is
+// aligned, and an ordinary one then decides whether there is an error.
+func (f directFile) transfer(do func([]byte, int64) (int, error), p []byte, off int64) (int, error) {
 	flags, err := unix.FcntlInt(f.Fd(), unix.F_GETFL, 0)
 	if err == nil {
 		_, err = unix.FcntlInt(f.Fd(), unix.F_SETFL, flags|unix.O_DIRECT)
 	}
 	if err == nil {
-		n, _ := f.osFile.ReadAt(p, off)
+		n, _ := do(p, off)
 		if _, err := unix.FcntlInt(f.Fd(), unix.F_SETFL, flags); err != nil || n == len(p) {
 			return n, err
 		}
 	}
-	return f.osFile.ReadAt(p, off)
+	return do(p, off)
 }
 
 func retryEINTR(call func() error) error {

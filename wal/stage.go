@@ -99,7 +99,8 @@ func (s *Staged) Fill(pause func()) {
 	}
 	s.file = file
 	start := s.positions[len(s.append.Entries)].Offset
-	w := stepWriter{file: file, fault: s.files.fault, pause: pause}
+	end := int64(start + s.body.bodyBytes)
+	w := stepWriter{file: file, fault: s.files.fault, pause: pause, uncached: end, step: make([]byte, 0, stageStepBytes)}
 	w.zeros(int64(start))
 	w.crc = s.seedAt(start)
 	w.write(s.head)
@@ -116,9 +117,10 @@ func (s *Staged) Fill(pause func()) {
 		w.write(h[:])
 		w.write(e.Data)
 	}
-	w.zeros(int64(start + s.body.bodyBytes))
+	w.zeros(end)
 	s.body.bodyCRC = w.crc
 	w.zeros(s.size)
+	w.flush()
 	if w.sync(file.Sync); w.failed {
 		s.abandon()
 	}
@@ -196,30 +198,45 @@ func (s *segments) replaceNext(file File, size int64) error {
 	return nil
 }
 
-// stepWriter writes a file sequentially and keeps a running checksum. It starts writeback after
-// each step, because one long sync would delay the log's own syncs on the same device.
+// stepWriter writes a file sequentially, in aligned steps, and keeps a running checksum. It starts
+// writeback after each step, because one long sync would delay the log's own syncs on the same
+// device.
 type stepWriter struct {
-	file         File
-	fault        *fault
-	pause        func()
-	off, flushed int64
-	crc          uint32
-	failed       bool
+	file     File
+	fault    *fault
+	pause    func()
+	uncached int64  // steps that end up to this offset bypass the page cache, except the first
+	step     []byte // the bytes before off that are not written yet
+	off      int64
+	crc      uint32
+	failed   bool
 }
 
 func (w *stepWriter) write(b []byte) {
-	for step := range slices.Chunk(b, stageStepBytes) {
-		if w.failed {
-			return
+	for len(b) > 0 && !w.failed {
+		n := min(len(b), cap(w.step)-len(w.step))
+		w.step, w.off, w.crc = append(w.step, b[:n]...), w.off+int64(n), checksum(w.crc, b[:n])
+		if b = b[n:]; len(w.step) == cap(w.step) {
+			w.flush()
 		}
-		_, err := w.file.WriteAt(step, w.off)
-		w.off, w.crc, w.failed = w.off+int64(len(step)), checksum(w.crc, step), err != nil
-		if f, ok := w.file.(writeBacker); ok && w.off-w.flushed >= fillBytes {
-			w.flushed = w.off
-			w.sync(f.WriteBack)
-		}
-		w.pause()
 	}
+}
+
+// flush writes out the current step. The log later overwrites parts of the first step and of those
+// after the record, which would have to be read from the disk if they were not cached.
+func (w *stepWriter) flush() {
+	file, start := w.file, w.off-int64(len(w.step))
+	if start > 0 && w.off <= w.uncached {
+		file = uncached(file)
+	}
+	if _, err := file.WriteAt(w.step, start); err != nil {
+		w.failed = true
+	}
+	w.step = w.step[:0]
+	if f, ok := w.file.(writeBacker); ok {
+		w.sync(f.WriteBack)
+	}
+	w.pause()
 }
 
 // zeros writes zeros up to an offset.

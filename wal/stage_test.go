@@ -2,6 +2,8 @@ package wal
 
 import (
 	"bytes"
+	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -108,5 +110,25 @@ func TestStagedWrite(t *testing.T) {
 			w.fs.Crash(w.rng, CrashLose)
 			must(w.open())
 		})
+	}
+}
+
+// On a real filesystem, most steps of a staged file are written with direct I/O.
+func TestStepsBypassTheCache(t *testing.T) {
+	file, err := OSFS{}.Create(filepath.Join(t.TempDir(), stageName))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer file.Close()
+	want := make([]byte, 5*stageStepBytes+100)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(want)
+	w := stepWriter{file: file, fault: &fault{}, pause: func() {}, uncached: 4 * stageStepBytes, step: make([]byte, 0, stageStepBytes)}
+	for piece := range slices.Chunk(want, stageStepBytes*3/2+1) {
+		w.write(piece)
+	}
+	w.flush()
+	got := make([]byte, len(want))
+	if _, err := file.ReadAt(got, 0); err != nil || w.failed || !bytes.Equal(got, want) || w.crc != checksum(0, want) {
+		t.Errorf("the file or its checksum differs from what was written (failed: %v; %v)", w.failed, err)
 	}
 }
