@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/tap"
 
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/pace"
 )
 
@@ -36,15 +37,20 @@ func (t *throttle) spend(cost time.Duration) {
 
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
 // throttles new long-lived calls, such as watches, on a connection that already exceeds its memory
-// allowance, and then authorizes the call.
-func (s *Server) tap(ctx context.Context, info *tap.Info) (context.Context, error) {
-	if isHealthMethod(info.FullMethodName) {
-		return ctx, nil
-	}
+// allowance. Then it authorizes the call and charges its headers.
+func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
 	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
 		s.opening.spend(callCost)
 	}
-	return s.admit(ctx, info)
+	if !isHealthMethod(info.FullMethodName) {
+		if ctx, err = s.admit(ctx, info); err != nil {
+			return ctx, err
+		}
+	}
+	if err := admission.ChargeHeaders(ctx, s.options.Memory, info.Header); err != nil {
+		return ctx, status(err)
+	}
+	return ctx, nil
 }
 
 // throttledListener throttles new connections.

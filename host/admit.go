@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -37,6 +38,9 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	}
 	if err := rights.Method(info.FullMethodName); err != nil {
 		return ctx, wire.Status(h.guard.Refused(err))
+	}
+	if err := admission.ChargeHeaders(ctx, h.memory, info.Header); err != nil {
+		return ctx, wire.Status(err)
 	}
 	return ctx, nil
 }
