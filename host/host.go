@@ -78,6 +78,7 @@ func Open(o Options) (*Host, error) {
 		h.memory = memory.New(n)
 		h.AddCheck(memoryCheck(h.memory))
 	}
+	h.AddCheck(h.net.refusals.check)
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := datadir.Open(datadir.Options{Path: o.Data, Support: o.Timing.Support})

@@ -8,6 +8,7 @@ import (
 	"unicode"
 
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // refusalsEvery is the minimum interval between log lines for the same port and reason.
@@ -17,6 +18,28 @@ const refusalsEvery = time.Minute
 type refusalLog struct {
 	mu    sync.Mutex
 	lines map[refusalCause]refusalLine
+
+	full   string // describes the port that last refused a client at its limit
+	fullAt time.Time
+}
+
+// fullLasts is how long a port counts as full after a refusal. Clients retry more often than that.
+const fullLasts = 10 * time.Second
+
+func (l *refusalLog) noteFull(text string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.full, l.fullAt = text, time.Now()
+}
+
+// check is a health check that reports a port at its connection limit.
+func (l *refusalLog) check() []kv.Problem {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if time.Since(l.fullAt) > fullLasts {
+		return nil
+	}
+	return []kv.Problem{{Sort: kv.ProblemConnections, Text: l.full}}
 }
 
 type refusalCause struct{ port, reason string }
@@ -46,11 +69,14 @@ func (l *refusalLog) due(cause refusalCause, now time.Time) (refused int) {
 func (h *Host) noteRefusal(port string, r mux.Report) {
 	kind := connectionKind(r.Kind)
 	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
+	if r.Why == mux.TooMany {
+		if h.memory != nil {
+			r.Why += " or a higher --memory-limit"
+		}
+		h.net.refusals.noteFull(fmt.Sprintf("its %s port refuses clients; %s", port, r.Why))
+	}
 	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
-		if why == mux.TooMany && h.memory != nil {
-			why += " or a higher --memory-limit"
-		}
 		h.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}
 }

@@ -20,6 +20,7 @@ const (
 	ProblemUnresolved      = "unresolved transactions"
 	ProblemSpace           = "disk space"
 	ProblemMemory          = "memory"
+	ProblemConnections     = "connections"
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -27,7 +28,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory,
+		ProblemMemory, ProblemConnections,
 	}
 }
 

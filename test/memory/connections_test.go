@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 )
 
@@ -74,5 +76,41 @@ func (w *world) connections(t *testing.T) {
 			return errors.New(w.Nodes[0].LogTail())
 		}
 		return nil
+	})
+	w.Eventually(t, "the status reports the full port", func() error {
+		if out := w.CLI(t, "status").Stdout; !strings.Contains(out, "port refuses clients") {
+			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// headers opens watches with headers of the maximum size until the node refuses them.
+func (w *world) headers(t *testing.T) {
+	const headerBytes, most = 60 << 10, 1000 // more than the whole budget can hold
+	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "baggage", strings.Repeat("a", headerBytes)))
+	defer cancel()
+	watches := pb.NewWatchClient(dial(t, w.ports[0]))
+	open := func() error {
+		s, err := watches.Watch(ctx)
+		if err == nil {
+			_ = s.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}})
+			_, err = s.Recv() // returns the error of Send too
+		}
+		return err
+	}
+	var err error
+	served := -1
+	for ; err == nil && served < most; served++ {
+		err = open()
+	}
+	if status.Code(err) != codes.Unavailable || served < 100 {
+		t.Fatalf("after %d watches, got %v; want a retryable refusal after 100 to %d", served, err, most)
+	}
+	cancel()
+	w.Eventually(t, "the headers are released", func() error {
+		ctx := metadata.AppendToOutgoingContext(w.ctx, "baggage", strings.Repeat("a", headerBytes))
+		_, err := pb.NewKVClient(dial(t, w.ports[0])).Range(ctx, &pb.RangeRequest{Key: []byte("k")})
+		return err
 	})
 }

@@ -58,6 +58,7 @@ func TestBudget(t *testing.T) {
 		{"abandoned", w.abandoned},
 		{"stalled", w.stalled},
 		{"idle", w.idle},
+		{"headers", w.headers},
 		{"connections", w.connections},
 		{"crash", w.crash},
 	} {
