@@ -31,10 +31,13 @@ const (
 	smallEvery = 10 * time.Millisecond
 	// smallGrace is how long the last small requests may take beside the load before they fail.
 	smallGrace = 3 * time.Second
-	// smallWarmUp is how long small requests run before they count. The work that follows a restart
-	// would otherwise raise their p99 alone, and so flatter every ratio.
-	smallWarmUp = 3 * time.Second
-	smallKey    = "small"
+	smallKey   = "small"
+
+	// A machine counts as quiet once no small request has taken quietFactor times their median for
+	// quietPeriod. After quietTries periods, the measurement begins anyway.
+	quietPeriod = 5 * time.Second
+	quietFactor = 8
+	quietTries  = 6
 )
 
 // pressureBench restarts one cluster on a copy of the same data for each measurement, so that the
@@ -175,8 +178,7 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 		}
 	}
 
-	warm := time.Now().Add(time.Duration(float64(smallWarmUp) * min(m.settings.scale, 1)))
-	sendSteadily(ctx, smallGrace, func() bool { return time.Now().Before(warm) }, small...)
+	awaitQuiet(ctx, time.Duration(float64(quietPeriod)*min(m.settings.scale, 1)), small)
 	processes := m.processes().processes
 	g := newGuard(ctx)
 	g.watch(killFactor*limit, processes...)
@@ -198,6 +200,20 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 	f.puts = slices.Sorted(slices.Values(slices.Concat(latencies[:2]...)))
 	f.gets = slices.Sorted(slices.Values(slices.Concat(latencies[2:]...)))
 	return f, nil
+}
+
+// awaitQuiet sends small requests until the effects of the restart have passed, which would
+// otherwise be attributed to the load, or flatter every ratio if they raised the p99 alone. For
+// example, a virtual machine returns the memory of the previous nodes to its host over several
+// seconds, and its disk stalls meanwhile.
+func awaitQuiet(ctx context.Context, period time.Duration, small []requestFunc) {
+	for range quietTries {
+		end := time.Now().Add(period)
+		all := slices.Concat(sendSteadily(ctx, smallGrace, func() bool { return time.Now().Before(end) }, small...)...)
+		if slices.Sort(all); len(all) == 0 || all[len(all)-1] < quietFactor*quantile(all, 0.5) {
+			return
+		}
+	}
 }
 
 // requestFunc sends the nth request of a series.
