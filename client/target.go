@@ -35,6 +35,8 @@ func parseTarget(s string) (target, *kv.Error) {
 		}
 	} else if strings.Contains(s, "://") {
 		return t, kv.Errorf(kv.Invalid, "target %q: the URL scheme must be kvd://", s)
+	} else if strings.ContainsAny(s, "/?") {
+		return t, kv.Errorf(kv.Invalid, "target %q: a target with a keyspace or options must begin with kvd://", s)
 	}
 	for h := range strings.SplitSeq(hosts, ",") {
 		h = strings.TrimSpace(h)

@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"reflect"
+	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -52,4 +53,13 @@ func FuzzTarget(f *testing.F) {
 			t.Fatalf("%q: %+v", s, got)
 		}
 	})
+}
+
+// Without the scheme, a keyspace or an option would become part of the last port and be ignored.
+func TestTargetNeedsSchemeForKeyspace(t *testing.T) {
+	for _, s := range []string{"a:1,b:2/shop", "a:1,b:2?tls=system"} {
+		if _, err := parseTarget(s); err == nil || !strings.Contains(err.Error(), "must begin with kvd://") {
+			t.Errorf("%q: got %v, want an error that names the scheme", s, err)
+		}
+	}
 }
