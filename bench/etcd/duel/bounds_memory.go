@@ -178,7 +178,7 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 		}
 	}
 
-	awaitQuiet(ctx, time.Duration(float64(quietPeriod)*min(m.settings.scale, 1)), small)
+	quiet := awaitQuiet(ctx, time.Duration(float64(quietPeriod)*min(m.settings.scale, 1)), small)
 	processes := m.processes().processes
 	g := newGuard(ctx)
 	g.watch(killFactor*limit, processes...)
@@ -193,6 +193,9 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 		f.took = time.Since(began)
 		return f.took < least || f.took < pressureStretch*least && load.stalled()
 	}, small...)
+	if len(order.Loads) == 0 && quiet != nil {
+		latencies = quiet // a stall in the last period would flatter every ratio
+	}
 	f.tallies, f.ended = load.tallies(), g.stop()
 	for _, i := range []int{follower + nodes - 1, follower, follower + 1} {
 		f.peaks = append(f.peaks, g.peaks[processes[i%nodes].name])
@@ -205,15 +208,17 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 // awaitQuiet sends small requests until the effects of the restart have passed, which would
 // otherwise be attributed to the load, or flatter every ratio if they raised the p99 alone. For
 // example, a virtual machine returns the memory of the previous nodes to its host over several
-// seconds, and its disk stalls meanwhile.
-func awaitQuiet(ctx context.Context, period time.Duration, small []requestFunc) {
+// seconds, and its disk stalls meanwhile. It returns the latencies of the quiet period, if any.
+func awaitQuiet(ctx context.Context, period time.Duration, small []requestFunc) [][]float64 {
 	for range quietTries {
 		end := time.Now().Add(period)
-		all := slices.Concat(sendSteadily(ctx, smallGrace, func() bool { return time.Now().Before(end) }, small...)...)
-		if slices.Sort(all); len(all) == 0 || all[len(all)-1] < quietFactor*quantile(all, 0.5) {
-			return
+		latencies := sendSteadily(ctx, smallGrace, func() bool { return time.Now().Before(end) }, small...)
+		all := slices.Concat(latencies...)
+		if slices.Sort(all); len(all) > 0 && all[len(all)-1] < quietFactor*quantile(all, 0.5) {
+			return latencies
 		}
 	}
+	return nil
 }
 
 // requestFunc sends the nth request of a series.
