@@ -111,10 +111,11 @@ func (c *scanCache) clear(n uint64) {
 	c.cachedSpans, c.bytes, c.written = nil, 0, n
 }
 
-// serves reports whether a scan is eligible for the cache.
+// serves reports whether a scan is eligible for the cache. Filling the cache reads whole values, so
+// scans that need less bypass it.
 func (c *scanCache) serves(a *ScanArgs) bool {
 	return c.max > 0 && a.Keys <= cachedScanKeysMax && !a.Reverse && a.After == 0 && !a.KeysOnly && !a.CountOnly &&
-		len(a.Span.End) > 0 && !a.Span.Start.Keyspace().Revisioned()
+		len(a.Span.End) > 0 && a.ValueBytes == 0
 }
 
 // fromCache adds rows from the scan cache to the page. seen is the number of the newest batch in

@@ -14,8 +14,14 @@ import (
 
 func cacheTestKey(i int) kv.Key { return kv.MakeKey(2, fmt.Appendf(nil, "%06d", i)) }
 
+// eitherKeyspace returns the keys of an ordinary or of a revisioned keyspace.
+func eitherKeyspace(rng *rand.Rand) func(i int) kv.Key {
+	id := kv.KeyspaceID(2).For([]kv.Scheme{kv.SchemeRange, kv.SchemeRevisioned}[rng.IntN(2)])
+	return func(i int) kv.Key { return kv.MakeKey(id, fmt.Appendf(nil, "%06d", i)) }
+}
+
 func writeAtRandom(t testing.TB, e *Engine, rng *rand.Rand, ts kv.Timestamp) {
-	b, k := e.NewBatch(), cacheTestKey(rng.IntN(300))
+	b, k := e.NewBatch(), eitherKeyspace(rng)(rng.IntN(300))
 	if rng.IntN(3) == 0 {
 		must(t, b.Delete(k, ts, kv.TxID{}))
 	} else {
@@ -25,10 +31,10 @@ func writeAtRandom(t testing.TB, e *Engine, rng *rand.Rand, ts kv.Timestamp) {
 }
 
 // scanBothWays compares a short scan with the engine's own. It reports whether the engine was left alone.
-func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (hit bool) {
-	from := rng.IntN(300)
+func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (start kv.Key, hit bool) {
+	key, from := eitherKeyspace(rng), rng.IntN(300)
 	var got, want kv.Timestamp
-	a := ScanArgs{Span: kv.Span{Start: cacheTestKey(from), End: cacheTestKey(from + 1 + rng.IntN(30))}, Timestamp: ts, Keys: 1 + rng.IntN(12), Bytes: 1 + rng.IntN(40_000), Newest: &got}
+	a := ScanArgs{Span: kv.Span{Start: key(from), End: key(from + 1 + rng.IntN(30))}, Timestamp: ts, Keys: 1 + rng.IntN(12), Bytes: 1 + rng.IntN(40_000), Newest: &got}
 	r.bounded = false
 	rows, resume, _, err := r.Scan(a)
 	hit, a.Newest = !r.bounded, &want
@@ -37,7 +43,7 @@ func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (hit
 	if bad := plain.forward(); err != nil || bad != nil || got != want || !reflect.DeepEqual(rows, plain.rows) || !bytes.Equal(resume, plain.resume) {
 		t.Errorf("%+v: %d rows up to %q, newest %d, %v; want %d up to %q, newest %d, %v", a, len(rows), resume, got, err, len(plain.rows), plain.resume, want, bad)
 	}
-	return hit
+	return a.Span.Start, hit
 }
 
 // Old readers and new ones take turns with writes, in a cache that is too small and in one that is not.
@@ -45,9 +51,10 @@ func TestScanCacheShowsWhatTheEngineHas(t *testing.T) {
 	for _, size := range []int64{256 << 10, 8 << 20} {
 		rng, e := rand.New(rand.NewPCG(3, 4)), openTest(t, Options{FS: NewMemFS(), Deterministic: true, CacheBytes: size})
 		e.versionCache.dead.keysMin = 0 // a skipped run may raise Newest
+		e.EnableIndexes()
 		var readers []*Reader
-		hits := 0
-		for ts := kv.Timestamp(1); ts < 1000 && !t.Failed(); ts++ {
+		hits := map[bool]int{} // by whether the keyspace is revisioned
+		for ts := kv.Timestamp(1); ts < 2000 && !t.Failed(); ts++ {
 			writeAtRandom(t, e, rng, ts)
 			r, err := e.NewReader()
 			must(t, err)
@@ -56,16 +63,16 @@ func TestScanCacheShowsWhatTheEngineHas(t *testing.T) {
 				readers = readers[1:]
 			}
 			for range 20 {
-				if scanBothWays(t, readers[rng.IntN(len(readers))], rng, []kv.Timestamp{MaxTimestamp, ts - ts/20}[rng.IntN(2)]) {
-					hits++
+				if start, hit := scanBothWays(t, readers[rng.IntN(len(readers))], rng, []kv.Timestamp{MaxTimestamp, ts - ts/20}[rng.IntN(2)]); hit {
+					hits[start.Keyspace().Revisioned()]++
 				}
 			}
 		}
 		for _, r := range readers {
 			r.Close()
 		}
-		if c := &e.versionCache.scans; hits < 1000 || c.bytes > c.max {
-			t.Errorf("%d hits, %d bytes of %d", hits, c.bytes, c.max)
+		if c := &e.versionCache.scans; hits[false] < 1000 || hits[true] < 1000 || c.bytes > c.max {
+			t.Errorf("%v hits, %d bytes of %d", hits, c.bytes, c.max)
 		}
 	}
 }
