@@ -85,9 +85,10 @@ func (w *world) connections(t *testing.T) {
 	})
 }
 
-// headers opens watches with headers of the maximum size until the node refuses them.
+// headers opens watches with large headers until the node refuses them.
 func (w *world) headers(t *testing.T) {
-	const headerBytes, most = 60 << 10, 1000 // more than the whole budget can hold
+	// About 240 of these watches fit if their headers are charged, and 540 if they are not.
+	const headerBytes, most = 60 << 10, 400
 	ctx, cancel := context.WithCancel(metadata.AppendToOutgoingContext(w.ctx, "baggage", strings.Repeat("a", headerBytes)))
 	defer cancel()
 	watches := pb.NewWatchClient(dial(t, w.ports[0]))
