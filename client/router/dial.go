@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -175,6 +176,14 @@ func (g *overGRPC) Send(batch []byte) error {
 	// No copy is needed: gRPC encodes the message before Send returns, and no interceptor keeps it.
 	g.ops.Frames = batch
 	return g.stream.Send(&g.ops)
+}
+
+func (g *overGRPC) SendFrom(r io.Reader, n int) error {
+	batch := make([]byte, n)
+	if _, err := io.ReadFull(r, batch); err != nil {
+		return err
+	}
+	return g.stream.Send(&kvpb.OpBatch{Frames: batch})
 }
 
 func (g *overGRPC) Recv() ([]byte, error) {

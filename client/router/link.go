@@ -101,13 +101,21 @@ type queue struct {
 	batches  []*batch // all but the last one are full
 	bytes    int      // total size of the batches
 	spare    *batch   // previously sent batch, kept for reuse
-	sentUpTo uint64   // highest request ID taken by the sender
+	sentUpTo uint64   // highest request ID that the sender has taken in full
 }
 
 // batch is an outgoing message that is being filled.
 type batch struct {
 	frames []byte
-	last   uint64 // highest request ID in the batch
+	last   uint64  // highest request ID in the batch
+	upload *upload // replaces frames if the batch is one large commit
+}
+
+func (b *batch) bytes() int {
+	if b.upload != nil {
+		return b.upload.bytes
+	}
+	return len(b.frames)
 }
 
 // watchdog holds the state for detecting an unresponsive stream.
@@ -145,7 +153,7 @@ func (w *watchdog) limit(now time.Time) time.Duration {
 
 // tail returns the batch for the next frame, starting a new batch if needed.
 func (q *queue) tail(observed kv.Timestamp) *batch {
-	if n := len(q.batches); n > 0 && len(q.batches[n-1].frames) < wire.BatchBytes {
+	if n := len(q.batches); n > 0 && q.batches[n-1].bytes() < wire.BatchBytes {
 		return q.batches[n-1]
 	}
 	b := q.spare
@@ -164,14 +172,18 @@ func (q *queue) take() *batch {
 	n := copy(q.batches, q.batches[1:])
 	q.batches[n] = nil
 	q.batches = q.batches[:n]
-	q.bytes -= len(b.frames)
-	q.sentUpTo = b.last
+	q.bytes -= b.bytes()
+	if b.upload != nil {
+		b.upload.started = true
+	} else {
+		q.sentUpTo = b.last
+	}
 	return b
 }
 
 // recycle keeps the buffer of a sent batch for reuse, unless it has grown large.
 func (q *queue) recycle(b *batch) {
-	if cap(b.frames) <= 2*wire.BatchBytes {
+	if b.upload == nil && cap(b.frames) <= 2*wire.BatchBytes {
 		q.spare = b
 	}
 }
@@ -212,16 +224,20 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 	case l.queue.bytes > QueueBytesMax:
 		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly", l.queue.bytes, l.address)
 	}
-	b := l.queue.tail(observed)
-	before := len(b.frames)
 	l.lastID++
-	c.at = queuePosition{id: l.lastID, batch: b, offset: before, until: now.Add(c.attemptTimeout())}
+	c.at = queuePosition{id: l.lastID, until: now.Add(c.attemptTimeout())}
 	if c.router != nil && !c.retrier.Near() {
 		c.at.partition = q.Partition
 	}
-	b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
-	b.last = c.at.id
-	l.queue.bytes += len(b.frames) - before
+	if q.Commit != nil && q.WriteBytes() > uploadBytesMin {
+		c.at.batch = &batch{upload: newUpload(l, c, q, now, observed)}
+		l.queue.batches = append(l.queue.batches, c.at.batch)
+	} else {
+		b := l.queue.tail(observed)
+		c.at.batch, c.at.offset, b.last = b, len(b.frames), c.at.id
+		b.frames = wire.AppendRequest(b.frames, c.at.id, c.end.at.Sub(now), q)
+	}
+	l.queue.bytes += c.at.batch.bytes() - c.at.offset
 	if len(l.pending) == 0 && !l.watchdog.missing {
 		l.watchdog.received = now
 	}
@@ -238,7 +254,7 @@ type abandonment uint8
 
 const (
 	inFlight  abandonment = iota // already sent; a cancel frame follows
-	withdrawn                    // removed from the queue before it was sent
+	withdrawn                    // never sent, or only in part
 	answered                     // the result is, or is about to be, in the call's channel
 )
 
@@ -256,7 +272,11 @@ func (l *link) abandon(c *ClientCall) abandonment {
 func (l *link) drop(c *ClientCall) abandonment {
 	delete(l.pending, c.at.id)
 	if c.at.id > l.queue.sentUpTo {
-		wire.Withdraw(c.at.batch.frames[c.at.offset:])
+		if b := c.at.batch; b.upload != nil {
+			b.upload.withdraw()
+		} else {
+			wire.Withdraw(b.frames[c.at.offset:])
+		}
 		return withdrawn
 	}
 	l.watchdog.missing = true

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"os"
 	"runtime"
 	"time"
@@ -38,6 +39,8 @@ func (l *link) waitForWork() bool {
 type stream interface {
 	// Send sends a batch. It does not retain the buffer.
 	Send(batch []byte) error
+	// SendFrom sends a batch of n bytes that it reads from r.
+	SendFrom(r io.Reader, n int) error
 	// Recv returns the next batch in a new buffer, because replies alias it.
 	Recv() ([]byte, error)
 }
@@ -137,8 +140,15 @@ func (l *link) send(ctx context.Context, stream stream) {
 		runtime.Gosched()
 		l.mu.Lock()
 		sent = l.queue.take()
+		withdrawn := sent.upload != nil && l.pending[sent.upload.id] == nil
 		l.mu.Unlock()
-		if stream.Send(sent.frames) != nil {
+		var err error
+		if sent.upload == nil {
+			err = stream.Send(sent.frames)
+		} else if !withdrawn {
+			err = stream.SendFrom(sent.upload, sent.upload.bytes)
+		}
+		if err != nil {
 			return // the receiver reports the error
 		}
 	}

@@ -38,7 +38,7 @@ func appendPrepare(b []byte, q *kv.Prepare) []byte {
 	b = binary.AppendUvarint(b, uint64(q.Partition))
 	b = kv.AppendBytes(b, q.Anchor)
 	b = appendTimestamp(b, q.Start)
-	return appendBody(b, q.Reads, q.Spans, q.Writes)
+	return appendBody(b, q.Reads, q.Spans, q.Writes, nil)
 }
 
 func appendStage(b []byte, q *kv.Stage) []byte {
@@ -82,7 +82,7 @@ func decodePrepare(r *reader, part byte) *kv.Prepare {
 }
 
 // AppendCall appends a request from one node to another. Exactly one operation must be set in q.
-func AppendCall(b []byte, q *kv.Request) []byte { return appendRequest(b, q) }
+func AppendCall(b []byte, q *kv.Request) []byte { return appendRequest(b, q, nil) }
 
 // DecodeCall decodes a request that another node wrote with AppendCall. Trailing bytes are an
 // error. Requests from clients must go through DecodeRequest, which rejects node-only operations.

@@ -69,13 +69,37 @@ func (p *Pipe) Await(longest time.Duration) error {
 // Send sends a batch, and does not retain it after returning.
 func (p *Pipe) Send(batch []byte) error {
 	binary.BigEndian.PutUint32(p.head[:], uint32(len(batch)))
+	return p.write(p.head[:], batch)
+}
+
+// sendStepBytes is the size of the buffer of SendFrom. It stays in the CPU's cache.
+const sendStepBytes = 256 << 10
+
+// SendFrom sends a batch of n bytes, which it reads from r as fast as the other end receives them.
+// After an error, the batch is incomplete and the connection must be closed.
+func (p *Pipe) SendFrom(r io.Reader, n int) error {
+	binary.BigEndian.PutUint32(p.head[:], uint32(n))
+	step := make([]byte, min(n, sendStepBytes))
+	for head := p.head[:]; n > 0; head, n = nil, n-len(step) {
+		step = step[:min(n, len(step))]
+		if _, err := io.ReadFull(r, step); err != nil {
+			return err
+		}
+		if err := p.write(head, step); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *Pipe) write(head, body []byte) error {
 	if err := p.conn.SetWriteDeadline(time.Now().Add(WriteStallMax)); err != nil {
 		return err
 	}
 	if p.pairs != nil {
-		return p.pairs.WritePair(p.head[:], batch)
+		return p.pairs.WritePair(head, body)
 	}
-	p.out = [2][]byte{p.head[:], batch}
+	p.out = [2][]byte{head, body}
 	buffers := net.Buffers(p.out[:])
 	_, err := buffers.WriteTo(p.conn)
 	return err

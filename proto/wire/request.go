@@ -74,26 +74,29 @@ type Op struct {
 
 // AppendRequest appends a request frame. Exactly one operation must be set in q.
 func AppendRequest(b []byte, id uint64, timeout time.Duration, q *kv.Request) []byte {
-	start := len(b)
-	b = beginFrame(b, FrameRequest, id)
-	b = binary.AppendUvarint(b, uint64(min(max(timeout, 0), TimeoutMax)/time.Millisecond))
-	return endFrame(appendRequest(b, q), start)
+	return endFrame(appendRequest(beginRequest(b, id, timeout), q, nil), len(b))
 }
 
-func appendRequest(b []byte, q *kv.Request) []byte {
+func beginRequest(b []byte, id uint64, timeout time.Duration) []byte {
+	b = beginFrame(b, FrameRequest, id)
+	return binary.AppendUvarint(b, uint64(min(max(timeout, 0), TimeoutMax)/time.Millisecond))
+}
+
+// appendRequest appends q. If omit is not nil, it receives the long values of a commit instead of b.
+func appendRequest(b []byte, q *kv.Request, omit *omitted) []byte {
 	b = binary.AppendUvarint(b, uint64(q.Partition))
 	b = binary.AppendUvarint(b, uint64(q.Generation))
 	part := len(b)
 	if all := q.Portions(); len(all) > 0 {
 		b = appendPortions(append(b, partAcross), all)
 	}
-	b = appendPart(b, q)
+	b = appendPart(b, q, omit)
 	b[part] |= flag(q.Trace, partTraced)
 	return b
 }
 
 // appendPart appends the part number and the operation of q.
-func appendPart(b []byte, q *kv.Request) []byte {
+func appendPart(b []byte, q *kv.Request, omit *omitted) []byte {
 	switch {
 	case q.Read != nil:
 		return appendRead(b, q.Read)
@@ -102,7 +105,7 @@ func appendPart(b []byte, q *kv.Request) []byte {
 	case q.Scan != nil:
 		return appendScan(append(b, partScan), q.Scan)
 	case q.Commit != nil:
-		return appendCommit(b, q.Commit)
+		return appendCommit(b, q.Commit, omit)
 	case q.Outcome != nil:
 		return appendOutcome(b, q.Outcome)
 	case q.Revised != nil:
@@ -164,7 +167,7 @@ func flag(on bool, bit byte) byte {
 	return 0
 }
 
-func appendCommit(b []byte, q *kv.Commit) []byte {
+func appendCommit(b []byte, q *kv.Commit, omit *omitted) []byte {
 	transaction := !q.Age.IsZero() || len(q.Parts) > 0
 	if transaction {
 		b = append(append(b, partTransaction), q.Age[:]...)
@@ -175,7 +178,7 @@ func appendCommit(b []byte, q *kv.Commit) []byte {
 	b = binary.AppendUvarint(b, uint64(q.Term))
 	b = appendTimestamp(b, q.AsOf)
 	b = appendTimestamp(b, q.Start)
-	b = appendBody(b, q.Reads, q.Spans, q.Writes)
+	b = appendBody(b, q.Reads, q.Spans, q.Writes, omit)
 	if !transaction {
 		return b
 	}
@@ -184,13 +187,13 @@ func appendCommit(b []byte, q *kv.Commit) []byte {
 		p := &q.Parts[i]
 		b = binary.AppendUvarint(b, uint64(p.Partition))
 		b = binary.AppendUvarint(b, uint64(p.Generation))
-		b = appendBody(b, p.Reads, p.Spans, p.Writes)
+		b = appendBody(b, p.Reads, p.Spans, p.Writes, omit)
 	}
 	return b
 }
 
 // appendBody appends a transaction's reads and writes in one partition.
-func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) []byte {
+func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Write, omit *omitted) []byte {
 	b = binary.AppendUvarint(b, uint64(len(reads)))
 	for i := range reads {
 		b = kv.AppendBytes(b, reads[i].Key)
@@ -204,23 +207,26 @@ func appendBody(b []byte, reads []kv.ReadMark, spans []kv.Span, writes []kv.Writ
 	// times.
 	size := 0
 	for i := range writes {
-		size += len(writes[i].Key) + len(writes[i].Value) + 2*binary.MaxVarintLen32
+		size += len(writes[i].Key) + 2*binary.MaxVarintLen32
+		if !omit.takes(writes[i].Value) {
+			size += len(writes[i].Value)
+		}
 	}
 	b = slices.Grow(b, size)
 	for i := range writes {
-		b = appendWrite(b, &writes[i])
+		b = appendWrite(b, &writes[i], omit)
 	}
 	return b
 }
 
 // appendWrite appends a write. Its first byte holds the WriteKind in the low 4 bits and the
 // ExpectKind in the high 4.
-func appendWrite(b []byte, w *kv.Write) []byte {
+func appendWrite(b []byte, w *kv.Write, omit *omitted) []byte {
 	b = append(b, byte(w.Kind)|byte(w.Expect.Kind)<<4)
 	b = kv.AppendBytes(b, w.Key)
 	switch w.Kind {
 	case kv.WritePut:
-		b = kv.AppendBytes(b, w.Value)
+		b = omit.appendValue(b, w.Value)
 	case kv.WriteAdd:
 		b = appendVarint(b, w.Delta)
 	}

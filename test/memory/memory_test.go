@@ -51,6 +51,7 @@ func TestBudget(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"commits", w.commits},
+		{"canceled uploads", w.canceledUploads},
 		{"stream", w.stream},
 		{"gets", w.gets},
 		{"listings", w.listings},
