@@ -138,7 +138,7 @@ type Server struct {
 	http    *mux.HTTPServer
 	health  *health.Server
 	hub     *hub
-	opening throttle
+	opening burstThrottle
 	leader  *leaderMonitor
 	roster  roster
 	cancel  context.CancelFunc

@@ -35,12 +35,57 @@ func (t *throttle) spend(cost time.Duration) {
 	t.pace.Spend(cost)
 }
 
+func (t *throttle) sleep(d time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	time.Sleep(d)
+}
+
+const (
+	// burstCalls is how many long-lived calls a connection may start in one second before it is
+	// throttled. Rejected calls count too, because their clients retry them.
+	burstCalls = 32
+	// rejectEvery is the interval between the calls of all bursts while the node has no memory for them.
+	// It applies on idle CPUs too, because faster rejections would only bring the retries sooner.
+	rejectEvery = time.Millisecond
+)
+
+// burstThrottle throttles the connections that start many long-lived calls.
+type burstThrottle struct {
+	throttle throttle
+
+	mu    sync.Mutex
+	since time.Time
+	calls map[string]int // started after since, by client address
+}
+
+// wait counts a new call, and delays it if it is part of a burst.
+func (b *burstThrottle) wait(address string, rejecting bool) {
+	switch {
+	case b.count(address) <= burstCalls:
+	case rejecting:
+		b.throttle.sleep(rejectEvery)
+	default:
+		b.throttle.spend(callCost)
+	}
+}
+
+func (b *burstThrottle) count(address string) int {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if time.Since(b.since) >= time.Second {
+		b.since, b.calls = time.Now(), map[string]int{}
+	}
+	b.calls[address]++
+	return b.calls[address]
+}
+
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
-// throttles new long-lived calls, such as watches, on a connection that already exceeds its memory
-// allowance. Then it authorizes the call and charges its headers.
+// throttles a burst of long-lived calls, such as watches. Then it authorizes the call and charges
+// its headers.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
-	if waitingMethods[info.FullMethodName] && s.hub.memory.exceedsAllowance(ctx) {
-		s.opening.spend(callCost)
+	if waitingMethods[info.FullMethodName] {
+		s.opening.wait(clientAddress(ctx), s.hub.memory.rejecting())
 	}
 	if !isHealthMethod(info.FullMethodName) {
 		if ctx, err = s.admit(ctx, info); err != nil {

@@ -45,9 +45,10 @@ type watchMemory struct {
 	node    *memory.Budget
 	catchUp *memory.Budget // budget for watchers that are behind; charged before the node's
 
-	mu     sync.Mutex
-	claims map[*claim]struct{}
-	held   map[string]int // bytes charged by admit, per client address
+	mu       sync.Mutex
+	claims   map[*claim]struct{}
+	held     map[string]int // bytes charged by admit, per client address
+	rejected time.Time      // when admit last failed
 }
 
 func newWatchMemory(node *memory.Budget) *watchMemory {
@@ -71,10 +72,12 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.held[address] > connectionAllowanceBytes && m.crowded() {
+		m.rejected = time.Now()
 		return nil, errNoMemory
 	}
 	charge, err := m.node.TryTake(int64(bytes))
 	if err != nil {
+		m.rejected = time.Now()
 		return nil, errNoMemory
 	}
 	m.held[address] += bytes
@@ -88,12 +91,11 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	}, nil
 }
 
-// exceedsAllowance reports whether the connection of ctx holds more than its allowance.
-func (m *watchMemory) exceedsAllowance(ctx context.Context) bool {
-	address := clientAddress(ctx)
+// rejecting reports whether admit has failed within the last second.
+func (m *watchMemory) rejecting() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.held[address] > connectionAllowanceBytes
+	return time.Since(m.rejected) < time.Second
 }
 
 // clientAddress returns the remote address of a call, which identifies its connection.
