@@ -45,7 +45,7 @@ const (
 	// burstCalls is how many long-lived calls a connection may start in one second before it is
 	// throttled. Rejected calls count too, because their clients retry them.
 	burstCalls = 32
-	// rejectEvery is the interval between the calls of all bursts while the node has no memory for them.
+	// rejectEvery is the least interval between the calls of all bursts while the node has no memory for them.
 	// It applies on idle CPUs too, because faster rejections would only bring the retries sooner.
 	rejectEvery = time.Millisecond
 )
@@ -61,12 +61,11 @@ type burstThrottle struct {
 
 // wait counts a new call, and delays it if it is part of a burst.
 func (b *burstThrottle) wait(address string, rejecting bool) {
-	switch {
-	case b.count(address) <= burstCalls:
-	case rejecting:
+	if b.count(address) <= burstCalls {
+		return
+	}
+	if b.throttle.spend(callCost); rejecting {
 		b.throttle.sleep(rejectEvery)
-	default:
-		b.throttle.spend(callCost)
 	}
 }
 

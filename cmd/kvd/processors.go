@@ -9,11 +9,17 @@ import (
 )
 
 const (
-	// bulkProcessors is the least GOMAXPROCS during bulk work. A copy of several MiB cannot be
+	// fewProcessors is the most CPUs of a machine on which bulk work changes the scheduling.
+	fewProcessors = 3
+	// bulkProcessors is GOMAXPROCS during bulk work. A copy of several MiB cannot be
 	// preempted by Go, so on a small machine two of them hold all processors for tens of milliseconds.
 	// With spare processors, short requests get threads of their own, which the kernel prefers. They
 	// are not kept, because with only short requests they cost up to 9% more CPU time.
-	bulkProcessors = 4
+	bulkProcessors = 8
+	// bulkSlice is the kernel's time slice for the node's threads during bulk work. A thread with a
+	// shorter slice gets no more CPU time, but preempts others when it wakes. It is not kept, because it
+	// costs 5 to 8% of the throughput of short requests.
+	bulkSlice = 100 * time.Microsecond
 	// bulkCheckEvery is shorter than the upload of a large commit.
 	bulkCheckEvery = 100 * time.Millisecond
 )
@@ -22,23 +28,28 @@ const (
 // GOMAXPROCS, or if Go has lowered it for a CPU quota, which more threads would only exhaust sooner.
 func needsSpareProcessors() bool {
 	n := runtime.GOMAXPROCS(0)
-	return n < bulkProcessors && n >= runtime.NumCPU() && os.Getenv("GOMAXPROCS") == ""
+	return n <= fewProcessors && n >= runtime.NumCPU() && os.Getenv("GOMAXPROCS") == ""
 }
 
-// followBulkWork raises GOMAXPROCS during bulk work until stop is called.
+// followBulkWork raises GOMAXPROCS and shortens the time slice during bulk work, until stop is called.
 func followBulkWork() (stop func()) {
 	if !needsSpareProcessors() {
 		return func() {}
 	}
-	raised := false
+	raised, usualSlice := false, threadSlice()
 	return every(bulkCheckEvery, func() {
 		if pace.InBulk() == raised {
 			return
 		}
+		slice := usualSlice
 		if raised = !raised; raised {
 			runtime.GOMAXPROCS(bulkProcessors)
+			slice = bulkSlice
 		} else {
 			runtime.SetDefaultGOMAXPROCS()
+		}
+		if usualSlice > bulkSlice {
+			setThreadSlice(slice)
 		}
 	})
 }

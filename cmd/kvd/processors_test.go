@@ -9,20 +9,20 @@ import (
 )
 
 func TestProcessorsFollowBulkWork(t *testing.T) {
-	usual := runtime.GOMAXPROCS(0)
+	usual, usualSlice := runtime.GOMAXPROCS(0), threadSlice()
 	if !needsSpareProcessors() {
 		t.Skipf("GOMAXPROCS is %d, and is left alone on this machine", usual)
 	}
 	defer followBulkWork()()
-	await := func(want int, work func()) {
+	await := func(want int, slice time.Duration, work func()) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); runtime.GOMAXPROCS(0) != want; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(time.Minute); runtime.GOMAXPROCS(0) != want || threadSlice() != slice; time.Sleep(time.Millisecond) {
 			if work(); time.Now().After(end) {
-				t.Fatalf("GOMAXPROCS is %d, want %d", runtime.GOMAXPROCS(0), want)
+				t.Fatalf("GOMAXPROCS is %d and the time slice %v, want %d and %v", runtime.GOMAXPROCS(0), threadSlice(), want, slice)
 			}
 		}
 	}
 	bulk := pace.Bulk(time.Sleep)
-	await(bulkProcessors, func() { bulk.Transferred(4 << 20) })
-	await(usual, func() {})
+	await(bulkProcessors, min(bulkSlice, usualSlice), func() { bulk.Transferred(4 << 20) })
+	await(usual, usualSlice, func() {})
 }

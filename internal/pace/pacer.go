@@ -27,6 +27,9 @@ const (
 	// paceUp after one without. The share settles where a third of the slices see contention.
 	paceDown = 0.7
 	paceUp   = 1.2
+	// paceUpInBulk replaces paceUp during bulk work, when several workers are active and a short request
+	// meets the contention of each. Their shares then settle at a tenth of the slices.
+	paceUpInBulk = 1.04
 )
 
 // Pacer limits the CPU share of one worker while others are waiting for a CPU. It is not safe for
@@ -122,9 +125,12 @@ func (p *Pacer) Pause() {
 		p.worked = paceSlice - time.Duration(float64(yielded)*p.Share/(1-p.Share))
 		return
 	}
-	if yielded > paceLate {
+	switch {
+	case yielded > paceLate:
 		p.Share = max(paceShareMin, p.Share*paceDown)
-	} else {
+	case InBulk():
+		p.Share = min(1, p.Share*paceUpInBulk)
+	default:
 		p.Share = min(1, p.Share*paceUp)
 	}
 	share := p.Share
