@@ -1,6 +1,7 @@
 package etcdapi
 
 import (
+	"context"
 	"maps"
 	"math"
 	"time"
@@ -8,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/tap"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
@@ -40,6 +42,23 @@ const windowBytes = 128 << 10
 var waitingMethods = map[string]bool{
 	pb.Watch_Watch_FullMethodName: true, "/v3lockpb.Lock/Lock": true,
 	"/v3electionpb.Election/Campaign": true, "/v3electionpb.Election/Observe": true,
+}
+
+// tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
+// authorizes the call, charges its headers, and throttles a burst of waiting calls.
+func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
+	if !isHealthMethod(info.FullMethodName) {
+		if ctx, err = s.admit(ctx, info); err != nil {
+			return ctx, err
+		}
+	}
+	if err := admission.ChargeHeaders(ctx, s.options.Memory, info.Header); err != nil {
+		return ctx, status(err)
+	}
+	if waitingMethods[info.FullMethodName] {
+		s.bursts.Wait(ctx, s.hub.memory.rejecting())
+	}
+	return ctx, nil
 }
 
 // admissionPort returns the configuration for charging this server's calls to the memory budget.

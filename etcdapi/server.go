@@ -16,6 +16,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -138,7 +139,7 @@ type Server struct {
 	http    *mux.HTTPServer
 	health  *health.Server
 	hub     *hub
-	opening burstThrottle
+	bursts  admission.Bursts
 	leader  *leaderMonitor
 	roster  roster
 	cancel  context.CancelFunc
@@ -197,7 +198,7 @@ func (s *Server) Serve(l net.Listener) {
 	if m, ok := l.(*mux.Listener); ok {
 		l = m.Graceful() // so that Drain does not abort HTTP requests
 	}
-	s.group.Go(func() { _ = s.grpc.Serve(&throttledListener{Listener: l}) }) // returns when l is closed
+	s.group.Go(func() { _ = s.grpc.Serve(admission.Throttled(l)) }) // returns when l is closed
 }
 
 // Drain stops accepting connections, sends GOAWAY on the open ones, and waits until the calls in

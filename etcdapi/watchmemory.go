@@ -45,10 +45,9 @@ type watchMemory struct {
 	node    *memory.Budget
 	catchUp *memory.Budget // budget for watchers that are behind; charged before the node's
 
-	mu       sync.Mutex
-	claims   map[*claim]struct{}
-	held     map[string]int // bytes charged by admit, per client address
-	rejected time.Time      // when admit last failed
+	mu     sync.Mutex
+	claims map[*claim]struct{}
+	held   map[string]int // bytes charged by admit, per client address
 }
 
 func newWatchMemory(node *memory.Budget) *watchMemory {
@@ -72,12 +71,10 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.held[address] > connectionAllowanceBytes && m.crowded() {
-		m.rejected = time.Now()
 		return nil, errNoMemory
 	}
 	charge, err := m.node.TryTake(int64(bytes))
 	if err != nil {
-		m.rejected = time.Now()
 		return nil, errNoMemory
 	}
 	m.held[address] += bytes
@@ -91,12 +88,8 @@ func (m *watchMemory) admit(ctx context.Context, bytes int) (release func(), _ e
 	}, nil
 }
 
-// rejecting reports whether admit has failed within the last second.
-func (m *watchMemory) rejecting() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return time.Since(m.rejected) < time.Second
-}
+// rejecting reports whether admit is likely to fail for a connection with many calls.
+func (m *watchMemory) rejecting() bool { return m.crowded() || m.node.RejectsStanding() }
 
 // clientAddress returns the remote address of a call, which identifies its connection.
 func clientAddress(ctx context.Context) string {

@@ -13,6 +13,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -25,9 +26,16 @@ func (h *Host) admission() []grpc.ServerOption {
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
 
+// waitingMethods are the methods for clients whose calls may stay open indefinitely.
+var waitingMethods = map[string]bool{
+	apipb.Keys_Watch_FullMethodName: true, apipb.Locks_Lock_FullMethodName: true, apipb.Groups_Elect_FullMethodName: true,
+	apipb.Groups_WatchMembers_FullMethodName: true, apipb.Groups_WatchLeader_FullMethodName: true,
+}
+
 // admitHeaders rejects a call before its body is read if the caller is not authorized, or if the
 // caller is a client whose connection exceeds the connection limit. Other nodes are exempt from
-// that limit. It runs on the goroutine that reads the connection and must not block.
+// that limit. It runs on the goroutine that reads the connection, and blocks only to throttle a burst
+// of waiting calls.
 func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	rights := h.guard.CallerOf(ctx).Rights()
 	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
@@ -41,6 +49,9 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	}
 	if err := admission.ChargeHeaders(ctx, h.memory, info.Header); err != nil {
 		return ctx, wire.Status(err)
+	}
+	if waitingMethods[info.FullMethodName] {
+		h.bursts.Wait(ctx, h.memory.RejectsStanding())
 	}
 	return ctx, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -37,6 +38,7 @@ type Host struct {
 	net       network
 	metrics   *metrics
 	memory    *memory.Budget
+	bursts    admission.Bursts
 	guard     *access.Guard
 	lastKnown lastKnown
 	checks    checks

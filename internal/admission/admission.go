@@ -1,6 +1,6 @@
 // Package admission charges the calls of a gRPC server to the node's memory budget. It charges each
 // call's fixed overhead, its request before the body is read, and its response until the transport
-// has sent it.
+// has sent it. It also throttles bursts of new connections and long-lived calls.
 package admission
 
 import (

@@ -9,6 +9,7 @@ package memory
 
 import (
 	"sync"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -52,6 +53,8 @@ type Budget struct {
 	used    [classes]int64
 	queue   queue
 	refused uint64
+	// standingRefused is when a Standing charge last found the budget exhausted.
+	standingRefused time.Time
 }
 
 // New returns a budget of the given size.
@@ -107,6 +110,17 @@ func (b *Budget) Usage() Usage {
 		Bytes: b.shared + b.floor[Small] + b.floor[Standing] + b.floor[Page],
 		Used:  b.used, Waiting: b.queue.length(), Refused: b.refused,
 	}
+}
+
+// RejectsStanding reports whether the budget has had no memory for a Standing charge within the last
+// second.
+func (b *Budget) RejectsStanding() bool {
+	if b == nil {
+		return false
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return time.Since(b.standingRefused) < time.Second
 }
 
 // fits reports whether c may grow by n bytes. first says that no waiter is ahead of c. Without it,

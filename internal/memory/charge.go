@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -75,7 +76,9 @@ func (c *Charge) Grow(bytes int64) *kv.Error {
 	// A Bulk charge that already holds memory may grow ahead of the waiters, because finishing its
 	// call frees memory sooner than restarting it would.
 	if !b.fits(c, bytes, b.queue.length() == 0 || c.urgent || c.class == Bulk && c.bytes > 0) {
-		b.refused++
+		if b.refused++; c.class == Standing {
+			b.standingRefused = time.Now()
+		}
 		return Exhausted(bytes)
 	}
 	b.add(c, bytes)

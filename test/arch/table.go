@@ -62,10 +62,10 @@ var floors = []struct {
 	{4, "internal/activity", []string{"kv"}, false},
 	{4, "host/heat", []string{"kv"}, false},
 	{4, "host/logging", []string{"kv"}, false},
-	{5, "internal/admission", []string{"internal/memory", "host/mux", "kv", "proto/wire"}, false},
+	{5, "internal/admission", []string{"internal/pace", "internal/memory", "host/mux", "kv", "proto/wire"}, false},
 	{5, "host/internal/datadir", []string{"internal/durable", "kv", "wal", "node"}, false},
 	{5, "host/internal/link", []string{"internal/pace", "internal/socket", "certs", "kv", "proto/peerpb", "node"}, false},
-	{5, "host", []string{"internal/activity", "internal/pace", "internal/socket", "internal/overtake", "internal/admission", "internal/memory", "internal/delay", "internal/durable", "internal/hostname", "access", "certs", "host/heat", "host/internal/datadir", "host/internal/link", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/kvpb", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/view", "node", "recovery"}, false},
+	{5, "host", []string{"internal/activity", "internal/pace", "internal/socket", "internal/overtake", "internal/admission", "internal/memory", "internal/delay", "internal/durable", "internal/hostname", "access", "certs", "host/heat", "host/internal/datadir", "host/internal/link", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/apipb", "proto/kvpb", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/view", "node", "recovery"}, false},
 	{5, "sim", []string{"internal/overtake", "internal/delay", "kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "client/session", "expiry/sweep", "internal/locator", "sim/check", "sim/check/revised"}, false},
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},
@@ -80,7 +80,7 @@ var floors = []struct {
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
+	{6, "etcdapi", []string{"internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
 	{6, "internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                     // optional: only cmd/kvd/etcd.go imports it
 	{6, "internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},
