@@ -12,11 +12,12 @@
 //
 // Calls append their frames to the link's queue. The sender goroutine takes the queued frames and
 // sends them as one message. There is no batching timer: frames accumulate while the previous
-// message is being sent.
+// message is being sent. A large commit is a message of its own, which is read from the caller's
+// memory while it is sent (upload.go).
 //
 // Invariants:
 //   - A call gets exactly one result per attempt: answered, refused, or lost. An attempt that never
-//     left the queue is refused, never lost.
+//     left the queue in full is refused, never lost.
 //   - Every wait ends when the context ends or after kv.RequestTimeoutDefault.
 //   - A link holds at most OpsInFlightMax requests and QueueBytesMax bytes.
 //   - A stream that receives nothing for SilenceMax while requests are pending is closed, because
