@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"math/big"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -50,6 +51,10 @@ func TestTLS(t *testing.T) {
 	put(t, c, "k", "v")
 	if v := get(t, c, "k"); v != "v" {
 		t.Errorf("%q", v)
+	}
+	large := strings.Repeat("0123456", 1<<20) // an upload, which this gRPC stream needs as one message
+	if put(t, c, "large", large); get(t, c, "large") != large {
+		t.Error("a large value changed")
 	}
 	ctx, cancel := contextSoon(t)
 	defer cancel()

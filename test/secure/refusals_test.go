@@ -80,8 +80,14 @@ func TestOneNodeThatDoesNotFitFailsNoClient(t *testing.T) {
 
 func TestWithTLSOpensPipes(t *testing.T) {
 	c := cluster.StartSecure(t, 1)
-	must(c.Client(t, client.WithTLS(configOf(c.ClientCerts))).Put(t.Context(), []byte("k"), []byte("v")))
+	db := c.Client(t, client.WithTLS(configOf(c.ClientCerts)))
+	must(db.Put(t.Context(), []byte("k"), []byte("v")))
 	want(t, metrics(c.Nodes[0]), `kvd_connections\{kind="pipe",port="listen",tls="yes"\} 1`)
+	large := strings.Repeat("0123456", 1<<20) // sent in steps, on a second pipe
+	must(db.Put(t.Context(), []byte("large"), []byte(large)))
+	if got := must(db.Get(t.Context(), []byte("large"))); string(got.Value) != large {
+		t.Error("a large value changed")
+	}
 }
 
 func TestSettings(t *testing.T) {
