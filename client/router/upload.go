@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// uploadBytesMin is the size above which a commit is an upload. A smaller one is cheap to copy, and
-	// its copy can be sent to the end after its caller has given up.
+	// uploadBytesMin is the size above which a commit is sent as an upload. A smaller one is cheap to
+	// copy, and the connection then need not be closed if its caller gives up.
 	uploadBytesMin = 4 << 20
 	// uploadStepBytes bounds the copy that an upload makes while it holds the link's mutex.
 	uploadStepBytes = 256 << 10

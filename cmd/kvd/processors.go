@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// fewProcessors is the most CPUs of a machine on which bulk work changes the scheduling.
+	// fewProcessors is the largest number of CPUs at which bulk work changes the scheduling.
 	fewProcessors = 3
 	// bulkProcessors is GOMAXPROCS during bulk work. A copy of several MiB cannot be
 	// preempted by Go, so on a small machine two of them hold all processors for tens of milliseconds.
 	// With spare processors, short requests get threads of their own, which the kernel prefers. They
-	// are not kept, because with only short requests they cost up to 9% more CPU time.
+	// are not kept, because with only short requests even four cost up to 9% more CPU time.
 	bulkProcessors = 8
 	// bulkSlice is the kernel's time slice for the node's threads during bulk work. A thread with a
-	// shorter slice gets no more CPU time, but preempts others when it wakes. It is not kept, because it
-	// costs 5 to 8% of the throughput of short requests.
+	// shorter slice gets no more CPU time, but preempts others when it wakes. It is not kept, because
+	// even a slice of 500 µs costs 5 to 8% of the throughput of short requests.
 	bulkSlice = 100 * time.Microsecond
 	// bulkCheckEvery is shorter than the upload of a large commit.
 	bulkCheckEvery = 100 * time.Millisecond
