@@ -13,16 +13,23 @@ import (
 
 // A change list names the keys of all versions in some consecutive revisions of a revisioned
 // keyspace. Versions are sorted by key, so without the lists a watcher that is behind would scan its
-// whole range for each page.
+// whole range for each page. A list also holds a copy of each short value, because looking one up
+// among many keys loads a block, which costs several times as much as the rest of its event.
 //
 //	key:   [keyspace 4][last revision 8]
-//	value: [revision before the first 8], then [revisions since that, uvarint][user key, bytes]...
+//	value: [revision before the first 8], then an entry for each version
+//	entry: optionally [0][stored value, bytes], then [revisions since that, uvarint][user key, bytes]
 const (
 	// changeListBytes is the size from which a list ends with its current revision. It keeps most
 	// lists out of blob files.
 	changeListBytes = BlobValueBytesDefault * 3 / 4
 	// changeListBytesMax is the maximum size of a list. A revision with more keys is not listed.
-	changeListBytesMax = 64 << 10
+	changeListBytesMax = 96 << 10
+	// listedValueBytesMax is the size of the longest stored value that a list copies. Copying longer
+	// ones would double the space of most histories.
+	listedValueBytesMax = 256
+	// listedValuesBelow is the size from which a list copies no more values, and only names keys.
+	listedValuesBelow = 32 << 10
 )
 
 func appendChangeListKey(dst []byte, k kv.KeyspaceID, last kv.Timestamp) []byte {
@@ -42,7 +49,7 @@ type changeListWriter struct {
 	unlisted    bool         // the revision last has too many keys
 }
 
-func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp) error {
+func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp, stored []byte) error {
 	if same := k.Keyspace() == w.keyspace; !same || ts != w.last || len(w.value) == 0 && !w.unlisted {
 		if !same || ts != w.last+1 || len(w.value) >= changeListBytes {
 			if err := w.finish(b); err != nil {
@@ -57,6 +64,9 @@ func (w *changeListWriter) add(b *Batch, k kv.Key, ts kv.Timestamp) error {
 	}
 	if w.unlisted {
 		return nil
+	}
+	if len(stored) <= listedValueBytesMax && len(w.value) < listedValuesBelow {
+		w.value = kv.AppendBytes(append(w.value, 0), stored)
 	}
 	w.value = kv.AppendBytes(binary.AppendUvarint(w.value, uint64(ts-w.after)), k[kv.KeyspacePrefixBytes:])
 	if len(w.value) <= changeListBytesMax {
@@ -96,12 +106,18 @@ func decodeChangeList(ek, value []byte) (changeList, error) {
 }
 
 // each calls fn with the revision and the user key of each version, in the order of the revisions.
-func (l *changeList) each(fn func(ts kv.Timestamp, key []byte) error) error {
+// stored is empty unless the list has a copy of the version's value.
+func (l *changeList) each(fn func(ts kv.Timestamp, key, stored []byte) error) error {
 	for c := &l.entries; len(c.Rest()) > 0 && !c.Failed(); {
-		since, key := c.Uvarint(), c.Bytes()
+		var stored []byte
+		since := c.Uvarint()
+		if since == 0 {
+			stored, since = c.Bytes(), c.Uvarint()
+		}
+		key := c.Bytes()
 		if c.Failed() || since == 0 || since > uint64(l.last-l.after) {
 			c.Fail("an entry is outside the list's revisions")
-		} else if err := fn(l.after+kv.Timestamp(since), key); err != nil {
+		} else if err := fn(l.after+kv.Timestamp(since), key, stored); err != nil {
 			return err
 		}
 	}
@@ -186,9 +202,10 @@ type listedScan struct {
 	key      kv.Key // the current full key
 	passed   int    // entries of lists seen so far
 
-	listed  kv.Timestamp // the versions in (c.after, listed] are in pending
-	pending [][]byte     // their engine keys
-	batch   int          // length of pending at which they are looked up
+	listed  kv.Timestamp // the versions in (c.after, listed] form the batch
+	pending [][]byte     // the engine keys of those whose values the lists lack
+	copied  int          // the number of the others, which are already candidates
+	batch   int          // size at which the batch is looked up
 }
 
 // takeList adds the versions of the list at the iterator's position to the batch. It first scans for
@@ -216,21 +233,27 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	if err := l.each(x.take); err != nil {
 		return err
 	}
-	if x.listed = l.last; len(x.pending) < x.batch {
+	if x.listed = l.last; len(x.pending)+x.copied < x.batch {
 		return nil
 	}
 	return x.lookUp()
 }
 
-func (x *listedScan) take(ts kv.Timestamp, key []byte) error {
+func (x *listedScan) take(ts kv.Timestamp, key, stored []byte) error {
 	c := x.c
 	if x.passed++; x.passed%yieldEvery == 0 && c.r.yield != nil {
 		c.r.yield()
 	}
-	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts > c.after && ts <= c.upTo && x.span.Contains(x.key) {
-		x.pending = append(x.pending, appendDataKey(make([]byte, 0, len(x.key)+2+versionSuffixBytes), x.key, ts))
+	if x.key = append(x.key[:kv.KeyspacePrefixBytes], key...); ts <= c.after || ts > c.upTo || !x.span.Contains(x.key) {
+		return nil
 	}
-	return nil
+	if len(stored) == 0 {
+		x.pending = append(x.pending, appendDataKey(make([]byte, 0, len(x.key)+2+versionSuffixBytes), x.key, ts))
+		return nil
+	}
+	x.copied++
+	_, err := c.keepStored(x.key, ts, stored)
+	return err
 }
 
 // lookUp adds the versions of the batch to the candidates, and advances c.after past them. It sizes the
@@ -254,7 +277,7 @@ func (x *listedScan) lookUp() error {
 			return err
 		}
 	}
-	if x.pending, c.after = x.pending[:0], x.listed; c.size > max(c.kept, c.bytes) {
+	if x.pending, x.copied, c.after = x.pending[:0], 0, x.listed; c.size > max(c.kept, c.bytes) {
 		c.drop()
 	}
 	if c.size > 0 {

@@ -212,36 +212,42 @@ func (c *changeScan) take(k kv.Key, ts kv.Timestamp) error {
 // keep adds the version at the position of it to the candidates in c.found. It reports whether it
 // has called drop.
 func (c *changeScan) keep(it *pebble.Iterator, k kv.Key, ts kv.Timestamp) (bool, error) {
-	x := foundVersion{}
 	if lv := it.LazyValue(); lv.Len() > copyBytesMax {
-		x = foundVersion{size: len(k) + lv.Len() - 1 - idBytes, later: true}
-		x.Key = bytes.Clone(k)
-	} else {
-		b, err := it.ValueAndErr()
-		if err != nil {
-			return false, wrapError("reading a value", err)
-		}
-		v, err := splitStored(b)
-		if err != nil {
-			return false, err
-		}
-		x = foundVersion{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
-		both := append(append(make([]byte, 0, x.size), k...), v.Value...)
-		if x.Key = both[:len(k):len(k)]; !v.Tombstone {
-			x.Value = both[len(k):]
-		}
+		return c.add(foundVersion{Changed: Changed{Key: bytes.Clone(k)}, size: len(k) + lv.Len() - 1 - idBytes, later: true}, ts), nil
 	}
+	stored, err := it.ValueAndErr()
+	if err != nil {
+		return false, wrapError("reading a value", err)
+	}
+	return c.keepStored(k, ts, stored)
+}
+
+// keepStored is like keep for a version whose stored value has been read.
+func (c *changeScan) keepStored(k kv.Key, ts kv.Timestamp, stored []byte) (bool, error) {
+	v, err := splitStored(stored)
+	if err != nil {
+		return false, err
+	}
+	x := foundVersion{Changed: Changed{Version: v}, size: len(k) + len(v.Value)}
+	both := append(append(make([]byte, 0, x.size), k...), v.Value...)
+	if x.Key = both[:len(k):len(k)]; !v.Tombstone {
+		x.Value = both[len(k):]
+	}
+	return c.add(x, ts), nil
+}
+
+func (c *changeScan) add(x foundVersion, ts kv.Timestamp) (dropped bool) {
 	x.Timestamp, x.size = ts, x.size+c.overhead
 	if c.piece && c.size > 0 && c.size+x.size > c.bytes {
 		c.resume = x.Key
-		return false, nil
+		return false
 	}
 	c.found = append(c.found, x)
 	if c.size += x.size; c.size <= max(c.kept, c.bytes)+c.bytes {
-		return false, nil
+		return false
 	}
 	c.drop()
-	return true, nil
+	return true
 }
 
 // drop discards all but the oldest versions that fit in the limit. Versions with the same timestamp

@@ -30,8 +30,7 @@ func indexSections(s kv.Span) (all []section) {
 	return all
 }
 
-// index adds a version to the indexes. stored is its encoded value, which index reads before it
-// writes to the batch.
+// index adds a version to the indexes. stored is its encoded value.
 func (b *Batch) index(k kv.Key, ts kv.Timestamp, stored []byte) error {
 	if len(stored) >= headFromBytes {
 		head := [headBytes]byte(stored)
@@ -42,5 +41,5 @@ func (b *Batch) index(k kv.Key, ts kv.Timestamp, stored []byte) error {
 	if b.late {
 		return nil // the versions may not arrive in the order of their revisions
 	}
-	return b.changes.add(b, k, ts)
+	return b.changes.add(b, k, ts, stored)
 }

@@ -26,7 +26,7 @@ func indexedHistory(t *testing.T, e *Engine, rng *rand.Rand, newest kv.Timestamp
 		}
 		keys, padding := 1+rng.IntN(4)*rng.IntN(3), rng.IntN(2)*rng.IntN(200)
 		if rng.IntN(100) == 0 {
-			keys, padding = 70, 1000
+			keys, padding = 100, 1000
 		}
 		for i := range keys {
 			k := kv.MakeKey(indexedKeyspace, fmt.Appendf(nil, "%d/%d/%*s", i, rng.IntN(20), padding/100*100, ""))
@@ -195,13 +195,42 @@ func TestIndexesSaveWork(t *testing.T) {
 	}
 }
 
+// TestListsHoldShortValues checks that a watcher's page of short values loads no block of versions.
+func TestListsHoldShortValues(t *testing.T) {
+	const keys, changes = 4000, 100
+	blocks := func(valueBytes int) int64 {
+		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true, BlockBytes: 2048})
+		defer e.Close()
+		e.EnableIndexes()
+		b := e.NewBatch()
+		for i, k := range rand.New(rand.NewPCG(1, 1)).Perm(keys) {
+			must(t, b.Put(kv.MakeKey(indexedKeyspace, fmt.Append(nil, k)), kv.Timestamp(i+2), kv.TxID{}, make([]byte, valueBytes)))
+		}
+		must(t, b.Commit())
+		must(t, e.Flush())
+		r, err := e.NewReader()
+		must(t, err)
+		defer r.Close()
+		before := e.db.Metrics().BlockCache
+		found, _, err := r.ChangesAfter(indexedSpan, keys/2, keys/2+changes, 0)
+		if err != nil || len(found) != changes {
+			t.Fatalf("got %d changes, %v", len(found), err)
+		}
+		after := e.db.Metrics().BlockCache
+		return after.Hits + after.Misses - before.Hits - before.Misses
+	}
+	if copied, lookedUp := blocks(listedValueBytesMax-1), blocks(listedValueBytesMax); copied > lookedUp/3 {
+		t.Errorf("%d short values took %d blocks, and longer ones %d", changes, copied, lookedUp)
+	}
+}
+
 func FuzzChangeList(f *testing.F) {
 	key := appendChangeListKey(nil, indexedKeyspace, 9)
-	f.Add(key, []byte("\x00\x00\x00\x00\x00\x00\x00\x07\x01\x01a\x02\x00"))
+	f.Add(key, []byte("\x00\x00\x00\x00\x00\x00\x00\x07\x01\x01a\x00\x02\x00v\x02\x00"))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		l, err := decodeChangeList(key, value)
 		if err == nil {
-			err = l.each(func(ts kv.Timestamp, _ []byte) error {
+			err = l.each(func(ts kv.Timestamp, _, _ []byte) error {
 				if ts <= l.after || ts > l.last {
 					t.Errorf("a list of the revisions in (%d, %d] names revision %d", l.after, l.last, ts)
 				}
