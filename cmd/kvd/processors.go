@@ -32,24 +32,32 @@ func needsSpareProcessors() bool {
 }
 
 // followBulkWork raises GOMAXPROCS and shortens the time slice during bulk work, until stop is called.
+//
+// At other times it keeps the runtime's monitor thread from preempting. Each sync of the log makes
+// that thread poll every 20 µs, which costs a node with busy CPUs up to a tenth of its CPU time. The
+// monitor still runs at once if a CPU is idle, and otherwise at the end of a time slice.
 func followBulkWork() (stop func()) {
 	if !needsSpareProcessors() {
 		return func() {}
 	}
-	raised, usualSlice := false, threadSlice()
+	usualSlice, adjustable := threadSlice()
+	raised, threads := false, 0
 	return every(bulkCheckEvery, func() {
-		if pace.InBulk() == raised {
-			return
+		bulk := pace.InBulk()
+		started, _ := runtime.ThreadCreateProfile(nil)
+		if adjustable && (bulk != raised || started != threads) {
+			slice := usualSlice
+			if bulk {
+				slice = min(slice, bulkSlice)
+			}
+			scheduleThreads(slice, !bulk)
 		}
-		slice := usualSlice
-		if raised = !raised; raised {
+		switch {
+		case bulk && !raised:
 			runtime.GOMAXPROCS(bulkProcessors)
-			slice = bulkSlice
-		} else {
+		case raised && !bulk:
 			runtime.SetDefaultGOMAXPROCS()
 		}
-		if usualSlice > bulkSlice {
-			setThreadSlice(slice)
-		}
+		raised, threads = bulk, started
 	})
 }

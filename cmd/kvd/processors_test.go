@@ -9,16 +9,20 @@ import (
 )
 
 func TestProcessorsFollowBulkWork(t *testing.T) {
-	usual, usualSlice := runtime.GOMAXPROCS(0), threadSlice()
+	currentSlice := func() time.Duration {
+		slice, _ := threadSlice()
+		return slice
+	}
+	usual, usualSlice := runtime.GOMAXPROCS(0), currentSlice()
 	if !needsSpareProcessors() {
 		t.Skipf("GOMAXPROCS is %d, and is left alone on this machine", usual)
 	}
 	defer followBulkWork()()
 	await := func(want int, slice time.Duration, work func()) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); runtime.GOMAXPROCS(0) != want || threadSlice() != slice; time.Sleep(time.Millisecond) {
+		for end := time.Now().Add(time.Minute); runtime.GOMAXPROCS(0) != want || currentSlice() != slice; time.Sleep(time.Millisecond) {
 			if work(); time.Now().After(end) {
-				t.Fatalf("GOMAXPROCS is %d and the time slice %v, want %d and %v", runtime.GOMAXPROCS(0), threadSlice(), want, slice)
+				t.Fatalf("GOMAXPROCS is %d and the time slice %v, want %d and %v", runtime.GOMAXPROCS(0), currentSlice(), want, slice)
 			}
 		}
 	}

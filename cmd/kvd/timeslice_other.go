@@ -4,6 +4,6 @@ package main
 
 import "time"
 
-func threadSlice() time.Duration { return 0 }
+func threadSlice() (time.Duration, bool) { return 0, false }
 
-func setThreadSlice(time.Duration) {}
+func scheduleThreads(time.Duration, bool) {}
