@@ -341,6 +341,9 @@ func (d *duel) ready(ctx context.Context, c contender) (side, bench.Target, erro
 			return nil, nil, err
 		}
 	}
+	if c.adders > 0 {
+		t = t.(*kvdHashTarget).withAdders(c.adders)
+	}
 	if x, ok := t.(preparer); ok {
 		err = x.prepare(ctx)
 	}

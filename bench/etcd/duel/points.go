@@ -49,6 +49,7 @@ type contender struct {
 	guarded     bool // puts are made under the condition of a revision
 	watchers    int  // of all keys, beside the workload
 	unread      bool // transfers do not read the accounts
+	adders      int  // such transfers go through so many client.Adders
 	lazy        bool // kvd's client has WithLazySnapshots
 	leases      int  // that are kept meanwhile, each by a renewal a second
 }

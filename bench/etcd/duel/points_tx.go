@@ -98,11 +98,15 @@ func hotAccounts() point {
 			{label: "postgres, no read", side: "postgres", unread: true},
 			{label: "kvd, no read", side: "kvd", space: spaceHash8, unread: true},
 			{label: "kvd, no read, 1 partition", side: "kvd", space: spaceHash1, unread: true},
+			{label: "kvd, one Adder", side: "kvd", space: spaceHash8, unread: true, adders: 1},
+			{label: "kvd, four Adders", side: "kvd", space: spaceHash8, unread: true, adders: 4},
 		},
 		verdicts: []verdict{
 			{text: "transfers/s among 5 accounts", metric: opsPerSecond, of: 1, floor: 0.8, goal: 1.2},
 			{text: "the same without a read", metric: opsPerSecond, of: 3, to: 2, floor: 0.8, goal: 1.2},
 			{text: "the same without a read, in one partition", metric: opsPerSecond, of: 4, to: 2, floor: 0.8, goal: 1.2},
+			{text: "the same without a read, through one Adder", metric: opsPerSecond, of: 5, to: 2, floor: 0.8, goal: 1.2},
+			{text: "the same without a read, through four Adders", metric: opsPerSecond, of: 6, to: 2, floor: 0.8, goal: 1.2},
 		},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -106,6 +107,31 @@ func (t *kvdTarget) Transfer(ctx context.Context, from, to []byte, amount int64)
 		err = nil
 	}
 	return took, err
+}
+
+// adderTarget sends each transfer through one of several client.Adders, as that many processes would.
+type adderTarget struct {
+	*kvdTarget
+	adders []*client.Adder
+}
+
+func (t *kvdTarget) withAdders(n int) bench.Target {
+	a := adderTarget{kvdTarget: t}
+	for range n {
+		a.adders = append(a.adders, t.client.NewAdder())
+	}
+	return a
+}
+
+// Transfer implements bench.Transferer.
+func (t adderTarget) Transfer(ctx context.Context, from, to []byte, amount int64) (bench.Attempts, error) {
+	done, err := t.adders[rand.IntN(len(t.adders))].Add(ctx,
+		client.Addition{Key: from, Delta: -amount, If: client.AtLeast(amount)}, client.Addition{Key: to, Delta: amount})
+	if errors.Is(err, client.ErrCAS) {
+		err = nil
+	}
+	made := max(done.Stats.Attempts, 1)
+	return bench.Attempts{Made: made, Aborted: made - 1}, err
 }
 
 // watchAll implements watchable.
