@@ -113,7 +113,9 @@ func (q *Request) IsReadOnlyTransaction() bool {
 
 // NeedsDiskSpace reports whether a leader whose disk is full must refuse q. Stage and Resolve are
 // still admitted, because they complete transactions that hold locks.
-func (q *Request) NeedsDiskSpace() bool { return q.Commit != nil || q.Prepare != nil || q.Writes() }
+func (q *Request) NeedsDiskSpace() bool {
+	return q.Commit != nil || q.Prepare != nil || q.Writes() && !q.IsReadOnlyTransaction()
+}
 
 // IsCommitStep reports whether q is a Commit, or one of the requests with which a coordinator
 // carries out a Commit in another partition.

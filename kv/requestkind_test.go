@@ -88,7 +88,7 @@ func requestCases() map[string]requestCase {
 		"range":            {revised(Revised{Range: get}), "", 0, "k"},
 		"transaction":      {revised(Revised{Transaction: put}), "writes space", 6, "k"},
 		"nested delete":    {revised(Revised{Transaction: nested}), "writes space", 1, ""},
-		"only ranges":      {revised(Revised{Transaction: &Transaction{Then: []Operation{{Range: get}}}}), "writes read-only space", 0, ""},
+		"only ranges":      {revised(Revised{Transaction: &Transaction{Then: []Operation{{Range: get}}}}), "writes read-only", 0, ""},
 		"write with an ID": {revised(Revised{Transaction: put, ID: WriteID{Seq: 1}}), "writes space id", 6, "k"},
 		"receipt":          {revised(Revised{Receipt: &ReceiptQuery{Write: &Revised{Transaction: put}}}), "id", 6, ""},
 		"compact":          {revised(Revised{Compact: &Compact{}}), "writes space", 0, ""},
