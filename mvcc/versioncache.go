@@ -20,22 +20,24 @@ import (
 // reads its key, and keys are often rewritten, so writes add entries too. For a large value in such
 // a keyspace the cache keeps only a prefix, which is all that a write needs.
 //
-// Batches are numbered in commit order. A view (a Reader or Newest) records the newest batch that
+// Batches are numbered in the order in which their commits begin. A view (a Reader or Newest) records the newest batch that
 // it is guaranteed to include. An entry records the first batch at which it is known to be the
 // newest version of its key.
 //
 // Invariants:
 //   - The shards are updated for batch n before n is visible in Pebble, and the visible counter
-//     advances only after that. An entry that is not newer than a view is therefore the newest
+//     advances to n only after all batches up to n are. An entry that is not newer than a view is therefore the newest
 //     version in that view, since any later write of the key would have updated the entry.
 //   - A read adds an entry only if no batch after its view can have written the key.
 type versionCache struct {
-	shards  []cacheShard // the length is a power of two, or 0 if the cache is disabled
-	commits sync.Mutex   // serializes batch commits
-	visible atomic.Uint64
-	counts  countCache // cached key counts; cleared when a replica is replaced or deleted
-	scans   scanCache
-	dead    deadRuns
+	shards   []cacheShard // the length is a power of two, or 0 if the cache is disabled
+	commits  sync.Mutex   // orders the updates of the caches; guards begun
+	begun    uint64       // number of the newest batch
+	advanced sync.Cond    // signaled when visible advances
+	visible  atomic.Uint64
+	counts   countCache // cached key counts; cleared when a replica is replaced or deleted
+	scans    scanCache
+	dead     deadRuns
 
 	hits, misses atomic.Int64 // keys read from the cache and from Pebble
 }
@@ -57,6 +59,7 @@ const (
 
 func newVersionCache(maxBytes int64) *versionCache {
 	c := &versionCache{}
+	c.advanced.L = &c.commits
 	if maxBytes <= 0 {
 		return c
 	}
@@ -143,29 +146,40 @@ func (c *versionCache) commit(b *pebble.Batch, late bool, do func() error) error
 	if len(c.shards) == 0 {
 		return do()
 	}
-	c.commits.Lock()
-	defer c.commits.Unlock()
-	n := c.visible.Load() + 1
-	if !c.write(n, b, late) {
-		c.clear(n)
-	}
-	err := do()
-	if err != nil {
-		c.clear(n) // after a failed commit, the store's contents are unknown
-	}
-	c.visible.Store(n)
-	return err
+	return c.numbered(do, func(n uint64) {
+		if !c.write(n, b, late) {
+			c.clear(n)
+		}
+	})
 }
 
 // replace clears the caches and then calls do, which changes the store without a batch, as an
 // ingestion does.
-func (c *versionCache) replace(do func() error) error {
+func (c *versionCache) replace(do func() error) error { return c.numbered(do, c.clear) }
+
+// numbered gives a change to the store the next number, updates the caches, and calls do, which makes
+// the change. Several calls of do may run at once. It returns when the change and all earlier ones are
+// visible.
+func (c *versionCache) numbered(do func() error, update func(n uint64)) error {
 	c.commits.Lock()
-	defer c.commits.Unlock()
-	n := c.visible.Load() + 1
-	c.clear(n)
+	c.begun++
+	n, failed := c.begun, true
+	update(n)
+	c.commits.Unlock()
+	defer func() { // also after a panic, since later changes would wait forever
+		c.commits.Lock()
+		defer c.commits.Unlock()
+		if failed {
+			c.clear(c.begun) // the store's contents are unknown
+		}
+		for c.visible.Load() != n-1 {
+			c.advanced.Wait()
+		}
+		c.visible.Store(n)
+		c.advanced.Broadcast()
+	}()
 	err := do()
-	c.visible.Store(n)
+	failed = err != nil
 	return err
 }
 

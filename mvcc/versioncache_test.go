@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
@@ -348,4 +350,27 @@ func BenchmarkGetCached(b *testing.B) {
 			}
 		})
 	}
+}
+
+// TestCommitsBecomeVisibleInOrder lets a later commit finish its write while an earlier one has not.
+// Counting the later one as visible would let views take the earlier one's entries from the cache
+// before they are in the store.
+// Shows S11.
+func TestCommitsBecomeVisibleInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, release := newVersionCache(1<<20), make(chan struct{})
+		var commits sync.WaitGroup
+		var written atomic.Int32
+		commits.Go(func() { _ = c.replace(func() error { <-release; return nil }) })
+		synctest.Wait()
+		commits.Go(func() { _ = c.replace(func() error { written.Add(1); return nil }) })
+		synctest.Wait()
+		if written.Load() != 1 || c.visible.Load() != 0 {
+			t.Errorf("%d later commits were written, and %d are visible; want 1 and 0", written.Load(), c.visible.Load())
+		}
+		close(release)
+		if commits.Wait(); c.visible.Load() != 2 {
+			t.Errorf("%d of 2 commits are visible", c.visible.Load())
+		}
+	})
 }
