@@ -8,18 +8,15 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/core"
-	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
 )
 
-// applier applies committed entries to the engine. Everything that is queued while one batch runs
-// becomes the next batch. It also flushes the engine so that the log can be truncated, and runs
-// garbage collection and placement planning.
+// applier applies committed entries to the engine, in one lane for each event loop. It also flushes
+// the engine so that the log can be truncated, and runs garbage collection and placement planning.
 type applier struct {
 	engine  *mvcc.Engine
-	work    *queue[*node.Apply]
 	applied func([]*node.Apply)
 	flushed func([]node.Flushed)
 	full    func(bool) // notifies the node that the engine rejects or accepts writes
@@ -27,8 +24,12 @@ type applier struct {
 	logger  hclog.Logger
 	metrics *applyMetrics
 
-	line overtake.Line[*node.Apply]
-	held atomic.Int64 // size of the applies queued in line
+	lanes []*applyLane
+	spans sync.RWMutex // held during an apply; exclusively if it may change the spans of replicas
+	large sync.Mutex   // held during a large apply, so that the memory of only one is needed
+
+	waiting   atomic.Int32 // lanes that are retrying a transient error
+	notifying sync.Mutex   // orders the calls of full
 
 	collects  *queue[*node.CollectTask] // bounded steps of garbage collection
 	collected func(*node.CollectTask)
@@ -37,26 +38,21 @@ type applier struct {
 	planned     func(*core.PlanTask)
 	measureDisk func() // called every second
 
-	waits  atomic.Bool   // retrying a transient error; the node was notified
 	wanted chan struct{} // signals that an engine flush is wanted; capacity 1
 	end    chan struct{}
 	group  sync.WaitGroup
 }
 
-// applyBytesMax limits the size of a batch, and thus how much is applied before the node is
-// notified. A single larger run of entries is still applied as one batch.
-//
-// Raft commits nothing more for a partition whose unapplied entries are at their limit, so under
-// overload its writes stand still for a whole batch. A MiB of small keys takes about 0.1 s.
-const applyBytesMax = 1 << 20
-
-func startApplier(a *applier) {
-	a.work = newSizedQueue((*node.Apply).Bytes, applyBytesMax)
-	a.line = overtake.Line[*node.Apply]{Classify: classifyApply, Size: (*node.Apply).Bytes}
+// startApplier starts the applier's goroutines, with one lane for each event loop.
+func startApplier(a *applier, loops int) {
 	a.wanted, a.end = make(chan struct{}, 1), make(chan struct{})
 	a.collects = newQueue[*node.CollectTask]()
 	a.plans = newQueue[*core.PlanTask]()
-	a.group.Go(a.run)
+	for i := range loops {
+		l := newApplyLane(a)
+		a.lanes = append(a.lanes, l)
+		a.group.Go(func() { a.run(l, i) })
+	}
 	a.group.Go(a.planner)
 	a.group.Go(a.flusher)
 	a.group.Go(a.collector)
@@ -64,42 +60,35 @@ func startApplier(a *applier) {
 
 // close applies the queued entries and waits for the applier's goroutines to exit.
 func (a *applier) close() {
-	a.work.close()
+	for _, l := range a.lanes {
+		l.work.close()
+	}
 	a.collects.close()
 	a.plans.close()
 	close(a.end) // also interrupts a wait for disk space
 	a.group.Wait()
 }
 
-func (a *applier) run() {
-	for {
-		work, ok := a.work.take(nil)
-		if !ok || !a.apply(a.admit(work), nil) || !a.applyLarge() {
-			return
-		}
+func (a *applier) run(l *applyLane, loop int) {
+	labelLoop(loop)
+	for l.next() {
 	}
 }
 
-// apply runs applies and reports them to the event loops. It returns false if the applier must
-// stop.
-func (a *applier) apply(work []*node.Apply, pause func()) bool {
-	if len(work) == 0 {
-		return true
+// queued returns the number of applies that wait in the lanes' queues.
+func (a *applier) queued() (n int) {
+	for _, l := range a.lanes {
+		n += l.work.len()
 	}
-	begun := time.Now()
-	if err := node.RunAppliesInSteps(a.engine, work, a.wait, pause); err != nil {
-		if !a.ended() { // an error during shutdown is harmless: the next start replays the log
-			a.fail(err)
-		}
-		return false
+	return n
+}
+
+// load returns the size of the committed entries that are queued for the engine or being applied.
+func (a *applier) load() (bytes int64) {
+	for _, l := range a.lanes {
+		bytes += l.work.load() + l.held.Load()
 	}
-	if a.waits.Swap(false) {
-		a.logger.Info("storage engine accepts writes again")
-		a.full(false)
-	}
-	a.metrics.ran(len(work), time.Since(begun))
-	a.applied(work)
-	return true
+	return bytes
 }
 
 // isTransient reports whether an engine error clears once disk space or file descriptors become
@@ -109,18 +98,24 @@ func isTransient(err error) bool {
 	return k == kv.DiskFull || k == kv.Unavailable
 }
 
-// wait handles a transient engine error. It notifies the node the first time, pauses, and reports
-// whether to retry. It returns false once the applier is closed.
-func (a *applier) wait(err error) bool {
-	if !a.waits.Swap(true) {
+// startWaiting records that a lane is retrying a transient engine error. It notifies the node if the
+// lane is the first.
+func (a *applier) startWaiting(err error) {
+	a.notifying.Lock()
+	defer a.notifying.Unlock()
+	if a.waiting.Add(1) == 1 {
 		a.logger.Error("storage engine rejects writes; transferring leaderships and refusing writes until it recovers", "error", err)
 		a.full(true)
 	}
-	select {
-	case <-a.end:
-		return false
-	case <-time.After(fullRetry):
-		return true
+}
+
+// stopWaiting undoes startWaiting. It notifies the node if the lane is the last.
+func (a *applier) stopWaiting() {
+	a.notifying.Lock()
+	defer a.notifying.Unlock()
+	if a.waiting.Add(-1) == 0 {
+		a.logger.Info("storage engine accepts writes again")
+		a.full(false)
 	}
 }
 

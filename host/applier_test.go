@@ -25,7 +25,7 @@ func newTestApplier(t *testing.T) (a *applier, faults *mvcc.Faults, full chan bo
 		engine:      e, logger: hclog.NewNullLogger(), metrics: &m.apply, applied: func([]*node.Apply) {}, flushed: func([]node.Flushed) {},
 		full: func(f bool) { full <- f }, fail: func(err error) { failed <- err }, collected: func(*node.CollectTask) {},
 	}
-	startApplier(a)
+	startApplier(a, 2)
 	t.Cleanup(func() {
 		a.close()
 		if err := e.Abandon(); err != nil {
@@ -67,8 +67,8 @@ func TestFullEngineIsTold(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.flush()
-	for range 2 {
-		if !a.wait(kv.Errorf(kv.DiskFull, "full")) {
+	for i := range 4 {
+		if !a.lanes[i%2].wait(kv.Errorf(kv.DiskFull, "full")) {
 			t.Fatal("the applier gives up")
 		}
 	}
@@ -76,6 +76,12 @@ func TestFullEngineIsTold(t *testing.T) {
 		t.Error("the node was told something else than: full")
 	}
 	faults.Full.Store(false)
+	if a.stopWaiting(); len(full) > 0 {
+		t.Error("the node was told that the engine has recovered while a lane still waits")
+	}
+	if a.stopWaiting(); <-full {
+		t.Error("the node was not told that the engine has recovered")
+	}
 	if len(failed) > 0 {
 		t.Errorf("a full disk ended the node: %v", <-failed)
 	}

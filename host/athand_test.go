@@ -76,7 +76,7 @@ func (x *testLoop) surround(n *node.Node) {
 	x.all = loops{x.loop}
 	x.executors = executors{
 		disk:     &disk{work: newQueue[diskWork]()},
-		applier:  &applier{engine: x.engine, work: newQueue[*node.Apply](), collects: newQueue[*node.CollectTask](), wanted: make(chan struct{}, 1)},
+		applier:  &applier{engine: x.engine, lanes: []*applyLane{newApplyLane(nil)}, collects: newQueue[*node.CollectTask](), wanted: make(chan struct{}, 1)},
 		readers:  &readers{engine: x.engine, now: clock.Now},
 		peers:    link.NewPeers(link.Options{Self: func() link.Handshake { return link.Handshake{} }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()}),
 		registry: func(kv.NodeInfo, []kv.NodeInfo) {},
@@ -172,7 +172,7 @@ func (x *testLoop) work() {
 			x.inbox.storedNow(stored{appends: []*replication.Append{a}, positions: [][]wal.Position{x.positions(&a.Log)}})
 		}
 	}
-	applies := x.executors.applier.work.takeMore(nil)
+	applies := x.executors.applier.lanes[0].work.takeMore(nil)
 	if err := node.RunApplies(x.engine, applies, nil); err != nil {
 		x.t.Fatal(err)
 	}
@@ -396,7 +396,7 @@ func TestCallEndsOnce(t *testing.T) {
 // that is done.
 func TestLazyAppliesWakeNobody(t *testing.T) {
 	x := newTestLoop(t, 3, 5)
-	q := x.executors.applier.work
+	q := x.executors.applier.lanes[0].work
 	ticks := 0
 	for ; q.len() == 0 && ticks < 100; ticks++ {
 		x.tick()
@@ -414,7 +414,7 @@ func TestLazyAppliesWakeNobody(t *testing.T) {
 // TestAppliesOfALeaderWake the applier and the loop at once.
 func TestAppliesOfALeaderWake(t *testing.T) {
 	x := newTestLoop(t, 1, 1)
-	q := x.executors.applier.work
+	q := x.executors.applier.lanes[0].work
 	for range 1000 {
 		q.idle = true
 		x.tick()

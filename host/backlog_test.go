@@ -18,7 +18,7 @@ func TestBacklogIsBounded(t *testing.T) {
 	r := &running{
 		backlogBytesMax: most,
 		loops:           loops{l}, disk: &disk{work: newSizedQueue(diskWork.bytes, diskBatchBytesMax)},
-		applier: &applier{work: newSizedQueue((*node.Apply).Bytes, applyBytesMax)},
+		applier: &applier{lanes: []*applyLane{newApplyLane(nil)}},
 	}
 	message := func(entries int) node.Message {
 		m := &raftpb.Message{Type: raftpb.MsgApp.Enum()}

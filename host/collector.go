@@ -45,7 +45,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("kvd_requests_open", "Requests in flight.", sum(func(s *published) int64 { return s.open.Load() }))
 	gauge("kvd_replicas_damaged", "Replicas stopped because of corruption since the process started.", sum(func(s *published) int64 { return s.faulty.Load() }))
 	gauge("kvd_log_queue", "Log writes waiting for the disk.", float64(r.disk.work.len()))
-	gauge("kvd_apply_queue", "Runs of committed entries waiting to be applied to the storage engine.", float64(r.applier.work.len()))
+	gauge("kvd_apply_queue", "Runs of committed entries waiting to be applied to the storage engine.", float64(r.applier.queued()))
 	for id, peer := range r.peers.All() {
 		p, up := peer.State(), 0.0
 		if p.Up {

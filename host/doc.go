@@ -8,9 +8,9 @@
 //	                                             └──────┬───────┘ effects
 //	     ┌──────────────┬──────────────┬────────────────┼──────────────┬─────────────┐
 //	     ▼              ▼              ▼                ▼              ▼             ▼
-//	disk: one log    applier: one   readers: a     peers: one     snapshots:    responses
-//	write and one    engine batch   small pool;    link per       separate      to clients
-//	sync for all     for all        responds under node pair and  connections,
+//	disk: one log    applier: per   readers: a     peers: one     snapshots:    responses
+//	write and one    loop, a batch  small pool;    link per       separate      to clients
+//	sync for all     of all its     responds under node pair and  connections,
 //	queued appends   queued entries the lease      direction      rate limited
 //	     └─────Stored────┴──Applied─────┴──ReadDone──────┴──PeerLost────┴──Snapshot… ─► inbox
 //

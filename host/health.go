@@ -43,7 +43,7 @@ func (h *Host) Ready() error {
 		return kv.Errorf(kv.Unavailable, "the node is starting or waiting for the rest of its cluster")
 	case h.draining.Load():
 		return errStopping
-	case r.disk.health.full.Load(), r.applier.waits.Load() && kv.KindOf(r.engine.Health()) == kv.DiskFull:
+	case r.disk.health.full.Load(), r.applier.waiting.Load() > 0 && kv.KindOf(r.engine.Health()) == kv.DiskFull:
 		return r.diskFull(h.options.Data)
 	}
 	return h.notReady()

@@ -90,6 +90,7 @@ type published struct {
 
 // run iterates until the inbox is closed.
 func (l *loop) run() {
+	labelLoop(l.index)
 	l.tickEvery = tickInterval
 	l.ticker = time.NewTicker(tickInterval)
 	defer l.ticker.Stop()
@@ -260,7 +261,7 @@ func (l *loop) dispatch(e *node.Effects) {
 		}
 	}
 	if len(e.Applies) > 0 {
-		l.executors.applier.work.put(e.Applies...)
+		l.executors.applier.lanes[l.index].work.put(e.Applies...)
 	}
 	l.dispatchRare(e)
 	l.node.Recycle(e)

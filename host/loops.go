@@ -2,6 +2,8 @@ package host
 
 import (
 	"context"
+	"runtime/pprof"
+	"strconv"
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/kv"
@@ -13,6 +15,11 @@ import (
 // input's partition, as determined by package node, or to all loops. Loops communicate with each
 // other through their inboxes.
 type loops []*loop
+
+// labelLoop marks the calling goroutine, in CPU profiles, as working for one event loop.
+func labelLoop(index int) {
+	pprof.SetGoroutineLabels(pprof.WithLabels(context.Background(), pprof.Labels("loop", strconv.Itoa(index))))
+}
 
 // of returns the loop that owns a partition.
 func (ls loops) of(p kv.PartitionID) *loop { return ls[p.Loop(len(ls))] }

@@ -140,7 +140,7 @@ func (h *Host) assemble(r *running, log *wal.Log, recovered *wal.Recovered) erro
 	if err := startDisk(r.disk, h.dir.File(datadir.ProbeName)); err != nil {
 		return err
 	}
-	startApplier(r.applier)
+	startApplier(r.applier, len(r.loops))
 	startReaders(r.readers)
 	startSnapshots(r.snapshots)
 	for _, l := range r.loops {

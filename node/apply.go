@@ -69,6 +69,10 @@ func (a *Apply) Deferred() bool { return a.deferred }
 // replicas. The simulator uses it.
 func (a *Apply) ChangesSpans() bool { return a.kind != applyEntries || len(a.fromSplit) > 0 }
 
+// MayChangeSpans reports whether the work, which has not run yet, may change or depend on the key
+// spans of the engine's replicas. Other work may run concurrently if its partitions differ.
+func (a *Apply) MayChangeSpans() bool { return a.kind != applyEntries || a.confs != nil }
+
 // Partition returns the partition that the work belongs to.
 func (a *Apply) Partition() kv.PartitionID {
 	if a.rep != nil {
