@@ -23,16 +23,20 @@ var stages = [...]struct{ name, function string }{
 	{"loop", "/host.(*loop).run"}, {"applier", "/host.(*applier).run"}, {"log", "/host.(*disk).run"},
 }
 
-// stageLoad is the number of CPUs that each stage uses on the node where it is busiest.
-type stageLoad [len(stages)]float64
+// stageLoad describes the busiest goroutine of each stage, on any node.
+type stageLoad struct {
+	cpus  [len(stages)]float64 // the number of CPUs that it uses
+	share float64              // the largest part of its node's CPU time that any of them uses
+}
 
 // describe returns the CPU time per operation of each stage, and the largest of them, in µs.
 func (l stageLoad) describe(opsPerSecond float64) (text string, busiest float64) {
 	var all []string
 	for i, s := range stages {
-		all = append(all, fmt.Sprint(s.name, " ", format(ratio(l[i]*1e6, opsPerSecond))))
+		all = append(all, fmt.Sprint(s.name, " ", format(ratio(l.cpus[i]*1e6, opsPerSecond))))
 	}
-	return strings.Join(all, ", "), ratio(slices.Max(l[:])*1e6, opsPerSecond)
+	text = fmt.Sprintf("%s; the busiest takes %.1f %% of its node", strings.Join(all, ", "), 100*l.share)
+	return text, ratio(slices.Max(l.cpus[:])*1e6, opsPerSecond)
 }
 
 // profileStages takes a CPU profile of each node. Unlike a timer in the node, a profile excludes the
@@ -52,7 +56,9 @@ func (s *kvdSide) profileStages(ctx context.Context, length time.Duration) (load
 		defer mu.Unlock()
 		all = append(all, p)
 		for i, stage := range stages {
-			load[i] = max(load[i], float64(nanosecondsIn(p, stage.function))/float64(length.Truncate(time.Second)))
+			busiest, node := nanosecondsIn(p, stage.function)
+			load.cpus[i] = max(load.cpus[i], busiest/float64(length.Truncate(time.Second)))
+			load.share = max(load.share, busiest/max(node, 1))
 		}
 		return nil
 	})
@@ -80,16 +86,21 @@ func (d *duel) saveProfiles(more []*profile.Profile) error {
 	return os.WriteFile(d.profile, encoded.Bytes(), 0o644)
 }
 
-// nanosecondsIn returns the CPU time of the samples whose stack includes a function.
-func nanosecondsIn(p *profile.Profile, function string) (sum int64) {
+// nanosecondsIn returns the CPU time of the samples whose stack includes a function, for the event loop
+// that has the most. It also returns that of all samples.
+func nanosecondsIn(p *profile.Profile, function string) (busiest, all float64) {
+	byLoop := map[string]float64{}
 	for _, s := range p.Sample {
+		spent, loop := float64(s.Value[len(s.Value)-1]), strings.Join(s.Label["loop"], "")
+		all += spent
 		if slices.ContainsFunc(s.Location, func(l *profile.Location) bool {
 			return slices.ContainsFunc(l.Line, func(x profile.Line) bool { return strings.HasSuffix(x.Function.Name, function) })
 		}) {
-			sum += s.Value[len(s.Value)-1]
+			byLoop[loop] += spent
+			busiest = max(busiest, byLoop[loop])
 		}
 	}
-	return sum
+	return busiest, all
 }
 
 // fetchProfile returns a page below /debug/pprof/ of a node's admin port.
