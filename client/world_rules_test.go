@@ -261,6 +261,9 @@ func (p *part) evaluate(w *kv.Write, a *kv.Response) ([]byte, *kv.Error) {
 		met = ok && old.Version == w.Expect.Version
 	case kv.ExpectValue:
 		met = ok && bytes.Equal(old.Value, w.Expect.Value)
+	case kv.ExpectBetween:
+		n, err := strconv.ParseInt(string(old.Value), 10, 64)
+		met = (!ok || err == nil) && w.Expect.Min <= n && n <= w.Expect.Max
 	}
 	if !met {
 		e := &kv.Error{Kind: kv.Expectation, Key: w.Key}

@@ -11,7 +11,7 @@ import (
 
 // TestLanesApplyConcurrently writes small and large values to the partitions of several loops
 // at once, while other replicas are created. Every write must be readable as soon as it is acknowledged.
-// Shows S16.
+// It covers rule S16.
 func TestLanesApplyConcurrently(t *testing.T) {
 	const partitions, writes = 6, 40
 	c := newClusterOf(t, 3)

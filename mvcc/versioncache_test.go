@@ -355,7 +355,6 @@ func BenchmarkGetCached(b *testing.B) {
 // TestCommitsBecomeVisibleInOrder lets a later commit finish its write while an earlier one has not.
 // Counting the later one as visible would let views take the earlier one's entries from the cache
 // before they are in the store.
-// Shows S11.
 func TestCommitsBecomeVisibleInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, release := newVersionCache(1<<20), make(chan struct{})
