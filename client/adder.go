@@ -206,7 +206,7 @@ func anyEnded(calls []*adderCall) (context.Context, context.CancelFunc) {
 func (a *Adder) settle(calls []*adderCall, done Commit, unknown *AmbiguousError) []*adderCall {
 	ref, _ := parseToken(unknown.Token) // an invalid token fails the query
 	for {
-		calls = slices.DeleteFunc(slices.Clone(calls), func(c *adderCall) bool {
+		calls = slices.DeleteFunc(calls, func(c *adderCall) bool {
 			gone := c.ctx.Err() != nil
 			if gone {
 				c.finish(done, unknown)
