@@ -1,6 +1,7 @@
 package client
 
 import (
+	"fmt"
 	"math"
 	"math/big"
 	"math/rand/v2"
@@ -48,5 +49,24 @@ func TestCombinedAdditions(t *testing.T) {
 	}
 	if accepted < 1000 {
 		t.Errorf("only %d sequences were combined and held", accepted)
+	}
+}
+
+// TestAdderLimitsItsCommits checks that a commit takes the oldest calls up to the limits on calls and
+// keys, and that a call above the limit on keys goes alone.
+func TestAdderLimitsItsCommits(t *testing.T) {
+	for _, c := range []struct{ keysPerCall, want int }{{1, adderCallsMax}, {combinedKeysMax / 4, 4}, {combinedKeysMax + 1, 1}} {
+		var a Adder
+		for call := range c.want + 1 {
+			additions := make([]Addition, c.keysPerCall)
+			for i := range additions {
+				additions[i].Key = fmt.Append(nil, call, "/", i)
+			}
+			a.queue = append(a.queue, &adderCall{ctx: t.Context(), additions: additions})
+		}
+		last := a.queue[c.want]
+		if calls, net := a.take(nil, adderCallsMax); len(calls) != c.want || len(net.list) != c.want*c.keysPerCall || a.queue[0] != last {
+			t.Errorf("with %d keys each, a commit has %d calls and %d keys; want the oldest %d calls", c.keysPerCall, len(calls), len(net.list), c.want)
+		}
 	}
 }

@@ -45,14 +45,14 @@ func TestAdderAppliesEachCallOnce(t *testing.T) {
 		from, amount := rng.IntN(accounts), 1+rng.Int64N(opening)
 		to := (from + 1 + rng.IntN(accounts-1)) % accounts
 		additions := []client.Addition{{Key: account(from), Delta: -amount, If: client.AtLeast(amount)}, {Key: account(to), Delta: amount}}
-		bad, impatient, patience := rng.IntN(40) == 0, rng.IntN(10) == 0, time.Minute
+		bad, short, timeout := rng.IntN(40) == 0, rng.IntN(10) == 0, time.Minute
 		if bad {
 			additions[1].Key = []byte("text")
 		}
-		if impatient {
-			patience = time.Duration(rng.Int64N(int64(20 * time.Millisecond)))
+		if short {
+			timeout = time.Duration(rng.Int64N(int64(20 * time.Millisecond)))
 		}
-		limited, cancel := context.WithTimeout(ctx, patience)
+		limited, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		done, err := adder.Add(limited, additions...)
 		var unknown *client.AmbiguousError
@@ -60,12 +60,12 @@ func TestAdderAppliesEachCallOnce(t *testing.T) {
 		applied := err == nil
 		switch {
 		case err == nil && !bad, bad && errors.Is(err, client.ErrInvalid):
-		case impatient && errors.As(err, &unknown):
+		case short && errors.As(err, &unknown):
 			outcome, err := c.OutcomeOf(ctx, unknown.Token)
 			if applied = outcome == client.Committed; err != nil {
 				t.Error(err)
 			}
-		case impatient && errors.Is(err, context.DeadlineExceeded):
+		case short && errors.Is(err, context.DeadlineExceeded):
 		case errors.As(err, &unmet):
 			if n, _ := strconv.ParseInt(string(unmet.Actual.Value), 10, 64); string(unmet.Key) != string(account(from)) || n >= amount || n < 0 {
 				t.Errorf("a transfer of %d from %s was refused because %s holds %d", amount, account(from), unmet.Key, n)
@@ -119,4 +119,34 @@ func TestAdderRejectsBadCalls(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrInvalid", name, err)
 		}
 	}
+}
+
+// TestAdderInDroppedKeyspace checks that every waiting call fails with the cause, and none hangs.
+func TestAdderInDroppedKeyspace(t *testing.T) {
+	c, ctx := kvtest.NewServer(t).Client().In("gone"), t.Context()
+	adder, one := c.NewAdder(), client.Addition{Key: []byte("k"), Delta: 1}
+	if err := c.Admin().CreateKeyspace(ctx, "gone", client.ByHash(2)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := adder.Add(ctx, one); err != nil {
+		t.Fatal(err)
+	}
+	var callers sync.WaitGroup
+	for range 20 {
+		callers.Go(func() {
+			limited, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			var err error
+			for err == nil || errors.Is(err, client.ErrAmbiguous) {
+				_, err = adder.Add(limited, one)
+			}
+			if !errors.Is(err, client.ErrNoKeyspace) {
+				t.Errorf("got %v, want ErrNoKeyspace", err)
+			}
+		})
+	}
+	if err := c.Admin().DropKeyspace(ctx, "gone"); err != nil {
+		t.Error(err)
+	}
+	callers.Wait()
 }
