@@ -7,8 +7,10 @@ import (
 
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/revision"
 	"github.com/kvd-db/kvd/wal"
 )
 
@@ -24,6 +26,7 @@ type inbox struct {
 	closed  bool
 	wake    chan struct{} // capacity 1
 	metrics *requestMetrics
+	engine  *mvcc.Engine // for preparing requests
 }
 
 // inputs holds the work for one loop iteration. Each list is in arrival order.
@@ -42,7 +45,8 @@ type inputs struct {
 // request is an admitted submission. Its Handle is the request ID.
 type request struct {
 	*kv.Submission
-	bytes int64
+	bytes    int64
+	prepared *revision.Prepared // nil unless the request is a small write to a revisioned keyspace
 }
 
 type adminRequest struct {
@@ -159,14 +163,14 @@ var errStopping = kv.Errorf(kv.Unavailable, "this node is stopping; use another 
 // arrive after close.
 func (b *inbox) submit(batch []*kv.Submission) {
 	refused, now := 0, stopwatch()
+	requests := b.prepare(make([]request, 0, 16), batch) // the capacity keeps most batches off the heap
 	b.mu.Lock()
 	closed := b.closed
-	for i, s := range batch {
-		bytes := int64(s.Request.WriteBytes())
+	for i, s := range requests {
 		var id uint64
 		ok := !closed
 		if ok {
-			id, ok = b.ids.take(bytes)
+			id, ok = b.ids.take(s.bytes)
 		}
 		if !ok {
 			batch[refused], batch[i] = batch[i], batch[refused]
@@ -175,7 +179,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 		}
 		s.Arrived = now
 		atomic.StoreUint64(&s.Handle, id) // Cancel may run concurrently; it ignores handle 0
-		b.in.requests = append(b.in.requests, request{s, bytes})
+		b.in.requests = append(b.in.requests, s)
 	}
 	err := errStopping
 	if !closed && refused > 0 {
@@ -185,6 +189,19 @@ func (b *inbox) submit(batch []*kv.Submission) {
 	for _, s := range batch[:refused] {
 		b.metrics.refuse(s, err)
 	}
+}
+
+// prepare appends the requests of a batch to dst. It runs on the submitter's goroutine, which spares
+// the loop the work that needs none of its state.
+func (b *inbox) prepare(dst []request, batch []*kv.Submission) []request {
+	for _, s := range batch {
+		r := request{Submission: s, bytes: int64(s.Request.WriteBytes())}
+		if q := s.Request.Revised; q != nil && b.engine != nil {
+			r.prepared = revision.Prepare(q, b.engine.Newest())
+		}
+		dst = append(dst, r)
+	}
+	return dst
 }
 
 func (b *inbox) overloaded() *kv.Error {

@@ -205,7 +205,10 @@ func (l *loop) admit(now kv.Instant) {
 	for i := range l.in.requests {
 		r := &l.in.requests[i]
 		l.requests.add(r.Handle, r.Submission, nil, r.bytes)
-		l.node.Request(now, node.RequestID(r.Handle), r.Request)
+		if r.prepared != nil {
+			r.prepared.Refresh(l.inbox.engine.Newest())
+		}
+		l.node.RequestPrepared(now, node.RequestID(r.Handle), r.Request, r.prepared)
 	}
 	for i := range l.in.admins {
 		a := &l.in.admins[i]

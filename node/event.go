@@ -5,6 +5,7 @@ import (
 	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/revision"
 	"github.com/kvd-db/kvd/wal"
 )
 
@@ -51,8 +52,13 @@ import (
 
 // Request handles a client request.
 func (n *Node) Request(now kv.Instant, id RequestID, req *kv.Request) {
+	n.RequestPrepared(now, id, req, nil)
+}
+
+// RequestPrepared is like Request, but also takes the result of revision.Prepare for req.
+func (n *Node) RequestPrepared(now kv.Instant, id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	n.at(now)
-	n.requests.route(id, req)
+	n.requests.route(id, req, prepared)
 }
 
 // Admin handles an admin request.

@@ -43,7 +43,7 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 		b.next++
 		id := b.next | InboundRequest
 		b.open[id] = w
-		b.requests.route(id, q)
+		b.requests.route(id, q, nil)
 	}
 }
 

@@ -82,9 +82,10 @@ type resident interface {
 // kind of state machine needs a case in deciderOf.
 type decider struct {
 	leader      leader
-	server      server      // the leader if it implements server, otherwise nil
-	timestamped timestamped // the leader if it implements timestamped, otherwise nil
-	resident    resident    // the leader if it implements resident, otherwise nil
+	server      server              // the leader if it implements server, otherwise nil
+	timestamped timestamped         // the leader if it implements timestamped, otherwise nil
+	resident    resident            // the leader if it implements resident, otherwise nil
+	revisioned  *revision.Partition // the leader if the keyspace is revisioned, otherwise nil
 }
 
 func (x *creations) deciderOf(d *kv.Descriptor) decider {
@@ -100,7 +101,7 @@ func (x *creations) deciderOf(d *kv.Descriptor) decider {
 			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll, ReceiptWindow: x.loop.cfg.ReceiptWindow,
 			RangeKeysMax: x.loop.cfg.RangeKeysMax, AwaitTime: true,
 		}, revisionSink{x.sink})
-		return decider{leader: r, server: r}
+		return decider{leader: r, server: r, revisioned: r}
 	}
 	t := partition.New(p, opts, x.sink)
 	return decider{leader: t, server: t, timestamped: t}

@@ -82,7 +82,7 @@ func (l *leaderships) begin(r *replica) {
 		if w.admin != nil {
 			l.admin.handle(w.id, w.admin)
 		} else {
-			l.requests.serve(r, w.id, w.req)
+			l.requests.serve(r, w.id, w.req, nil)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/revision"
 )
 
 // requests routes the requests of clients and of other partitions' leaders to this loop's replicas.
@@ -21,8 +22,8 @@ type requests struct {
 	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
-// route passes a request to the replica of its partition, or rejects it.
-func (q *requests) route(id RequestID, req *kv.Request) {
+// route passes a request to the replica of its partition, or rejects it. prepared may be nil.
+func (q *requests) route(id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	r := q.loop.replicas[req.Partition]
 	switch {
 	case req.IsDraw():
@@ -38,7 +39,7 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 	case r.leading && q.loop.id.Version() < kv.VersionBounds && req.UsesBounds():
 		q.reply(id, nil, kv.Errorf(kv.Invalid, "a condition with bounds requires cluster version %d; upgrade all nodes first", kv.VersionBounds))
 	case r.leading:
-		q.serve(r, id, req)
+		q.serve(r, id, req, prepared)
 	case req.Revised != nil && req.Revised.Local:
 		q.followers.serveRevisioned(r, id, req)
 	case req.Prepare != nil && req.Prepare.Ahead:
@@ -51,7 +52,7 @@ func (q *requests) route(id RequestID, req *kv.Request) {
 	}
 }
 
-func (q *requests) serve(r *replica, id RequestID, req *kv.Request) {
+func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	if err := q.health.space.admit(r.group, req); err != nil {
 		q.reply(id, nil, err)
 		return
@@ -64,6 +65,10 @@ func (q *requests) serve(r *replica, id RequestID, req *kv.Request) {
 	}
 	if req.IsCommitStep() {
 		r.wrote = max(r.wrote, q.loop.observed, 1)
+	}
+	if r.revisioned != nil {
+		r.revisioned.RequestPrepared(id, req, prepared)
+		return
 	}
 	r.server.Request(id, req)
 }

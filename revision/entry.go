@@ -28,6 +28,7 @@ type entry struct {
 	ticket  *lead.Ticket // nil if no request waits for the entry
 	answer  *kv.RevisedAnswer
 	decided kv.Instant
+	room    entryRoom
 }
 
 // entryBytesMax bounds the size of one entry. Other nodes would reject a larger message, and the
@@ -103,9 +104,14 @@ func (e *entry) Committed() (waits bool) {
 // response builds the client's response. The time from arrival to proposal is reported as storage
 // time, because a write spends it waiting for its own engine reads and those of earlier writes.
 func (e *entry) response() *kv.Response {
-	r, p := e.leader.response(e.answer), e.leader.partition
+	if e.room.reply == nil {
+		e.room.reply = &responseRoom{}
+	}
+	r, p := &e.room.reply.response, e.leader.partition
+	r.Revised, r.Term = e.answer, e.leader.term
 	if p.opts.TimeAll {
-		r.Timing = &kv.Timing{Node: p.opts.Node, Spent: kv.Spent{
+		r.Timing = &e.room.reply.timing
+		*r.Timing = kv.Timing{Node: p.opts.Node, Spent: kv.Spent{
 			Storage: time.Duration(e.decided - e.ticket.Arrived), Consensus: time.Duration(p.sink.Now() - e.decided),
 		}}
 	}

@@ -23,6 +23,7 @@ type evaluation struct {
 	revision kv.Revision
 	oldest   kv.Revision // the oldest revision read so far
 	changes  []change
+	results  []kv.Result    // spare capacity for the results of the outermost transaction
 	byKey    map[string]int // index into changes by key; nil below manyChanges
 	bytes    int            // size of the changes in the log
 	returned int            // size of the rows in the response, in bytes
@@ -129,7 +130,7 @@ func (e *evaluation) branches(t *kv.Transaction, c choice) (r kv.TransactionResu
 		after, branch = 0, t.Else
 	}
 	if len(branch) > 0 {
-		r.Results = make([]kv.Result, len(branch))
+		r.Results, e.results = append(e.results, make([]kv.Result, len(branch))...), nil
 	}
 	for i := range branch {
 		o := &branch[i]

@@ -41,9 +41,13 @@ type lookup struct {
 // read even if the transaction does not need them, so that watchers can receive them.
 func newGather(t *kv.Transaction, whole bool, rangeKeys int) *gather {
 	g := &gather{whole: whole, rangeKeys: rangeKeys}
+	g.init(t)
+	return g
+}
+
+func (g *gather) init(t *kv.Transaction) {
 	g.lookups = g.small.lookups[:0]
 	g.plan(t)
-	return g
 }
 
 // plan adds the lookups for the comparisons, the Then branch and the Else branch, in that order.

@@ -47,7 +47,7 @@ func (s *imports) admit(id RequestID, q *kv.Import) {
 	x := &importEntry{in: s, newest: q.Newest, versions: make([]command.Version, len(q.Changes))}
 	for i := range q.Changes {
 		c := &q.Changes[i]
-		x.versions[i] = version(&change{KeyValue: c.KeyValue, deleted: c.Deleted})
+		x.versions[i] = version(nil, &change{KeyValue: c.KeyValue, deleted: c.Deleted})
 		x.versions[i].Revision = c.ModRevision
 	}
 	x.rows = s.rows(q)

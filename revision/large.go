@@ -82,7 +82,7 @@ func (w *largeWrite) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 
 // add encodes a change, and returns the length of the entry so far.
 func (w *largeWrite) add(c *change) int {
-	w.encoded.AddVersion(version(c))
+	w.encoded.AddVersion(version(nil, c))
 	m := leaseMove{key: c.Key, to: c.Lease}
 	if c.previous.value != nil {
 		m.from = c.previous.value.Lease
@@ -165,8 +165,8 @@ func (s *sequencer) decideLarge(w *largeWrite) {
 			err = refused
 		}
 	}
-	e := &entry{oldest: w.oldest, large: w, unlisted: boundingSpan(w.written)}
-	if s.conclude(x, e, w.result, err, w.encoded.Versions() > 0) {
+	x.entry.oldest, x.entry.large, x.entry.unlisted = w.oldest, w, boundingSpan(w.written)
+	if s.conclude(x, w.result, err, w.encoded.Versions() > 0) {
 		s.large, w.phase, w.result = w, largeProposed, kv.TransactionResult{}
 	}
 }

@@ -79,13 +79,13 @@ func (l *leader) unpark() {
 	for _, t := range slices.Collect(l.requests.All()) { // iterate over a copy, because admit adds requests
 		if w, ok := t.Work.(*parked); ok {
 			l.requests.Remove(t)
-			l.admit(t.ID, w.request)
+			l.admit(t.ID, w.request, nil)
 		}
 	}
 }
 
-// admit validates a request and dispatches it by type.
-func (l *leader) admit(id RequestID, q *kv.Revised) {
+// admit validates a request and dispatches it by type. prepared may be nil.
+func (l *leader) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
 	err := check(q, l.desc.Span)
 	if err == nil {
 		err = l.imports.validate(q)
@@ -103,7 +103,7 @@ func (l *leader) admit(id RequestID, q *kv.Revised) {
 	case q.Range != nil:
 		l.reads.admitRange(id, q.Range)
 	case q.Transaction != nil:
-		l.sequencer.admit(id, q.ID, q.Scope, q.Transaction)
+		l.sequencer.admit(id, q, prepared)
 	case q.Changes != nil:
 		l.feed.admit(id, q.Changes)
 	case q.Lease != nil:

@@ -89,7 +89,10 @@ func (p *Partition) Unlead(leader kv.NodeID, term kv.Term) {
 
 // Request admits a request. The partition does not modify req, and the caller must not modify it
 // afterward.
-func (p *Partition) Request(id RequestID, req *kv.Request) {
+func (p *Partition) Request(id RequestID, req *kv.Request) { p.RequestPrepared(id, req, nil) }
+
+// RequestPrepared is like Request, but also takes the result of Prepare for req.
+func (p *Partition) RequestPrepared(id RequestID, req *kv.Request, prepared *Prepared) {
 	l := p.lead
 	switch {
 	case l == nil:
@@ -101,7 +104,7 @@ func (p *Partition) Request(id RequestID, req *kv.Request) {
 	case l.restoring, l.sequencer.large.holdsBack(req.Revised):
 		l.park(id, req.Revised)
 	default:
-		l.admit(id, req.Revised)
+		l.admit(id, req.Revised, prepared)
 		l.run()
 	}
 }

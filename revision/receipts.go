@@ -127,7 +127,7 @@ func (s *receipts) record(e *entry) {
 			s.leader.partition.pin(e.oldest)
 		}
 	}
-	e.rows = append(e.rows, receiptRow(s.leader.desc.Keyspace, e.id.Node, e.id.Slot, x.receipt))
+	e.rows = append(e.rows, receiptRow(e.room.receipt[:0], s.leader.desc.Keyspace, e.id.Node, e.id.Slot, x.receipt))
 }
 
 // closeID prevents any future execution of a write ID, and returns its receipt. If there is no

@@ -201,15 +201,15 @@ func TestResponsesWithoutKeysHoldNothingBack(t *testing.T) {
 
 // FuzzReceipt: a stored receipt is refused, or decodes to what encodes to the same again.
 func FuzzReceipt(f *testing.F) {
-	f.Add(receiptRow(1, 1, 1, receipt{seq: 9, revision: 300, lease: 7, oldest: 299}).Value)
-	f.Add(receiptRow(1, 1, 1, receipt{seq: 9, revision: 300, outline: []byte{5, 1, 2, 10, 0}}).Value)
+	f.Add(receiptRow(nil, 1, 1, 1, receipt{seq: 9, revision: 300, lease: 7, oldest: 299}).Value)
+	f.Add(receiptRow(nil, 1, 1, 1, receipt{seq: 9, revision: 300, outline: []byte{5, 1, 2, 10, 0}}).Value)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		value := codec.NewReader(b)
 		r := readReceipt(&value)
 		if value.Failed() {
 			return
 		}
-		value = codec.NewReader(receiptRow(1, 1, 1, r).Value)
+		value = codec.NewReader(receiptRow(nil, 1, 1, 1, r).Value)
 		if again := readReceipt(&value); value.Failed() || !reflect.DeepEqual(again, r) {
 			t.Fatalf("%+v became %+v", r, again)
 		}

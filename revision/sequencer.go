@@ -38,6 +38,12 @@ type transaction struct {
 	size   int
 	state  transactionState
 	err    *kv.Error // error of the read-ahead or of the write ID check
+	entry  entry
+}
+
+func (x *transaction) init(q *kv.Revised) {
+	x.id, x.scope, x.t, x.size = q.ID, q.Scope, q.Transaction, q.Transaction.WriteBytes()
+	x.entry.room.reply = &responseRoom{}
 }
 
 type transactionState uint8
@@ -59,21 +65,32 @@ type deferredReply struct {
 	err    *kv.Error
 }
 
-func (s *sequencer) admit(id RequestID, write kv.WriteID, scope *kv.LeaseScope, t *kv.Transaction) {
+// admit queues the transaction of q. prepared may be nil.
+func (s *sequencer) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
 	l := s.leader
-	if !writes(t) {
-		l.reads.admitTransaction(id, t)
+	var x *transaction
+	switch {
+	case prepared != nil:
+		x = &prepared.transaction
+	case writes(q.Transaction):
+		x = &transaction{}
+		x.init(q)
+	default:
+		l.reads.admitTransaction(id, q.Transaction)
 		return
 	}
-	size := t.WriteBytes()
-	if most := l.partition.opts.CommitBytesMax; s.admitted > 0 && s.admitted+size > most {
+	if most := l.partition.opts.CommitBytesMax; s.admitted > 0 && s.admitted+x.size > most {
 		l.partition.sink.Reply(id, nil, l.overloaded("bytes of transactions that are not applied", most))
 		return
 	}
-	x := &transaction{in: s, id: write, scope: scope, t: t, size: size, since: l.history.applied}
-	s.admitted += size
+	x.in, x.since = s, l.history.applied
+	s.admitted += x.size
 	l.requests.Add(&x.ticket, id, x)
 	s.queue.Push(x)
+	if prepared != nil && prepared.complete(l.feed.previous) {
+		x.gather, x.state = &prepared.gather, ready
+		return
+	}
 	s.readAhead(x)
 }
 
@@ -144,11 +161,13 @@ func (s *sequencer) decide(x *transaction) bool {
 	}
 	h := &s.leader.history
 	e := evaluation{gathered: x.gather, history: h, readable: s.readable(), oldest: h.proposed, leases: &s.leader.leases, scope: x.scope, revision: h.proposed + 1}
+	e.changes, e.results = x.entry.room.changes[:0], x.entry.room.reply.results[:0]
 	done, err := e.transaction(x.t)
 	if err == errNotGathered {
 		return false
 	}
-	s.conclude(x, &entry{oldest: e.oldest, changes: e.changes}, done, err, len(e.changes) > 0)
+	x.entry.oldest, x.entry.changes = e.oldest, e.changes
+	s.conclude(x, done, err, len(e.changes) > 0)
 	return true
 }
 
@@ -175,8 +194,10 @@ func (s *sequencer) readable() readable {
 
 // conclude finishes an evaluated transaction. If it made changes, conclude proposes its entry and
 // returns true. Otherwise it defers the reply and returns false.
-func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult, err *kv.Error, changed bool) bool {
-	a := &kv.RevisedAnswer{Revision: s.leader.history.proposed, Succeeded: done.Succeeded, Results: done.Results}
+func (s *sequencer) conclude(x *transaction, done kv.TransactionResult, err *kv.Error, changed bool) bool {
+	x.gather = nil // the history keeps x in memory
+	e, a := &x.entry, &x.entry.room.reply.answer
+	a.Revision, a.Succeeded, a.Results = s.leader.history.proposed, done.Succeeded, done.Results
 	if err != nil || !changed {
 		x.state = unchanged
 		s.admitted -= x.size
@@ -186,6 +207,7 @@ func (s *sequencer) conclude(x *transaction, e *entry, done kv.TransactionResult
 	a.Revision++
 	x.state = proposed
 	e.leader, e.id, e.revision, e.ticket, e.answer, e.admitted = s.leader, x.id, a.Revision, &x.ticket, a, x.size
+	e.versions, e.rows = e.room.versions[:0], e.room.rows[:0]
 	s.propose(e)
 	return true
 }
@@ -203,10 +225,11 @@ func (s *sequencer) propose(e *entry) {
 		h.proposed = e.revision
 		s.noteObserved(e)
 	}
+	head := e.room.head[:0]
 	for i := range e.changes {
 		c := &e.changes[i]
 		h.add(c)
-		e.versions = append(e.versions, version(c))
+		e.versions, head = append(e.versions, version(head, c)), nil
 		e.rows = s.leader.leases.changed(e.rows, c)
 	}
 	s.leader.receipts.record(e)
@@ -215,11 +238,12 @@ func (s *sequencer) propose(e *entry) {
 	s.leader.proposals.Add(e)
 }
 
-func version(c *change) command.Version {
+// version returns the stored form of a change. It appends the head to room.
+func version(room []byte, c *change) command.Version {
 	if c.deleted {
 		return command.Version{Key: c.Key, Tombstone: true}
 	}
-	return command.Version{Key: c.Key, Head: appendHead(nil, &c.KeyValue), Value: c.Value}
+	return command.Version{Key: c.Key, Head: appendHead(room, &c.KeyValue), Value: c.Value}
 }
 
 // Canceled abandons the transaction. If it is not yet proposed, it will never be executed.

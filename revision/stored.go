@@ -82,9 +82,9 @@ func appendSlotKey(dst []byte, k kv.KeyspaceID, n kv.NodeID, slot uint16) kv.Key
 	return binary.AppendUvarint(binary.BigEndian.AppendUint64(dst, uint64(n)), uint64(slot))
 }
 
-// receiptRow puts key and value into one allocation: every write has such a row.
-func receiptRow(k kv.KeyspaceID, n kv.NodeID, slot uint16, r receipt) command.Row {
-	key := appendSlotKey(make([]byte, 0, 48), k, n, slot)
+// receiptRow returns the row of a receipt. It appends the key and the value to room.
+func receiptRow(room []byte, k kv.KeyspaceID, n kv.NodeID, slot uint16, r receipt) command.Row {
+	key := appendSlotKey(room, k, n, slot)
 	value := binary.BigEndian.AppendUint64(key[len(key):], r.seq)
 	value = binary.AppendUvarint(binary.AppendUvarint(value, uint64(r.revision)), uint64(r.lease))
 	return command.Row{Key: key, Value: append(binary.AppendUvarint(value, uint64(r.oldest)), r.outline...)}

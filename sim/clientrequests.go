@@ -7,6 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/revision"
 )
 
 // answer is what a client gets for a request that it sent.
@@ -149,10 +150,17 @@ func (c *sentRequest) arrive() {
 	if w.trace.lines {
 		w.trace.line("node %d request %d %s", p.m.id, id, describeRequest(c.req, c.admin))
 	}
+	var prepared *revision.Prepared
+	if c.req != nil && c.req.Revised != nil && id%2 == 0 { // the others take the path of a cache miss
+		prepared = revision.Prepare(c.req.Revised, p.applier.engine.Newest())
+	}
 	l.post(fromAnywhere, func(now kv.Instant) {
+		if prepared != nil {
+			prepared.Refresh(p.applier.engine.Newest())
+		}
 		if c.req != nil {
 			l.usage.requests++
-			l.node.Request(now, id, c.req)
+			l.node.RequestPrepared(now, id, c.req, prepared)
 		} else {
 			l.node.Admin(now, id, c.admin)
 		}
