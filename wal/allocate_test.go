@@ -30,3 +30,32 @@ func TestSegmentForLargeWritesIsBlank(t *testing.T) {
 		}
 	}
 }
+
+// pageFile counts the writes that end inside a page which no earlier write has touched.
+type pageFile struct {
+	File
+	end, partial int64
+}
+
+func (f *pageFile) WriteAt(p []byte, off int64) (int, error) {
+	end := off + int64(len(p))
+	if end > f.end && end%pageBytes != 0 {
+		f.partial++
+	}
+	f.end = max(f.end, end)
+	return f.File.WriteAt(p, off)
+}
+
+func TestNewPagesAreWrittenWhole(t *testing.T) {
+	l := newTestLog(t)
+	l.write(true, creation(1))
+	f := &pageFile{File: l.log.end.segment.file, end: int64(l.log.end.off+pageBytes-1) &^ (pageBytes - 1)}
+	l.log.end.segment.file = f
+	first := f.end
+	for range 10 {
+		l.write(true, entry(1, l.views[1].LastIndex()+1, 5, string(make([]byte, 1500))))
+	}
+	if f.end == first || f.partial > 0 {
+		t.Errorf("%d writes up to offset %d would make the kernel read a page", f.partial, f.end)
+	}
+}

@@ -12,8 +12,11 @@ import (
 // bufferKeepMax is the largest encoding buffer that is retained for the next Write.
 const bufferKeepMax = 8 << 20
 
-// zeroPad supplies the zeros that overwrite data left by failed writes.
-var zeroPad [4096]byte
+// pageBytes is the usual size of a filesystem's blocks and of the kernel's pages.
+const pageBytes = 4096
+
+// zeroPad supplies the zeros that fill a page, or overwrite data left by failed writes.
+var zeroPad [pageBytes]byte
 
 // undo holds a group's previous state, to be restored if a Write fails.
 type undo struct {
@@ -290,8 +293,14 @@ func (l *Log) writeSync(f *frame) error {
 func (l *Log) writeBuffer(f *frame) error {
 	e := &l.end
 	n := uint32(len(l.enc.buf))
-	for end := e.off + uint32(len(l.enc.buf)); end < e.wipe; end = e.off + uint32(len(l.enc.buf)) {
-		l.enc.buf = append(l.enc.buf, zeroPad[:min(e.wipe-end, uint32(len(zeroPad)))]...)
+	// Fill a new page completely. If it is not cached, the kernel would otherwise read it first.
+	// The body of a staged frame follows the buffer in the file, and must not be overwritten.
+	upTo := e.wipe
+	if page := (e.off + n - 1) &^ (pageBytes - 1); page >= e.off && f.end() == e.off+n {
+		upTo = max(upTo, uint32(min(int64(page)+pageBytes, e.segment.size)))
+	}
+	for end := e.off + n; end < upTo; end = e.off + uint32(len(l.enc.buf)) {
+		l.enc.buf = append(l.enc.buf, zeroPad[:min(upTo-end, uint32(len(zeroPad)))]...)
 	}
 	if _, err := e.segment.file.WriteAt(l.enc.buf, int64(e.off)); err != nil {
 		e.wipe = max(e.wipe, e.off+uint32(len(l.enc.buf)))
