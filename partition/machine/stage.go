@@ -33,7 +33,8 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 		if bytes.Equal(k.Key, c.Anchor) {
 			id = c.ID
 		}
-		return b.PutResolved(k.Key, c.Timestamp, id, k.Value, k.Write == kv.WriteDelete)
+		// Unlike a participant's part, the anchor's own is never locked a second time (rule C1).
+		return b.PutFirst(k.Key, c.Timestamp, id, k.Value, k.Write == kv.WriteDelete)
 	})
 	if err != nil {
 		return err
