@@ -48,6 +48,7 @@ type Pacer struct {
 	sleep   func(time.Duration) // sleeps for about the given time
 	Share   float64             // share of one CPU, from paceShareMin to 1
 	worked  time.Duration       // working time since the last yield
+	extra   time.Duration       // added to paceSlice until the next yield
 	owed    time.Duration       // sleep that is due; negative after oversleeping
 	bulk    bool                // created by Bulk or Stage: a long yield counts as sleep
 	burst   burst               // used if bulk is set
@@ -80,9 +81,17 @@ func newBulk(share float64, sleep func(time.Duration)) *Pacer {
 	return p
 }
 
-// Begin resumes work after an idle period, which counts as neither work nor sleep. asked is the
-// arrival time of the read.
-func (p *Pacer) Begin(asked kv.Instant) { p.began, p.asked = p.now(), asked }
+// Begin resumes work after an idle period. That counts as sleep only for awaited work, whose client
+// leaves the worker idle between its pages. asked is the arrival time of the read.
+func (p *Pacer) Begin(asked kv.Instant) {
+	now := p.now()
+	if p.awaited() {
+		p.owed = max(p.owed-time.Duration(now-p.began), -paceRestMax)
+	}
+	p.began, p.asked = now, asked
+}
+
+func (p *Pacer) awaited() bool { return p.Awaited != nil && p.Awaited() }
 
 // byteCost is the approximate CPU time that both ends of a connection spend on one byte.
 const byteCost = 2 * time.Nanosecond
@@ -106,7 +115,7 @@ func (p *Pacer) Working() kv.Instant { return p.now().Add(-p.Slept) }
 func (p *Pacer) Pause() {
 	now := p.now()
 	p.worked += time.Duration(now - p.began)
-	if p.began = now; p.worked < paceSlice {
+	if p.began = now; p.worked < paceSlice+p.extra {
 		return
 	}
 	if p.Least == nil && time.Duration(now-p.asked) > paceAgeMax {
@@ -137,11 +146,14 @@ func (p *Pacer) Pause() {
 	if p.Least != nil {
 		share = max(share, p.Least(p.began))
 	}
-	if p.Awaited != nil && p.Awaited() {
-		share = max(share, bulkShareMin)
+	worked := min(p.worked, p.extra+paceWorkMax)
+	if p.worked, p.extra = 0, 0; p.awaited() {
+		// On busy CPUs, the yields alone can keep the worker below its minimum share. They
+		// therefore count as sleep, and a worker that has rested too long gets a longer slice.
+		share, p.owed = max(share, bulkShareMin), max(p.owed-yielded, -paceRestMax)
+		p.extra = min(max(-p.owed, 0)/4, paceWorkMax-paceSlice)
 	}
-	p.owed = min(p.owed+time.Duration(float64(min(p.worked, paceWorkMax))*(1/share-1)), paceRestMax)
-	if p.worked = 0; p.owed < paceRestMin {
+	if p.owed = min(p.owed+time.Duration(float64(worked)*(1/share-1)), paceRestMax); p.owed < paceRestMin {
 		return
 	}
 	p.sleep(p.owed)

@@ -143,14 +143,18 @@ func TestOverdueReadDoesNotYield(t *testing.T) {
 	}
 }
 
-func TestAwaitedWorkGetsALargerShare(t *testing.T) {
-	w := pacedWorld{wait: paceLate + 1}
-	p := w.pacer()
-	p.Share, p.Awaited = paceShareMin, func() bool { return true }
-	for range 100 {
-		w.work(p, 10*time.Millisecond)
-	}
-	if want := time.Duration(float64(time.Second) * (1/bulkShareMin - 1)); w.slept < want*9/10 || w.slept > want*11/10 {
-		t.Errorf("it rested %v for a second of work, want about %v", w.slept, want)
+// A listing gets its minimum share although yields are slow and its client pauses between pages.
+func TestAwaitedWorkGetsItsShare(t *testing.T) {
+	for _, wait := range []time.Duration{paceLate + 1, 3 * time.Millisecond} {
+		w := pacedWorld{wait: wait}
+		p := w.pacer()
+		p.Awaited = func() bool { return true }
+		for range 200 {
+			w.work(p, 5*time.Millisecond)
+			w.now = w.now.Add(5 * time.Millisecond)
+		}
+		if share := float64(time.Second) / float64(w.now); share < 0.9*bulkShareMin || share > 1.1*bulkShareMin {
+			t.Errorf("with yields of %v, the share is %.2f, want %v", wait, share, bulkShareMin)
+		}
 	}
 }
