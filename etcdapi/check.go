@@ -120,3 +120,25 @@ func checkSize(r proto.Message, bytesMax int) error {
 	}
 	return nil
 }
+
+// sizeBound returns an upper bound on the encoded size of a transaction's known fields. It is much
+// cheaper than proto.Size.
+func sizeBound(r *pb.TxnRequest) int {
+	const around = 160 // the numbers, flags, tags and lengths of one comparison or operation
+	n := around * (len(r.Compare) + len(r.Success) + len(r.Failure))
+	for _, c := range r.Compare {
+		n += len(c.Key) + len(c.RangeEnd) + len(c.GetValue())
+	}
+	for _, branch := range [...][]*pb.RequestOp{r.Success, r.Failure} {
+		for _, op := range branch {
+			if put := op.GetRequestPut(); put != nil {
+				n += len(put.Key) + len(put.Value)
+			} else if get := op.GetRequestRange(); get != nil {
+				n += len(get.Key) + len(get.RangeEnd)
+			} else {
+				n += proto.Size(op)
+			}
+		}
+	}
+	return n
+}

@@ -77,13 +77,15 @@ func TestResponsesAreEncodedAsByProtobuf(t *testing.T) {
 	}
 }
 
-// TestEncodersKnowAllFields fails if a new release of etcd's API adds a field to a response.
+// TestEncodersKnowAllFields fails if a new release of etcd's API adds a field to a response, or to a
+// request that sizeBound estimates.
 func TestEncodersKnowAllFields(t *testing.T) {
 	for m, want := range map[proto.Message]int{
 		&pb.ResponseHeader{}: 4, &mvccpb.KeyValue{}: 6, &pb.RangeResponse{}: 4, &pb.PutResponse{}: 2, &pb.TxnResponse{}: 3,
+		&pb.RangeStreamResponse{}: 1, &pb.RangeRequest{}: 13, &pb.PutRequest{}: 6, &pb.Compare{}: 9,
 	} {
 		if got := m.ProtoReflect().Descriptor().Fields().Len(); got != want {
-			t.Errorf("%T has %d fields, but encode.go knows %d", m, got, want)
+			t.Errorf("%T has %d fields, but this package knows %d", m, got, want)
 		}
 	}
 }
@@ -128,6 +130,25 @@ func TestLargeRequestsAreLeftToProtobuf(t *testing.T) {
 		b, _ := proto.Marshal(&pb.PutRequest{Value: make([]byte, size-aroundValue)})
 		if got := decodeCommon(&pb.PutRequest{}, mem.BufferSlice{mem.SliceBuffer(b)}); got != want || len(b) != size {
 			t.Errorf("a request of %d bytes: decoded is %v, want %v at %d bytes", len(b), got, want, size)
+		}
+	}
+}
+
+func TestSizeBoundIsNeverTooLow(t *testing.T) {
+	b := make([]byte, 1<<21)
+	get := &pb.RangeRequest{
+		Key: b, RangeEnd: b, Limit: -1, Revision: -1, SortOrder: -1, SortTarget: -1, Serializable: true, KeysOnly: true, CountOnly: true,
+		MinModRevision: -1, MaxModRevision: -1, MinCreateRevision: -1, MaxCreateRevision: -1,
+	}
+	put := &pb.TxnRequest{Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: &pb.PutRequest{Key: b, Value: b, Lease: -1}}}}}
+	for i, r := range []*pb.TxnRequest{
+		put,
+		{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: get}}}},
+		{Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestTxn{RequestTxn: put}}}},
+		{Compare: []*pb.Compare{{Result: -1, Target: -1, Key: b, RangeEnd: b, TargetUnion: &pb.Compare_Value{Value: b}}}},
+	} {
+		if bound, size := sizeBound(r), proto.Size(r); bound < size {
+			t.Errorf("request %d has %d bytes, but its bound is %d", i, size, bound)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -19,6 +20,7 @@ const pieceBytesMin = memory.SharedValueBytesMin
 // Field numbers of the responses, other than the header.
 const (
 	fieldKVs, fieldMore, fieldCount      = 2, 3, 4
+	fieldStreamedRange                   = 1
 	fieldPrevKV                          = 2
 	fieldSucceeded, fieldResponses       = 2, 3
 	fieldResponseRange, fieldResponsePut = 1, 2
@@ -207,4 +209,30 @@ func (r *encodedTxn) AppendTo(b []byte) []byte {
 		b = m.AppendTo(appendPrefix(appendPrefix(b, fieldResponses, sizeOfMessage(field, size)), field, size))
 	}
 	return b
+}
+
+// streamPage represents a pb.RangeStreamResponse, which it encodes directly from the store's rows.
+type streamPage struct {
+	rows []kv.KeyValue
+	end  encodedRange // the other fields, which only the last page has
+}
+
+func (p *streamPage) rangeBytes() int {
+	size := p.end.EncodedLen()
+	for i := range p.rows {
+		size += sizeOfMessage(fieldKVs, sizeOfRow(&p.rows[i]))
+	}
+	return size
+}
+
+// EncodedLen implements wire.Encoder.
+func (p *streamPage) EncodedLen() int { return sizeOfMessage(fieldStreamedRange, p.rangeBytes()) }
+
+// AppendTo implements wire.Encoder.
+func (p *streamPage) AppendTo(b []byte) []byte {
+	b = appendHeader(appendPrefix(b, fieldStreamedRange, p.rangeBytes()), p.end.Header)
+	for i := range p.rows {
+		b = appendRow(b, fieldKVs, &p.rows[i])
+	}
+	return p.end.appendEnd(b)
 }

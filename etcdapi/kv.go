@@ -66,21 +66,21 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
 		return grpcstatus.Error(codes.Unimplemented, "RangeStream does not support revision filters")
 	}
-	var last *pb.RangeResponse // held back, because the final message carries the header
+	var last *streamPage // held back, because the final message carries the header
 	head, more, err := s.pages(stream.Context(), r, streamPageBytes, func(page *kv.Result) error {
 		if last != nil {
-			if err := stream.Send(&pb.RangeStreamResponse{RangeResponse: last}); err != nil {
+			if err := stream.SendMsg(last); err != nil {
 				return err
 			}
 		}
-		last = &pb.RangeResponse{Kvs: appendRows(nil, page.Rows)}
+		last = &streamPage{rows: page.Rows}
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	last.Header, last.More, last.Count = s.server.header(head), more, head.Revised.Result.Count
-	return stream.Send(&pb.RangeStreamResponse{RangeResponse: last})
+	last.end.Header, last.end.More, last.end.Count = s.server.header(head), more, head.Revised.Result.Count
+	return stream.SendMsg(last)
 }
 
 // writeRequest holds a transaction with a single operation in one allocation.
@@ -162,8 +162,10 @@ func (s *kvService) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse,
 	if err := checkDuplicateKeys(r); err != nil {
 		return nil, err
 	}
-	if err := checkSize(r, s.server.options.RequestBytesMax); err != nil {
-		return nil, err
+	if bytesMax := s.server.options.RequestBytesMax; sizeBound(r) > bytesMax {
+		if err := checkSize(r, bytesMax); err != nil {
+			return nil, err
+		}
 	}
 	if err := checkDepth(r); err != nil {
 		return nil, err

@@ -1,6 +1,8 @@
 package etcdapi
 
 import (
+	"slices"
+
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 
@@ -39,6 +41,7 @@ func fillRow(m *mvccpb.KeyValue, r *kv.KeyValue) {
 
 func appendRows(to []*mvccpb.KeyValue, rows []kv.KeyValue) []*mvccpb.KeyValue {
 	messages := make([]mvccpb.KeyValue, len(rows))
+	to = slices.Grow(to, len(rows))
 	for i := range rows {
 		fillRow(&messages[i], &rows[i])
 		to = append(to, &messages[i])

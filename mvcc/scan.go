@@ -296,8 +296,10 @@ func (s *scan) row(k kv.Key, ts kv.Timestamp, value []byte) (more bool) {
 	if s.a.CountOnly {
 		return true
 	}
-	if s.rows == nil {
-		s.rows = make([]kv.Row, 0, min(s.a.Keys, rowsCapacity))
+	if n := len(s.rows); n == cap(s.rows) {
+		// Grow in large steps, up to the expected size of the page. append would allocate five times that.
+		expected := s.a.Bytes/max(s.bytes/(n+1), 1) + n/4
+		s.rows = slices.Grow(s.rows, min(max(min(4*n, expected), rowsCapacity, n+1), s.a.Keys)-n)
 	}
 	row := kv.Row{Key: s.copy(k), Version: ts}
 	if !s.a.KeysOnly {
