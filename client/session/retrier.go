@@ -257,7 +257,7 @@ func (c *Retrier) chooseNode(p *Location) (kv.NodeID, bool) {
 		return n, true
 	}
 	own := c.own(p)
-	if p.Leader != 0 && (own == 0 || c.stats.Sends > 0 || c.s.Quiet == nil || !c.s.Quiet(p.Leader)) {
+	if p.Leader != 0 && (own == 0 || own == p.Leader || c.stats.Sends > 0 || c.s.Quiet == nil || !c.s.Quiet(p.Leader)) {
 		return p.Leader, true
 	}
 	if own != 0 {
