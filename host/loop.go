@@ -25,9 +25,11 @@ type loop struct {
 	wall      func() time.Time
 	executors executors
 	requests  requestTable
+	responder responder
 
 	in      inputs  // inputs of the current iteration
 	carried carried // left over from the previous iteration
+	writing int     // appends that the log has not stored yet
 	scratch scratch
 	tickTimer
 	usage     usage
@@ -91,6 +93,7 @@ type published struct {
 // run iterates until the inbox is closed.
 func (l *loop) run() {
 	labelLoop(l.index)
+	defer l.responder.start(l.index, l.requests.metrics)()
 	l.tickEvery = tickInterval
 	l.ticker = time.NewTicker(tickInterval)
 	defer l.ticker.Stop()
@@ -118,7 +121,10 @@ func (l *loop) run() {
 }
 
 // trySleep reports whether the loop has no work and may block.
-func (l *loop) trySleep() bool { return l.carried.empty() && l.inbox.trySleep() }
+func (l *loop) trySleep() bool {
+	// During bulk work, the write in flight may be a large one, which others should overtake.
+	return l.carried.empty() && l.inbox.trySleep(l.writing > 0 && !pace.InBulk())
+}
 
 // iterate runs one iteration. now must have been read after the inputs were taken.
 func (l *loop) iterate(now kv.Instant) {
@@ -137,6 +143,7 @@ func (l *loop) iterate(now kv.Instant) {
 		fn(now)
 	}
 	for _, s := range in.stored {
+		l.writing -= len(s.appends)
 		n.Stored(now, s.appends, s.positions)
 	}
 	if len(in.applied) > 0 {
@@ -244,6 +251,7 @@ func (l *loop) dispatch(e *node.Effects) {
 	l.published.observed.Store(uint64(l.node.Observed()))
 	l.published.answered.Store(int64(l.node.Answered()))
 	l.send(e)
+	l.writing += len(e.Appends)
 	if len(e.Appends) > 0 || e.ReleaseLog != 0 {
 		work := l.scratch.disk[:0]
 		for _, a := range e.Appends {
@@ -257,12 +265,7 @@ func (l *loop) dispatch(e *node.Effects) {
 		l.scratch.disk = work[:0]
 	}
 	l.startReads(e)
-	for i := range e.Replies {
-		r := &e.Replies[i]
-		if c := l.requests.get(uint64(r.ID)); c != nil {
-			l.answer(c, r.Response, nil, r.Err)
-		}
-	}
+	l.respond(e.Replies)
 	if len(e.Applies) > 0 {
 		l.executors.applier.lanes[l.index].work.put(e.Applies...)
 	}

@@ -20,7 +20,10 @@ import (
 // stages names the goroutines through which all writes of a keyspace pass, and their functions in
 // package host. A keyspace can do no more operations per second than the busiest of them.
 var stages = [...]struct{ name, function string }{
-	{"loop", "/host.(*loop).run"}, {"applier", "/host.(*applier).run"}, {"log", "/host.(*disk).run"},
+	{"loop", "/host.(*loop).run"},
+	{"applier", "/host.(*applier).run"},
+	{"log", "/host.(*disk).run"},
+	{"responder", "/host.(*responder).run"},
 }
 
 // stageLoad describes the busiest goroutine of each stage, on any node.
