@@ -25,10 +25,9 @@ type entry struct {
 	unlisted  *kv.Span    // covers the changed keys if attached or large is set
 	admitted  int         // bytes counted in sequencer.admitted
 
-	ticket  *lead.Ticket // nil if no request waits for the entry
-	answer  *kv.RevisedAnswer
-	decided kv.Instant
-	room    entryRoom
+	ticket *lead.Ticket // nil if no request waits for the entry
+	answer *kv.RevisedAnswer
+	room   entryRoom
 }
 
 // entryBytesMax bounds the size of one entry. Other nodes would reject a larger message, and the
@@ -104,15 +103,13 @@ func (e *entry) Committed() (waits bool) {
 // response builds the client's response. The time from arrival to proposal is reported as storage
 // time, because a write spends it waiting for its own engine reads and those of earlier writes.
 func (e *entry) response() *kv.Response {
-	if e.room.reply == nil {
-		e.room.reply = &responseRoom{}
-	}
-	r, p := &e.room.reply.response, e.leader.partition
+	room := e.room.reply
+	r, p := &room.response, e.leader.partition
 	r.Revised, r.Term = e.answer, e.leader.term
 	if p.opts.TimeAll {
-		r.Timing = &e.room.reply.timing
+		r.Timing = &room.timing
 		*r.Timing = kv.Timing{Node: p.opts.Node, Spent: kv.Spent{
-			Storage: time.Duration(e.decided - e.ticket.Arrived), Consensus: time.Duration(p.sink.Now() - e.decided),
+			Storage: time.Duration(room.decided - e.ticket.Arrived), Consensus: time.Duration(p.sink.Now() - room.decided),
 		}}
 	}
 	return r

@@ -17,6 +17,7 @@ type gather struct {
 	found     [][]kv.KeyValue // the rows of each lookup, in key order
 	whole     bool            // also read the values of overwritten keys
 	rangeKeys int             // maximum total number of keys read for ranges
+	evaluated bool            // Prepare has evaluated the transaction on these rows
 
 	// small has room for a conditional update of one key, which then needs no further allocations.
 	small struct {

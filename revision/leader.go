@@ -86,7 +86,10 @@ func (l *leader) unpark() {
 
 // admit validates a request and dispatches it by type. prepared may be nil.
 func (l *leader) admit(id RequestID, q *kv.Revised, prepared *Prepared) {
-	err := check(q, l.desc.Span)
+	var err *kv.Error
+	if prepared == nil || prepared.validIn != l.desc.Keyspace {
+		err = check(q, l.desc.Span)
+	}
 	if err == nil {
 		err = l.imports.validate(q)
 	}

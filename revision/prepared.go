@@ -9,12 +9,14 @@ import (
 )
 
 // Prepared is a small transaction whose memory was allocated, and whose rows were read, before it
-// reached the event loop (rule R1a). It may be submitted only once.
+// reached the event loop (rule R1a). A write of one key is also evaluated, so that the loop only has
+// to check for a newer change of that key, and to assign the revision. It may be submitted only once.
 type Prepared struct {
 	transaction transaction
 	gather      gather
-	view        mvcc.Newest // the state from which the rows were read
-	cached      bool        // the version cache had all rows
+	validIn     kv.KeyspaceID // the keyspace for which the request has passed check
+	view        mvcc.Newest   // the state from which the rows were read
+	cached      bool          // the version cache had all rows
 }
 
 // preparedLookupsMax covers a conditional update of one key. The rows of such a transaction take at
@@ -31,6 +33,10 @@ func Prepare(q *kv.Revised, view mvcc.Newest) *Prepared {
 	p := &Prepared{}
 	p.transaction.init(q)
 	p.gather.init(t)
+	p.validIn = p.gather.lookups[0].Key.Keyspace()
+	if check(q, kv.Keyspace{ID: p.validIn}.Span()) != nil {
+		return nil
+	}
 	p.read(view)
 	return p
 }
@@ -38,6 +44,37 @@ func Prepare(q *kv.Revised, view mvcc.Newest) *Prepared {
 func (p *Prepared) read(view mvcc.Newest) {
 	r, ok := p.gather.ExecuteAtHand(nil, view)
 	p.view, p.cached = view, ok && r.Err == nil // the usual read-ahead reports an error to the node
+	p.gather.evaluated = p.cached && p.evaluate()
+}
+
+// noHistory has no changes, and is never modified.
+var noHistory = &history{}
+
+// evaluate computes the transaction's change, except for its revision. It returns false if the result
+// may depend on more than the newest version of the changed key.
+func (p *Prepared) evaluate() bool {
+	for i, w := range p.gather.lookups {
+		if p.gather.first(i) != 0 || w.at != 0 {
+			return false
+		}
+	}
+	x := &p.transaction
+	if slices.ContainsFunc(x.t.Then, usesLease) || slices.ContainsFunc(x.t.Else, usesLease) {
+		return false
+	}
+	done, err := x.evaluate(&evaluation{gathered: &p.gather, history: noHistory})
+	x.entry.room.reply.answer.Succeeded = done.Succeeded
+	return err == nil && len(done.Results) == 1 && len(x.entry.changes) == 1 && x.entry.changes[0].previous.value != nil
+}
+
+// usesLease reports whether an operation may name a lease, which only the leader can validate.
+func usesLease(o kv.Operation) bool { return o.Transaction != nil || o.Put != nil && o.Put.Lease != 0 }
+
+// number completes the result of Prepared.evaluate with a revision.
+func (x *transaction) number(r kv.Revision) kv.TransactionResult {
+	c, reply := &x.entry.changes[0], x.entry.room.reply
+	c.ModRevision, x.entry.oldest = r, r-1
+	return kv.TransactionResult{Succeeded: reply.answer.Succeeded, Results: reply.results[:]}
 }
 
 // Refresh reads the rows again if the engine has changed, because the leader may have dropped the
@@ -70,4 +107,5 @@ type responseRoom struct {
 	answer   kv.RevisedAnswer
 	results  [1]kv.Result
 	timing   kv.Timing
+	decided  kv.Instant // when the entry was proposed, for the timing
 }

@@ -31,7 +31,8 @@ type writer struct {
 
 type slot struct {
 	receipt receipt
-	closed  uint64 // sequence numbers up to this one can no longer be executed
+	closed  uint64  // sequence numbers up to this one can no longer be executed
+	room    [8]byte // holds most outlines
 }
 
 // receipt holds the parts of a response that cannot be derived from the request and the stored
@@ -115,14 +116,13 @@ func (s *receipts) record(e *entry) {
 		return
 	}
 	_, x := s.use(e.id)
-	outline := x.receipt.outline // reuse the buffer
 	x.closed, x.receipt = e.id.Seq, receipt{seq: e.id.Seq, revision: s.leader.history.proposed}
 	switch a := e.answer; {
 	case len(a.Leases) > 0:
 		x.receipt.lease = a.Leases[0].ID
 	case e.oldest != 0:
 		var ok bool
-		if x.receipt.outline, ok = appendOutline(outline[:0], a.Succeeded, a.Results); !ok {
+		if x.receipt.outline, ok = appendOutline(x.room[:0], a.Succeeded, a.Results); !ok {
 			x.receipt.oldest = e.oldest
 			s.leader.partition.pin(e.oldest)
 		}

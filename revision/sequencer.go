@@ -160,15 +160,25 @@ func (s *sequencer) decide(x *transaction) bool {
 		return true
 	}
 	h := &s.leader.history
-	e := evaluation{gathered: x.gather, history: h, readable: s.readable(), oldest: h.proposed, leases: &s.leader.leases, scope: x.scope, revision: h.proposed + 1}
-	e.changes, e.results = x.entry.room.changes[:0], x.entry.room.reply.results[:0]
-	done, err := e.transaction(x.t)
+	if x.gather.evaluated && h.newest(x.entry.changes[0].Key, 0) == nil {
+		s.conclude(x, x.number(h.proposed+1), nil, true)
+		return true
+	}
+	done, err := x.evaluate(&evaluation{gathered: x.gather, history: h, readable: s.readable(), oldest: h.proposed, leases: &s.leader.leases, scope: x.scope, revision: h.proposed + 1})
 	if err == errNotGathered {
+		x.entry.changes = nil
 		return false
 	}
-	x.entry.oldest, x.entry.changes = e.oldest, e.changes
-	s.conclude(x, done, err, len(e.changes) > 0)
+	s.conclude(x, done, err, len(x.entry.changes) > 0)
 	return true
+}
+
+// evaluate runs e on the transaction, and leaves the changes in its entry.
+func (x *transaction) evaluate(e *evaluation) (kv.TransactionResult, *kv.Error) {
+	e.changes, e.results = x.entry.room.changes[:0], x.entry.room.reply.results[:0]
+	done, err := e.transaction(x.t)
+	x.entry.oldest, x.entry.changes = e.oldest, e.changes
+	return done, err
 }
 
 // refuse fails a transaction whose read-ahead failed or whose write ID must not be executed, and
@@ -234,7 +244,10 @@ func (s *sequencer) propose(e *entry) {
 	}
 	s.leader.receipts.record(e)
 	s.decided++
-	e.decided = s.leader.partition.sink.Now()
+	if e.room.reply == nil {
+		e.room.reply = &responseRoom{}
+	}
+	e.room.reply.decided = s.leader.partition.sink.Now()
 	s.leader.proposals.Add(e)
 }
 

@@ -127,6 +127,19 @@ func (c *sentRequest) deliver(a answer) {
 // arrive is when the request reaches the node.
 func (c *sentRequest) arrive() {
 	w, p := c.w, c.to.process
+	if p != nil && !p.dead && c.req != nil && c.req.Revised != nil && w.chance(0.7) {
+		// The engine may change before the request reaches the event loop (rule R1a).
+		if prepared := revision.Prepare(c.req.Revised, p.applier.engine.Newest()); prepared != nil {
+			w.after(w.upTo(2*w.faults().Disk.ReadMax), func() { c.submit(p, prepared) })
+			return
+		}
+	}
+	c.submit(p, nil)
+}
+
+// submit passes the request to an event loop of p.
+func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
+	w := c.w
 	if p == nil || p.dead {
 		w.after(w.net.delay(), func() {
 			c.deliver(answer{err: kv.Errorf(kv.Unavailable, "nobody listens at node %d", c.to.id)})
@@ -149,10 +162,6 @@ func (c *sentRequest) arrive() {
 	w.trace.note(22, uint64(p.m.id), uint64(id))
 	if w.trace.lines {
 		w.trace.line("node %d request %d %s", p.m.id, id, describeRequest(c.req, c.admin))
-	}
-	var prepared *revision.Prepared
-	if c.req != nil && c.req.Revised != nil && id%2 == 0 { // the others take the path of a cache miss
-		prepared = revision.Prepare(c.req.Revised, p.applier.engine.Newest())
 	}
 	l.post(fromAnywhere, func(now kv.Instant) {
 		if prepared != nil {
