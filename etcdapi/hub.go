@@ -33,6 +33,7 @@ type hub struct {
 	group  *sync.WaitGroup
 	stop   context.Context
 	health pollHealth
+	source source
 	memory *watchMemory
 
 	queueReads chan struct{} // semaphore for readQueue calls in flight
@@ -72,7 +73,7 @@ const (
 
 func newHub(s *Server, stop context.Context) *hub {
 	h := &hub{
-		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
+		server: s, source: source{server: s}, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
 		connections: map[string]*connection{}, waiters: map[*watcher]struct{}{},
 		memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
@@ -224,13 +225,13 @@ func (h *hub) begin(ctx context.Context) *kv.Error {
 // follow polls once for the changes after h.dispatched, and dispatches them.
 func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 	all := kv.Keys{Key: h.server.space.full(nil), End: h.server.space.end}
-	q := &kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
+	q := kv.Changes{Keys: all, After: h.dispatched, Wait: pollWait, Bounded: h.server.hasPieces()}
 	h.mu.Lock()
 	if q.Previous, h.interrupt = h.previous > 0, nil; !q.Previous {
 		h.interrupt = interrupt
 	}
 	h.mu.Unlock()
-	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: q})
+	a, err := h.source.poll(ctx, q)
 	if err != nil {
 		return err
 	}

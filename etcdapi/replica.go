@@ -9,8 +9,9 @@ import (
 // Replica is this node's replica of the keyspace. Its methods do not contact other nodes.
 type Replica interface {
 	// Store serves reads from the replica's applied state: a Range, a Digest, a read-only
-	// Transaction, Changes without waiting, the State and the list of leases. If the node has no
-	// replica that can serve, the error is WrongPartition, NotLeader, Unavailable or Closed.
+	// Transaction, Changes, the State and the list of leases. Changes that wait are served from the
+	// log, and may make no progress. If the node has no replica that can serve, the error is
+	// WrongPartition, NotLeader, Unavailable or Closed.
 	Store
 	// Leader returns the leader known to the replica, or 0. ok is false if the node has no replica.
 	Leader(ctx context.Context) (leader kv.NodeID, ok bool)
@@ -84,6 +85,11 @@ func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, 
 		if a, err := s.options.Store.Ask(present, q); err == nil || absent.Err() == nil {
 			return a, err
 		}
+	}
+	if q.Changes != nil { // a request that waits would get only the newest changes
+		applied := *q.Changes
+		applied.Wait = 0
+		q = &kv.Revised{Changes: &applied}
 	}
 	return s.replicaFirst(ctx, q)
 }

@@ -13,9 +13,16 @@ import (
 // later. A leader therefore defers empty appends until the node's next tick, and drops them if it
 // sends entries to the same follower first. This halves the messages of a busy group.
 //
-// No request waits for a follower to learn the commit index: follower reads depend on closed
-// timestamps, and a leader sleeps only after the follower has responded (L26). An empty probe is
-// delayed by one tick.
+// Only watchers wait for a follower to learn the commit index (see AnnounceCommit). Follower reads
+// depend on closed timestamps, and a leader sleeps only after the follower has responded (L26). An
+// empty probe is delayed by one tick.
+
+// AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be committed.
+func (s *Set) AnnounceCommit(g *Group) {
+	if g.lead.uncommitted.bytes == 0 {
+		g.sendDeferred()
+	}
+}
 
 // sendNow reports whether append m should be sent now. If not, m was deferred or duplicates an
 // append that is already in flight.

@@ -90,42 +90,8 @@ func (f *feed) reply(id RequestID, p page) {
 	f.leader.partition.sink.Reply(id, f.leader.response(p.answer(f.leader.history.compacted)), nil)
 }
 
-// pageChangesExpected bounds the space that a page reserves for changes that may not match.
-const pageChangesExpected = 128
-
-// page returns the changes in the ring that come after revision seen and match q.
 func (f *feed) page(q *kv.Changes, seen kv.Revision) page {
-	left := pageBytes(q)
-	p, span := page{upTo: f.leader.history.committed}, q.Span()
-	for i := max(0, int(seen-f.ring.from)); i < f.ring.entries.Len(); i++ {
-		r := f.ring.entries.At(i)
-		before := len(p.changes)
-		for j := range r.changes {
-			c := &r.changes[j]
-			if !span.Contains(c.Key) {
-				continue
-			}
-			if p.changes == nil { // most revisions have one change, and most polls are for all keys
-				p.changes = make([]kv.Change, 0, min(f.ring.entries.Len()-i, pageChangesExpected))
-			}
-			x := publicChange(c, q.Previous)
-			left -= changeBytes(q, &x)
-			p.changes = append(p.changes, x)
-			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
-		}
-		absent := r.span != nil && r.span.Overlaps(span)
-		switch {
-		case before > 0 && (left < 0 || absent):
-			p.changes, p.upTo = p.changes[:before], r.revision-1
-			return p
-		case absent:
-			omitted := r.span.Clamp(span)
-			return page{upTo: r.revision, omitted: &omitted}
-		case left < 0 && q.Bounded && len(p.changes) > 1:
-			return omit(p.changes)
-		}
-	}
-	return p
+	return f.ring.page(q, seen, f.leader.history.committed)
 }
 
 // replyWithPage responds with a non-empty page. It first reads from the engine any previous values

@@ -221,6 +221,9 @@ func (p *Partition) Waiting() int {
 	return p.lead.requests.Len() + p.lead.leases.len()
 }
 
+// Watched reports whether this node is the leader and has recently received requests for changes.
+func (p *Partition) Watched() bool { return p.lead != nil && p.lead.feed.lastRequest != 0 }
+
 // Load returns the current size of the partition's queues.
 func (p *Partition) Load() lead.Load {
 	if p.lead == nil {

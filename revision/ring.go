@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// ring holds the newest committed revisions in memory, for the feed.
+// ring holds the newest committed revisions in memory, for a feed or a Tail.
 //
 // Invariant: it contains every revision after from, either with all its changes or, if there are
 // very many, as the span of their keys.
@@ -52,6 +52,11 @@ func (r *ring) add(revision kv.Revision, changes []change, unlisted *kv.Span, by
 	} else {
 		x.changes, x.bytes = copyChanges(changes)
 	}
+	r.push(x, bytesMax)
+}
+
+// push is like add, but does not copy the changes.
+func (r *ring) push(x ringEntry, bytesMax int) {
 	r.entries.Push(x)
 	r.bytes, r.items = r.bytes+x.bytes, r.items+x.items()
 	for (r.bytes > bytesMax || r.items > ringItemsMax) && r.entries.Len() > 1 {
@@ -84,15 +89,64 @@ func copyChanges(changes []change) (copies []change, bytes int) {
 		buf = append(buf, b...)
 		return buf[len(buf)-len(b) : len(buf) : len(buf)]
 	}
-	copies = make([]change, len(changes))
+	var previous []kv.KeyValue
+	if len(changes) == 1 { // the usual case takes one allocation
+		both := &struct {
+			change   [1]change
+			previous [1]kv.KeyValue
+		}{}
+		copies, previous = both.change[:], both.previous[:]
+	} else {
+		copies, previous = make([]change, len(changes)), make([]kv.KeyValue, len(changes))
+	}
 	for i, c := range changes {
 		c.Key, c.Value = own(c.Key), own(c.Value)
 		if c.previous.value != nil {
-			before := *c.previous.value
+			before := &previous[i]
+			*before = *c.previous.value
 			before.Key, before.Value = c.Key, own(before.Value)
-			c.previous.value = &before
+			c.previous.value = before
 		}
 		copies[i] = c
 	}
 	return copies, bytes
+}
+
+// pageChangesExpected bounds the space that a page reserves for changes that may not match.
+const pageChangesExpected = 128
+
+// page returns the changes in the ring that come after revision seen and match q. The ring ends at
+// newest.
+func (r *ring) page(q *kv.Changes, seen, newest kv.Revision) page {
+	left := pageBytes(q)
+	p, span := page{upTo: newest}, q.Span()
+	for i := max(0, int(seen-r.from)); i < r.entries.Len(); i++ {
+		e := r.entries.At(i)
+		before := len(p.changes)
+		for j := range e.changes {
+			c := &e.changes[j]
+			if !span.Contains(c.Key) {
+				continue
+			}
+			if p.changes == nil { // most revisions have one change, and most polls are for all keys
+				p.changes = make([]kv.Change, 0, min(r.entries.Len()-i, pageChangesExpected))
+			}
+			x := publicChange(c, q.Previous)
+			left -= changeBytes(q, &x)
+			p.changes = append(p.changes, x)
+			p.unknown = p.unknown || q.Previous && !c.previous.known && c.previous.value != nil
+		}
+		absent := e.span != nil && e.span.Overlaps(span)
+		switch {
+		case before > 0 && (left < 0 || absent):
+			p.changes, p.upTo = p.changes[:before], e.revision-1
+			return p
+		case absent:
+			omitted := e.span.Clamp(span)
+			return page{upTo: e.revision, omitted: &omitted}
+		case left < 0 && q.Bounded && len(p.changes) > 1:
+			return omit(p.changes)
+		}
+	}
+	return p
 }

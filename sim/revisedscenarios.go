@@ -17,7 +17,7 @@ func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
 		revisedCut(), revisedImport(), revisedOnce(), revisedLate(), revisedForgetful(), revisedDeposed(), revisedHasty(),
-		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(),
+		revisedRestore(), revisedJump(), revisedRevoked(), revisedLarge(), revisedAuto(), revisedLagging(), revisedTailed(),
 	}
 }
 
@@ -119,6 +119,15 @@ func revisedLed() *Scenario {
 	return c
 }
 
+// revisedTailed has many watchers at followers, whose tails start again after each leadership (R39).
+func revisedTailed() *Scenario {
+	c := revisedLed()
+	c.Name, c.About = "revised-tailed", "watchers that follow the logs of followers, whose engines lag, while the leader keeps changing"
+	c.Load.Mix, c.Load.Clients = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}, 24
+	c.Disk.ApplyMax, c.Duration = 30*ms, 5*time.Second
+	return c
+}
+
 // revisedLessees is many who have leases, and leaders that change about as often as leases end.
 func revisedLessees() *Scenario {
 	c := revisedAlone("revised-lessees", "many leases, and leaders that change about as often as leases end")
@@ -208,6 +217,11 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.HoldLostWithLeader, Scenarios: []string{"revised-auto"}, Seeds: 10},
 		{Mutant: invariant.ListSkipsEntry, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
+		{Mutant: invariant.PreparedStale, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.PreparedOvertaken, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.TailSkips, Scenarios: quick, Seeds: 10},
+		{Mutant: invariant.TailUnapplied, Scenarios: quick, Seeds: 5},
+		{Mutant: invariant.TailEarly, Scenarios: []string{"revised-tailed"}, Seeds: 10},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.PieceSkipsKeys, Scenarios: quick, Seeds: 5},

@@ -13,6 +13,10 @@ type watcher struct {
 	keys  kv.Keys
 	after kv.Revision
 	piece *kv.Keys // the rest of revision after+1, which was omitted
+	// replica, unless it is 0, is the node whose log the watcher follows, as an etcd port does. After a
+	// request that this node has declined, the next one goes to the leader.
+	replica  kv.NodeID
+	declined bool
 }
 
 // watch follows some keys by long polls. It stops now and then, and goes on from its revision, at any node.
@@ -20,6 +24,9 @@ func watch(c *client, then func()) {
 	w, x := c.w, c.space()
 	if c.watches == nil || c.watches.in != x || w.rng.IntN(60) == 0 {
 		c.watches = &watcher{in: x, keys: c.someKeys(x), after: c.beginning(x)}
+		if w.rng.IntN(2) == 0 {
+			c.watches.replica = c.anyNode()
+		}
 	}
 	if w.rng.IntN(25) == 0 {
 		w.after(w.upTo(4*s), then)
@@ -37,7 +44,12 @@ func watch(c *client, then func()) {
 	if q.Bounded || q.Piece { // room for one to three changes, give or take their previous values
 		q.Bytes = (1+w.rng.IntN(3))*(kv.ChangeOverheadBytes+15) + w.rng.IntN(30)
 	}
-	c.revise(x, &kv.Revised{Changes: q}, asking{node: c.somewhere(), wait: wait}, func(o *revised.Op) {
+	k, local := asking{node: c.somewhere(), wait: wait}, c.watches.replica != 0 && !c.watches.declined && wait > 0
+	if local {
+		k.node = c.watches.replica
+	}
+	c.revise(x, &kv.Revised{Changes: q, Local: local}, k, func(o *revised.Op) {
+		c.watches.declined = local && (o.Answer == nil || o.Answer.Revision == q.After)
 		if o.Answer != nil {
 			c.watches.advance(w, q, o.Answer)
 		} else if o.Refused == kv.TooOld {

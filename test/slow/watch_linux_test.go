@@ -1,0 +1,144 @@
+package slow
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+// mirror rebuilds a keyspace from one watch, and checks each event against it.
+type mirror struct {
+	stream   pb.Watch_WatchClient
+	keys     map[string]*mvccpb.KeyValue
+	revision int64
+}
+
+func newMirror(ctx context.Context, conn *grpc.ClientConn) (*mirror, error) {
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
+	if err != nil {
+		return nil, err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true, StartRevision: 2}
+	return &mirror{stream, map[string]*mvccpb.KeyValue{}, 1}, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+}
+
+// follow consumes the events up to a put of the key "end".
+func (m *mirror) follow() error {
+	for ended := false; !ended; {
+		r, err := m.stream.Recv()
+		if err != nil || r.Canceled {
+			return fmt.Errorf("after revision %d: %v, %v", m.revision, r, err)
+		}
+		for _, e := range r.Events {
+			key, at := string(e.Kv.Key), e.Kv.ModRevision
+			if at != m.revision && at != m.revision+1 || !proto.Equal(e.PrevKv, m.keys[key]) {
+				return fmt.Errorf("after revision %d: key %.20q at %d with the previous revision %d, want %d", m.revision, key, at, e.PrevKv.GetModRevision(), m.keys[key].GetModRevision())
+			}
+			if m.revision, m.keys[key], ended = at, e.Kv, key == "end"; e.Type == mvccpb.Event_DELETE {
+				delete(m.keys, key)
+			}
+		}
+	}
+	return nil
+}
+
+// churn overwrites and deletes a few keys, with values on both sides of the version cache's limit.
+func churn(ctx context.Context, store pb.KVClient, rounds, largeBytes int) error {
+	var writers sync.WaitGroup
+	errs := make([]error, 8)
+	for w := range errs {
+		writers.Go(func() {
+			for i := 0; i < rounds && errs[w] == nil; i++ {
+				key, size := fmt.Append(nil, "k", (i+w)%23), []int{10, 200, largeBytes}[i%3]
+				if i%7 == 6 {
+					_, errs[w] = store.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key})
+				} else {
+					_, errs[w] = store.Put(ctx, &pb.PutRequest{Key: key, Value: bytes.Repeat([]byte{byte(i)}, size)})
+				}
+			}
+		})
+	}
+	writers.Wait()
+	return errors.Join(errs...)
+}
+
+// revokeLargeLease ends a lease with so many keys that the log does not list their deletions.
+func revokeLargeLease(ctx context.Context, conn *grpc.ClientConn) error {
+	lease, err := pb.NewLeaseClient(conn).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 600})
+	for i := 0; i < 100 && err == nil; i++ {
+		_, err = pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: fmt.Appendf(nil, "%-4000d", i), Lease: lease.ID})
+	}
+	if err == nil {
+		_, err = pb.NewLeaseClient(conn).LeaseRevoke(ctx, &pb.LeaseRevokeRequest{ID: lease.ID})
+	}
+	return err
+}
+
+// TestWatchersAtFollowers checks rule R39: whether or not a node's own log can serve its watchers, they
+// receive every event with its previous value.
+func TestWatchersAtFollowers(t *testing.T) {
+	cluster.NeedStrace(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	c, conns, mirrors := cluster.New(t, 3), make([]*grpc.ClientConn, 3), make([]*mirror, 3)
+	ports := cluster.FreeAddresses(t, 3)
+	for i, n := range c.Nodes {
+		n.Flags = []string{"--etcd-listen", ports[i]}
+	}
+	c.Restart(t)
+	for i, port := range ports {
+		conn, err := grpc.NewClient(port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))
+		if err == nil {
+			defer conn.Close()
+			mirrors[i], err = newMirror(ctx, conn)
+		}
+		if conns[i] = conn; err != nil {
+			t.Fatal(err)
+		}
+	}
+	store := pb.NewKVClient(conns[0])
+	step := func(name string, beside func() error) {
+		var running sync.WaitGroup
+		errs := make([]error, len(mirrors))
+		for i, m := range mirrors {
+			running.Go(func() { errs[i] = m.follow() })
+		}
+		churned := make(chan error, 1)
+		go func() { churned <- churn(ctx, store, 300, 6000) }()
+		err := errors.Join(beside(), <-churned)
+		_, ended := store.Put(ctx, &pb.PutRequest{Key: []byte("end")})
+		if running.Wait(); errors.Join(append(errs, err, ended)...) != nil {
+			t.Fatalf("%s: the writers got %v, %v; the watchers got %v", name, err, ended, errs)
+		}
+	}
+	step("large values", func() error { return churn(ctx, store, 9, 1<<20) })
+	step("a large lease", func() error { return revokeLargeLease(ctx, conns[1]) })
+	seen := mirrors[0].revision
+	step("a compaction", func() error {
+		_, err := store.Compact(ctx, &pb.CompactionRequest{Revision: seen})
+		return err
+	})
+	step("leader changes", func() error {
+		all, err := c.Partitions(t)
+		for _, p := range slices.DeleteFunc(all, func(p cluster.Partition) bool { return p.Keyspace != "etcd" }) {
+			c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(c.Nodes[1].ID))
+			c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(c.Nodes[0].ID))
+		}
+		return err
+	})
+	c.Nodes[2].DelaySyncs(t, 10*time.Minute)
+	step("a follower whose disk hangs", func() error { return nil })
+}
