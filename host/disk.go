@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
 )
@@ -67,6 +68,15 @@ func (w diskWork) bytes() (n int64) {
 	return n + each
 }
 
+// severalCommands reports whether the item appends the commands of more than one request.
+func (w diskWork) severalCommands() bool {
+	if w.append == nil {
+		return false
+	}
+	entries := w.append.Log.Entries
+	return len(entries) > 1 || len(entries) == 1 && command.Several(entries[0].Data)
+}
+
 func startDisk(d *disk, probePath string) error {
 	f, err := wal.OSFS{}.Create(probePath) // synced like the log, so the latencies are comparable
 	if err != nil {
@@ -95,7 +105,7 @@ func (d *disk) close() {
 
 func (d *disk) run() {
 	var buf []diskWork
-	several := false // the last batch had several items, so writers are concurrent
+	several := false // the last batch had several items or commands, so writers are concurrent
 	for {
 		work, ok := d.work.take(buf)
 		if !ok {
@@ -105,11 +115,12 @@ func (d *disk) run() {
 		if several {
 			// Yield so that runnable writers can add to this batch, which raised put throughput by
 			// 10 to 21%. Yielding before sends, replies or loop iterations, or spacing out syncs,
-			// gave no gain.
+			// gave no gain. Goroutines go first, since the sync holds their processor for a while.
+			pace.Gather()
 			pace.Yield()
 			work = d.work.takeMore(work)
 		}
-		several = len(work) > 1
+		several = len(work) > 1 || work[0].severalCommands()
 		if !d.do(d.line.Admit(work)) || !d.advance(false) {
 			return
 		}

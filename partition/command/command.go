@@ -335,3 +335,9 @@ func RaisesGC(data []byte) (raises bool) {
 	})
 	return raises
 }
+
+// Several reports whether an entry has more than one command. It does not validate the entry.
+func Several(data []byte) bool {
+	r := codec.NewReader(data)
+	return r.Byte() == Format && len(r.Bytes()) > 0 && len(r.Rest()) > 0
+}
