@@ -10,38 +10,41 @@ import (
 // source chooses where the hub polls (rule R39). A busy keyspace is followed at this node's replica,
 // so that the leader does not send each change a second time. Only the polling goroutine uses it.
 type source struct {
-	server      *Server
-	askedLeader time.Time // when the leader last responded
-	term        kv.Term   // of that response
-	declined    time.Time // when a poll at the replica last made no progress
+	server *Server
+	local  bool        // polls go to the replica until the period ends
+	began  time.Time   // start of the period
+	from   kv.Revision // the hub's position at that time
+	term   kv.Term     // the leader's term at that time
 }
 
 const (
-	// replicaWait is how long a poll waits at the replica. Silence may mean that the replica has
-	// stalled, and a keyspace with fewer changes costs its leader little.
+	// busyRevisionsPerSecond is the rate from which the replica is used. Fewer changes cost the leader
+	// little, and arrive sooner from there, because they need not wait for this node's disk.
+	busyRevisionsPerSecond = 500
+	// replicaWait is how long a poll waits at the replica, whose silence may mean that it has stalled.
 	replicaWait = 50 * time.Millisecond
-	// switchEvery is how long the hub stays with one source. It bounds the delay from a replica that
-	// lags but makes progress, and keeps the leader's recent changes ready for a switch.
-	switchEvery = 250 * time.Millisecond
+	// sourcePeriod is how long the hub stays with one source. Each period ends with a poll at the
+	// leader. That bounds the delay from a replica that lags, and keeps the leader ready to take over.
+	sourcePeriod = 250 * time.Millisecond
 )
 
 // poll returns the next changes.
 func (s *source) poll(ctx context.Context, q kv.Changes) (*kv.Response, *kv.Error) {
-	// Leaders that cannot serve bounded requests also do not announce commits promptly.
-	if q.Bounded && time.Since(s.askedLeader) < switchEvery && time.Since(s.declined) > switchEvery {
-		local := q
-		local.Wait = replicaWait
-		if a, err := s.server.askReplica(ctx, &kv.Revised{Changes: &local}); err == nil && a.Revised.Revision > q.After {
-			if a.Term != s.term { // a new leader keeps no changes in memory until it is asked
-				s.askedLeader = time.Time{}
-			}
+	if s.local && time.Since(s.began) < sourcePeriod {
+		brief := q
+		brief.Wait = replicaWait
+		a, err := s.server.askReplica(ctx, &kv.Revised{Changes: &brief})
+		if err == nil && a.Revised.Revision > q.After {
+			s.local = a.Term == s.term // a new leader keeps no changes in memory until it is asked
 			return a, nil
 		}
-		s.declined = time.Now()
+		s.local = false
 	}
 	a, err := s.server.leaderFirst(ctx, &kv.Revised{Changes: &q})
-	if err == nil {
-		s.askedLeader, s.term = time.Now(), a.Term
+	if elapsed := time.Since(s.began); err == nil && elapsed >= sourcePeriod {
+		// Leaders that cannot serve bounded requests also do not announce commits promptly.
+		s.local = q.Bounded && float64(a.Revised.Revision-s.from) >= busyRevisionsPerSecond*elapsed.Seconds()
+		s.began, s.from, s.term = time.Now(), a.Revised.Revision, a.Term
 	}
 	return a, err
 }

@@ -23,19 +23,24 @@ func TestHubPrefersItsReplica(t *testing.T) {
 			}
 		}
 		s := source{server: &Server{options: Options{Store: store("L"), Replica: replicaFunc{store("r")}}, leader: newLeaderMonitor(lostAfter)}}
+		var at kv.Revision
 		expect := func(when, want string) {
-			for asked = ""; len(asked) < len(want); time.Sleep(switchEvery * 2 / 5) {
-				if a, err := s.poll(t.Context(), kv.Changes{After: 5, Bounded: true}); err != nil || a.Revised.Revision != 6 {
+			for asked = ""; len(asked) < len(want); time.Sleep(sourcePeriod * 2 / 5) {
+				a, err := s.poll(t.Context(), kv.Changes{After: at, Bounded: true})
+				if err != nil || a.Revised.Revision <= at {
 					t.Fatalf("%s: got %+v, %v", when, a, err)
 				}
+				at = a.Revised.Revision
 			}
 			if asked != want {
 				t.Errorf("%s: the polls went to %s, want %s (L is the leader)", when, asked, want)
 			}
 		}
-		expect("with a healthy replica", "LrrLrrL")
+		expect("in a quiet keyspace", "LLLL")
+		step["L"], step["r"] = 100, 100
+		expect("in a busy keyspace", "LLLrrLrrL")
 		term++
-		expect("after a leader change", "rLrrL")
+		expect("after a leader change", "rLLrrL")
 		step["r"] = 0
 		expect("with a stalled replica", "rLLLrL")
 	})

@@ -124,7 +124,7 @@ func (s *applies) committed(g *replication.Group, entries []*raftpb.Entry, confs
 			waits = r.server.Committed(r.term, kv.LogIndex(e.GetIndex())) || waits
 		}
 	}
-	if s.tails.committed(r, entries); r.revisioned != nil && r.revisioned.Watched() {
+	if s.tails.committed(r, entries); r.revisioned != nil && r.revisioned.Tailed() {
 		s.loop.groups.AnnounceCommit(g)
 	}
 	a.deferred = !waits && !r.applying.awaited

@@ -18,7 +18,14 @@ type feed struct {
 	// previous is set once a request has asked for previous values. Transactions then read those
 	// values ahead, which saves the feed a second engine read.
 	previous bool
+
+	added     int        // revisions since the last tick
+	busyUntil kv.Instant // until then, followers may be serving the watchers of their nodes
 }
+
+// busyRevisions is the number of revisions between two ticks that makes a keyspace count as busy for
+// a second. That is less than half the rate from which an etcd port follows its own replica (rule R39).
+const busyRevisions = 10
 
 // feedIdleTimeout is how long recent changes are kept in memory after the last request.
 const feedIdleTimeout = kv.Instant(30 * time.Second)
@@ -44,6 +51,9 @@ func (f *feed) add(r kv.Revision, changes []change, unlisted *kv.Span) {
 	if len(changes) == 0 && unlisted == nil { // revisions were skipped; empty the ring, whose revisions must be consecutive
 		f.ring = ring{from: r}
 		return
+	}
+	if f.added++; f.added >= busyRevisions {
+		f.busyUntil = f.leader.partition.sink.Now().Add(time.Second)
 	}
 	f.ring.add(r, changes, unlisted, f.leader.partition.opts.RecentBytesMax)
 }
@@ -156,6 +166,7 @@ func (f *feed) waits(p *poll) bool {
 // tick responds to the polls whose wait time has elapsed, and empties the ring if the feed is idle.
 func (f *feed) tick() {
 	now := f.leader.partition.sink.Now()
+	f.added = 0
 	for _, p := range f.waiting {
 		if !p.finished && now >= p.until {
 			p.finished = true

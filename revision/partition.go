@@ -221,8 +221,9 @@ func (p *Partition) Waiting() int {
 	return p.lead.requests.Len() + p.lead.leases.len()
 }
 
-// Watched reports whether this node is the leader and has recently received requests for changes.
-func (p *Partition) Watched() bool { return p.lead != nil && p.lead.feed.lastRequest != 0 }
+// Tailed reports whether this node leads a keyspace that is watched and busy. Watchers may then be
+// waiting for the followers to learn of each commit.
+func (p *Partition) Tailed() bool { return p.lead != nil && p.sink.Now() < p.lead.feed.busyUntil }
 
 // Load returns the current size of the partition's queues.
 func (p *Partition) Load() lead.Load {

@@ -221,7 +221,7 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.PreparedOvertaken, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.TailSkips, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.TailUnapplied, Scenarios: quick, Seeds: 5},
-		{Mutant: invariant.TailEarly, Scenarios: []string{"revised-tailed"}, Seeds: 10},
+		{Mutant: invariant.TailEarly, Scenarios: []string{"revised-tailed"}, Seeds: 30},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.PieceSkipsKeys, Scenarios: quick, Seeds: 5},
