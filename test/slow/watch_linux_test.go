@@ -56,13 +56,13 @@ func (m *mirror) follow() error {
 }
 
 // churn overwrites and deletes a few keys, with values on both sides of the version cache's limit.
-func churn(ctx context.Context, store pb.KVClient, rounds, largeBytes int) error {
+func churn(ctx context.Context, store pb.KVClient, clients, rounds, largeBytes int) error {
 	var writers sync.WaitGroup
-	errs := make([]error, 8)
+	errs := make([]error, clients)
 	for w := range errs {
 		writers.Go(func() {
 			for i := 0; i < rounds && errs[w] == nil; i++ {
-				key, size := fmt.Append(nil, "k", (i+w)%23), []int{10, 200, largeBytes}[i%3]
+				key, size := fmt.Append(nil, "k", (7*i+13*w)%401), []int{10, 10, 200, 200, largeBytes}[(i+w)%5]
 				if i%7 == 6 {
 					_, errs[w] = store.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: key})
 				} else {
@@ -117,14 +117,15 @@ func TestWatchersAtFollowers(t *testing.T) {
 			running.Go(func() { errs[i] = m.follow() })
 		}
 		churned := make(chan error, 1)
-		go func() { churned <- churn(ctx, store, 300, 6000) }()
+		go func() { churned <- churn(ctx, store, 48, 150, 5000) }()
+		time.Sleep(time.Second) // followers switch to their logs only once the keyspace is busy
 		err := errors.Join(beside(), <-churned)
 		_, ended := store.Put(ctx, &pb.PutRequest{Key: []byte("end")})
 		if running.Wait(); errors.Join(append(errs, err, ended)...) != nil {
 			t.Fatalf("%s: the writers got %v, %v; the watchers got %v", name, err, ended, errs)
 		}
 	}
-	step("large values", func() error { return churn(ctx, store, 9, 1<<20) })
+	step("large values", func() error { return churn(ctx, store, 8, 10, 1<<20) })
 	step("a large lease", func() error { return revokeLargeLease(ctx, conns[1]) })
 	seen := mirrors[0].revision
 	step("a compaction", func() error {
@@ -139,6 +140,8 @@ func TestWatchersAtFollowers(t *testing.T) {
 		}
 		return err
 	})
-	c.Nodes[2].DelaySyncs(t, 10*time.Minute)
-	step("a follower whose disk hangs", func() error { return nil })
+	step("a follower whose disk hangs", func() error {
+		c.Nodes[2].DelaySyncs(t, 10*time.Minute)
+		return nil
+	})
 }
