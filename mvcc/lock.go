@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/kvd-db/kvd/kv"
@@ -134,7 +135,19 @@ func (r *Reader) locks(s kv.Span, fn func(*Lock) (bool, error), next func() bool
 	return wrapError("reading locks", r.it.Error())
 }
 
-// LockOn returns the exclusive lock on k, or false if there is none.
+// LockOf returns the exclusive lock that transaction id holds on k, or false if there is none. It finds
+// an existing lock with one seek.
+func (r *Reader) LockOf(k kv.Key, id kv.TxID) (*Lock, bool, error) {
+	r.key = appendLockKey(r.key[:0], k, Exclusive, id)
+	if !r.seekPrefix() || !bytes.Equal(r.it.Key(), r.key) {
+		return nil, false, wrapError("reading a lock", r.it.Error())
+	}
+	l, err := r.lock()
+	return l, err == nil, err
+}
+
+// LockOn returns the exclusive lock on k, or false if there is none. It steps over the key's deleted
+// locks that are not compacted yet, of which a hot key has thousands, so prefer LockOf.
 func (r *Reader) LockOn(k kv.Key) (*Lock, bool, error) {
 	r.key = appendPrefix(r.key[:0], kindLock, k)
 	if !r.seekPrefix() {

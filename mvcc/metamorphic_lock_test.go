@@ -95,6 +95,12 @@ func (r *run) locks(m *model) {
 		if ok != wantOK || ok && !reflect.DeepEqual(*got, want) {
 			r.Errorf("the lock on %x is %+v %v, want %+v %v", k, got, ok, want, wantOK)
 		}
+		if of, _, err := rd.LockOf(k, want.ID); err != nil || !reflect.DeepEqual(of, got) {
+			r.Errorf("the lock of %v on %x is %+v, %v, want %+v", want.ID, k, of, err, got)
+		}
+		if of, ok, err := rd.LockOf(k, kv.TxID{1, 2, 3}); ok || err != nil {
+			r.Errorf("the lock of another transaction on %x is %+v, %v", k, of, err)
+		}
 	}
 	for _, at := range sortedKeys(mr.records) {
 		want := mr.records[at]

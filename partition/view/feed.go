@@ -93,11 +93,11 @@ func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complet
 			return nil, err
 		}
 		if !ok || v.Timestamp != c.Timestamp {
-			k, there, err := r.LockOn(c.Key)
+			k, there, err := r.LockOf(c.Key, c.ID)
 			if err != nil {
 				return nil, err
 			}
-			if !there || k.ID != c.ID {
+			if !there {
 				continue // the transaction only read the key, under a shared lock
 			}
 			v = mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}

@@ -58,20 +58,20 @@ func (t *Task) candidate(r *mvcc.Reader, key kv.Key, found mvcc.Version, ok bool
 	if first < 0 {
 		return nil, nil
 	}
-	k, there, err := r.LockOn(key)
-	if err != nil || !there {
-		return nil, err
-	}
 	// A key has several candidates if locks were handed on (rule F8). The engine has at most one of
 	// those locks.
 	for _, c := range t.Candidates[first:] {
 		if !bytes.Equal(c.Key, key) {
 			break
 		}
-		if k.ID != c.ID || ok && found.Timestamp >= c.Timestamp {
-			continue // the lock is gone, or is a late duplicate below newer versions
+		if ok && found.Timestamp >= c.Timestamp {
+			continue // the lock is resolved, or is a late duplicate below newer versions
 		}
-		return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
+		if k, there, err := r.LockOf(key, c.ID); err != nil {
+			return nil, err
+		} else if there {
+			return &mvcc.Version{Timestamp: c.Timestamp, Value: k.Value, Tombstone: k.Write == kv.WriteDelete}, nil
+		}
 	}
 	return nil, nil
 }

@@ -22,11 +22,11 @@ func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
 	var page LockValues
 	for i, bytes := 0, 0; i < len(x) && bytes < kv.LostWritesPageBytes; i++ {
 		w := x[i]
-		k, ok, err := r.LockOn(w.Key)
+		k, ok, err := r.LockOf(w.Key, w.ID)
 		if err != nil {
 			return Failed(err)
 		}
-		if ok && k.ID == w.ID {
+		if ok {
 			w.Kind, w.Value = k.Write, k.Value
 			page, bytes = append(page, w), bytes+w.Bytes()
 		}
