@@ -31,6 +31,10 @@ func TestAtHand(t *testing.T) {
 	if res, ok := at(view.Task{Evaluation: &view.Evaluation{Newest: []kv.Key{k}}}); !ok || len(res.Versions) != 1 || !res.Versions[0].Present() {
 		t.Errorf("the newest version is %+v, %t", res, ok)
 	}
+	// Nodes time every commit, for their list of slow requests.
+	if _, ok := at(view.Task{Evaluation: &view.Evaluation{Keys: marks}, Timer: &view.Timer{Unasked: true}}); !ok {
+		t.Error("an evaluation that nobody traces needs the engine")
+	}
 	many := make([]kv.Key, view.AtHandKeysMax+1)
 	for i := range many {
 		many[i] = k

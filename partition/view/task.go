@@ -180,8 +180,8 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	v := &cachedVersions{Newest: n}
 	var res *Result
 	switch e := t.Evaluation; {
-	case t.Timer != nil || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0:
-		// These tasks are timed, or need more than the cached newest versions.
+	case t.Timer != nil && !t.Timer.Unasked || t.Follow != nil || t.Ahead != nil || len(t.Candidates) > 0:
+		// These tasks are traced, or need more than the cached newest versions.
 		return nil, false
 	case t.Known != nil:
 		return t.Known, true
