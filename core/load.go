@@ -42,6 +42,9 @@ const (
 	demandTTL        = kv.Instant(1500 * time.Millisecond) // reported request rates expire after three report intervals
 	drawGapMax       = kv.Instant(3 * time.Second)
 	drawSteadyMin    = kv.Instant(2 * time.Second)
+	// frequentDraws is the number of timestamp requests per second from which a leader moves to the
+	// oracle's node even on a fast network. Below it, the gain is not worth concentrating leaders.
+	frequentDraws = 100
 	// workMoveTTL is how long it takes for load reports to reflect a leader move.
 	workMoveTTL = kv.Instant(5 * time.Second)
 	// A node becomes overloaded when its CPU utilization stays above cpuHigh for cpuHighFor. It
@@ -61,10 +64,29 @@ type overload struct {
 type leaderPlacement struct {
 	demand        demand
 	refused       []refusedNode
-	lastDrawAt    kv.Instant             // last report with timestamp requests; 0 if none
+	lastDrawAt    kv.Instant // last report with timestamp requests; 0 if none
+	frequent      frequency
 	drawingSince  kv.Instant             // since when reports have had timestamp requests without a long gap
 	writers       []placement.WriteShare // localities of the writers as of lastDrawAt
 	cooldownUntil kv.Instant
+}
+
+// frequency tracks whether a partition has recently sustained frequentDraws for drawSteadyMin.
+type frequency struct {
+	since, last kv.Instant // first and last of the consecutive reports with that rate
+	until       kv.Instant
+}
+
+func (f *frequency) record(now kv.Instant, draws int) {
+	if draws < frequentDraws {
+		return
+	}
+	if now-f.last > demandTTL {
+		f.since = now
+	}
+	if f.last = now; now-f.since >= drawSteadyMin {
+		f.until = now + recentDrawWindow
+	}
 }
 
 // demand holds the rates from a partition's last PartitionLoad, and their expiry time.
@@ -114,6 +136,7 @@ func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
 			p.recordDraw(max(m.env.now, 1))
 			p.writers = x.Writers
 		}
+		p.frequent.record(m.env.now, x.Draws)
 	}
 }
 
@@ -224,7 +247,8 @@ func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 
 // load returns the partition's load in the form that the planner uses.
 func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
-	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Rests: now < p.cooldownUntil}
+	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Frequent: now < p.frequent.until, Rests: now < p.cooldownUntil}
+	load.Rising = !load.Frequent && p.currentDemand(now).draws >= frequentDraws
 	if p.drawing(now) {
 		load.Draws = p.currentDemand(now).draws
 	}

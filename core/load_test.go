@@ -129,6 +129,31 @@ func TestLeadersGatherAtTheOracle(t *testing.T) {
 	}
 }
 
+func TestOnlyFrequentWritersGatherOnAFastNetwork(t *testing.T) {
+	b := newBusyCluster(t, Options{})
+	b.draw = map[kv.NodeID]time.Duration{1: 70 * time.Microsecond, 2: 80 * time.Microsecond, 3: 90 * time.Microsecond}
+	oracle := b.parts[kv.SystemPartition].leader
+	b.draw[oracle] = 20 * time.Microsecond
+	for i, step := range []struct {
+		draws    int
+		lasts    time.Duration
+		gathered bool
+	}{
+		{frequentDraws - 1, 10 * time.Second, false},
+		{frequentDraws, time.Second, false}, // a burst
+		{1, 10 * time.Second, false},
+		{frequentDraws, 10 * time.Second, true},
+		{1, 4 * time.Minute, true},
+		{1, 2 * time.Minute, false},
+	} {
+		b.ask(step.draws, step.draws)
+		b.live(step.lasts)
+		if led := b.led(); step.gathered && led[oracle] != 8 || !step.gathered && led[oracle] > 4 {
+			t.Fatalf("after step %d the nodes lead %v partitions", i, led[1:])
+		}
+	}
+}
+
 // TestOverloadedNodeGivesLeadersAway: the load grows when all leaders are on one node.
 func TestOverloadedNodeGivesLeadersAway(t *testing.T) {
 	b := newBusyCluster(t, Options{})

@@ -22,6 +22,8 @@ type NodeLoad struct {
 type PartitionLoad struct {
 	Requests, Draws int  // client requests and timestamp requests per second
 	Drew            bool // the leader requested timestamps in the last few minutes
+	Frequent        bool // it requested many timestamps per second in the last few minutes
+	Rising          bool // it does so now, but not yet for long enough to be Frequent
 	Rests           bool // the leader moved recently and must stay where it is
 	Writers         []WriteShare
 }
@@ -126,7 +128,7 @@ func (p *planner) relieve() {
 // closestToOracle returns the node with the lowest timestamp latency among the partition's voters
 // that have spare CPU. It returns nil if the gain over from would not justify a move.
 func (p *planner) closestToOracle(part *partition, from *Node) *Node {
-	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && n.closerToOracle(from) }, func(a, b *Node) int {
+	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && p.attracts(part, n, from) }, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
 }
@@ -275,6 +277,14 @@ func (p *planner) best(part *partition, wanted func(*Node) bool, compare func(a,
 // justify a move.
 func (n *Node) closerToOracle(than *Node) bool { return n.Load.Draw+drawGain <= than.Load.Draw }
 
+// attracts reports whether the partition's writes are enough faster on n than on the other node to
+// justify a move. Frequent writes gain from the oracle's own node even on a fast network: they need no
+// messages for their timestamps, share log writes with the other leaders there, and commit across
+// those partitions in one round of consensus.
+func (p *planner) attracts(part *partition, n, than *Node) bool {
+	return n.closerToOracle(than) || part.Load.Frequent && n == p.oracle && n.Load.Draw < than.Load.Draw
+}
+
 // gathersAt reports whether a node attracts leaders because of its low timestamp latency.
 func (p *planner) gathersAt(n *Node) bool {
 	return n.Load.Draw != 0 && slices.ContainsFunc(p.nodes, func(o Node) bool { return n.closerToOracle(&o) })
@@ -317,9 +327,11 @@ func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 		return true
 	case !p.view.Gather:
 		return false
+	case part.Load.Rising: // the cooldown after this move would keep the leader from gathering
+		return true
 	case part.Load.Drew && p.movesAway(part, from, to):
 		return true
-	case part.Load.Drew && !to.farFromOracle() && (from.closerToOracle(to) || p.closestToOracle(part, to) != nil):
+	case part.Load.Drew && !to.farFromOracle() && (p.attracts(part, from, to) || p.closestToOracle(part, to) != nil):
 		return true
 	}
 	return part.Load.Requests > 0 && (to.Load.CPU+p.work(part) > cpuFull || p.gathersAt(to)) && !p.hasSpareCPU(to, part) && !p.relieves(to, from, part)

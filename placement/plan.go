@@ -38,6 +38,7 @@ type planner struct {
 	view      *View
 	nodes     []Node // sorted by ID; loads include running and planned operators
 	byID      map[kv.NodeID]*Node
+	oracle    *Node             // the node that leads the core; nil if unknown
 	parts     []*partition      // partitions that have a leader and are not busy, by ID
 	places    map[string]*place // cache of the localities from which clients write
 	meanBytes int64             // mean partition size
@@ -121,6 +122,9 @@ func (p *planner) addPartitions() []partition {
 		part := &all[i]
 		if part.leader == nil {
 			continue
+		}
+		if part.system() {
+			p.oracle = part.leader
 		}
 		part.leader.requests += part.Load.Requests
 		if n := len(part.Descriptor.Replicas); !part.Busy {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // How leaders are waited for that go where writes or timestamps come from: until they have stayed for some looks in a row.
@@ -12,6 +14,24 @@ const (
 	followLooksMin = 5
 	followMax      = 2 * time.Minute
 )
+
+// awaitLeaders lets kvd's leaders move to where they stay under writes, unless they still are where they
+// were the last time. Over late links that is done once, and a paired comparison places them itself.
+func (d *duel) awaitLeaders(ctx context.Context, s side, space string) error {
+	k, ok := s.(*kvdSide)
+	if !ok || space == spaceDoor || d.ground.late() || d.paired() || k.settled[space] == k.placement(ctx, space) {
+		return nil
+	}
+	err := d.follow(ctx, s, space)
+	k.settled[space] = k.placement(ctx, space)
+	return err
+}
+
+// placement describes where the leaders of a keyspace and of the core are.
+func (s *kvdSide) placement(ctx context.Context, space string) string {
+	replicas, err := s.newestReplicas(ctx)
+	return fmt.Sprint(s.leaders(ctx, space), " ", replicas[kv.SystemPartition].Leader, err)
+}
 
 // follow writes until the leaders stay where they are.
 func (d *duel) follow(ctx context.Context, s side, space string) error {

@@ -23,7 +23,8 @@ const openMax = 30 * time.Second
 type kvdSide struct {
 	cluster cluster
 	certs   certificates
-	members []child.Ready // what each process said when it was ready
+	members []child.Ready     // what each process said when it was ready
+	settled map[string]string // by keyspace: the placement at which its leaders stopped moving
 
 	addresses []string // for etcd's clients
 	client    *client.Client
@@ -44,7 +45,7 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 		return nil, err
 	}
 	ports, doors := all[:nodes], all[nodes:]
-	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), addresses: doors, certs: g.certs}
+	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), settled: map[string]string{}, addresses: doors, certs: g.certs}
 	for i, address := range ports {
 		name := fmt.Sprint(side, i+1)
 		locality := ""
