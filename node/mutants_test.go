@@ -23,6 +23,9 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ClosedAppliedIdx: closedNamesWhatIsProposed,
 	invariant.ClosedGhost:      closedUnderTheLease,
 	invariant.ClosedKeepsIndex: closedTable,
+	invariant.TurnEarly:        turnsAvoidConflicts,
+	invariant.TurnOlder:        turnsAvoidConflicts,
+	invariant.TurnStarved:      turnsAvoidConflicts,
 }
 
 // shownByStories are those that the stories of package partition show.

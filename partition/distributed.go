@@ -88,6 +88,14 @@ func (ds *distributed) len() int {
 	return len(ds.participant.byID) + len(ds.resolver.records) + len(ds.coordinator.undecided)
 }
 
+func (ds *distributed) blocks(id kv.TxID) bool {
+	if p := ds.participant.byID[id]; p != nil {
+		return !p.finalOutcome.known
+	}
+	c, running := ds.seen.Look(id).Owner.(*commit)
+	return running && c.coordination != nil && (c.phase < phaseQueued || distributedOf(c).staging != nil && c.phase < phaseCommitted)
+}
+
 func (ds *distributed) anchoredIn(s kv.Span) string {
 	var first string // the description that sorts first, so that map order has no effect
 	note := func(a *kv.Attempt, participants []mvcc.Participant, acks *txn.AckSet) {

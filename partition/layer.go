@@ -28,6 +28,7 @@ type distributedLayer interface {
 	// anchoredIn returns a description of one transaction whose record is in the span, or "" if
 	// there is none.
 	anchoredIn(s kv.Span) string
+	blocks(id kv.TxID) bool
 	lockedBelow(g kv.Timestamp) bool
 	// markInMemoryLocks makes the given advance of the closed timestamp wait for the transactions
 	// whose locks exist only in memory, and returns their number.

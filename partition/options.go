@@ -13,7 +13,7 @@ type CommitMode uint8
 // The commit modes. The protocols are specified in docs/design/transactions.md.
 const (
 	// Auto uses parallel commit if this node leads all participants when the commit begins, and
-	// two-phase commit otherwise.
+	// two-phase commit otherwise, or if a commit without reads must wait for its anchor key.
 	Auto CommitMode = iota
 	// TwoPhase prepares all participants and then writes the record (section H).
 	TwoPhase

@@ -215,6 +215,12 @@ func (p *Partition) Waiting() int {
 	return p.lead.requests.Len() + p.lead.distributed.len() + p.lead.claims.begun.Len()
 }
 
+// Blocks reports whether a transaction over several partitions is running here, and cannot hand its
+// keys on to other writers yet (rule F8).
+func (p *Partition) Blocks(id kv.TxID) bool {
+	return p.lead != nil && p.lead.distributed.blocks(id)
+}
+
 func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
 	e := kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d; send the request to the leader", p.id)
 	e.Partition, e.Leader, e.Term = p.id, leader, term

@@ -69,7 +69,7 @@ func parallelScenarios() []*Scenario {
 	other.Load.Mix, other.Load.Cross, other.Load.Keys = []Share{{"twins", 1}, {"handover", 1}}, 0.9, 1
 	other.Process.Crash, other.Process.CrashAll, other.Process.Pause, other.Links = 0, 0, 0, LinkFaults{}
 
-	return []*Scenario{
+	return append([]*Scenario{
 		inParallel("parallel-crossing", "transactions of all kinds, in parallel", twoPhase("crossing"), heldStages, killer),
 		inParallel("parallel-lists", "transactions that read and append to lists, in parallel", twoPhase("lists")),
 		inParallel("parallel-transfers", "money that is moved in parallel, and counted at one timestamp", twoPhase("transfers"), heldStages),
@@ -79,7 +79,7 @@ func parallelScenarios() []*Scenario {
 		inParallel("parallel-late", "first rounds that come once more when all is over", twoPhase("late"), heldStages),
 		inParallel("parallel-below", "first rounds that come once more when the retention passes their transactions", twoPhase("below")),
 		inParallel("parallel-rivals", "transactions that want the same keys in opposite orders, in parallel", twoPhase("live-rivals")),
-	}
+	}, turnScenarios()...)
 }
 
 func inParallelNowAndThen(n *node.Config) {

@@ -55,6 +55,8 @@ var smoke = []struct {
 	{"parallel-crossing", []uint64{1, 2}, 6 * time.Second, 0},
 	{"parallel-mixed", []uint64{1}, 5 * time.Second, 0},
 	{"parallel-terms", []uint64{1}, 5 * time.Second, 0},
+	{"turns", []uint64{1}, 5 * time.Second, 0},
+	{"live-turns", []uint64{1}, time.Second, 0},
 	{"closing", []uint64{1}, 4 * time.Second, 0},
 	{"deaf", []uint64{1}, 6 * time.Second, 0},
 	{"lastwords", []uint64{1}, 6 * time.Second, 0},

@@ -66,6 +66,7 @@ var workloads = map[string]workload{
 	"handover":  handover,
 	"twins":     twins,
 	"rival":     rival,
+	"hot":       addToHotKeys,
 	"oneway":    oneway,
 
 	"objects": objects,

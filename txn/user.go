@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -33,6 +34,17 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		t.keys.Ascend(lookAtKey)
 	}
 	return user
+}
+
+// Holder returns the guard that has the exclusive lock on key, or else the first one in the queue for
+// its latch. It returns nil if there is neither.
+func (t *Table) Holder(key kv.Key) *Guard {
+	if k := t.find(key); k != nil {
+		if l := cmp.Or(k.lock, k.queue.head); l != nil {
+			return l.guard
+		}
+	}
+	return nil
 }
 
 // userOf returns g if it has a latch in the span. Otherwise it returns such a guard among those
