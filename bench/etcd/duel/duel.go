@@ -202,7 +202,7 @@ func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error
 	if err := awake(ctx, s, t, d.rest); err != nil {
 		return nil, nil, err
 	}
-	if err := d.awaitLeaders(ctx, s, c.space); err != nil {
+	if err := d.awaitLeaders(ctx, s, c); err != nil {
 		return nil, nil, err
 	}
 	if c.pinned {

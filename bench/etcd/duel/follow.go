@@ -17,9 +17,11 @@ const (
 
 // awaitLeaders lets kvd's leaders move to where they stay under writes, unless they still are where they
 // were the last time. Over late links that is done once, and a paired comparison places them itself.
-func (d *duel) awaitLeaders(ctx context.Context, s side, space string) error {
+// The puts beside a watcher are too few to move leaders, so they are measured on spread ones.
+func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
-	if !ok || space == spaceDoor || d.ground.late() || d.paired() || k.settled[space] == k.placement(ctx, space) {
+	space := c.space
+	if !ok || space == spaceDoor || c.watchers > 0 || d.ground.late() || d.paired() || k.settled[space] == k.placement(ctx, space) {
 		return nil
 	}
 	err := d.follow(ctx, s, space)
