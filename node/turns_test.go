@@ -132,3 +132,13 @@ func TestTurnsAreBoundedAndEndWithTheLeadership(t *testing.T) {
 	h.run(10 * time.Second) // the participant queries the anchor about the abandoned locks
 	h.finish()
 }
+
+func TestLargeCommitsTakeNoTurns(t *testing.T) {
+	h, _ := newHotPair(t)
+	for keys, want := range map[int]bool{turnKeysMax: true, turnKeysMax + 1: false} {
+		q := &kv.Commit{Writes: make([]kv.Write, 1), Parts: []kv.Part{{Partition: h.partitions[1], Writes: make([]kv.Write, keys-1)}}}
+		if got := h.nodes[0].requests.turns.orders(&kv.Request{Partition: h.partitions[0], Commit: q}); got != want {
+			t.Errorf("a commit of %d keys takes turns: %t, want %t", keys, got, want)
+		}
+	}
+}
