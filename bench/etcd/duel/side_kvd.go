@@ -23,7 +23,7 @@ const openMax = 30 * time.Second
 type kvdSide struct {
 	cluster cluster
 	certs   certificates
-	members []child.Ready     // what each process said when it was ready
+	members []child.Ready     // the ready line of each process
 	settled map[string]string // by keyspace: the placement at which its leaders stopped moving
 
 	addresses []string // for etcd's clients
