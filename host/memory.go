@@ -12,33 +12,51 @@ const (
 	// quietAllocMax is how many bytes the process may allocate between two checks and still count
 	// as idle.
 	quietAllocMax = 16 << 20
+	// quietChecksMin is how many consecutive checks must find the process idle. A pause between two
+	// bursts, or a suspension of the process, must not count: the next burst would take a page fault
+	// for every page of the heap.
+	quietChecksMin = 3
 	// busyAllocMin is how many bytes must have been allocated since the last forced collection to
 	// justify another.
 	busyAllocMin = 128 << 20
 )
+
+// idleDetector recognizes the end of a busy period from the total number of bytes allocated.
+type idleDetector struct {
+	last, collected uint64 // the totals at the last check, and at the last forced collection
+	quiet           int
+}
+
+// check reports whether memory should be returned now.
+func (d *idleDetector) check(allocated uint64) bool {
+	if d.quiet++; allocated-d.last >= quietAllocMax {
+		d.quiet = 0
+	}
+	d.last = allocated
+	if d.quiet < quietChecksMin || allocated-d.collected <= busyAllocMin {
+		return false
+	}
+	d.collected = allocated
+	return true
+}
 
 // returnMemory returns memory to the operating system after a busy period. The runtime alone would
 // wait two minutes and then still keep twice the live heap. With 10,000 idle partitions, the
 // garbage from creating them would make up half of the process's memory.
 func returnMemory(ctx context.Context) {
 	sample := []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
-	allocated := func() uint64 {
-		runtimemetrics.Read(sample)
-		return sample[0].Value.Uint64()
-	}
+	var idle idleDetector
 	tick := time.NewTicker(memoryCheckEvery)
 	defer tick.Stop()
-	for last, collected := uint64(0), uint64(0); ; {
+	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		now := allocated()
-		if now-last < quietAllocMax && now-collected > busyAllocMin {
+		runtimemetrics.Read(sample)
+		if idle.check(sample[0].Value.Uint64()) {
 			debug.FreeOSMemory()
-			collected = allocated()
 		}
-		last = now
 	}
 }
