@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"hash/maphash"
 	"sync"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -12,7 +13,33 @@ import (
 // the newest, and otherwise is told the object as it is and tries again.
 type guardedTarget struct {
 	*doorTarget
-	known sync.Map // revision by key, as the API server's cache has it
+	known revisionCache
+}
+
+// revisionCache holds the newest known revision of each key, like the API server's cache. It has no
+// pointers, because the garbage collector would take CPU time from the servers to follow them. A
+// hash collision costs only a retry.
+type revisionCache struct {
+	mu     sync.Mutex
+	byHash map[uint64]int64
+}
+
+var keySeed = maphash.MakeSeed()
+
+// get returns 0, the revision of an absent key, if the key is unknown.
+func (c *revisionCache) get(key []byte) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.byHash[maphash.Bytes(keySeed, key)]
+}
+
+func (c *revisionCache) set(key []byte, revision int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byHash == nil {
+		c.byHash = map[uint64]int64{}
+	}
+	c.byHash[maphash.Bytes(keySeed, key)] = revision
 }
 
 // prepare also learns the revisions of all keys.
@@ -27,7 +54,7 @@ func (t *guardedTarget) prepare(ctx context.Context) error {
 			return fmt.Errorf("revisions of all keys: %w", err)
 		}
 		for _, p := range r.Kvs {
-			t.known.Store(string(p.Key), p.ModRevision)
+			t.known.set(p.Key, p.ModRevision)
 		}
 		if !r.More {
 			return nil
@@ -39,23 +66,19 @@ func (t *guardedTarget) prepare(ctx context.Context) error {
 // Put implements bench.Target.
 func (t *guardedTarget) Put(ctx context.Context, key, value []byte) error {
 	k, c := string(key), t.one().client
-	for {
-		var revision int64 // of a key that there is not
-		if known, ok := t.known.Load(k); ok {
-			revision = known.(int64)
-		}
+	for revision := t.known.get(key); ; {
 		r, err := c.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(k), "=", revision)).
 			Then(clientv3.OpPut(k, string(value))).Else(clientv3.OpGet(k)).Commit()
 		if err != nil {
 			return err
 		}
 		if r.Succeeded {
-			t.known.Store(k, r.Header.Revision)
+			t.known.set(key, r.Header.Revision)
 			return nil
 		}
-		t.known.Delete(k)
+		revision = 0
 		for _, p := range r.Responses[0].GetResponseRange().Kvs {
-			t.known.Store(k, p.ModRevision)
+			revision = p.ModRevision
 		}
 	}
 }
