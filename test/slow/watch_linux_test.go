@@ -26,13 +26,49 @@ type mirror struct {
 	revision int64
 }
 
-func newMirror(ctx context.Context, conn *grpc.ClientConn) (*mirror, error) {
-	stream, err := pb.NewWatchClient(conn).Watch(ctx)
-	if err != nil {
-		return nil, err
+// newMirror returns a mirror of the keys that existed at a revision.
+func newMirror(listed []*mvccpb.KeyValue, revision int64) *mirror {
+	m := &mirror{keys: map[string]*mvccpb.KeyValue{}, revision: revision}
+	for _, x := range listed {
+		m.keys[string(x.Key)] = x
 	}
-	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true, StartRevision: 2}
-	return &mirror{stream, map[string]*mvccpb.KeyValue{}, 1}, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+	return m
+}
+
+// watch opens a stream that continues after the mirror's revision.
+func (m *mirror) watch(ctx context.Context, conn *grpc.ClientConn) (err error) {
+	if m.stream, err = pb.NewWatchClient(conn).Watch(ctx); err != nil {
+		return err
+	}
+	create := &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}, PrevKv: true, StartRevision: m.revision + 1}
+	return m.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
+}
+
+// startWithEtcdPorts starts the nodes, and returns a connection to the etcd port of each.
+func startWithEtcdPorts(t *testing.T, c *cluster.Cluster) (conns []*grpc.ClientConn) {
+	t.Helper()
+	for i, port := range cluster.FreeAddresses(t, len(c.Nodes)) {
+		c.Nodes[i].Flags = append(c.Nodes[i].Flags, "--etcd-listen", port)
+		conn, err := grpc.NewClient(port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = conn.Close() })
+		conns = append(conns, conn)
+	}
+	c.Restart(t)
+	return conns
+}
+
+// moveEtcdLeader makes a node the leader of the keyspace behind the etcd ports.
+func moveEtcdLeader(t *testing.T, c *cluster.Cluster, to *cluster.Node) {
+	t.Helper()
+	all, err := c.Partitions(t)
+	i := slices.IndexFunc(all, func(p cluster.Partition) bool { return p.Keyspace == "etcd" })
+	if i < 0 {
+		t.Fatalf("no partition of the keyspace etcd was found: %v", err)
+	}
+	c.MustCLI(t, "move-leader", fmt.Sprint(all[i].ID), fmt.Sprint(to.ID))
 }
 
 // follow consumes the events up to a put of the key "end".
@@ -93,19 +129,11 @@ func TestWatchersAtFollowers(t *testing.T) {
 	cluster.NeedStrace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
-	c, conns, mirrors := cluster.New(t, 3), make([]*grpc.ClientConn, 3), make([]*mirror, 3)
-	ports := cluster.FreeAddresses(t, 3)
-	for i, n := range c.Nodes {
-		n.Flags = []string{"--etcd-listen", ports[i]}
-	}
-	c.Restart(t)
-	for i, port := range ports {
-		conn, err := grpc.NewClient(port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))
-		if err == nil {
-			defer conn.Close()
-			mirrors[i], err = newMirror(ctx, conn)
-		}
-		if conns[i] = conn; err != nil {
+	c := cluster.New(t, 3)
+	conns, mirrors := startWithEtcdPorts(t, c), make([]*mirror, 3)
+	for i, conn := range conns {
+		mirrors[i] = newMirror(nil, 1)
+		if err := mirrors[i].watch(ctx, conn); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -133,12 +161,9 @@ func TestWatchersAtFollowers(t *testing.T) {
 		return err
 	})
 	step("leader changes", func() error {
-		all, err := c.Partitions(t)
-		for _, p := range slices.DeleteFunc(all, func(p cluster.Partition) bool { return p.Keyspace != "etcd" }) {
-			c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(c.Nodes[1].ID))
-			c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(c.Nodes[0].ID))
-		}
-		return err
+		moveEtcdLeader(t, c, c.Nodes[1])
+		moveEtcdLeader(t, c, c.Nodes[0])
+		return nil
 	})
 	step("a follower whose disk hangs", func() error {
 		c.Nodes[2].DelaySyncs(t, 10*time.Minute)
