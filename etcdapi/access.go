@@ -66,9 +66,9 @@ func asNode(ctx context.Context) context.Context { return context.WithValue(ctx,
 
 func (c *userCall) checkMethod(r *access.Rights) *kv.Error {
 	switch {
-	case r.Etcd() && publicMethods[c.method]:
+	case c.forUsers && r.Known() == nil, r.Etcd() && publicMethods[c.method]:
 		return nil
-	case userMethods[c.method]:
+	case c.forUsers:
 		return r.Known()
 	}
 	what := fmt.Sprintf("the call %.64q", path.Base(c.method))
@@ -116,7 +116,7 @@ func (s *Server) awaitPolicy(ctx context.Context) error {
 		c.storedUpTo = s.revisionInOutage(ctx, c)
 	}
 	// Watches and renewals reach the leader without passing through guardedStore.
-	unready := func() bool { return early(c.Rights()) || endless[c.method] && c.provisional() && c.storedUpTo == 0 }
+	unready := func() bool { return early(c.Rights()) || c.provisional() && endless[c.method] && c.storedUpTo == 0 }
 	if unready() {
 		waiting, release := until(ctx, s.leader.lost.signal())
 		defer release()

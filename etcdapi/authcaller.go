@@ -58,8 +58,9 @@ func (a *authority) provisional() bool { return a.stored != nil && !a.options.Gu
 // under userCallKey.
 type userCall struct {
 	*authority
-	method string
-	own    access.Caller // the caller as one of the cluster's users
+	method   string
+	forUsers bool          // method is one of userMethods
+	own      access.Caller // the caller as one of the cluster's users
 	// open says that the cluster's users do not apply, so that the caller may do everything until
 	// etcd's authentication is enabled.
 	open  bool
@@ -79,7 +80,7 @@ func (a *authority) newUserCall(ctx context.Context, method string, header metad
 	if o.Guard == nil {
 		return nil
 	}
-	c := &userCall{authority: a, method: method, plain: !peer.Encrypted, name: peer.Name}
+	c := &userCall{authority: a, method: method, forUsers: userMethods[method], plain: !peer.Encrypted, name: peer.Name}
 	token, ofCluster := tokenOf(header, o.Anonymous)
 	if ofCluster {
 		c.own, c.name = o.Guard.CallerOf(ctx), ""

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -17,7 +16,7 @@ import (
 // isHealthMethod reports whether a method belongs to gRPC's health service, which reveals nothing
 // and is open to every caller.
 func isHealthMethod(name string) bool {
-	return strings.HasPrefix(name, "/"+healthpb.Health_ServiceDesc.ServiceName+"/")
+	return strings.HasPrefix(name, "/grpc.health.v1.Health/")
 }
 
 // healthReport is the response body of /health.

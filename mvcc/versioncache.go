@@ -3,7 +3,6 @@ package mvcc
 import (
 	"bytes"
 	"encoding/binary"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -338,7 +337,9 @@ func (s *cacheShard) room(need int) int {
 	s.next += need
 	s.evict(min(s.next, s.end))
 	if s.next > len(s.ring) {
-		s.ring = slices.Grow(s.ring, s.next-len(s.ring))[:s.next]
+		grown := make([]byte, min(2*s.next, s.max))
+		copy(grown, s.ring)
+		s.ring = grown
 	}
 	return at
 }

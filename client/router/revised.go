@@ -32,7 +32,7 @@ func (r *Router) Revised(ctx context.Context, k kv.Keyspace, q *kv.Revised) (*kv
 	case q.Changes != nil && q.Changes.Wait > 0:
 		c.end.timeout = min(q.Changes.Wait, kv.ChangesWaitMax) + kv.RequestTimeoutDefault
 	}
-	c.Op = session.Op{Key: k.Span().Start, Request: kv.Request{Revised: q}, Kept: r.config.Local != nil}
+	c.Op = session.Op{Key: kv.MakeKey(k.ID, nil), Request: kv.Request{Revised: q}, Kept: r.config.Local != nil}
 	if r.config.Local != nil {
 		c.Op.Own = r.config.Local.Info().ID
 	}

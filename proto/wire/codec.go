@@ -103,7 +103,11 @@ func (c grpcCodec) Marshal(v any) (mem.BufferSlice, error) {
 		return out, nil
 	}
 	if e, ok := v.(Encoder); ok {
-		b := buffers.Get(e.EncodedLen())
+		n := e.EncodedLen()
+		if mem.IsBelowBufferPoolingThreshold(n) { // gRPC would not return the buffer to the pool
+			return mem.BufferSlice{mem.SliceBuffer(e.AppendTo(make([]byte, 0, n)))}, nil
+		}
+		b := buffers.Get(n)
 		*b = e.AppendTo((*b)[:0])
 		return mem.BufferSlice{mem.NewBuffer(b, &buffers)}, nil
 	}
