@@ -58,7 +58,22 @@ type sentAttempt struct {
 type end struct {
 	timeout time.Duration // used if the context has no deadline; 0 means kv.RequestTimeoutDefault
 	timer   *time.Timer   // enforces timeout if the context has no deadline
+	// expired is the timer's channel, or nil while it is stopped. A select would pay even for a stopped
+	// timer.
+	expired <-chan time.Time
 	at      time.Time
+}
+
+func (e *end) startTimer(d time.Duration) {
+	e.timer.Reset(d)
+	e.expired = e.timer.C
+}
+
+func (e *end) stopTimer() {
+	if e.expired != nil {
+		e.timer.Stop()
+		e.expired = nil
+	}
 }
 
 // queuePosition locates an attempt in a link's send queue.
@@ -194,14 +209,14 @@ func (c *ClientCall) arm(ctx context.Context) {
 	}
 	timeout := cmp.Or(c.end.timeout, kv.RequestTimeoutDefault)
 	c.end.at = time.Now().Add(timeout)
-	c.end.timer.Reset(timeout)
+	c.end.startTimer(timeout)
 }
 
 // Finish runs a started call to completion. The response is valid until Release. If the context has
 // no deadline, the default timeout starts again here.
 func (c *ClientCall) Finish(ctx context.Context) (*kv.Response, *kv.Error) {
 	c.arm(ctx)
-	defer c.end.timer.Stop()
+	defer c.end.stopTimer()
 	defer c.endEarlyPrepares()
 	a, observed := c.started.action, c.started.observed
 	if c.started.attempt.inFlight() {
@@ -306,7 +321,7 @@ func (c *ClientCall) wait(ctx context.Context, d time.Duration) session.Action {
 	case <-t.C:
 		return c.step((*session.Retrier).Woke)
 	case <-ctx.Done():
-	case <-c.end.timer.C:
+	case <-c.end.expired:
 	case <-c.router.stop.Done():
 	}
 	return c.ended(ctx)
@@ -318,7 +333,7 @@ func (c *ClientCall) refresh(ctx context.Context, key refreshKey) session.Action
 	case <-f.done:
 		return c.step(func(m *session.Retrier) session.Action { return m.Refreshed(f.err) })
 	case <-ctx.Done():
-	case <-c.end.timer.C:
+	case <-c.end.expired:
 	case <-c.router.stop.Done():
 	}
 	return c.ended(ctx)
@@ -414,7 +429,7 @@ func (c *ClientCall) await(ctx context.Context, l *link) (delivery, bool) {
 		if d, ok := c.awaitLateRefusal(ctx); ok {
 			return d, true
 		}
-	case <-c.end.timer.C:
+	case <-c.end.expired:
 	}
 	switch l.abandon(c) {
 	case answered:

@@ -127,9 +127,9 @@ func (r *Router) awaitTimestamp(ctx context.Context, d *timestampRequest, meter 
 	if c.started.refused != nil {
 		return 0, c.started.refused
 	}
-	c.end.timer.Reset(timestampWaitMax)
+	c.end.startTimer(timestampWaitMax)
 	x, _ := c.await(ctx, d.link)
-	c.end.timer.Stop()
+	c.end.stopTimer()
 	err := errNoResponse
 	switch x.how {
 	case responded:

@@ -31,7 +31,7 @@ func (c *ClientCall) awaitLocalAnswer(ctx context.Context, f sentAttempt) sessio
 	case d, ok = <-c.delivered:
 	case <-ctx.Done():
 		d, ok = c.awaitLateRefusal(ctx)
-	case <-c.end.timer.C:
+	case <-c.end.expired:
 	case <-c.router.stop.Done():
 	}
 	if ok {
