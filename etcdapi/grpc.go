@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"math"
+	"runtime"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -28,10 +29,11 @@ func (o *Options) fragmentBytesMax() int {
 	return min(o.RequestBytesMax, requestBytesMaxDefault) + overheadBytes
 }
 
-// workers is the number of goroutines that are reused across calls. A new goroutine must grow its
-// stack, which costs a tenth of the CPU time of a put. A watch stream occupies its worker until it
-// ends. When no worker is free, a call gets a new goroutine.
-const workers = 256
+// workersPerCPU is the number of goroutines that are reused across calls, so that their stacks need
+// not grow each time. They take turns, so the stacks of more workers would not stay in the CPU's
+// cache. A watch stream occupies its worker until it ends. When no worker is free, a call gets a new
+// goroutine.
+const workersPerCPU = 16
 
 // windowBytes is the flow-control window of a stream, and so the amount of a request that gRPC
 // buffers before it is charged to the memory budget. It is fixed, because an adaptive window costs
@@ -92,6 +94,6 @@ func (o *Options) grpcOptions() []grpc.ServerOption {
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4<<20),
 		grpc.WriteBufferSize(writeBytes), grpc.ReadBufferSize(readBytes),
 		grpc.WaitForHandlers(true),
-		grpc.NumStreamWorkers(workers),
+		grpc.NumStreamWorkers(uint32(workersPerCPU*runtime.GOMAXPROCS(0))),
 	)
 }
