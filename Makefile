@@ -152,7 +152,7 @@ bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machin
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release
 	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile $(abspath cmd/kvd/cpu.pgo) -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
-		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,doorput64,doorget64,doorwatched64,doorscan100,doorput1"
+		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,doorput64,doorget64,doorupdate64,doorwatched64,doorscan100,doorput1"
 
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.
