@@ -1,7 +1,6 @@
 package router
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -52,28 +51,6 @@ type sentAttempt struct {
 	action  session.Action
 	address string
 	start   time.Time // send time; set only if the attempt is traced or is a follower read
-}
-
-// end holds the deadline of a call.
-type end struct {
-	timeout time.Duration // used if the context has no deadline; 0 means kv.RequestTimeoutDefault
-	timer   *time.Timer   // enforces timeout if the context has no deadline
-	// expired is the timer's channel, or nil while it is stopped. A select would pay even for a stopped
-	// timer.
-	expired <-chan time.Time
-	at      time.Time
-}
-
-func (e *end) startTimer(d time.Duration) {
-	e.timer.Reset(d)
-	e.expired = e.timer.C
-}
-
-func (e *end) stopTimer() {
-	if e.expired != nil {
-		e.timer.Stop()
-		e.expired = nil
-	}
 }
 
 // queuePosition locates an attempt in a link's send queue.
@@ -199,17 +176,6 @@ func (c *ClientCall) begin(ctx context.Context) {
 	observed := r.session.Observed()
 	r.mu.Unlock()
 	c.started = started{action: a, observed: observed}
-}
-
-// arm sets the deadline of the call.
-func (c *ClientCall) arm(ctx context.Context) {
-	if deadline, ok := ctx.Deadline(); ok {
-		c.end.at = deadline
-		return
-	}
-	timeout := cmp.Or(c.end.timeout, kv.RequestTimeoutDefault)
-	c.end.at = time.Now().Add(timeout)
-	c.end.startTimer(timeout)
 }
 
 // Finish runs a started call to completion. The response is valid until Release. If the context has
