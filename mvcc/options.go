@@ -113,8 +113,10 @@ const (
 	// earlier.
 	l0SublevelsMax = 256
 	// flushDeleteRangeDelay limits how long a range deletion stays in a memtable, where it delays
-	// reclaiming the space of a deleted replica.
-	flushDeleteRangeDelay = 10 * time.Second
+	// reclaiming space. Each garbage collection of a revisioned keyspace deletes a range of change
+	// lists, so the delay must let a busy node fill its memtable first. The node flushes the deletion
+	// of a replica at once.
+	flushDeleteRangeDelay = time.Minute
 	// blobDepthMax is the maximum blob reference depth: the number of blob files over which the
 	// values of neighboring keys may be spread before a compaction rewrites them. Each flush adds
 	// one. The limit is high because a block holds few values, so scans gain little from locality.
