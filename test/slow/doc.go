@@ -1,2 +1,3 @@
-// Package slow tests real processes with slow disks. It uses strace to delay their fsync calls.
+// Package slow tests real processes with slow disks, also in combination with leader changes,
+// restarts and restores. It uses strace to delay their fsync calls.
 package slow
