@@ -91,6 +91,23 @@ func TestFrameTrackerFindsBoundaries(t *testing.T) {
 	}
 }
 
+// FuzzFrameTracker checks that the tracker's state does not depend on how a stream is divided into writes.
+func FuzzFrameTracker(f *testing.F) {
+	f.Add([]byte(frame(1, 0, "h")+frame(9, 4, "")+frame(0, 0, estimatorAck)+estimatorAck), uint8(9))
+	f.Fuzz(func(t *testing.T, stream []byte, size uint8) {
+		var chunked, bytewise frameTracker
+		for chunk := range slices.Chunk(stream, int(size)+1) {
+			chunked.advance(chunk)
+			for b := range slices.Chunk(chunk, 1) {
+				bytewise.advance(b)
+			}
+			if chunked != bytewise || chunked.payload < 0 {
+				t.Fatalf("the state is %+v, and %+v after single bytes", chunked, bytewise)
+			}
+		}
+	})
+}
+
 // pingCounter counts the estimator's pings that a client writes.
 type pingCounter struct {
 	net.Conn
