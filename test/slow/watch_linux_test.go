@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -44,31 +45,39 @@ func (m *mirror) watch(ctx context.Context, conn *grpc.ClientConn) (err error) {
 	return m.stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
 }
 
+// addEtcdPort gives a node an etcd port from its next start on, and returns a connection to it.
+func addEtcdPort(t *testing.T, n *cluster.Node, address, keyspace string) *grpc.ClientConn {
+	t.Helper()
+	n.Flags = append(n.Flags, "--etcd-listen", address+"="+keyspace)
+	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	return conn
+}
+
 // startWithEtcdPorts starts the nodes, and returns a connection to the etcd port of each.
 func startWithEtcdPorts(t *testing.T, c *cluster.Cluster) (conns []*grpc.ClientConn) {
 	t.Helper()
-	for i, port := range cluster.FreeAddresses(t, len(c.Nodes)) {
-		c.Nodes[i].Flags = append(c.Nodes[i].Flags, "--etcd-listen", port)
-		conn, err := grpc.NewClient(port, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.WaitForReady(true), grpc.MaxCallRecvMsgSize(1<<30)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = conn.Close() })
-		conns = append(conns, conn)
+	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
+		conns = append(conns, addEtcdPort(t, c.Nodes[i], address, "etcd"))
 	}
 	c.Restart(t)
 	return conns
 }
 
-// moveEtcdLeader makes a node the leader of the keyspace behind the etcd ports.
+// moveEtcdLeader makes a node the leader of every keyspace behind the etcd ports.
 func moveEtcdLeader(t *testing.T, c *cluster.Cluster, to *cluster.Node) {
 	t.Helper()
 	all, err := c.Partitions(t)
-	i := slices.IndexFunc(all, func(p cluster.Partition) bool { return p.Keyspace == "etcd" })
-	if i < 0 {
+	all = slices.DeleteFunc(all, func(p cluster.Partition) bool { return !strings.HasPrefix(p.Keyspace, "etcd") })
+	if len(all) == 0 {
 		t.Fatalf("no partition of the keyspace etcd was found: %v", err)
 	}
-	c.MustCLI(t, "move-leader", fmt.Sprint(all[i].ID), fmt.Sprint(to.ID))
+	for _, p := range all {
+		c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(to.ID))
+	}
 }
 
 // follow consumes the events up to a put of the key "end".
@@ -169,4 +178,46 @@ func TestWatchersAtFollowers(t *testing.T) {
 		c.Nodes[2].DelaySyncs(t, 10*time.Minute)
 		return nil
 	})
+}
+
+// TestWatchersOfManyKeyspaces checks that no event is lost when a follower is asked for more than the
+// eight tails that it keeps.
+func TestWatchersOfManyKeyspaces(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	c := cluster.New(t, 3)
+	var conns []*grpc.ClientConn
+	for i, address := range cluster.FreeAddresses(t, 12) {
+		conns = append(conns, addEtcdPort(t, c.Nodes[2], address, fmt.Sprint("etcd", i)))
+	}
+	c.Restart(t)
+	followed := make(chan error, len(conns))
+	for _, conn := range conns {
+		m := newMirror(nil, 1)
+		_, _, err := list(ctx, conn, 0, true) // waits until the keyspace exists
+		if err := errors.Join(err, m.watch(ctx, conn)); err != nil {
+			t.Fatal(err)
+		}
+		go func() { followed <- m.follow() }()
+	}
+	moveEtcdLeader(t, c, c.Nodes[0])
+	// Two CPUs cannot keep all keyspaces busy at once, but a tail outlasts its writes by seconds.
+	for group := range slices.Chunk(conns, 4) {
+		var writers sync.WaitGroup
+		for _, conn := range group {
+			writers.Go(func() {
+				store := pb.NewKVClient(conn)
+				churned := churn(ctx, store, 32, 100, 300)
+				if _, err := store.Put(ctx, &pb.PutRequest{Key: []byte("end")}); err != nil || churned != nil {
+					t.Error(errors.Join(churned, err))
+				}
+			})
+		}
+		writers.Wait()
+	}
+	for range conns {
+		if err := <-followed; err != nil {
+			t.Error(err)
+		}
+	}
 }
