@@ -64,7 +64,10 @@ var growthRows = []growthRow{
 		"catch-up",
 		[2]growthSide{{"kvd", "", fewKeys, shortBytes}, {"kvd", "", manyKeys, shortBytes}},
 		"µs",
-		[]boundsTarget{{text: "CPU per old event, 1,000,000 keys against 10,000", floor: 2, goal: 1.2}},
+		[]boundsTarget{
+			{text: "CPU per old event, 1,000,000 keys against 10,000", floor: 2, goal: 1.2},
+			{text: "CPU per old event with its previous value, 1,000,000 keys against 10,000", floor: 2, goal: 1.2},
+		},
 		(*growthCluster).catchUp,
 	},
 	{
@@ -261,16 +264,27 @@ func (g *growthCluster) catchUp(ctx context.Context) ([]float64, error) {
 	if err := g.settle(ctx); err != nil {
 		return nil, err
 	}
-	return g.cpuPer(len(updates), func() error {
+	from := clientv3.WithRev(before.Header.Revision + 1)
+	plain, err := g.cpuPerEvent(ctx, len(updates), clientv3.WithPrefix(), from)
+	if err != nil {
+		return nil, err
+	}
+	withPrevious, err := g.cpuPerEvent(ctx, len(updates), clientv3.WithPrefix(), from, clientv3.WithPrevKV())
+	return append(plain, withPrevious...), err
+}
+
+// cpuPerEvent repeats a watch of the objects that delivers the given number of events.
+func (g *growthCluster) cpuPerEvent(ctx context.Context, events int, options ...clientv3.OpOption) ([]float64, error) {
+	return g.cpuPer(events, func() error {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		seen := 0
-		for r := range g.door.one().client.Watch(ctx, objectPrefix, clientv3.WithPrefix(), clientv3.WithRev(before.Header.Revision+1)) {
-			if seen += len(r.Events); seen == len(updates) || r.Err() != nil {
+		for r := range g.door.one().client.Watch(ctx, objectPrefix, options...) {
+			if seen += len(r.Events); seen == events || r.Err() != nil {
 				return r.Err()
 			}
 		}
-		return fmt.Errorf("a watch ended after %d of %d events", seen, len(updates))
+		return fmt.Errorf("a watch ended after %d of %d events", seen, events)
 	})
 }
 
