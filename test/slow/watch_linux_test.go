@@ -67,13 +67,13 @@ func startWithEtcdPorts(t *testing.T, c *cluster.Cluster) (conns []*grpc.ClientC
 	return conns
 }
 
-// moveEtcdLeader makes a node the leader of every keyspace behind the etcd ports.
+// moveEtcdLeader makes a node the leader of every keyspace whose name starts with "etcd".
 func moveEtcdLeader(t *testing.T, c *cluster.Cluster, to *cluster.Node) {
 	t.Helper()
 	all, err := c.Partitions(t)
 	all = slices.DeleteFunc(all, func(p cluster.Partition) bool { return !strings.HasPrefix(p.Keyspace, "etcd") })
 	if len(all) == 0 {
-		t.Fatalf("no partition of the keyspace etcd was found: %v", err)
+		t.Fatalf("no partition of an etcd keyspace was found: %v", err)
 	}
 	for _, p := range all {
 		c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(to.ID))
@@ -180,8 +180,8 @@ func TestWatchersAtFollowers(t *testing.T) {
 	})
 }
 
-// TestWatchersOfManyKeyspaces checks that no event is lost when a follower is asked for more than the
-// eight tails that it keeps.
+// TestWatchersOfManyKeyspaces checks that no event is lost when more keyspaces are watched at a
+// follower than the eight that it can serve from its own log (rule R39).
 func TestWatchersOfManyKeyspaces(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -201,7 +201,8 @@ func TestWatchersOfManyKeyspaces(t *testing.T) {
 		go func() { followed <- m.follow() }()
 	}
 	moveEtcdLeader(t, c, c.Nodes[0])
-	// Two CPUs cannot keep all keyspaces busy at once, but a tail outlasts its writes by seconds.
+	// Two CPUs cannot keep all keyspaces busy at once, but each counts toward the limit for several
+	// seconds after its last write.
 	for group := range slices.Chunk(conns, 4) {
 		var writers sync.WaitGroup
 		for _, conn := range group {
