@@ -91,3 +91,66 @@ func stoppingNodesKeepTheirLeader(t testing.TB) {
 		t.Errorf("term %d and %d transfers left, want term %d and none", got, left, term+1)
 	}
 }
+
+// TestStopOutlastsAFailedTransfer checks that a node is not ready to stop between the term of a
+// failed transfer and the next term, which it wins (L91).
+func TestStopOutlastsAFailedTransfer(t *testing.T) {
+	w, leader, _, _ := beforeFailover(t)
+	term := leader.set.Group(1).Term()
+	w.drop = func(_ kv.NodeID, m *raftpb.Message) bool {
+		return m.GetType() == raftpb.MsgTimeoutNow && m.GetTerm() == uint64(term)
+	}
+	stopNode(t, leader)
+	w.run(200 * time.Millisecond)
+	if w.leader(1) == leader {
+		t.Error("the node leads again after it was ready to stop")
+	}
+}
+
+// TestStopWaitsForARestartedSuccessor checks that a leader keeps accepting writes while all its
+// followers would ignore a transfer (L91).
+func TestStopWaitsForARestartedSuccessor(t *testing.T) {
+	w, leader, first, second := beforeFailover(t)
+	g := leader.set.Group(1)
+	term, until := g.Term(), w.now+300*ms
+	for _, m := range []*machine{first, second} {
+		m.set.clock.refuseUntil, leader.set.support.pair(m.id).refusesUntil = until, until
+	}
+	if left := leader.set.Stop(); left != 1 || g.HandsOver() {
+		t.Fatalf("%d transfers left, started: %t; want one that has not started", left, g.HandsOver())
+	}
+	stopNode(t, leader)
+	if w.leader(1) == leader || g.Term() != term+1 {
+		t.Errorf("node %d leads in term %d, want another node than %d in term %d", w.leader(1).id, g.Term(), leader.id, term+1)
+	}
+}
+
+// TestStopDoesNotWaitWithoutAQuorum checks that an election does not delay a shutdown if the
+// remaining voters could not keep a leader (L91).
+func TestStopDoesNotWaitWithoutAQuorum(t *testing.T) {
+	for name, lose := range map[string]func(*machine){
+		"down":     func(m *machine) { m.paused = true },
+		"stopping": func(m *machine) { m.set.Stop() },
+		"full":     func(m *machine) { m.set.DiskSlow(true) },
+	} {
+		w, leader, first, _ := beforeFailover(t)
+		w.drop = func(kv.NodeID, *raftpb.Message) bool { return true }
+		leader.set.Group(1).StepDown()
+		before := leader.set.Stop()
+		lose(first)
+		w.run(2 * DefaultParams().SupportDuration)
+		if after := leader.set.Stop(); before != 1 || after != 0 {
+			t.Errorf("the node waits for %d elections, and for %d once a voter is %s; want 1 and 0", before, after, name)
+		}
+	}
+}
+
+// stopNode runs the world until m is ready to stop.
+func stopNode(t *testing.T, m *machine) {
+	t.Helper()
+	for end := m.w.now.Add(10 * time.Second); m.set.Stop() > 0; m.w.run(5 * time.Millisecond) {
+		if m.w.now > end {
+			t.Fatal("the node never becomes ready to stop")
+		}
+	}
+}

@@ -84,8 +84,8 @@ func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
 }
 
 // Stop tells the other nodes that this node is shutting down, and starts a transfer of every
-// leadership that a running node could take (L91). It returns the number of those leaderships, and
-// is called repeatedly until that is 0.
+// leadership that a running node could take (L91). It returns the number of those leaderships and
+// of the elections that it waits for, and is called repeatedly until that is 0.
 func (s *Set) Stop() (left int) {
 	if !s.health.stopping {
 		s.health.stopping = true
@@ -94,10 +94,37 @@ func (s *Set) Stop() (left int) {
 		}
 	}
 	for _, g := range s.Groups() {
-		if g.Leads() && len(g.conf.Voters) > 1 && !g.healthOf(g.bestSuccessor()).report.Stopping {
+		if !g.prepareStop() {
 			left++
-			g.HandOver()
 		}
 	}
 	return left
+}
+
+// prepareStop transfers the leadership if necessary, and reports whether the replica may stop now.
+func (g *Group) prepareStop() bool {
+	if !g.Leads() {
+		// This replica may win an election in progress, as it does after a failed transfer (L38).
+		return g.last.leader != 0 || !g.isVoter(g.replica) || !g.othersCanElect()
+	}
+	best := g.bestSuccessor()
+	if len(g.conf.Voters) == 1 || g.healthOf(best).report.Stopping {
+		return true
+	}
+	if !g.restarted(best) {
+		g.HandOver()
+	}
+	return false
+}
+
+// othersCanElect reports whether a quorum of working voters will remain after this node has stopped.
+func (g *Group) othersCanElect() bool {
+	working := 0
+	for _, voter := range g.conf.Voters {
+		id := kv.ReplicaID(voter)
+		if h := g.healthOf(id).report; id != g.replica && g.set.Supported(g.nodeOf(id), g.id) && !h.Stopping && !h.Blocked {
+			working++
+		}
+	}
+	return working > len(g.conf.Voters)/2
 }

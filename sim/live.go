@@ -92,6 +92,33 @@ func liveRestarted() *Scenario {
 	})
 }
 
+// liveStopping shuts down a leader whose first transfer is lost. Once the node reports that nothing
+// is left to transfer, it must not become the leader again (L91).
+func liveStopping() *Scenario {
+	return stage("live-stopping", "a leader that shuts down, and whose first transfer fails", 2500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+		p := w.machine(x).alive()
+		for _, m := range w.machines {
+			w.net.cut(x, m.id, 1000*ms, true)
+		}
+		done, end := false, w.now+6*s
+		var poll func(kv.Instant)
+		poll = func(now kv.Instant) {
+			done = done || p.at(id).node.Drain(now) == 0
+			switch _, _, leads := p.lease(id); {
+			case done && leads:
+				w.violate("a stopping node hands over", "", "node %d leads partition %d after it had nothing left to transfer", x, id)
+			case w.now < end:
+				w.after(ms+w.upTo(20*ms), func() { p.at(id).post(fromAnywhere, poll) })
+			case !done:
+				w.violate("a stopping node hands over", "", "node %d has not finished its transfers", x)
+			default:
+				p.m.crash(s)
+			}
+		}
+		p.at(id).post(fromAnywhere, poll)
+	})
+}
+
 // liveIdle: a follower of an idle group is away, and comes back: it must catch up though
 // nobody writes.
 func liveIdle() *Scenario {

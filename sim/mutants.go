@@ -57,6 +57,7 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.AckOfOtherLoop, Scenarios: []string{"looptraps"}, Seeds: 5},
 		{Mutant: invariant.RenewWhileStalled, Scenarios: []string{"live-loop"}, Seeds: 3},
 		{Mutant: invariant.StalledLeads, Scenarios: []string{"live-core"}, Seeds: 12},
+		{Mutant: invariant.StopsInElection, Scenarios: []string{"live-stopping"}, Seeds: 10},
 		{Mutant: invariant.ToTheRestarted, Scenarios: []string{"live-restarted"}, Seeds: 10},
 		{Mutant: invariant.SilentUncalled, Scenarios: []string{"live-stranger"}, Seeds: 3},
 		{Mutant: invariant.FormerMapKept, Scenarios: []string{"live-removed"}, Seeds: 5},
