@@ -84,6 +84,18 @@ func (o *Options) setDefaults() {
 // versionCacheBytes returns the share of CacheBytes that the version cache uses.
 func (o *Options) versionCacheBytes() int64 { return o.CacheBytes / 4 }
 
+// pebbleCacheBytes returns the size of Pebble's cache. Pebble charges its memtables to that cache,
+// and a busy store always has two: the mutable one, and one that is being flushed or kept for reuse.
+// They are added, so that they do not take the blocks' share of CacheBytes. A deterministic store
+// does without that, so that its reads reach the simulated disk and its faults.
+func (o *Options) pebbleCacheBytes() int64 {
+	blocks := o.CacheBytes - o.versionCacheBytes() - o.versionCacheBytes()/scanCacheShare
+	if o.Deterministic {
+		return blocks
+	}
+	return blocks + 2*int64(o.MemTableBytes)
+}
+
 // Pebble tuning parameters. The block sizes suit columnar blocks.
 const (
 	dataBlockBytes  = 32 << 10
@@ -138,7 +150,7 @@ const pebbleFormat = pebble.FormatValueSeparation
 func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	h.waits = o.Waits
 	p := &pebble.Options{
-		Cache:                       pebble.NewCache(o.CacheBytes - o.versionCacheBytes() - o.versionCacheBytes()/scanCacheShare),
+		Cache:                       pebble.NewCache(o.pebbleCacheBytes()),
 		Comparer:                    &comparer,
 		FormatMajorVersion:          pebbleFormat,
 		DisableWAL:                  true,
