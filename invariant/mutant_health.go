@@ -14,6 +14,7 @@ const (
 	ResetEndsPromise Mutant = "ResetEndsPromise" // a broken connection ends a node's promise not to vote, not just the extra wait for its leader
 	ToTheStopping    Mutant = "ToTheStopping"    // a node that is shutting down transfers leadership to another such node
 	StopsInElection  Mutant = "StopsInElection"  // a node that is shutting down does not wait for an election that it may win
+	StopsTooSoon     Mutant = "StopsTooSoon"     // a node that is shutting down starts a transfer that its restarted successor ignores
 	TurnAwaited      Mutant = "TurnAwaited"      // a voter waits for the turn of a candidate that cannot win
 	EarlyVoteDropped Mutant = "EarlyVoteDropped" // a follower drops a pre-vote request that arrives just before its promise expires
 	OverdueNamed     Mutant = "OverdueNamed"     // a follower redirects requests to a leader whose heartbeats have stopped

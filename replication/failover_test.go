@@ -109,7 +109,9 @@ func TestStopOutlastsAFailedTransfer(t *testing.T) {
 
 // TestStopWaitsForARestartedSuccessor checks that a leader keeps accepting writes while all its
 // followers would ignore a transfer (L91).
-func TestStopWaitsForARestartedSuccessor(t *testing.T) {
+func TestStopWaitsForARestartedSuccessor(t *testing.T) { stopWaitsForARestartedSuccessor(t) }
+
+func stopWaitsForARestartedSuccessor(t testing.TB) {
 	w, leader, first, second := beforeFailover(t)
 	g := leader.set.Group(1)
 	term, until := g.Term(), w.now+300*ms
@@ -146,7 +148,7 @@ func TestStopDoesNotWaitWithoutAQuorum(t *testing.T) {
 }
 
 // stopNode runs the world until m is ready to stop.
-func stopNode(t *testing.T, m *machine) {
+func stopNode(t testing.TB, m *machine) {
 	t.Helper()
 	for end := m.w.now.Add(10 * time.Second); m.set.Stop() > 0; m.w.run(5 * time.Millisecond) {
 		if m.w.now > end {

@@ -15,6 +15,7 @@ func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
 		invariant.ToTheStopping:    stoppingNodesKeepTheirLeader,
+		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 	})
 }
