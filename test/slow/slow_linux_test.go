@@ -44,6 +44,20 @@ func start(t *testing.T) *cluster.Cluster {
 	return c
 }
 
+// waitLedByOthers waits until every partition has a leader other than n.
+func waitLedByOthers(t *testing.T, c *cluster.Cluster, n *cluster.Node) {
+	t.Helper()
+	c.Eventually(t, "the other nodes lead everything", func() error {
+		all, err := c.Partitions(t)
+		for _, p := range all {
+			if p.Leader == n.ID || p.Leader == 0 {
+				err = fmt.Errorf("partition %d is led by node %d", p.ID, p.Leader)
+			}
+		}
+		return err
+	})
+}
+
 // TestOneSlowDisk: the node leads nothing, status names it, and it counts as healthy again afterwards.
 func TestOneSlowDisk(t *testing.T) {
 	for name, by := range map[string]time.Duration{"slow": 250 * time.Millisecond, "stalled": 6 * time.Second} {
@@ -51,15 +65,7 @@ func TestOneSlowDisk(t *testing.T) {
 			c := start(t)
 			slow := c.BusiestLeader(t)
 			stop := slow.DelaySyncs(t, by)
-			c.Eventually(t, "the slow node leads nothing", func() error {
-				all, err := c.Partitions(t)
-				for _, p := range all {
-					if p.Leader == slow.ID || p.Leader == 0 {
-						err = fmt.Errorf("partition %d is led by node %d", p.ID, p.Leader)
-					}
-				}
-				return err
-			})
+			waitLedByOthers(t, c, slow)
 			c.Eventually(t, "status names the slow disk", func() error {
 				s, err := c.Status(t)
 				said := strings.Join(s.Unhealthy, "; ")
@@ -90,14 +96,27 @@ func TestAllDisksSlow(t *testing.T) {
 		return err
 	})
 	lost.Kill(t)
-	c.Eventually(t, "the other nodes lead everything", func() error {
-		all, err := c.Partitions(t)
-		for _, p := range all {
-			if p.Leader == lost.ID || p.Leader == 0 {
-				err = fmt.Errorf("partition %d is led by node %d", p.ID, p.Leader)
-			}
+	waitLedByOthers(t, c, lost)
+	c.MustCLI(t, "--timeout", "1m", "--keyspace", "h", "put", "after", "v")
+}
+
+// TestStopDuringElections stops a node while slow syncs prolong the elections that follow a crash.
+// The node must exit cleanly, no write may fail, and the other two nodes must lead everything.
+func TestStopDuringElections(t *testing.T) {
+	c := start(t)
+	crashed := c.BusiestLeader(t)
+	var stopped *cluster.Node
+	for _, n := range c.Nodes {
+		if n != crashed {
+			n.DelaySyncs(t, 700*time.Millisecond)
+			stopped = n
 		}
-		return err
-	})
+	}
+	crashed.Kill(t)
+	crashed.Restart(t)
+	if code := stopped.Stop(t); code != 0 {
+		t.Fatalf("node %d exited with code %d:\n%s", stopped.Index, code, stopped.LogTail())
+	}
+	waitLedByOthers(t, c, stopped)
 	c.MustCLI(t, "--timeout", "1m", "--keyspace", "h", "put", "after", "v")
 }
