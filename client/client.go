@@ -12,6 +12,7 @@ import (
 // Client is a handle to one keyspace of a cluster. It is safe for concurrent use.
 type Client struct {
 	keyspace string
+	pin      pin
 	*shared
 }
 
@@ -59,7 +60,9 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 
 // In returns a client for another keyspace. It is cheap: both clients share their connections and
 // routing cache, and closing either closes both.
-func (c *Client) In(keyspace string) *Client { return &Client{keyspace: keyspace, shared: c.shared} }
+func (c *Client) In(keyspace string) *Client {
+	return &Client{keyspace: keyspace, pin: c.pin, shared: c.shared}
+}
 
 // Keyspace returns the name of the client's keyspace.
 func (c *Client) Keyspace() string { return c.keyspace }
@@ -78,16 +81,6 @@ func (c *Client) close() {
 		_ = c.router.Close()
 		c.leases.running.Wait()
 	})
-}
-
-// recreated reports whether a call failed with NotFound because its keyspace was dropped and
-// created again. If so, the call can be retried.
-func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) bool {
-	if err == nil || err.Kind != kv.NotFound || c.router.Refresh(ctx, c.keyspace) != nil {
-		return false
-	}
-	now, bad := c.router.Keyspace(ctx, c.keyspace)
-	return bad == nil && now.ID != was.ID
 }
 
 // checkKey rejects keys that no node would accept.

@@ -18,7 +18,7 @@ func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pai
 		return Pair{}, typed(err)
 	}
 	for {
-		ks, err := c.router.OrdinaryKeyspace(ctx, c.keyspace)
+		ks, err := c.ownKeyspace(ctx)
 		if err != nil {
 			return Pair{}, typed(err)
 		}
@@ -150,7 +150,7 @@ func (c *Client) GetMany(ctx context.Context, keys [][]byte, opts ...ReadOption)
 		return nil, typed(err)
 	}
 	for {
-		ks, err := c.router.OrdinaryKeyspace(ctx, c.keyspace)
+		ks, err := c.ownKeyspace(ctx)
 		if err != nil {
 			return nil, typed(err)
 		}
@@ -262,7 +262,7 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 	if err != nil {
 		return router.ScanQuery{}, err
 	}
-	ks, err := c.router.OrdinaryKeyspace(ctx, c.keyspace)
+	ks, err := c.ownKeyspace(ctx)
 	return router.ScanQuery{
 		Keyspace: ks, Start: r.Start, End: r.End, From: from, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit, Alone: true,
 	}, err

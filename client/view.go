@@ -15,6 +15,7 @@ import (
 type view struct {
 	router  *router.Router
 	meter   *router.Meter
+	pin     pin
 	drawing chan struct{} // semaphore held by the read that determines the timestamp
 	lazy    bool          // choose the timestamp as late as possible (WithLazySnapshots)
 
@@ -35,7 +36,7 @@ type holding struct {
 }
 
 func newView(c *Client, m *router.Meter, at Timestamp) *view {
-	v := &view{router: c.router, meter: m, lazy: c.lazy, drawing: make(chan struct{}, 1), spaces: map[string]kv.Keyspace{}}
+	v := &view{router: c.router, meter: m, pin: c.pin, lazy: c.lazy, drawing: make(chan struct{}, 1), spaces: map[string]kv.Keyspace{}}
 	v.found(at)
 	return v
 }
@@ -107,7 +108,7 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 	if ok {
 		return ks, nil
 	}
-	ks, err := v.router.OrdinaryKeyspace(ctx, name)
+	ks, err := v.pin.resolve(ctx, v.router, name)
 	if err != nil {
 		return ks, err
 	}

@@ -150,7 +150,7 @@ type watch struct {
 
 // run delivers events until an error occurs. It returns nil if the consumer stops the iteration.
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
-	if w.keyspace, err = w.client.router.OrdinaryKeyspace(ctx, w.client.keyspace); err != nil {
+	if w.keyspace, err = w.client.ownKeyspace(ctx); err != nil {
 		return err
 	}
 	after, err := w.resumed()

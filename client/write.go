@@ -70,7 +70,7 @@ func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Writ
 		}
 	}
 	for {
-		ks, err := c.router.OrdinaryKeyspace(ctx, c.keyspace)
+		ks, err := c.ownKeyspace(ctx)
 		if err != nil {
 			return Commit{}, nil, typed(err)
 		}
