@@ -45,12 +45,15 @@ func (l *link) dial(ctx context.Context, cut func()) (stream, error) {
 	defer l.refuseQueued()()
 	began := time.Now()
 	troubled := l.spare.Swap(began.Add(handshakeTimeout).UnixNano()) > began.UnixNano()
+	l.presented = l.router.config.firstBatch()
 	s, err := l.openPipe(ctx)
 	if errors.Is(err, errGRPCOnly) {
 		s, err = l.openGRPC(ctx, cut)
 	}
 	rest := time.Since(began)
-	if err != nil || troubled {
+	if rejectsCredentials(err) {
+		rest = 0 // the next refresh must reach the node, because it reports the refusal to the caller
+	} else if err != nil || troubled {
 		rest = max(rest, spareAfterFailure)
 	}
 	l.spare.Store(time.Now().Add(rest).UnixNano())
@@ -143,7 +146,7 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 // authenticate sends the client's credentials and waits for the node to accept them. No request is
 // sent before that, so a rejection leaves no request with an unknown outcome.
 func (l *link) authenticate(conn net.Conn, p *wire.Pipe) error {
-	first := l.router.config.FirstBatch
+	first := l.presented
 	if first == nil { // send an empty batch, so the node does not wait for a token
 		first = wire.AppendHead(nil, 0)
 	}

@@ -33,6 +33,7 @@ type link struct {
 	ended     bool
 
 	assembling map[uint64]*wire.Assembly // partly received responses; owned by run
+	presented  []byte                    // the credentials of the current stream; owned by run
 
 	heard    atomic.Int64                   // time of the last received batch, in Unix nanoseconds
 	spare    atomic.Int64                   // end of the time in which spared is true, in Unix nanoseconds

@@ -59,7 +59,8 @@ type Config struct {
 	Log   *slog.Logger  // nil means slog.Default
 	Local Backend       // the node that the router runs in, or nil
 	// FirstBatch and PerCall are optional client credentials. FirstBatch is the first message on
-	// every encrypted pipe connection, and PerCall accompanies every gRPC call.
+	// every encrypted pipe connection, and PerCall accompanies every gRPC call. If PerCall has a
+	// method FirstBatch() []byte, its result replaces FirstBatch, and may change.
 	FirstBatch []byte
 	PerCall    credentials.PerRPCCredentials
 	// Locality is the location of this process, in the format that nodes use: "region=x,zone=y".

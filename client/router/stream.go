@@ -178,6 +178,7 @@ func (l *link) receive(stream stream) *kv.Error {
 				bad = cmp.Or(l.assemble(t), bad)
 			}
 			if t.call != nil {
+				bad = cmp.Or(bad, l.retryIfRotated(&t.delivery))
 				t.call.delivered <- t.delivery
 			}
 		}
