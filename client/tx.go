@@ -40,6 +40,7 @@ type attempt struct {
 	done   bool
 	spaces map[string]*space
 	anchor *anchor
+	scans  []*merge // the open scans whose rows are not in the read set yet
 	// invalid is the error of the first invalid write, which Commit returns.
 	invalid *kv.Error
 	// overtaken is the error of a read that can succeed only in a new attempt.

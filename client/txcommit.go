@@ -44,12 +44,17 @@ func (t *Tx) Rollback(ctx context.Context) error {
 	return nil
 }
 
-// close marks the attempt as finished. It returns false if it already was.
+// close marks the attempt as finished, and adds its open scans to the read set. It returns false if
+// it was already finished.
 func (a *attempt) close() bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	was := a.done
 	a.done = true
+	for _, m := range a.scans {
+		m.note()
+	}
+	a.scans = nil
 	return !was
 }
 

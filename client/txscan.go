@@ -12,7 +12,8 @@ import (
 // Scan iterates over a range in key order, across all partitions. It sees the transaction's own
 // writes as of the start of the scan, so the loop body may write. An error is yielded as the last
 // element. Only the part of the range that was actually iterated counts as read: with a limit or an
-// early break, that part ends at the last pair returned.
+// early break, that part ends at the last pair returned. The same holds for a scan that is still open
+// at the commit, which then yields ErrTxDone in place of its next pair.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
 	return func(yield func(Pair, error) bool) {
 		var failure error
@@ -31,13 +32,20 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 			key, value, version, bad := m.next()
 			switch {
 			case bad != nil:
+				if key != nil { // an addition failed, which reveals the stored value
+					m.reach(key)
+				}
 				failure = t.failed(bad)
 				yield(Pair{}, failure)
 				return
 			case key == nil:
+				m.reach(nil)
+				return
+			case !m.reach(key):
+				failure = ErrTxDone
+				yield(Pair{}, failure)
 				return
 			}
-			m.last = append(m.last[:0], key...)
 			if !yield(copies.pair(key, value, version), nil) {
 				return
 			}
@@ -54,7 +62,9 @@ type merge struct {
 	store    *rows
 	writes   []*buffered // remaining writes, in scan order
 	cleared  []Range
-	used     bool   // the stored row in store.next has been consumed
+	used     bool // the stored row in store.next has been consumed
+
+	// The attempt's mu guards the following fields.
 	last     []byte // last key returned, or nil
 	finished bool   // the whole range was iterated
 }
@@ -96,24 +106,45 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	return m, nil
 }
 
-// close ends the scan and adds the iterated range to the read set.
-func (m *merge) close() {
-	m.store.close()
+// reach extends the part of the range that counts as read up to key, or to the whole range if key is
+// nil. It returns false if the attempt has ended, so that the key can no longer be validated.
+func (m *merge) reach(key []byte) bool {
+	t := m.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.done || t.peeks {
+		return !t.done
+	}
+	if m.last == nil {
+		t.scans = append(t.scans, m)
+	}
+	m.last, m.finished = append(m.last[:0], key...), key == nil
+	return true
+}
+
+// note adds the iterated range to the read set. The attempt's mu must be held.
+func (m *merge) note() {
 	read := m.whole
 	switch {
-	case m.t.peeks:
-		return
 	case m.finished:
-	case m.last == nil:
-		return
 	case m.settings.reverse:
 		read.Start = m.last
 	default:
 		read.End = kv.Key(m.last).Next()
 	}
-	m.t.mu.Lock()
-	defer m.t.mu.Unlock()
 	m.t.space.reads.noteSpan(read)
+}
+
+// close ends the scan.
+func (m *merge) close() {
+	m.store.close()
+	t := m.t
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if i := slices.Index(t.scans, m); i >= 0 {
+		t.scans = slices.Delete(t.scans, i, i+1)
+		m.note()
+	}
 }
 
 // next returns the next pair, or a nil key at the end. The key and value alias a message buffer or
@@ -131,7 +162,6 @@ func (m *merge) next() (key, value []byte, version Timestamp, err *kv.Error) {
 			row = m.ks.UserKey(m.store.next.Key)
 		}
 		if row == nil && len(m.writes) == 0 {
-			m.finished = true
 			return nil, nil, 0, nil
 		}
 		order := m.compare(row)
