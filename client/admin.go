@@ -24,7 +24,13 @@ type Scheme struct {
 // ByRange partitions a keyspace by key range, initially at the given keys, which must be ascending.
 // Without keys, the keyspace starts with one partition. Partitions split automatically as they
 // grow.
-func ByRange(splitAt ...[]byte) Scheme { return Scheme{scheme: kv.SchemeRange, splitAt: splitAt} }
+func ByRange(splitAt ...[]byte) Scheme {
+	s := Scheme{scheme: kv.SchemeRange}
+	for _, key := range splitAt {
+		s.splitAt = append(s.splitAt, slices.Clone(key))
+	}
+	return s
+}
 
 // ByHash distributes keys over n buckets by hash. The number of buckets never changes. Each bucket
 // starts as one partition.

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 )
 
@@ -36,16 +37,19 @@ func add[T any](b *Batch, op func(ctx context.Context) (T, error)) *Result[T] {
 
 // Get adds a read of a key to the batch.
 func (b *Batch) Get(key []byte) *Result[Pair] {
+	key = slices.Clone(key)
 	return add(b, func(ctx context.Context) (Pair, error) { return b.client.Get(ctx, key) })
 }
 
 // Put adds a write of a key to the batch.
 func (b *Batch) Put(key, value []byte) *Result[Commit] {
+	key, value = slices.Clone(key), slices.Clone(value)
 	return add(b, func(ctx context.Context) (Commit, error) { return b.client.Put(ctx, key, value) })
 }
 
 // Delete adds a deletion of a key to the batch.
 func (b *Batch) Delete(key []byte) *Result[Commit] {
+	key = slices.Clone(key)
 	return add(b, func(ctx context.Context) (Commit, error) { return b.client.Delete(ctx, key) })
 }
 

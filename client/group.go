@@ -108,7 +108,12 @@ func (g *Group) enter(ctx context.Context, m Member, lease LeaseID) (kv.Revision
 func (m *Membership) Member() Member {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.member
+	return m.member.clone()
+}
+
+func (m Member) clone() Member {
+	m.Data = slices.Clone(m.Data)
+	return m
 }
 
 // Update replaces the member's Data. Its Epoch and its leadership stay as they are. Update fails
@@ -197,7 +202,11 @@ type groupState struct {
 }
 
 func (s *groupState) members() []Member {
-	return slices.SortedFunc(maps.Values(s.rows), func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	all := slices.SortedFunc(maps.Values(s.rows), func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
+	for i := range all {
+		all[i] = all[i].clone()
+	}
+	return all
 }
 
 // part returns key without the group's prefix.

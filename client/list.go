@@ -19,7 +19,10 @@ type Entry struct {
 
 // StartAfter makes List continue after the entry with the given Key, which is the last one of the
 // previous page. Other calls reject it, because they take a Range.
-func StartAfter(key []byte) ScanOption { return scanOption(func(s *scanSettings) { s.after = key }) }
+func StartAfter(key []byte) ScanOption {
+	key = slices.Clone(key)
+	return scanOption(func(s *scanSettings) { s.after = key })
+}
 
 // List iterates over one level of a key hierarchy, in key order and at a single timestamp. Keys
 // that contain delimiter after prefix are combined into one Entry for each distinct part up to and
@@ -29,6 +32,7 @@ func StartAfter(key []byte) ScanOption { return scanOption(func(s *scanSettings)
 // The options Limit, Reverse, KeysOnly, StartAfter and WithBound apply. An error is yielded as the
 // last element.
 func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
+	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
 	return func(yield func(Entry, error) bool) {
 		settings := scanSettingsOf(opts)
 		s, err := c.snapshotFor(ctx, &settings)
@@ -43,6 +47,7 @@ func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...Sca
 
 // List is like Client.List, at the snapshot's timestamp.
 func (s *Snapshot) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
+	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
 	return func(yield func(Entry, error) bool) {
 		s.list(ctx, &listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield})
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"iter"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -193,6 +194,7 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 // Scan iterates over a range in key order, across all partitions and at a single timestamp. It
 // takes no locks. An error is yielded as the last element. Breaking out of the loop ends the scan.
 func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
+	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Pair, error) bool) {
 		var failure error
 		ctx, call := c.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: c.keyspace}, r.Start)

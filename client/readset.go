@@ -61,7 +61,7 @@ func (r *readSet) noteSpan(s Range) {
 	if s.empty() {
 		return
 	}
-	r.spans = append(r.spans, Range{Start: slices.Clone(s.Start), End: slices.Clone(s.End)})
+	r.spans = append(r.spans, s.clone())
 	if len(r.spans) >= 2*r.merged+64 {
 		r.spans = mergeRanges(r.spans)
 		r.merged = len(r.spans)

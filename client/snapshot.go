@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"iter"
+	"slices"
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -197,6 +198,7 @@ func (s *Snapshot) get(ctx context.Context, keys ...[]byte) ([]Pair, error) {
 // Scan iterates over a range in key order, across all partitions. An error is yielded as the last
 // element. Breaking out of the loop ends the scan.
 func (s *Snapshot) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
+	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Pair, error) bool) {
 		var failure error
 		ctx, call := s.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: s.keyspace}, r.Start)

@@ -167,7 +167,7 @@ func (t *Tx) DeleteRange(r Range) {
 	if r.empty() {
 		return
 	}
-	r = Range{Start: slices.Clone(r.Start), End: slices.Clone(r.End)}
+	r = r.clone()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if !t.done {

@@ -15,6 +15,7 @@ import (
 // early break, that part ends at the last pair returned. The same holds for a scan that is still open
 // at the commit, which then yields ErrTxDone in place of its next pair.
 func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pair, error] {
+	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Pair, error) bool) {
 		var failure error
 		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "scan", Keyspace: t.space.name, Within: t.within}, r.Start)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"math"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -23,11 +24,13 @@ type Pair struct {
 // Range is the half-open key range [Start, End). An empty End means no upper bound.
 type Range struct{ Start, End []byte }
 
+func (r Range) clone() Range { return Range{Start: slices.Clone(r.Start), End: slices.Clone(r.End)} }
+
 // Prefix returns the range of all keys that begin with p.
-func Prefix(p []byte) Range { return Range{Start: p, End: kv.PrefixEnd(p)} }
+func Prefix(p []byte) Range { return Range{Start: slices.Clone(p), End: kv.PrefixEnd(p)} }
 
 // Key returns the range that contains only k.
-func Key(k []byte) Range { return Range{Start: k, End: kv.Key(k).Next()} }
+func Key(k []byte) Range { return Range{Start: slices.Clone(k), End: kv.Key(k).Next()} }
 
 // All returns the range of all keys.
 func All() Range { return Range{} }
@@ -88,7 +91,9 @@ func VersionIs(t Timestamp) Expect {
 }
 
 // ValueIs expects that the key's newest value is v.
-func ValueIs(v []byte) Expect { return Expect{kv.Expect{Kind: kv.ExpectValue, Value: v}} }
+func ValueIs(v []byte) Expect {
+	return Expect{kv.Expect{Kind: kv.ExpectValue, Value: slices.Clone(v)}}
+}
 
 // Between expects that the key holds a decimal integer from lowest to highest, inclusive. A missing
 // key counts as 0. Like every condition, it refers to the value before the write. It requires cluster

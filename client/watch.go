@@ -72,7 +72,10 @@ type watchSettings struct {
 }
 
 // ResumeFrom starts the watch at the position that an earlier watch of the keyspace had reached.
-func ResumeFrom(t ResumeToken) WatchOption { return func(s *watchSettings) { s.resume = t } }
+func ResumeFrom(t ResumeToken) WatchOption {
+	t = slices.Clone(t)
+	return func(s *watchSettings) { s.resume = t }
+}
 
 // FromTimestamp starts the watch with the changes committed after t, such as the timestamp of a
 // Commit or a Snapshot.
@@ -99,6 +102,7 @@ func OnWait(fn func(why error)) WatchOption { return func(s *watchSettings) { s.
 // No event is lost when nodes fail or the consumer is slow. The cluster retains undelivered changes
 // as it does for an open snapshot.
 func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Event, error] {
+	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Event, error) bool) {
 		w := &watch{client: c, keys: r, yield: yield}
 		for _, o := range opts {
@@ -116,10 +120,11 @@ func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.S
 func WatchChan(ctx context.Context, c *Client, r Range, opts ...WatchOption) (<-chan Event, func() error) {
 	events, over := make(chan Event), make(chan struct{})
 	var why error // the error that ended the watch; set before the channel over is closed
+	watch := c.Watch(ctx, r, opts...)
 	go func() {
 		defer close(events)
 		defer close(over)
-		for e, err := range c.Watch(ctx, r, opts...) {
+		for e, err := range watch {
 			if err != nil {
 				why = err
 				return

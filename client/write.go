@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
@@ -139,11 +140,11 @@ func (c *Client) writeError(ks kv.Keyspace, key []byte, err *kv.Error, done Comm
 	case kv.Expectation:
 		e := &ExpectationError{Key: append([]byte(nil), key...), cause: err}
 		if a := err.Actual; a != nil {
-			e.Found, e.Actual = true, Pair{Key: ks.UserKey(a.Key), Value: a.Value, Version: a.Version}
+			e.Found, e.Actual = true, pairOf(key, a.Value, a.Version)
 		}
 		return e
 	case kv.Conflict:
-		return &ConflictError{Key: key, Reason: reason(err), Holder: err.ID, Attempts: done.Stats.Attempts, cause: err}
+		return &ConflictError{Key: slices.Clone(key), Reason: reason(err), Holder: err.ID, Attempts: done.Stats.Attempts, cause: err}
 	}
 	return typed(ks.UserError(err))
 }
