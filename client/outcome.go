@@ -161,7 +161,8 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 }
 
 // OutcomeOf returns the outcome of the commit that an AmbiguousError's Token identifies. It works
-// on any client, and makes the outcome final.
+// on any client, and makes the outcome final. It fails with ErrNoKeyspace if the keyspace that decided
+// the commit has been dropped, even if its name is in use again.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	ref, err := parseToken(token)
 	if err != nil {
@@ -178,7 +179,7 @@ func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {
 // ask queries the outcome of a commit, and its timestamp if it committed. The query makes the
 // outcome final.
 func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv.Error) {
-	ks, err := c.router.OrdinaryKeyspace(ctx, of.keyspace)
+	ks, err := c.keyspaceOfCommit(ctx, of)
 	if err != nil {
 		return Unknown, 0, err
 	}
@@ -194,4 +195,26 @@ func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv
 		return Unknown, 0, err
 	}
 	return Outcome(a.Outcome), a.Timestamp, nil
+}
+
+// keyspaceOfCommit returns the keyspace that decides a commit. A later keyspace of the same name has no
+// record of the commit, and would report it as aborted. The commit's partition tells them apart: its ID
+// is never reused, and stays in its keyspace through all splits.
+func (c *Client) keyspaceOfCommit(ctx context.Context, of commitRef) (kv.Keyspace, *kv.Error) {
+	ks, err := c.router.Keyspace(ctx, of.keyspace)
+	if err != nil || c.router.KeyspaceOf(of.partition) == ks.ID {
+		return ks, err
+	}
+	if err = c.router.Refresh(ctx, of.keyspace); err != nil {
+		return ks, err
+	}
+	if ks, err = c.router.Keyspace(ctx, of.keyspace); err != nil {
+		return ks, err
+	}
+	// A partition with a higher ID than the key's comes from a recent split, for which the query waits.
+	now, err := c.router.Locate(ctx, ks.FullKey(of.key))
+	if err == nil && of.partition < now.Descriptor.Partition && c.router.KeyspaceOf(of.partition) != ks.ID {
+		err = kv.Errorf(kv.NotFound, "keyspace %q has been dropped since commit %s, so the outcome is lost: check the keys that the commit wrote in other keyspaces", of.keyspace, of.id)
+	}
+	return ks, err
 }
