@@ -86,7 +86,12 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 		return 0, err
 	}
 	found := err == nil
-	if s.life.keep && p.Version != Buffered { // the overlay keeps the lifetime of an earlier write
+	if s.life.keep && p.Version == Buffered { // the overlay keeps the lifetime of the earlier write
+		t.mu.Lock()
+		earlier, _ := t.space.writes.find(key)
+		t.mu.Unlock()
+		found = !earlier.life.kept.Over || earlier.life.or(s.life).kept.Over
+	} else if s.life.keep {
 		before, err := t.view.lifetimeOf(ctx, t.space.name, key, p.Version)
 		if err != nil {
 			return 0, t.failed(err)
@@ -119,8 +124,11 @@ func (l lifetime) after(before kv.Lifetime) lifetime {
 
 // or returns the lifetime of a write with KeepTTL that follows a write with l in one transaction.
 func (l lifetime) or(next lifetime) lifetime {
-	l.ttl, l.lease = cmp.Or(l.ttl, next.ttl), cmp.Or(next.lease, l.lease)
-	return l
+	both := lifetime{ttl: cmp.Or(l.ttl, next.ttl), lease: cmp.Or(next.lease, l.lease), keep: l.keep}
+	if l.keep {
+		return both
+	}
+	return both.after(l.kept)
 }
 
 // keepLifetimes resolves KeepTTL for the attempt's writes in a keyspace. It adds their keys to the
