@@ -93,6 +93,19 @@ func (delegate) Holder(ctx context.Context, g *Group, leader bool) (token uint64
 	return uint64(row.CreateRevision), row.Lease, typed(err)
 }
 
+// Owns reports whether a contender is first in its queue, with the token unless that is 0.
+func (d delegate) Owns(ctx context.Context, c nodeonly.Contender, token uint64) (bool, error) {
+	if err := d.Group(c.Group).check(); err != nil {
+		return false, typed(err)
+	}
+	t, own := d.turnOf(c), ""
+	first, err := d.oldest(ctx, func(ks kv.Keyspace) kv.Keys {
+		own = string(ks.FullKey([]byte(t.key)))
+		return withPrefix(ks, t.prefix)
+	})
+	return err == nil && string(first.Key) == own && (token == 0 || token == uint64(first.CreateRevision)), typed(err)
+}
+
 // recheckEvery is the interval at which a waiting contender checks that it is still queued. Its
 // caller learns of the end of the lease sooner, by renewing it.
 const recheckEvery = 10 * time.Second

@@ -47,7 +47,11 @@ func (h handlers) RevokeLease(ctx context.Context, m *apipb.LeaseRequest) (*apip
 	if m.Id == 0 {
 		return nil, errNoLease
 	}
-	return &apipb.Done{}, h.client.RevokeLease(ctx, client.LeaseID(m.Id))
+	_, err := h.delegate.LookUpLease(ctx, client.LeaseID(m.Id))
+	if err != nil && kv.KindOf(err) != kv.NoLease {
+		return nil, err
+	}
+	return &apipb.Done{Held: new(err == nil)}, h.client.RevokeLease(ctx, client.LeaseID(m.Id))
 }
 
 // ListLeases implements apipb.LeasesServer.
@@ -124,7 +128,12 @@ func (h handlers) release(ctx context.Context, c nodeonly.Contender, token uint6
 	if c.Lease == 0 {
 		return nil, errNoLease
 	}
-	return &apipb.Done{}, h.delegate.Release(ctx, c, token)
+	// Ownership is never regained with the same token, so a read suffices to show that it has lasted.
+	held, err := h.delegate.Owns(ctx, c, token)
+	if err != nil {
+		return nil, err
+	}
+	return &apipb.Done{Held: &held}, h.delegate.Release(ctx, c, token)
 }
 
 // Join implements apipb.GroupsServer.

@@ -29,5 +29,6 @@ type delegate interface {
 	UpdateMember(context.Context, *client.Group, client.Member, client.LeaseID) (epoch uint64, _ error)
 	Holder(ctx context.Context, g *client.Group, leader bool) (token uint64, _ client.LeaseID, _ error)
 	Acquire(ctx, waiting context.Context, c nodeonly.Contender, stay bool) (token uint64, _ error)
+	Owns(ctx context.Context, c nodeonly.Contender, token uint64) (bool, error)
 	Release(ctx context.Context, c nodeonly.Contender, token uint64) error
 }

@@ -37,9 +37,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The response of a call that returns nothing.
+// The response of a call that gives up a lock, a leadership or a lease.
 type Done struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether the caller still had it when the call arrived. If not, another process may have owned it
+	// meanwhile. A call that repeats a successful one reports false. Older releases omit this field.
+	Held          *bool `protobuf:"varint,1,opt,name=held,proto3,oneof" json:"held,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -72,6 +75,13 @@ func (x *Done) ProtoReflect() protoreflect.Message {
 // Deprecated: Use Done.ProtoReflect.Descriptor instead.
 func (*Done) Descriptor() ([]byte, []int) {
 	return file_proto_apipb_api_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *Done) GetHeld() bool {
+	if x != nil && x.Held != nil {
+		return *x.Held
+	}
+	return false
 }
 
 // One version of a key.
@@ -3973,8 +3983,10 @@ var File_proto_apipb_api_proto protoreflect.FileDescriptor
 const file_proto_apipb_api_proto_rawDesc = "" +
 	"\n" +
 	"\x15proto/apipb/api.proto\x12\n" +
-	"kvd.api.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x06\n" +
-	"\x04Done\"W\n" +
+	"kvd.api.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"(\n" +
+	"\x04Done\x12\x17\n" +
+	"\x04held\x18\x01 \x01(\bH\x00R\x04held\x88\x01\x01B\a\n" +
+	"\x05_held\"W\n" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x19\n" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
@@ -4491,6 +4503,7 @@ func file_proto_apipb_api_proto_init() {
 	if File_proto_apipb_api_proto != nil {
 		return
 	}
+	file_proto_apipb_api_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[1].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[5].OneofWrappers = []any{
 		(*Expect_Exists)(nil),

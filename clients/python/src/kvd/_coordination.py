@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
-from ._errors import KvdError, LeaseLostError, UnavailableError
+from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
 from ._transport import Request, Response, Transport, now, path
 from ._types import Data, Duration, Json, Member, bytes_of, duration_text, to_bytes, to_seconds
 from ._watch import Stream, Watch, watch_state
@@ -19,7 +20,8 @@ _WAIT_MAX = 5.0  # a longer wait is split into requests, so that a frozen node i
 class Lease:
     """A lease that a background thread renews until it is revoked or lost.
 
-    A with statement revokes it. It belongs to the process that created it, not to a forked child.
+    A with statement revokes it. It belongs to the process that created it: in a forked child,
+    it is not alive, and revoking it does nothing.
     """
 
     def __init__(self, transport: Transport, ttl: Duration) -> None:
@@ -28,13 +30,27 @@ class Lease:
         self.id = int(granted["id"])
         self.ttl = float(granted["ttl"].removesuffix("s"))
         self._transport = transport
+        self._pid = os.getpid()
+        self._cause: KvdError | None = None  # the error that ended the renewals
+        self._verify: Callable[[], None] | None = None  # runs after each renewal
         self._ended = threading.Event()
         self._mutex = threading.Lock()
         self._deadline = response.sent + self.ttl
         threading.Thread(target=self._keep_alive, name="kvd-lease", daemon=True).start()
 
+    @property
+    def _inherited(self) -> bool:
+        return self._pid != os.getpid()
+
+    def _send(self, method: str, target: str, **fields: object) -> Response:
+        """Send a request that is pointless once the lease has expired."""
+        timeout = min(self.ttl, self._transport.timeout)
+        return self._transport.send(Request(method, target, fields), timeout=timeout)
+
     def _left(self, renewal: Response | None = None) -> float:
         """Return for how long the lease certainly lasts. Once that is 0, it stays 0."""
+        if self._inherited:  # the mutex may have been locked at the time of the fork
+            return 0
         with self._mutex:
             if now() >= self._deadline:
                 self._ended.set()
@@ -47,8 +63,10 @@ class Lease:
         try:
             while not self._ended.wait(self._left() - self.ttl * 2 / 3):
                 self._left(self._transport.send(request, timeout=self._left()))
-        except KvdError:
-            pass
+                if verify := self._verify:
+                    verify()
+        except KvdError as error:
+            self._cause = error
         finally:
             self._ended.set()
 
@@ -66,11 +84,12 @@ class Lease:
 
     def revoke(self) -> None:
         """End the lease, along with its keys. If no node responds, it expires after its TTL."""
+        if self._inherited:
+            return
         self._ended.set()
-        request = Request("DELETE", path("_leases", str(self.id)), {})
         with contextlib.suppress(UnavailableError):
             if not self._transport.closed:
-                self._transport.send(request, timeout=min(self.ttl, self._transport.timeout))
+                self._send("DELETE", path("_leases", str(self.id)))
 
     def __enter__(self) -> Lease:
         return self
@@ -97,9 +116,36 @@ def _take_turn(lease: Lease, queue: str, wait: Duration | None) -> int:
         fields = {"lease": lease.id, "wait": duration_text(part), "keep_place": True}
         turn = lease._transport.send(Request("POST", queue, fields), wait=part).json()
         if not lease.alive:
-            raise LeaseLostError("the lease could not be renewed during the wait")
+            raise _loss("the lease could not be renewed during the wait", lease._cause)
         if turn["acquired"] or now() >= end:
             return int(turn["token"])
+
+
+def _loss(what: str, cause: KvdError | None) -> LeaseLostError:
+    cls = LeaseDeniedError if isinstance(cause, DeniedError) else LeaseLostError
+    return cls(what if cause is None else f"{what}: {cause}")
+
+
+def _poll(lease: Lease, target: str) -> Json | None:
+    """Read an owner between two renewals. Return None rather than delay the next one."""
+    try:
+        return lease._transport.send(Request("GET", target, {}), timeout=lease.ttl / 3).json()
+    except UnavailableError:
+        return None
+
+
+def _was_held(lease: Lease, released: Response) -> bool:
+    """Report whether a lock or a leadership lasted until the request that released it."""
+    held: bool | None = released.json().get("held")
+    if held or (held is not None and not released.repeated):
+        return held
+    # The node is too old to tell, or the response that told was lost. The lease outlives the
+    # release, and only a call that names it can take the lock away without ending it.
+    try:
+        lease._send("GET", path("_leases", str(lease.id)))
+    except LeaseLostError:
+        return False
+    return True
 
 
 class Lock:
@@ -111,27 +157,56 @@ class Lock:
         self.token = token
         """A fencing token, larger than that of every earlier holder."""
         self._claim: Json = {"token": token, "lock": name}
-        self._released = False
+        self._lasted: bool | None = None  # set by the release
+        lease._verify = self._verify
+
+    def _verify(self) -> None:
+        holder = _poll(self.lease, path("_locks", self.name))
+        if holder is not None and int(holder["token"]) != self.token:
+            raise LeaseLostError("it was released by another process")
 
     @property
     def held(self) -> bool:
-        """Whether the lock is still held. To protect writes, use Transaction.fence."""
+        """Whether the lock is still held. To protect writes, use Transaction.fence.
+
+        If the lock is revoked or no longer permitted, this turns false at the next renewal.
+        """
         return self.lease.alive
 
-    def release(self) -> None:
-        self._released = True
-        self.lease.revoke()
+    def release(self) -> bool:
+        """Release the lock, and return whether the cluster confirms that it was held until now.
+
+        In a forked child, this does nothing and returns False.
+        """
+        lease = self.lease
+        try:
+            if self._lasted is None:
+                self._lasted = self.held and (lease._transport.closed or self._unlock())
+        finally:
+            lease.revoke()
+        return self._lasted
+
+    def _unlock(self) -> bool:
+        lease, target = self.lease, path("_locks", self.name)
+        lease._verify = None
+        try:
+            return _was_held(lease, lease._send("DELETE", target, lease=lease.id, token=self.token))
+        except KvdError as error:
+            lease._cause = error
+            return False
 
     def __enter__(self) -> Lock:
         return self
 
     def __exit__(self, error: object, *_: object) -> None:
-        lost = not self.held and not self._released
-        self.release()
-        if lost and error is None:
-            raise LeaseLostError(
-                f"lock {self.name!r} was lost, so another process may have held it"
-            )
+        report = error is None and self._lasted is None and not self.lease._inherited
+        with contextlib.suppress(KvdError):  # a lease that cannot be revoked expires
+            self.release()
+        if report and not self._lasted:
+            cause = self.lease._cause
+            verb = "may have been" if isinstance(cause, UnavailableError) else "was"
+            what = f"lock {self.name!r} {verb} lost, so another process may have held it"
+            raise _loss(what, cause) from cause
 
 
 def acquire(transport: Transport, name: str, ttl: Duration, wait: Duration | None) -> Lock | None:
@@ -189,6 +264,7 @@ class Membership:
         """Keys that are written with this lease are deleted when the membership ends."""
         self.epoch = epoch
         """A number that increases each time the name joins."""
+        self._leadership: Leadership | None = None
 
     def update(self, data: Data) -> None:
         """Replace the data that the other processes see."""
@@ -196,6 +272,8 @@ class Membership:
 
     def elect(self, *, wait: Duration | None = None) -> Leadership:
         """Block until this member leads the group. Raise TimeoutError if the wait ends first."""
+        if self.lease._inherited:
+            raise LeaseLostError("the membership belongs to the parent process: join again")
         try:
             token = _take_turn(self.lease, self.group._path("candidates", self.name), wait)
         except BaseException:
@@ -207,7 +285,12 @@ class Membership:
         if not token:
             self._call("DELETE", "candidates")
             raise TimeoutError(f"group {self.group.name!r} still has another leader")
-        return Leadership(self, token)
+        if self._leadership is None or self._leadership.token != token:
+            if self._leadership is not None:
+                self._leadership._over = True
+            self._leadership = Leadership(self, token)
+        self._leadership._over = False  # an attempt to resign may have failed
+        return self._leadership
 
     def leave(self) -> None:
         """End the membership, along with its leadership."""
@@ -232,17 +315,38 @@ class Leadership:
         """A fencing token, larger than that of every earlier leader."""
         self._membership = membership
         self._claim: Json = {"token": token, "leader_of": membership.group.name}
-        self._resigned = False
+        self._over = False
+        membership.lease._verify = self._verify
+
+    def _verify(self) -> None:
+        """Notice a loss. A refusal ends the lease, because the member could not even resign."""
+        member = self._membership
+        if (
+            not self._over
+            and (state := _poll(member.lease, member.group._path("leader"))) is not None
+        ):
+            leader = _leader_of(state)
+            if leader is None or leader.epoch != self.token:
+                self._over = True
 
     @property
     def held(self) -> bool:
-        """Whether the member still leads. To protect writes, use Transaction.fence."""
-        return not self._resigned and self._membership.lease.alive
+        """Whether the member still leads, as for Lock.held."""
+        return not self._over and self._membership.lease.alive
 
-    def resign(self) -> None:
-        """Let the next candidate lead. The membership continues."""
-        self._resigned = True
-        self._membership._call("DELETE", "candidates", token=self.token)
+    def resign(self) -> bool:
+        """Let the next candidate lead, and return whether this member led until now.
+
+        The membership continues. In a forked child, this does nothing and returns False.
+        """
+        member, lease = self._membership, self._membership.lease
+        if lease._inherited:
+            return False
+        held, self._over = self.held, True
+        fields = {"lease": lease.id, "token": self.token}
+        request = Request("DELETE", member.group._path("candidates", member.name), fields)
+        response = lease._transport.send(request)
+        return held and _was_held(lease, response)
 
 
 def _member_of(message: Json) -> Member:

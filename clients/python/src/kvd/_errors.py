@@ -52,6 +52,12 @@ class LeaseLostError(KvdError):
     kind = "no_lease"
 
 
+class LeaseDeniedError(LeaseLostError, DeniedError):
+    """A lock or a lease was lost because the user is no longer permitted to hold it."""
+
+    kind = "denied"
+
+
 class TooOldError(KvdError):
     """The timestamp or the resume token is older than the keyspace's retention."""
 

@@ -13,7 +13,7 @@ import time
 import uuid
 from collections import deque
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from urllib.parse import quote, urlencode
 
@@ -64,6 +64,7 @@ class Response:
     body: bytes
     etag: str
     sent: float  # when the successful attempt began
+    repeated: bool = False  # whether an earlier attempt may have been executed
 
     def json(self) -> Json:
         message: Json = json.loads(self.body)
@@ -260,7 +261,7 @@ class Transport:
                 error = failure
             else:
                 self._discover(address)
-                return response
+                return replace(response, repeated=failures.count > 0)
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
             if not failures.add(error):
                 break
