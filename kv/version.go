@@ -11,7 +11,7 @@ type Version uint32
 // The range of versions that this binary supports.
 const (
 	VersionOldest = 7 // the version of the first release, commit dce36af
-	VersionNewest = 9
+	VersionNewest = 10
 )
 
 // VersionRevisioned is the first version in which clusters can have keyspaces of SchemeRevisioned.
@@ -89,6 +89,9 @@ const VersionIndexes = 9
 
 // VersionBounds is the first version in which nodes understand ExpectBetween.
 const VersionBounds = 9
+
+// VersionComparisons is the first version in which replicas are compared in the background.
+const VersionComparisons = 10
 
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.

@@ -56,7 +56,7 @@ func TestNewRequestsDuringAnUpgrade(t *testing.T) {
 		t.Fatalf("scanned %q, and read %v, %v", found, pairs, err)
 	}
 	replace(t, nodes, nodes.Nodes[2], nodes.Binaries.KVD)
-	reachesVersion(t, nodes, kv.VersionBounds)
+	reachesVersion(t, nodes, kv.VersionNewest)
 	nodes.Eventually(t, "a transfer at version 9", func() error { return transfer(keys[29]) })
 	if err := transfer(keys[29]); !errors.Is(err, client.ErrCAS) {
 		t.Errorf("a transfer from an empty account: %v", err)
