@@ -297,11 +297,11 @@ func (s *watchStream) handleFetchError(w *watcher, err *kv.Error) {
 	case err.Kind != kv.TooOld && !permanent(err):
 		s.readFor(w)
 		sleep(s.ctx, fetchRetry)
-	case s.server.hub.drop(w):
+	default:
 		n := s.notice(w.id, kv.Revision(s.server.newest.revision.Load()))
 		if n.canceled, n.compacted = true, kv.Revision(err.Oldest); err.Kind != kv.TooOld {
 			n.reason = fmt.Sprint("etcdserver: ", err.Message)
 		}
-		s.push(n)
+		s.server.hub.drop(w, n)
 	}
 }

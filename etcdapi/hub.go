@@ -428,14 +428,16 @@ func (h *hub) leave(w *watcher) {
 	w.stream.canceled(w, h.now())
 }
 
-// drop terminates a watcher without notifying the client. It returns false if the client has
-// already canceled the watcher. The watcher's ID stays in use until the client cancels it.
-func (h *hub) drop(w *watcher) bool {
+// drop terminates a watcher and queues the notice of that, unless the client has already canceled the
+// watcher. Both happen under one lock, because a progress notification between them would cover the
+// events that the watcher has missed. The watcher's ID stays in use until the client cancels it.
+func (h *hub) drop(w *watcher, canceled *notice) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	was := !w.gone
-	h.remove(w)
-	return was
+	if !w.gone {
+		h.remove(w)
+		w.stream.push(canceled)
+	}
 }
 
 // isReady reports whether h.dispatched is initialized. The caller must hold h.mu.
