@@ -38,7 +38,9 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 		}
 		return nil
 	})
-	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCCompacted) {
+	// The revision of the first page may have been compacted, or a later page may have been sent to a
+	// replica that lacks it.
+	if r.Revision <= 0 && (errors.Is(err, rpctypes.ErrGRPCCompacted) || errors.Is(err, rpctypes.ErrGRPCFutureRev)) {
 		answer = nil // release the pages read so far
 		if head, err = s.whole(ctx, r); err == nil {
 			answer, more = newRangeResponse(&head.Revised.Results[0]), head.Revised.Results[0].More
@@ -76,7 +78,9 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 		last = &streamPage{rows: page.Rows}
 		return nil
 	})
-	if err != nil {
+	if r.Revision <= 0 && errors.Is(err, rpctypes.ErrGRPCFutureRev) { // the replica lacks the revision of the first page
+		return rpctypes.ErrGRPCNoLeader
+	} else if err != nil {
 		return err
 	}
 	last.end.Header, last.end.More, last.end.Count = s.server.header(head), more, head.Revised.Result.Count
@@ -115,10 +119,19 @@ func (s *kvService) change(ctx context.Context, q *kv.Revised) (*kv.Response, er
 		return a, nil
 	case err == nil:
 		return nil, status(errIncompleteResponse)
-	case err.Kind == kv.NotFound:
+	case err.Kind == kv.NotFound && requiresKey(q.Transaction):
 		return nil, rpctypes.ErrGRPCKeyNotFound
 	}
 	return nil, status(err)
+}
+
+// requiresKey reports whether a transaction has a put that fails if its key is missing. For any other
+// transaction, NotFound means that the keyspace was dropped.
+func requiresKey(t *kv.Transaction) bool {
+	requires := func(o kv.Operation) bool {
+		return o.Put != nil && (o.Put.KeepValue || o.Put.KeepLease) || o.Transaction != nil && requiresKey(o.Transaction)
+	}
+	return slices.ContainsFunc(t.Then, requires) || slices.ContainsFunc(t.Else, requires)
 }
 
 // Put implements pb.KVServer.
