@@ -109,13 +109,24 @@ func (s *Server) stream(service any, g grpc.ServerStream, info *grpc.StreamServe
 	})
 }
 
+// errDropped has a code after which etcd's client does not resume a watch.
+var errDropped = grpcstatus.Error(codes.NotFound, "etcdserver: the keyspace was dropped, and its revisions and leases are no longer valid: read the keys again")
+
+// inPolicy reports whether the node's access policy has the keyspace.
+func (o *Options) inPolicy() bool { return o.Guard != nil && o.Guard.Etcd(o.Keyspace) != nil }
+
 // untilDrain runs wait with a context that Drain cancels. In that case it returns an error that
-// makes etcd's client switch to another endpoint.
+// makes etcd's client switch to another endpoint, unless the keyspace was dropped.
 func (s *Server) untilDrain(ctx context.Context, wait func(context.Context) error) error {
 	ctx, release := until(ctx, s.draining)
 	defer release()
+	existed := s.options.inPolicy()
 	err := wait(ctx)
-	if err != nil && s.draining.Err() != nil {
+	switch {
+	case err == nil:
+	case s.dropped.Load(), existed && !s.options.inPolicy(): // the loss of access may end the wait first
+		return errDropped
+	case s.draining.Err() != nil:
 		return rpctypes.ErrGRPCStopped
 	}
 	return err

@@ -149,6 +149,7 @@ type Server struct {
 
 	draining   context.Context // done once Drain or Close is called
 	beginDrain context.CancelFunc
+	dropped    atomic.Bool // set by DrainDropped
 
 	mu    sync.Mutex
 	ports []net.Listener
@@ -217,6 +218,14 @@ func (s *Server) Drain(ctx context.Context) {
 	case <-stopped:
 	case <-ctx.Done():
 	}
+}
+
+// DrainDropped is Drain for a keyspace that was dropped. Streams and waits fail with an error that
+// clients do not retry. A client would otherwise resume its watches on the next keyspace of that name,
+// whose revisions are unrelated.
+func (s *Server) DrainDropped(ctx context.Context) {
+	s.dropped.Store(true)
+	s.Drain(ctx)
 }
 
 // Close terminates all calls and streams, and waits for their handlers to return.

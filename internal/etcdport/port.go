@@ -169,8 +169,12 @@ func (p *Port) Close() {
 	}
 }
 
-// serve serves clients until ctx is done. If the keyspace is dropped, it closes all connections and
-// starts over with a new keyspace of the same name.
+// droppedDrainMax is how long clients get to receive the errors that end their streams after a drop.
+// It is short because the port accepts no connections in that time.
+const droppedDrainMax = 3 * time.Second
+
+// serve serves clients until ctx is done. If the keyspace is dropped, it fails all streams, closes the
+// connections, and starts over with a new keyspace of the same name.
 func (p *Port) serve(ctx context.Context, n Node) {
 	opened := sync.OnceFunc(func() { close(p.opened) })
 	defer opened()
@@ -200,6 +204,11 @@ func (p *Port) serve(ctx context.Context, n Node) {
 			}
 		})
 		dropped := p.awaitDrop(ctx, store)
+		if dropped {
+			draining, cancel := context.WithTimeout(ctx, droppedDrainMax)
+			s.DrainDropped(draining)
+			cancel()
+		}
 		s.Close() // also closes the sockets
 		if !dropped {
 			return
