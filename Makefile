@@ -99,8 +99,9 @@ test-packages: ## test the archives, the systemd unit, the Containerfile and the
 	$(call lint-module,test/packages)
 	$(GO) test -C test/packages -count=1 -v $(ARGS) ./...
 
-test-python: build ## lint and test the Python client, and run docs/languages.md; needs the programs in clients/python/environment.yml
+test-python: build ## lint and test the Python client, and run docs/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
 	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
+	KVD_TEST_BINARIES=$(abspath $(BIN)) test/upgrade/python.sh
 
 # SeaweedFS's program: micromamba create -p DIR -c conda-forge seaweedfs, and then WEED=DIR/bin/weed.
 WEED ?= weed

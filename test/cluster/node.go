@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -31,6 +32,7 @@ type Node struct {
 	Flags   []string // of the next start, over those of all nodes
 	KVD     string   // the program of the next start; "": the cluster's
 	Certs   string   // the --certs of the next start; "": none
+	AsEtcd  bool     // the next start runs kvd etcd, and Flags are those of etcd
 	ID      kv.NodeID
 	Admin   string // address of the admin port, as the last ready line says
 
@@ -50,12 +52,33 @@ func (n *Node) Launch(t testing.TB) {
 	if n.Certs != "" {
 		args = append(args, "--certs", n.Certs)
 	}
-	args = append(append(args, n.cluster.flags...), n.Flags...)
-	p, err := launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), args, n.logPath)
+	args = append(args, n.cluster.flags...)
+	var env []string
+	if n.AsEtcd {
+		args, env = n.etcdCommand()
+	}
+	p, err := launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), append(args, n.Flags...), env, n.logPath)
 	if err != nil {
 		t.Fatalf("starting node %d: %v", n.Index, err)
 	}
 	n.process = p
+}
+
+// etcdCommand returns the arguments of kvd etcd, and the cluster's flags as variables. Each of those
+// flags must be followed by its value.
+func (n *Node) etcdCommand() (args, env []string) {
+	var members []string
+	for _, m := range n.cluster.Nodes {
+		members = append(members, fmt.Sprintf("node%d=http://%s", m.Index, m.Address))
+	}
+	env = []string{"KVD_ADMIN_LISTEN=127.0.0.1:0"}
+	for flag := range slices.Chunk(n.cluster.flags, 2) {
+		env = append(env, "KVD_"+strings.ToUpper(strings.ReplaceAll(flag[0][len("--"):], "-", "_"))+"="+flag[1])
+	}
+	return []string{
+		"etcd", "--name", fmt.Sprint("node", n.Index), "--data-dir", n.Data, "--log-format", "console", "--listen-peer-urls", "http://" + n.listen,
+		"--initial-advertise-peer-urls", "http://" + n.Address, "--initial-cluster", strings.Join(members, ","),
+	}, env
 }
 
 // Restart starts the node's process and waits until it serves.

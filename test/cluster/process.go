@@ -15,9 +15,9 @@ type process struct {
 }
 
 // launch starts kvd; what it says is appended to the file at logPath.
-func launch(binary string, args []string, logPath string) (*process, error) {
+func launch(binary string, args, env []string, logPath string) (*process, error) {
 	cmd := exec.Command(binary, args...)
-	cmd.Env = Environment()
+	cmd.Env = append(Environment(), env...)
 	started, err := child.Start(cmd, child.Options{Log: logPath})
 	return &process{Process: started}, err
 }

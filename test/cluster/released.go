@@ -17,6 +17,9 @@ const FirstRelease = "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a"
 // SecondRelease is the commit of the second release, which speaks cluster version 8.
 const SecondRelease = "0368116c188b4dbe422bea1996f5d61f1f876489"
 
+// ThirdRelease is the commit of the third release, which speaks cluster version 9.
+const ThirdRelease = "608f5775e3cf262ca4e4570b9edb83674f0de7ac"
+
 const modulePath = "github.com/kvd-db/kvd"
 
 // BuildReleased makes the binaries of a released commit: from the history, or from the module of that

@@ -2,6 +2,7 @@
 // they are supported. It runs mixed clusters with the released binaries, and opens stores that a
 // release wrote.
 //
-// testdata/COMMIT holds such a store, and the responses that the release returned from it. Package
-// cluster manages the processes.
+// testdata/COMMIT holds such a store, and the responses that the release returned from it. From
+// the third release on, it also holds a directory that was taken over from etcd, and a backup
+// destination. The tests named TestWrite... create these files. Package cluster manages the processes.
 package upgrade

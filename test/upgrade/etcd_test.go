@@ -26,6 +26,9 @@ func openEtcdPorts(t *testing.T, c *cluster.Cluster) (conns []*grpc.ClientConn) 
 	}
 	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
 		c.Nodes[i].Flags = []string{"--etcd-listen", address}
+		if c.Nodes[i].AsEtcd {
+			c.Nodes[i].Flags = []string{"--listen-client-urls", "http://" + address, "--advertise-client-urls", "http://" + address}
+		}
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
 			grpc.WithConnectParams(reconnect), grpc.WithDefaultCallOptions(grpc.WaitForReady(true)))
 		if err != nil {

@@ -3,9 +3,11 @@ package upgrade
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,37 +21,52 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-func (r release) storeFile() string  { return filepath.Join("testdata", r.name(), "store.tar.gz") }
-func (r release) answerFile() string { return filepath.Join("testdata", r.name(), "answers.txt") }
+// file returns the path of one of the release's files in testdata.
+func (r release) file(name string) string { return filepath.Join("testdata", r.name(), name) }
 
-// TestStoresOfReleasesOpenWhole starts a node on a store that a release has written, and asks what
-// was asked then: in the version of that release, and again once the store is at the newest one.
-func TestStoresOfReleasesOpenWhole(t *testing.T) { eachRelease(t, openStore) }
-
-func openStore(t *testing.T, r release) {
-	want, err := os.ReadFile(r.answerFile())
-	if err != nil {
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// checkAnswers asks the questions in a file again, and compares the answers.
+func checkAnswers(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, file string) {
+	t.Helper()
+	want, err := os.ReadFile(file)
+	must(t, err)
 	var questions []string
 	for line := range strings.Lines(string(want)) {
 		if q, ok := strings.CutPrefix(line, "$ "); ok {
 			questions = append(questions, strings.TrimSpace(q))
 		}
 	}
-	c, etcd := newNode(t, r)
-	if err := unpack(r.storeFile(), c.Nodes[0].Data); err != nil {
-		t.Fatal(err)
+	if got := ask(t, c, etcd, questions); got != string(want) {
+		t.Errorf("the answers are\n%s\nbut %s has\n%s", short(got), file, short(string(want)))
 	}
+}
+
+// saveAnswers writes the file that checkAnswers reads.
+func saveAnswers(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, file string, questions ...string) {
+	t.Helper()
+	must(t, os.WriteFile(file, []byte(ask(t, c, etcd, questions)), 0o644))
+}
+
+// TestStoresOfReleasesOpenWhole starts a node on a store that a release has written, and asks what
+// was asked then: in the version of that release, and again once the store is at the newest one.
+func TestStoresOfReleasesOpenWhole(t *testing.T) { eachRelease(t, openStore) }
+
+func openStore(t *testing.T, r release) {
+	c, etcd := newNode(t, r)
+	must(t, unpack(r.file("store.tar.gz"), c.Nodes[0].Data))
 	for round := range 2 {
 		if round > 0 {
 			c.KillAll(t)
 		}
 		c.Restart(t)
 		c.WaitHealthy(t)
-		if got := ask(t, c, etcd, questions); got != string(want) {
-			t.Errorf("the answers are\n%s\nwant\n%s", short(got), short(string(want)))
-		}
+		checkAnswers(t, c, etcd, r.file("answers.txt"))
 		c.Check(t)
 		reachesVersion(t, c, kv.VersionNewest)
 	}
@@ -59,8 +76,8 @@ func openStore(t *testing.T, r release) {
 }
 
 // newNode prepares a cluster of one node, with an etcd port if the release can serve one.
-func newNode(t *testing.T, r release) (*cluster.Cluster, *grpc.ClientConn) {
-	c := cluster.New(t, 1)
+func newNode(t *testing.T, r release, flags ...string) (*cluster.Cluster, *grpc.ClientConn) {
+	c := cluster.New(t, 1, flags...)
 	if r.version < kv.VersionRevisioned {
 		return c, nil
 	}
@@ -70,15 +87,17 @@ func newNode(t *testing.T, r release) (*cluster.Cluster, *grpc.ClientConn) {
 // volatile matches the fields that change by themselves: a lease's time and a keyspace's size.
 var volatile = regexp.MustCompile(`,"(left_ms|used)":[\w.]+`)
 
-// ask returns the questions with their answers. "etcd REVISION" reads the revisioned keyspace; every
-// other question is a command of kvcli.
-func ask(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn, questions []string) string {
+// ask returns the questions with their answers. "etcd REVISION" reads the revisioned keyspace, and
+// "etcd-state" describes it. Every other question is a command of kvcli.
+func ask(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, questions []string) string {
 	t.Helper()
 	var b strings.Builder
 	for _, q := range questions {
 		fmt.Fprintf(&b, "$ %s\n", q)
 		if revision, ok := strings.CutPrefix(q, "etcd "); ok {
 			b.WriteString(readRevision(t, etcd, revision))
+		} else if q == "etcd-state" {
+			b.WriteString(describeEtcd(t, etcd))
 		} else {
 			b.WriteString(volatile.ReplaceAllString(c.MustCLI(t, strings.Fields(q)...), ""))
 		}
@@ -87,7 +106,7 @@ func ask(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn, questions []st
 }
 
 // readRevision lists the revisioned keyspace at a revision, or returns the error as the answer.
-func readRevision(t *testing.T, etcd *grpc.ClientConn, revision string) string {
+func readRevision(t *testing.T, etcd grpc.ClientConnInterface, revision string) string {
 	at, _ := strconv.ParseInt(revision, 10, 64) // "newest" is 0
 	r, err := pb.NewKVClient(etcd).Range(t.Context(), &pb.RangeRequest{Key: []byte{0}, RangeEnd: []byte{0}, Revision: at})
 	if err != nil {
@@ -100,13 +119,27 @@ func readRevision(t *testing.T, etcd *grpc.ClientConn, revision string) string {
 	return answer
 }
 
+// describeEtcd returns the hash, the leases and the users of the revisioned keyspace.
+func describeEtcd(t *testing.T, etcd grpc.ClientConnInterface) string {
+	hash, err := pb.NewMaintenanceClient(etcd).HashKV(t.Context(), &pb.HashKVRequest{})
+	must(t, err)
+	lease, err := pb.NewLeaseClient(etcd).LeaseTimeToLive(t.Context(), &pb.LeaseTimeToLiveRequest{ID: etcdLease, Keys: true})
+	must(t, err)
+	root, err := pb.NewAuthClient(etcd).UserGet(t.Context(), &pb.AuthUserGetRequest{Name: "root"})
+	must(t, err)
+	return fmt.Sprintf("hash %d, compacted at %d\nlease of %d s with the keys %s\nroot has the roles %s\n", hash.Hash, hash.CompactRevision, lease.GrantedTTL, lease.Keys, root.Roles)
+}
+
 func short(s string) string { return s[:min(len(s), 4000)] }
 
 // etcdLease is the ID of the lease in the revisioned keyspace.
 const etcdLease = 77
 
+// decades is a TTL that outlasts the files in testdata.
+const decades = 50 * 365 * 24 * time.Hour
+
 // checkExpiry checks that the indexes which the second release wrote still remove their keys.
-func checkExpiry(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) {
+func checkExpiry(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface) {
 	if _, err := pb.NewLeaseClient(etcd).LeaseRevoke(t.Context(), &pb.LeaseRevokeRequest{ID: etcdLease}); err != nil {
 		t.Fatal(err)
 	}
@@ -123,15 +156,20 @@ func checkExpiry(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) {
 	})
 }
 
-// writeVariable names the release for which TestWriteStore writes the files of testdata.
-const writeVariable = "KVD_WRITE_STORE"
+// releaseToWrite returns the release whose files in testdata are to be written. It skips the test
+// unless KVD_WRITE_STORE names the release oldest or a later one.
+func releaseToWrite(t *testing.T, oldest release) release {
+	i := slices.IndexFunc(releases, func(r release) bool { return r.name() == os.Getenv("KVD_WRITE_STORE") })
+	if i < 0 || releases[i].version < oldest.version {
+		t.Skip("set KVD_WRITE_STORE to the short commit of a release to write its files again")
+	}
+	must(t, os.MkdirAll(releases[i].file(""), 0o755))
+	return releases[i]
+}
 
 // TestWriteStore has a release write its store, and ends that release with SIGKILL.
 func TestWriteStore(t *testing.T) {
-	r, ok := map[string]release{first.name(): first, second.name(): second}[os.Getenv(writeVariable)]
-	if !ok {
-		t.Skipf("set %s to the short commit of a release to write its store again", writeVariable)
-	}
+	r := releaseToWrite(t, first)
 	c, etcd := newNode(t, r)
 	c.Binaries = cluster.BuildReleased(t, r.commit)
 	c.Restart(t)
@@ -141,17 +179,18 @@ func TestWriteStore(t *testing.T) {
 	if r.version >= second.version { // first, so that the restart in writeKeys moves it into tables
 		questions = writeVersion8(t, c, etcd)
 	}
+	if r.version >= third.version {
+		questions = append(questions, writeVersion9(t, c, etcd)...)
+	}
 	questions = append(questions, writeKeys(t, c)...)
 	if r.version >= second.version { // and this is in the log alone
 		putRevisioned(t, etcd, &pb.PutRequest{Key: []byte("last"), Value: []byte("in the log")})
 		c.MustCLI(t, "split", "t")
 		c.MustCLI(t, "--keyspace", "expiring", "put", "short", "1", "--ttl", "8s")
 	}
-	answers := ask(t, c, etcd, questions)
+	saveAnswers(t, c, etcd, r.file("answers.txt"), questions...)
 	c.KillAll(t)
-	if err := errors.Join(os.WriteFile(r.answerFile(), []byte(answers), 0o644), pack(c.Nodes[0].Data, r.storeFile())); err != nil {
-		t.Fatal(err)
-	}
+	must(t, pack(c.Nodes[0].Data, r.file("store.tar.gz")))
 }
 
 // writeKeys writes keyspaces of both native schemes, transactions over partitions, values that were
@@ -193,8 +232,7 @@ func writeKeys(t *testing.T, c *cluster.Cluster) []string {
 
 // writeVersion8 writes the kinds of data that are new in version 8: a split, users, a quota, leases,
 // keys with a TTL, and a revisioned keyspace with a compacted history. It returns the questions about them.
-func writeVersion8(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) []string {
-	const decades = 50 * 365 * 24 * time.Hour
+func writeVersion8(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface) []string {
 	for _, command := range []string{
 		"split m", "keyspace create expiring", "keyspace set expiring --quota 1GiB",
 		"user add app", "user grant app write default orders/", "user token app",
@@ -202,6 +240,11 @@ func writeVersion8(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) []st
 	} {
 		c.MustCLI(t, strings.Fields(command)...)
 	}
+	return append([]string{"keyspace list", "user list", "lease list", "--keyspace expiring export long"}, writeHistory(t, etcd)...)
+}
+
+// writeHistory writes a compacted history and a lease through etcd's API. It returns the questions about them.
+func writeHistory(t *testing.T, etcd grpc.ClientConnInterface) []string {
 	for i := range 12 { // revisions 2 to 13
 		putRevisioned(t, etcd, &pb.PutRequest{Key: fmt.Append(nil, "k", i%4), Value: fmt.Append(nil, i)})
 	}
@@ -212,10 +255,38 @@ func writeVersion8(t *testing.T, c *cluster.Cluster, etcd *grpc.ClientConn) []st
 		t.Fatal(err)
 	}
 	putRevisioned(t, etcd, &pb.PutRequest{Key: []byte("leased"), Lease: etcdLease})
-	return []string{"keyspace list", "user list", "lease list", "--keyspace expiring export long", "etcd 6", "etcd 7", "etcd 13", "etcd newest"}
+	return []string{"etcd 6", "etcd 7", "etcd 13", "etcd newest"}
 }
 
-func putRevisioned(t *testing.T, etcd *grpc.ClientConn, put *pb.PutRequest) {
+// writeVersion9 writes the kinds of data that are new in version 9: automatic compaction, the record
+// of a dropped keyspace, an idempotency key, and etcd's users. It returns the questions about them.
+func writeVersion9(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface) []string {
+	must(t, c.Client(t).Admin().SetAutoCompaction(t.Context(), "etcd", kv.AutoCompaction{Revisions: 1000}))
+	for _, command := range []string{"keyspace create dropped", "user grant app write dropped orders/", "keyspace drop dropped --yes"} {
+		c.MustCLI(t, strings.Fields(command)...)
+	}
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+c.Target()+"/v1/default/keys/once", strings.NewReader("1"))
+	must(t, err)
+	request.Header.Set("Idempotency-Key", "job")
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	must(t, response.Body.Close())
+	addRoot(t, etcd)
+	return []string{"get once", "etcd-state"}
+}
+
+const rootPassword = "test"
+
+// addRoot adds etcd's user root, and does not enable authentication.
+func addRoot(t *testing.T, etcd grpc.ClientConnInterface) {
+	auth := pb.NewAuthClient(etcd)
+	_, user := auth.UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "root", Password: rootPassword})
+	_, role := auth.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "root"})
+	_, granted := auth.UserGrantRole(t.Context(), &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})
+	must(t, user, role, granted)
+}
+
+func putRevisioned(t *testing.T, etcd grpc.ClientConnInterface, put *pb.PutRequest) {
 	t.Helper()
 	if _, err := pb.NewKVClient(etcd).Put(t.Context(), put); err != nil {
 		t.Fatal(err)

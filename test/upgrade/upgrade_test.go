@@ -24,6 +24,9 @@ type release struct {
 var (
 	first  = release{cluster.FirstRelease, 7}
 	second = release{cluster.SecondRelease, 8}
+	third  = release{cluster.ThirdRelease, 9}
+
+	releases = []release{first, second, third}
 )
 
 func (r release) name() string { return r.commit[:7] }
@@ -31,7 +34,7 @@ func (r release) name() string { return r.commit[:7] }
 // eachRelease runs a parallel subtest for every release.
 func eachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Parallel()
-	for _, r := range []release{first, second} {
+	for _, r := range releases {
 		t.Run(r.name(), func(t *testing.T) {
 			t.Parallel()
 			test(t, r)
@@ -42,10 +45,21 @@ func eachRelease(t *testing.T, test func(*testing.T, release)) {
 // TestUpgradeOneByOne takes three nodes of a release to this program, back, and there again, while
 // clients of both work: nothing fails but what can be retried, and no history is wrong. The version rises
 // only when all nodes have come, and there is no way back then.
-func TestUpgradeOneByOne(t *testing.T) { eachRelease(t, upgradeOneByOne) }
+func TestUpgradeOneByOne(t *testing.T) {
+	eachRelease(t, func(t *testing.T, r release) { upgradeOneByOne(t, r, cluster.New(t, 3)) })
+}
 
-func upgradeOneByOne(t *testing.T, r release) {
+// TestUpgradeEtcdMembersOneByOne does the same with nodes that run as kvd etcd.
+func TestUpgradeEtcdMembersOneByOne(t *testing.T) {
+	t.Parallel()
 	c := cluster.New(t, 3)
+	for _, n := range c.Nodes {
+		n.AsEtcd = true
+	}
+	upgradeOneByOne(t, third, c)
+}
+
+func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	revisioned := &etcdLoad{t: t, c: c} // without writers if the release has no such keyspaces
 	if r.version >= kv.VersionRevisioned {
 		revisioned = startEtcdLoad(t, c, openEtcdPorts(t, c))
@@ -100,10 +114,10 @@ func upgradeOneByOne(t *testing.T, r release) {
 // go to version 8 together and no further, whichever of them leads the core.
 func TestMixedClustersReachTheirCommonVersion(t *testing.T) {
 	t.Parallel()
-	start := func(t *testing.T, third release) *cluster.Cluster {
+	start := func(t *testing.T, last release) *cluster.Cluster {
 		t.Parallel()
 		c := cluster.New(t, 3)
-		c.Nodes[1].KVD, c.Nodes[2].KVD = cluster.BuildReleased(t, second.commit).KVD, cluster.BuildReleased(t, third.commit).KVD
+		c.Nodes[1].KVD, c.Nodes[2].KVD = cluster.BuildReleased(t, second.commit).KVD, cluster.BuildReleased(t, last.commit).KVD
 		c.Restart(t)
 		c.WaitHealthy(t)
 		return c

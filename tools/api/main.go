@@ -33,6 +33,7 @@ type release struct {
 var releases = []release{
 	{commit: "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a", list: "docs/api-changes.txt"},
 	{commit: "0368116c188b4dbe422bea1996f5d61f1f876489"},
+	{commit: "608f5775e3cf262ca4e4570b9edb83674f0de7ac"},
 }
 
 // expected matches the changes that every release may make.
