@@ -21,7 +21,7 @@ type Rights struct {
 	leaseTag  kv.LeaseID
 	scoped    bool             // the leader checks the use of other users' leases with a kv.LeaseScope
 	keyspaces []keyspaceGrants // sorted by ID
-	record    kv.Key           // see WithRecord
+	records   *records         // see WithRecord
 }
 
 // WithRecord returns rights that also cover the full key under which the node records the outcome
@@ -32,9 +32,17 @@ func (r *Rights) WithRecord(k kv.Key) *Rights {
 		return r
 	}
 	with := *r
-	with.record = k
+	with.records = &records{k, r.records}
 	return &with
 }
+
+// records is an immutable list of full keys.
+type records struct {
+	key  kv.Key
+	next *records
+}
+
+func (l *records) has(k kv.Key) bool { return l != nil && (bytes.Equal(k, l.key) || l.next.has(k)) }
 
 // User returns the caller's name, for logging.
 func (r *Rights) User() string { return r.user }
@@ -75,7 +83,7 @@ func (r *Rights) Key(v kv.Verb, k kv.Key) *kv.Error {
 }
 
 func (r *Rights) mayKey(v kv.Verb, k kv.Key) bool {
-	return r.all || r.in(k.Keyspace()).hasKey(v, k) || r.record != nil && (r.writer || v == kv.VerbRead) && bytes.Equal(k, r.record)
+	return r.all || r.in(k.Keyspace()).hasKey(v, k) || (r.writer || v == kv.VerbRead) && r.records.has(k)
 }
 
 // Span authorizes access to every possible key in a span, whether or not it exists.

@@ -38,6 +38,18 @@ func (delegate) SnapshotKeyspaces(ctx context.Context, s *Snapshot) ([]kv.Keyspa
 	return s.view.known(), typed(err)
 }
 
+// CheckKey rejects a key that no node would accept.
+func (delegate) CheckKey(key []byte) error { return typed(checkKey(key)) }
+
+// CheckOptions rejects options with which any write would fail.
+func (delegate) CheckOptions(opts ...WriteOption) error {
+	var s writeSettings
+	for _, o := range opts {
+		o(&s)
+	}
+	return typed(s.bad)
+}
+
 // NoteKey adds a key to the reads that a resumed transaction validates.
 func (delegate) NoteKey(tx *Tx, key []byte) error {
 	tx.mu.Lock()
@@ -66,6 +78,13 @@ func (delegate) AddIn(ctx context.Context, tx *Tx, key []byte, delta int64, opts
 	}
 	_, err := tx.addExpiring(ctx, key, s, delta)
 	return err
+}
+
+// RenewIn is like Client.Renew, as a step of a transaction.
+func (delegate) RenewIn(ctx context.Context, tx *Tx, key []byte, ttl time.Duration) error {
+	var s writeSettings
+	WithTTL(ttl)(&s)
+	return tx.renew(ctx, key, s)
 }
 
 // CommitOf is like OutcomeOf, but returns the commit timestamp, or 0 if the commit was aborted.

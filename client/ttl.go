@@ -51,22 +51,24 @@ func (c *Client) Renew(ctx context.Context, key []byte, ttl time.Duration) (_ Co
 	if WithTTL(ttl)(&s); s.bad != nil {
 		return Commit{}, typed(s.bad)
 	}
-	return c.updateOne(ctx, func(ctx context.Context, tx *Tx) error {
-		p, err := tx.GetForUpdate(ctx, key)
-		if err != nil {
-			return err
-		}
-		life, bad := tx.view.lifetimeOf(ctx, c.keyspace, key, p.Version)
-		switch {
-		case bad != nil:
-			return tx.failed(bad)
-		case life.Over:
-			return ErrNotFound
-		}
-		s.life.kept.Lease = life.Lease
-		tx.put(key, p.Value, s)
-		return nil
-	})
+	return c.updateOne(ctx, func(ctx context.Context, tx *Tx) error { return tx.renew(ctx, key, s) })
+}
+
+func (t *Tx) renew(ctx context.Context, key []byte, s writeSettings) error {
+	p, err := t.GetForUpdate(ctx, key)
+	if err != nil {
+		return err
+	}
+	life, bad := t.view.lifetimeOf(ctx, t.space.name, key, p.Version)
+	switch {
+	case bad != nil:
+		return t.failed(bad)
+	case life.Over:
+		return ErrNotFound
+	}
+	s.life.kept.Lease = life.Lease
+	t.put(key, p.Value, s)
+	return nil
 }
 
 // addExpiring adds to a counter that expires. It reads the counter, because a commit that spans

@@ -43,6 +43,9 @@ func (svc *kvService) CompareAndSet(ctx context.Context, m *kvpb.CompareAndSetRe
 func expectOf(m *kvpb.Expectation) (kv.Expect, *kv.Error) {
 	switch is := m.GetIs().(type) {
 	case nil:
+		if m != nil {
+			return kv.Expect{}, kv.Errorf(kv.Invalid, "the expectation is empty: set expect to absent, a version or a value")
+		}
 		return kv.Expect{}, nil
 	case *kvpb.Expectation_Absent:
 		if is.Absent {
@@ -102,14 +105,14 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 
 // bodyMessage is the common part of CommitRequest and CommitPart: a set of reads and writes.
 type bodyMessage interface {
-	GetKeyspace() string
+	pinnedMessage
 	GetReads() [][]byte
 	GetRanges() []*kvpb.KeyRange
 	GetWrites() []*kvpb.Write
 }
 
 func (svc *kvService) body(ctx context.Context, m bodyMessage, total *totals, reads *[]kv.ReadMark, spans *[]kv.Span, writes *[]kv.Write) (kv.Keyspace, *kv.Error) {
-	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetReads()...)
+	ks, err := svc.pinnedKeyspace(ctx, m, m.GetReads()...)
 	if err != nil {
 		return ks, err
 	}
@@ -175,6 +178,9 @@ func (svc *kvService) write(ks kv.Keyspace, m *kvpb.Write) (w kv.Write, err *kv.
 	case *kvpb.Write_Put:
 		w.Kind, w.Value = kv.WritePut, op.Put
 	case *kvpb.Write_Delete:
+		if !op.Delete {
+			return w, kv.Errorf(kv.Invalid, "in the write of key %q, delete must be true if it is set", m.GetKey())
+		}
 		w.Kind = kv.WriteDelete
 	case *kvpb.Write_Add:
 		w.Kind, w.Delta = kv.WriteAdd, op.Add
@@ -212,6 +218,9 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	case err != nil:
 		return nil, wire.Status(err)
 	}
+	if err := svc.checkName(ctx, spaces[0], name); err != nil {
+		return nil, wire.Status(err)
+	}
 	a, err := p.review(svc.execute(ctx, c, wantsSums))
 	if err != nil {
 		var details []protoadapt.MessageV1
@@ -221,6 +230,26 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 		return nil, wire.Status(userError(spaces, err), details...)
 	}
 	return &kvpb.CommitResponse{Timestamp: uint64(a.Timestamp), Name: nameMessage(c), Sums: a.Sums}, nil
+}
+
+// checkName rejects a name that was allocated in another keyspace, such as an earlier one of the
+// same name, whose commits ks would report as aborted. A partition lasts as long as its keyspace.
+func (svc *kvService) checkName(ctx context.Context, ks kv.Keyspace, name *kvpb.CommitName) *kv.Error {
+	r, p := svc.server.router, kv.PartitionID(name.GetPartition())
+	if p == 0 || r.KeyspaceOf(p) == ks.ID {
+		return nil
+	}
+	t, err := r.Admin(ctx, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: ks.Name}})
+	if err != nil {
+		return err
+	}
+	// Partition IDs only grow, and the core may not have recorded the newest split yet.
+	for _, x := range t.Topology.Partitions {
+		if x.Descriptor.Keyspace == ks.ID && x.Descriptor.Partition <= p {
+			return nil
+		}
+	}
+	return kv.Errorf(kv.NotFound, "the commit's name does not belong to the current keyspace %q: if the keyspace was dropped, the outcome was dropped with it", ks.Name)
 }
 
 // execute sends the commit in c and, if wantsSums is set, collects the results of its adds.
@@ -289,6 +318,9 @@ func (svc *kvService) Outcome(ctx context.Context, m *kvpb.OutcomeRequest) (*kvp
 	defer c.Release()
 	c.Op = session.Op{Key: anchor, Request: kv.Request{Partition: kv.PartitionID(name.GetPartition()), Outcome: q}}
 	p, err := svc.permit(ctx, &c.Op.Request)
+	if err == nil {
+		err = svc.checkName(ctx, ks, name)
+	}
 	if err != nil {
 		return nil, wire.Status(err)
 	}

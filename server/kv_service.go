@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -63,7 +64,7 @@ func (g *grpcTransport) Send(batch []byte) error {
 
 // Get reads one key.
 func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetResponse, error) {
-	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetKey())
+	ks, err := svc.pinnedKeyspace(ctx, m, m.GetKey())
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -79,7 +80,7 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	answer := &kvpb.GetResponse{Timestamp: uint64(a.Timestamp)}
+	answer := &kvpb.GetResponse{Timestamp: uint64(a.Timestamp), KeyspaceId: uint32(ks.ID)}
 	if m.GetStamped() || m.GetTimestamp() != 0 || m.GetNotBefore() != 0 {
 		answer.ReadTimestamp = answer.Timestamp
 	}
@@ -113,6 +114,21 @@ func (svc *kvService) keyspace(ctx context.Context, name string, keys ...[]byte)
 	return svc.server.router.OrdinaryKeyspace(ctx, cmp.Or(name, client.KeyspaceDefault))
 }
 
+// pinnedMessage is a message that may require its keyspace to have an ID.
+type pinnedMessage interface {
+	GetKeyspace() string
+	GetKeyspaceId() uint32
+}
+
+// pinnedKeyspace is like keyspace, but fails unless the keyspace has the ID that m requires.
+func (svc *kvService) pinnedKeyspace(ctx context.Context, m pinnedMessage, keys ...[]byte) (kv.Keyspace, *kv.Error) {
+	ks, err := svc.keyspace(ctx, m.GetKeyspace(), keys...)
+	if err != nil || m.GetKeyspaceId() == 0 {
+		return ks, err
+	}
+	return api.KeyspaceWithID(ctx, svc.server.router, ks.Name, kv.KeyspaceID(m.GetKeyspaceId()))
+}
+
 func checkUserKey(k []byte) *kv.Error {
 	switch {
 	case len(k) == 0:
@@ -132,7 +148,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	if len(m.GetKeys()) == 0 {
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "the request must contain at least one key"))
 	}
-	ks, err := svc.keyspace(ctx, m.GetKeyspace(), m.GetKeys()...)
+	ks, err := svc.pinnedKeyspace(ctx, m, m.GetKeys()...)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -148,7 +164,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	if err = cmp.Or(p.recheck(), err); err != nil {
 		return nil, wire.Status(err)
 	}
-	answer := &kvpb.GetManyResponse{Timestamp: uint64(at)}
+	answer := &kvpb.GetManyResponse{Timestamp: uint64(at), KeyspaceId: uint32(ks.ID)}
 	for i := range found {
 		one := &kvpb.GetResponse{Found: found[i].Ok}
 		if one.Found {
@@ -162,7 +178,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 // Scan streams or counts the keys in a range.
 func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	ctx := out.Context()
-	ks, err := svc.keyspace(ctx, m.GetKeyspace())
+	ks, err := svc.pinnedKeyspace(ctx, m)
 	if err != nil {
 		return wire.Status(err)
 	}
@@ -186,7 +202,7 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 		if err != nil {
 			return wire.Status(err)
 		}
-		return out.Send(&kvpb.ScanPage{Count: n, Timestamp: uint64(at)})
+		return out.Send(&kvpb.ScanPage{Count: n, Timestamp: uint64(at), KeyspaceId: uint32(ks.ID)})
 	}
 	return sendPages(svc.server.router.Scan(ctx, q), ks, out)
 }
@@ -208,7 +224,7 @@ func (c checkedPages) Send(page *kvpb.ScanPage) error {
 // one message.
 func sendPages(s *router.Scan, ks kv.Keyspace, out kvpb.KV_ScanServer) error {
 	defer s.Close()
-	page, n := &kvpb.ScanPage{}, 0
+	page, n := &kvpb.ScanPage{KeyspaceId: uint32(ks.ID)}, 0
 	for {
 		row, ok, err := s.Next()
 		if err != nil {
@@ -224,7 +240,7 @@ func sendPages(s *router.Scan, ks kv.Keyspace, out kvpb.KV_ScanServer) error {
 			if err := out.Send(page); err != nil {
 				return err
 			}
-			page, n = &kvpb.ScanPage{}, 0
+			page, n = &kvpb.ScanPage{KeyspaceId: uint32(ks.ID)}, 0
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (s *Service) unary(generated grpc.MethodHandler, waits bool) grpc.MethodHan
 							return err
 						}
 					}
-					response, err = handler(ctx, request)
+					response, err = s.handle(ctx, request, handler)
 					return err
 				})
 				return response, err
@@ -76,6 +76,21 @@ func (s *Service) unary(generated grpc.MethodHandler, waits bool) grpc.MethodHan
 			return outer(ctx, request, info, inside)
 		})
 	}
+}
+
+// handle runs a unary handler, and deals with the fields that several requests have in common.
+func (s *Service) handle(ctx context.Context, request any, handler grpc.UnaryHandler) (any, error) {
+	if err := bindIdempotencyKey(ctx, request.(proto.Message)); err != nil {
+		return nil, err
+	}
+	if err := s.checkID(ctx, request); err != nil {
+		return nil, err
+	}
+	response, err := handler(ctx, request)
+	if err != nil {
+		return nil, err
+	}
+	return response, s.checkID(ctx, request)
 }
 
 func (s *Service) stream(generated grpc.StreamHandler) grpc.StreamHandler {

@@ -18,6 +18,7 @@ type transaction struct {
 	*Service
 	request *apipb.CommitRequest
 	leases  map[int64]*client.Lease // one handle for each lease, so that it is marked only once
+	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
 	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
 	// so a small request can stand for a very large commit.
 	items, spanBytes int
@@ -26,23 +27,38 @@ type transaction struct {
 // Commit implements apipb.KeysServer.
 func (h handlers) Commit(ctx context.Context, m *apipb.CommitRequest) (*apipb.CommitResponse, error) {
 	t := &transaction{Service: h.Service, request: m, leases: map[int64]*client.Lease{}}
+	return t.commit(ctx)
+}
+
+func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error) {
 	if err := t.check(ctx); err != nil {
-		return nil, err
+		return t.response(t.refuse(ctx, err))
 	}
 	if t.spanBytes > memory.SmallBytesMax {
-		spans := h.port.Budget.Open(memory.Bulk)
+		spans := t.port.Budget.Open(memory.Bulk)
 		defer spans.Release()
 		if err := spans.Grow(int64(t.spanBytes)); err != nil {
-			return nil, err
+			return t.response(t.refuse(ctx, err))
 		}
 	}
 	run := t.runPlain
-	if m.IdempotencyKey != "" {
+	if t.request.IdempotencyKey != "" {
 		run = t.runOnce
 	}
-	at, err := run(ctx)
-	return &apipb.CommitResponse{Timestamp: uint64(at)}, err
+	return t.response(run(ctx))
 }
+
+func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitResponse, error) {
+	a := &apipb.CommitResponse{Timestamp: uint64(at)}
+	for _, w := range t.request.Writes {
+		if r := w.GetDeleteRange(); r != nil && r.All == nil && unbounded(r) {
+			a.Warning = new("a delete_range without bounds has deleted every key: set its field all to true to confirm that, or to false to have it refused")
+		}
+	}
+	return a, err
+}
+
+func unbounded(r ranged) bool { return len(r.GetStart())+len(r.GetEnd())+len(r.GetPrefix()) == 0 }
 
 func (t *transaction) keyspaceOf(name string) string {
 	return cmp.Or(name, t.request.Keyspace, client.KeyspaceDefault)
@@ -58,25 +74,37 @@ func (t *transaction) check(ctx context.Context) error {
 		return invalid("a commit with reads or ranges must have the read_timestamp at which they were read")
 	}
 	for _, k := range m.Reads {
-		if err := t.count(ctx, k.Keyspace, nil); err != nil {
+		if err := t.count(ctx, k.Keyspace, k.Key, nil); err != nil {
 			return err
 		}
 	}
 	for _, f := range m.Fences {
-		if err := t.count(ctx, f.Keyspace, nil); err != nil {
+		switch named := f.GetLock()+f.GetLeaderOf() != ""; {
+		case f.Token == 0:
+			return invalid("the fence %.64q has no token: pass the token of an acquired lock or leadership", f.Key)
+		case !named && (f.Owner != nil || f.Lease != 0):
+			return invalid("the fence %.64q names no owner: give the name in lock or leader_of", f.Key)
+		}
+		if err := t.count(ctx, f.Keyspace, f.Key, nil); err != nil {
 			return err
 		}
 	}
 	for _, r := range m.Ranges {
-		if err := t.count(ctx, r.Keyspace, r); err != nil {
+		if err := t.count(ctx, r.Keyspace, nil, r); err != nil {
 			return err
 		}
 	}
 	for i, w := range m.Writes {
-		if why := malformed(w); why != "" {
+		if why := malformed(w); why != "" && !t.renews {
 			return invalid("write %d: %s", i+1, why)
 		}
-		if err := t.count(ctx, keyspaceOfWrite(w), w.GetDeleteRange()); err != nil {
+		if n := len(w.GetValue()); n > kv.ValueBytesMax {
+			return kv.LimitError("value bytes", kv.ValueBytesMax, int64(n), "store the value in parts")
+		}
+		if err := t.delegate.CheckOptions(lifetimeOf(w, nil)...); err != nil {
+			return err
+		}
+		if err := t.count(ctx, keyspaceOfWrite(w), w.Key, w.GetDeleteRange()); err != nil {
 			return err
 		}
 	}
@@ -87,8 +115,13 @@ func keyspaceOfWrite(w *apipb.Write) string {
 	return cmp.Or(w.GetDeleteRange().GetKeyspace(), w.Keyspace)
 }
 
-// count adds a key, or a range if r is set, to the size of the commit.
-func (t *transaction) count(ctx context.Context, keyspace string, r *apipb.Range) error {
+// count validates a key, or a range if r is set, and adds it to the size of the commit.
+func (t *transaction) count(ctx context.Context, keyspace string, key []byte, r *apipb.Range) error {
+	if r == nil {
+		if err := t.delegate.CheckKey(key); err != nil {
+			return err
+		}
+	}
 	ks, err := t.keyspace(ctx, t.keyspaceOf(keyspace))
 	if err != nil {
 		return err
@@ -122,6 +155,9 @@ func malformed(w *apipb.Write) string {
 	case *apipb.Write_DeleteRange:
 		if len(w.Key) > 0 || w.Expect != nil {
 			return "delete_range takes no key and no expect"
+		}
+		if r := op.DeleteRange; r.All != nil && *r.All != unbounded(r) {
+			return "give start, end or prefix to delete a range, or only all to delete every key"
 		}
 	case nil:
 		if w.Expect == nil {
@@ -224,9 +260,6 @@ func holds(e *apipb.Expect, p client.Pair) bool {
 
 func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
 	for _, f := range t.request.Fences {
-		if f.Token == 0 {
-			return invalid("the fence %q has no token: pass the token of an acquired lock or leadership", f.Key)
-		}
 		if err := tx.In(t.keyspaceOf(f.Keyspace)).Fence(ctx, f.Key, f.Token); err != nil {
 			return err
 		}
@@ -237,6 +270,9 @@ func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {
 func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 	for _, w := range t.request.Writes {
 		tx := whole.In(t.keyspaceOf(keyspaceOfWrite(w)))
+		if t.renews {
+			return t.delegate.RenewIn(ctx, tx, w.Key, w.Ttl.AsDuration())
+		}
 		switch op := w.Op.(type) {
 		case *apipb.Write_Value:
 			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
@@ -286,11 +322,11 @@ func (t *transaction) checkOwners(ctx context.Context, _ *client.Tx) error {
 			continue
 		}
 		name := f.GetLock() + f.GetLeaderOf()
-		token, _, err := t.delegate.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
+		token, lease, err := t.delegate.Holder(ctx, t.client.Group(name), f.GetLeaderOf() != "")
 		if err != nil {
 			return err
 		}
-		if token != f.Token {
+		if token != f.Token || f.Lease != 0 && f.Lease != int64(lease) {
 			return kv.Errorf(kv.NoLease, "token %d no longer owns %q, so nothing was written: acquire it again", f.Token, name)
 		}
 	}

@@ -15,9 +15,12 @@ type delegate interface {
 	Resume(*client.Tx, client.Timestamp)
 	TxKeyspace(ctx context.Context, tx *client.Tx, name string) (kv.Keyspace, error)
 	SnapshotKeyspaces(context.Context, *client.Snapshot) ([]kv.Keyspace, error)
+	CheckKey(key []byte) error
+	CheckOptions(...client.WriteOption) error
 	NoteKey(tx *client.Tx, key []byte) error
 	NoteRange(*client.Tx, client.Range)
 	AddIn(ctx context.Context, tx *client.Tx, key []byte, delta int64, opts ...client.WriteOption) error
+	RenewIn(ctx context.Context, tx *client.Tx, key []byte, ttl time.Duration) error
 	CommitOf(ctx context.Context, token string) (client.Timestamp, error)
 
 	Lease(client.LeaseID) *client.Lease

@@ -21,6 +21,14 @@ type Failure struct{ Detail *kvpb.Error }
 // Error implements the error interface.
 func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
 
+// appliedError is the error of a request under whose idempotency key a write has committed.
+type appliedError struct {
+	error
+	at client.Timestamp
+}
+
+func (e appliedError) Unwrap() error { return e.error }
+
 // statusTextMax limits the message and the key in a gRPC status. A status travels in headers, and
 // many gRPC libraries reset a stream whose headers exceed 8 KiB.
 const statusTextMax = 512
@@ -77,6 +85,9 @@ func Fail(err error) error {
 	m := wire.ErrorMessage(&e)
 	if m.NamedKind, m.CommitToken = named, token; named == 0 {
 		m.NamedKind = kvpb.ErrorKind(m.Kind)
+	}
+	if applied, ok := errors.AsType[appliedError](err); ok {
+		m.AppliedAt = uint64(applied.at)
 	}
 	if a := m.Actual; a != nil && len(a.Value) > actualBytesMax {
 		a.Value = nil

@@ -17,7 +17,7 @@ type gate struct{ router.Backend }
 
 var _ nodeonly.Gate = gate{} // a router without a gate would allow everything
 
-// recordKey is the context key of the full key under which a write's outcome is recorded.
+// recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}
 
 var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
@@ -33,7 +33,7 @@ func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (n
 		return nil, errNoCaller
 	}
 	p := &pass{call: c}
-	p.record, _ = ctx.Value(recordKey{}).(kv.Key)
+	p.records, _ = ctx.Value(recordKey{}).([]kv.Key)
 	rights := p.rights()
 	if q.Revised != nil && !rights.All() {
 		q = copyForLease(q)
@@ -87,17 +87,18 @@ func copyForLease(q *kv.Request) *kv.Request {
 // pass is an attempt that a caller's rights allowed.
 type pass struct {
 	call     *call
-	record   kv.Key
+	records  []kv.Key
 	permit   access.Permit
 	answered bool
 }
 
 // rights returns the caller's current rights.
 func (p *pass) rights() *access.Rights {
-	if p.record != nil {
-		return p.call.caller.Rights().WithRecord(p.record)
+	rights := p.call.caller.Rights()
+	for _, k := range p.records {
+		rights = rights.WithRecord(k)
 	}
-	return p.call.caller.Rights()
+	return rights
 }
 
 // Request implements nodeonly.Pass.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -20,6 +21,36 @@ func keyspaceMessages(all ...kv.Keyspace) (messages []*apipb.Keyspace) {
 		messages = append(messages, &apipb.Keyspace{Name: ks.Name, Id: uint32(ks.ID)})
 	}
 	return messages
+}
+
+// KeyspaceWithID returns the keyspace with a name, and fails unless it has the given ID.
+func KeyspaceWithID(ctx context.Context, r *router.Router, name string, id kv.KeyspaceID) (kv.Keyspace, *kv.Error) {
+	ks, err := r.OrdinaryKeyspace(ctx, name)
+	if err == nil && ks.ID < id { // the node that returned the ID knows a newer keyspace
+		if err = r.Refresh(ctx, name); err == nil {
+			ks, err = r.OrdinaryKeyspace(ctx, name)
+		}
+	}
+	if err == nil && ks.ID != id {
+		err = kv.Errorf(kv.NotFound, "keyspace %q has the ID %d, not %d, so it was dropped and created again: start over with a new read", name, ks.ID, id)
+	}
+	return ks, err
+}
+
+// checkID enforces the field keyspace_id of a request that has it. The IDs of a name only grow, so
+// a read between two successful checks has used the right keyspace.
+func (s *Service) checkID(ctx context.Context, request any) error {
+	m, ok := request.(interface {
+		GetKeyspace() string
+		GetKeyspaceId() uint32
+	})
+	if !ok || m.GetKeyspaceId() == 0 {
+		return nil
+	}
+	if _, err := KeyspaceWithID(ctx, s.router, cmp.Or(m.GetKeyspace(), client.KeyspaceDefault), kv.KeyspaceID(m.GetKeyspaceId())); err != nil {
+		return err
+	}
+	return nil
 }
 
 // checkListed rejects a commit that does not list the keyspace of one of its reads.

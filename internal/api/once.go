@@ -5,19 +5,28 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"slices"
+	"strconv"
 	"time"
+	"unicode/utf8"
 
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
 
-// An idempotency key has at most one record, in kv.KeyspaceRequests. A write creates the record in
+// An idempotency key has a record in kv.KeyspaceRequests. A write creates the record in
 // its own transaction, so at most one write with that key commits, and the record's version is its
 // commit timestamp. The value is a hash of the request. An empty record instead seals the key: no
 // write with it has committed, and none can.
+//
+// The header Idempotency-Key is specified as a quoted string, so k and "k" are one key. Nodes of
+// protocol 9 keep a separate record for each spelling. A quoted key therefore writes both records,
+// and every lookup reads both.
 
 const (
 	idempotencyKeyBytesMax = 256
@@ -26,24 +35,60 @@ const (
 	recordBuckets = 8
 )
 
-// record addresses the record of an idempotency key.
+// bindIdempotencyKey copies the key in a call's gRPC metadata to a request that takes one.
+func bindIdempotencyKey(ctx context.Context, request proto.Message) error {
+	for _, key := range metadata.ValueFromIncomingContext(ctx, "idempotency-key") {
+		m := request.ProtoReflect()
+		switch f := m.Descriptor().Fields().ByName("idempotency_key"); {
+		case f == nil || f.ContainingOneof() != nil && m.WhichOneof(f.ContainingOneof()) != nil:
+		case key == "":
+			return invalid("the header idempotency-key is empty: give a unique string, such as a UUID")
+		case !m.Has(f):
+			m.Set(f, protoreflect.ValueOfString(key))
+		case unquoted(m.Get(f).String()) != unquoted(key):
+			return invalid("the request has two idempotency keys: give either the field or one header")
+		}
+	}
+	return nil
+}
+
+func unquoted(key string) string {
+	if bare, err := strconv.Unquote(key); err == nil && strconv.Quote(bare) == key && utf8.ValidString(bare) {
+		return bare
+	}
+	return key
+}
+
+// record addresses the records of an idempotency key.
 type record struct {
-	client *client.Client
-	key    []byte
+	client    *client.Client
+	user      string
+	spellings []string // quoted and bare
+	written   []string // the spellings whose records the request creates
+}
+
+func (r record) key(spelling string) []byte {
+	key := sha256.Sum256(append(kv.AppendString(nil, r.user), spelling...))
+	return key[:]
 }
 
 // recordOf returns the record of the caller's idempotency key, and a context in which the gate
 // allows access to it. Each user has its own keys.
 func (s *Service) recordOf(ctx context.Context, idempotencyKey string) (context.Context, record, error) {
-	if n := len(idempotencyKey); n > idempotencyKeyBytesMax {
+	bare := unquoted(idempotencyKey)
+	if bare == "" {
+		return nil, record{}, invalid("the idempotency key is empty: give a unique string, such as a UUID")
+	}
+	if n := len(bare); n > idempotencyKeyBytesMax {
 		return nil, record{}, kv.LimitError("bytes of an idempotency key", idempotencyKeyBytesMax, int64(n), "use a shorter key, such as a UUID")
 	}
 	ks, err := s.recordKeyspace(ctx)
 	if err != nil {
 		return nil, record{}, err
 	}
-	key := sha256.Sum256(append(kv.AppendString(nil, callOf(ctx).caller.Rights().User()), idempotencyKey...))
-	return context.WithValue(ctx, recordKey{}, ks.FullKey(key[:])), record{s.client.In(ks.Name), key[:]}, nil
+	r := record{client: s.client.In(ks.Name), user: callOf(ctx).caller.Rights().User(), spellings: []string{strconv.Quote(bare), bare}}
+	r.written = r.spellings[slices.Index(r.spellings, idempotencyKey):]
+	return context.WithValue(ctx, recordKey{}, []kv.Key{ks.FullKey(r.key(r.spellings[0])), ks.FullKey(r.key(bare))}), r, nil
 }
 
 // recordKeyspace returns the keyspace of the records, creating it if needed.
@@ -66,13 +111,35 @@ func (s *Service) recordKeyspace(ctx context.Context) (kv.Keyspace, error) {
 	}
 }
 
-// settle returns the record, after sealing the key if it has none.
-func (r record) settle(ctx context.Context) (client.Pair, error) {
-	p, err := r.client.Get(ctx, r.key)
-	if !errors.Is(err, client.ErrNotFound) {
-		return p, err
+// find returns the record of the write that was applied, or one without a value. It also returns the
+// spellings that are sealed.
+func (r record) find(ctx context.Context) (_ client.Pair, sealed []string, _ error) {
+	found, err := r.client.GetMany(ctx, [][]byte{r.key(r.spellings[0]), r.key(r.spellings[1])})
+	for i, p := range found {
+		if len(p.Value) > 0 {
+			return p, nil, err
+		}
+		if p.Version != 0 {
+			sealed = append(sealed, r.spellings[i])
+		}
 	}
-	_, err = r.client.Put(ctx, r.key, nil, client.If(client.Absent()), client.WithTTL(recordTTL))
+	return client.Pair{}, sealed, err
+}
+
+// settle is like find, but seals the key if no write was applied.
+func (r record) settle(ctx context.Context) (client.Pair, error) {
+	p, sealed, err := r.find(ctx)
+	for _, spelling := range r.written {
+		if err == nil && len(p.Value) == 0 && !slices.Contains(sealed, spelling) {
+			p, err = r.seal(ctx, spelling)
+		}
+	}
+	return p, err
+}
+
+// seal creates an empty record, or returns the existing one.
+func (r record) seal(ctx context.Context, spelling string) (p client.Pair, err error) {
+	_, err = r.client.Put(ctx, r.key(spelling), nil, client.If(client.Absent()), client.WithTTL(recordTTL))
 	var taken *client.ExpectationError
 	switch {
 	case errors.As(err, &taken):
@@ -93,21 +160,24 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 	if err != nil {
 		return 0, err
 	}
-	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(t.request)
-	if err != nil {
-		return 0, err
+	hashes := make([][]byte, len(r.written))
+	for i, spelling := range r.written {
+		if hashes[i], err = t.hash(spelling); err != nil {
+			return 0, err
+		}
 	}
-	hash := sha256.Sum256(encoded)
 	at, failure := t.run(ctx, func(tx *client.Tx) {
-		tx.In(kv.KeyspaceRequests).Put(r.key, hash[:], client.If(client.Absent()), client.WithTTL(recordTTL))
+		for i, spelling := range r.written {
+			tx.In(kv.KeyspaceRequests).Put(r.key(spelling), hashes[i], client.If(client.Absent()), client.WithTTL(recordTTL))
+		}
 	})
 	switch {
 	case failure == nil:
 		return at, nil
 	case errors.Is(failure, client.ErrAmbiguous):
 		return 0, kv.AsError(failure) // without the token, whose anchor may be the record
-	case !isFinal(failure):
-		return 0, failure
+	case !isFinal(failure) || t.neverSucceeds(failure):
+		return t.refuse(ctx, failure)
 	}
 	p, err := r.settle(ctx)
 	switch {
@@ -115,14 +185,80 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return 0, failure
 	case err != nil:
 		return 0, err
-	case bytes.Equal(p.Value, hash[:]):
-		return p.Version, nil
 	case len(p.Value) > 0:
-		return 0, invalid("the idempotency key was already used for a different request: use a new key for each request")
-	case kv.KindOf(failure) == kv.Expectation && bytes.Equal(kv.AsError(failure).Key, r.key):
+		return t.replay(r, p)
+	case kv.KindOf(failure) == kv.Expectation && slices.ContainsFunc(r.written, func(s string) bool { return bytes.Equal(kv.AsError(failure).Key, r.key(s)) }):
 		return 0, kv.Errorf(kv.Aborted, "an earlier request with this idempotency key was not applied, and that is final: use a new key")
 	}
 	return 0, failure
+}
+
+// hash identifies the request, with one spelling of its key. It omits the fields that nodes of
+// protocol 9 lack, so that a request can be repeated at either kind of node.
+func (t *transaction) hash(spelling string) ([]byte, error) {
+	m := t.request
+	same := &apipb.CommitRequest{
+		Keyspace: m.Keyspace, ReadTimestamp: m.ReadTimestamp, Reads: m.Reads, Ranges: m.Ranges, Writes: slices.Clone(m.Writes),
+		IdempotencyKey: spelling, Keyspaces: m.Keyspaces,
+	}
+	for i, w := range m.Writes {
+		if w.GetDeleteRange() != nil {
+			same.Writes[i] = proto.CloneOf(w)
+			same.Writes[i].GetDeleteRange().All = nil
+		}
+	}
+	for _, f := range m.Fences {
+		same.Fences = append(same.Fences, &apipb.Fence{Keyspace: f.Keyspace, Key: f.Key, Token: f.Token, Owner: f.Owner})
+	}
+	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(same)
+	hash := sha256.Sum256(encoded)
+	return hash[:], err
+}
+
+// replay returns the result of a request whose idempotency key has been applied.
+func (t *transaction) replay(r record, applied client.Pair) (client.Timestamp, error) {
+	for _, spelling := range r.spellings {
+		if hash, err := t.hash(spelling); err == nil && bytes.Equal(hash, applied.Value) {
+			return applied.Version, nil
+		}
+	}
+	why := invalid("the idempotency key was already used for a different request, which was applied at %d: use a new key only for new work", uint64(applied.Version))
+	return 0, appliedError{why, applied.Version}
+}
+
+// refuse returns failure without using up the request's idempotency key. If a write with that key
+// has been applied, the caller learns that instead.
+func (t *transaction) refuse(ctx context.Context, failure error) (client.Timestamp, error) {
+	if t.request.IdempotencyKey == "" || !isFinal(failure) {
+		return 0, failure
+	}
+	ctx, r, err := t.recordOf(ctx, t.request.IdempotencyKey)
+	if err != nil {
+		return 0, err
+	}
+	switch p, _, err := r.find(ctx); {
+	case len(p.Value) > 0:
+		return t.replay(r, p)
+	case err != nil && !isFinal(err):
+		return 0, err
+	}
+	return 0, failure
+}
+
+// neverSucceeds reports whether a duplicate of the request would fail too, whatever the keys hold
+// by then. The idempotency key then needs no seal.
+func (t *transaction) neverSucceeds(failure error) bool {
+	m := t.request
+	switch kv.KindOf(failure) {
+	case kv.Invalid: // a counter or a fence may not hold a number
+		return len(m.Fences) == 0 && !slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool {
+			_, adds := w.Op.(*apipb.Write_Add)
+			return adds
+		})
+	case kv.Limit: // a range may hold too many keys
+		return !slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return w.GetDeleteRange() != nil })
+	}
+	return false
 }
 
 // isFinal reports whether an error tells the caller not to repeat the same request.
@@ -147,6 +283,7 @@ func (h handlers) Outcome(ctx context.Context, m *apipb.OutcomeRequest) (*apipb.
 	if err != nil {
 		return nil, err
 	}
+	r.written = r.spellings // the write may be in flight with either spelling
 	p, err := r.settle(ctx)
 	if err != nil || len(p.Value) == 0 {
 		return &apipb.OutcomeResponse{}, err

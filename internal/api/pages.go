@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/base64"
@@ -94,13 +95,13 @@ func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, 
 }
 
 // checkKeyspace verifies that the page was read in the same keyspace as the previous one.
-func (s *Service) checkKeyspace(ctx context.Context, m paged, p *page) error {
-	ks, err := s.keyspace(ctx, m.GetKeyspace())
-	if err == nil && p.keyspace != 0 && ks.ID != p.keyspace {
-		return invalid("the page token belongs to another keyspace, or keyspace %q was dropped and created again: start from the first page", ks.Name)
+func (p *page) checkKeyspace(read *apipb.Keyspace) error {
+	id := kv.KeyspaceID(read.Id)
+	if p.keyspace != 0 && id != p.keyspace {
+		return invalid("the page token belongs to another keyspace, or keyspace %q was dropped and created again: start from the first page", read.Name)
 	}
-	p.keyspace = ks.ID
-	return err
+	p.keyspace = id
+	return nil
 }
 
 // fill collects the items of a page, as the messages that convert returns with their sizes.
@@ -146,7 +147,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		return err
 	})
 	if err == nil {
-		err = h.checkKeyspace(ctx, m, &p)
+		err = p.checkKeyspace(a.Keyspaces[0])
 	}
 	if err != nil {
 		return nil, err
@@ -180,7 +181,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		return err
 	})
 	if err == nil {
-		err = h.checkKeyspace(ctx, m, &p)
+		err = p.checkKeyspace(a.Keyspaces[0])
 	}
 	if err != nil {
 		return nil, err
@@ -197,16 +198,27 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 	if err != nil {
 		return nil, err
 	}
-	a := &apipb.HistoryResponse{}
+	if p.last != nil && !bytes.Equal(p.last, m.Key) {
+		return nil, invalid("the page token belongs to another key: start from the first page")
+	}
+	a, ks := &apipb.HistoryResponse{}, kv.Keyspace{}
 	err = fresh(func() (err error) {
+		if ks, err = h.keyspace(ctx, m.Keyspace); err != nil {
+			return err
+		}
 		versions := h.in(m.Keyspace).History(ctx, m.Key, append(p.options, client.WithBound(boundAt(p.at)))...)
 		a.Versions, err = fill(ctx, &p, versions, func(v client.Version) (*apipb.Version, int) {
 			return &apipb.Version{Version: uint64(v.Timestamp), Value: valueIf(!v.Deleted && !m.KeysOnly, v.Value), Deleted: v.Deleted}, len(v.Value)
 		})
-		return err
+		// If the time before the previous page is no longer retained, that page had the oldest
+		// retained version.
+		if ended := p.last != nil && kv.KindOf(err) == kv.TooOld; err != nil && !ended {
+			return err
+		}
+		return h.checkID(ctx, &apipb.HistoryRequest{Keyspace: ks.Name, KeyspaceId: uint32(ks.ID)})
 	})
 	if err == nil {
-		err = h.checkKeyspace(ctx, m, &p)
+		err = p.checkKeyspace(keyspaceMessages(ks)[0])
 	}
 	if err != nil {
 		return nil, err

@@ -109,8 +109,10 @@ func (s *Service) view(ctx context.Context, keyspace string, at uint64, read fun
 			if err != nil {
 				return err
 			}
+			defer again.Close()
 			stamp = again.Timestamp()
-			return again.Close()
+			used, err = s.delegate.SnapshotKeyspaces(ctx, again) // the first snapshot's may have been dropped
+			return err
 		}, client.WithSnapshotBound(boundAt(at)))
 	})
 	return uint64(stamp), keyspaceMessages(used...), err

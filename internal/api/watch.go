@@ -36,6 +36,9 @@ func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error
 }
 
 func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Range, w *watcher) error {
+	if err := h.checkID(ctx, m); err != nil {
+		return err
+	}
 	ks, err := h.keyspace(ctx, m.Keyspace)
 	if err != nil {
 		return err
@@ -58,6 +61,9 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 		options = append(options, client.WithPrev())
 	}
 	for e, err := range h.in(m.Keyspace).Watch(ctx, r, options...) {
+		if err == nil && !w.started {
+			err = h.checkID(ctx, m)
+		}
 		if err == nil {
 			err = w.add(e)
 		}

@@ -30,10 +30,7 @@ func (h handlers) Delete(ctx context.Context, m *apipb.DeleteRequest) (*apipb.Co
 
 // DeleteRange implements apipb.KeysServer.
 func (h handlers) DeleteRange(ctx context.Context, m *apipb.DeleteRangeRequest) (*apipb.CommitResponse, error) {
-	if whole := len(m.Start)+len(m.End)+len(m.Prefix) == 0; whole != m.All {
-		return nil, invalid("give start, end or prefix to delete a range, or only all to delete every key")
-	}
-	r := &apipb.Range{Start: m.Start, End: m.End, Prefix: m.Prefix}
+	r := &apipb.Range{Start: m.Start, End: m.End, Prefix: m.Prefix, All: &m.All}
 	return h.commitOne(ctx, m.Keyspace, m.IdempotencyKey, &apipb.Write{Op: &apipb.Write_DeleteRange{DeleteRange: r}})
 }
 
@@ -64,7 +61,8 @@ func (h handlers) Add(ctx context.Context, m *apipb.AddRequest) (*apipb.AddRespo
 		a.Sum += stored
 	}
 	if err != nil { // any other kind would claim that nothing was written
-		return nil, kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %v", done.Timestamp, err)
+		err = kv.Errorf(kv.Ambiguous, "the addition was committed at %d, but its sum could not be read: %v", done.Timestamp, err)
+		return nil, appliedError{err, client.Timestamp(done.Timestamp)}
 	}
 	return a, nil
 }
@@ -74,6 +72,6 @@ func (h handlers) RenewTTL(ctx context.Context, m *apipb.RenewTTLRequest) (*apip
 	if m.Ttl == nil {
 		return nil, invalid("give the new ttl of the key")
 	}
-	done, err := h.in(m.Keyspace).Renew(ctx, m.Key, m.Ttl.AsDuration())
-	return &apipb.CommitResponse{Timestamp: uint64(done.Timestamp)}, err
+	request := &apipb.CommitRequest{Keyspace: m.Keyspace, Writes: []*apipb.Write{{Key: m.Key, Ttl: m.Ttl}}, IdempotencyKey: m.IdempotencyKey}
+	return (&transaction{Service: h.Service, request: request, renews: true}).commit(ctx)
 }

@@ -27,10 +27,26 @@ const durationName protoreflect.FullName = "google.protobuf.Duration"
 // decoder sets the fields of one message.
 type decoder struct {
 	message protoreflect.Message
-	given   map[protoreflect.Name]bool // the fields and oneofs that have been set
+	given   map[protoreflect.Name]bool // the fields and oneofs that have been set; false for a null
+	doubt   *string                    // the first doubt about the whole request, or ""
 }
 
-func newDecoder(m protoreflect.Message) decoder { return decoder{m, map[protoreflect.Name]bool{}} }
+func newDecoder(m protoreflect.Message) decoder {
+	return decoder{m, map[protoreflect.Name]bool{}, new(string)}
+}
+
+// decodeNested decodes the message m in the field f.
+func (d decoder) decodeNested(in *jsonBody, f protoreflect.FieldDescriptor, m protoreflect.Message, first json.Token) error {
+	inner := decoder{m, map[protoreflect.Name]bool{}, d.doubt}
+	if err := inner.decodeObject(in, first); err != nil {
+		return err
+	}
+	if f.Name() == "delete_range" {
+		return inner.checkDeletion()
+	}
+	inner.noteBlanks()
+	return nil
+}
 
 // isText reports whether a field's value can be written as one string.
 func isText(f protoreflect.FieldDescriptor) bool {
@@ -177,8 +193,10 @@ func (d decoder) decodeObject(in *jsonBody, first json.Token) error {
 		if err == nil {
 			t, err = in.next()
 		}
-		if err == nil && t != nil { // null leaves the field unset
+		if err == nil && t != nil {
 			err = d.decodeValue(in, f, encoded, t)
+		} else if err == nil && !d.given[f.Name()] { // null leaves the field unset
+			d.given[f.Name()] = false
 		}
 		if err != nil {
 			return err
@@ -208,7 +226,7 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 		return err
 	}
 	if !f.IsList() {
-		return newDecoder(d.message.Mutable(f).Message()).decodeObject(in, first)
+		return d.decodeNested(in, f, d.message.Mutable(f).Message(), first)
 	}
 	if first != json.Delim('[') {
 		return invalid("%s must be a JSON array, near byte %d", f.Name(), in.InputOffset())
@@ -221,7 +239,7 @@ func (d decoder) decodeValue(in *jsonBody, f protoreflect.FieldDescriptor, encod
 		if in.elements++; in.elements > kv.CommitKeysMax {
 			return kv.LimitError("keys and ranges of one request", kv.CommitKeysMax, int64(in.elements), "read and write less in one transaction")
 		}
-		if err := newDecoder(list.AppendMutable().Message()).decodeObject(in, t); err != nil {
+		if err := d.decodeNested(in, f, list.AppendMutable().Message(), t); err != nil {
 			return err
 		}
 	}

@@ -122,7 +122,10 @@ func (g generator) document() object {
 		"components": object{
 			"schemas":         g.schemas,
 			"securitySchemes": object{"token": object{"type": "http", "scheme": "bearer", "description": "A token from kvcli user token. It needs TLS. A client certificate works too."}},
-			"parameters":      object{"timeout": declare("timeout", "query", "How long the node works on the request. The default is 10s, and no limit for streams and waits.", object{"type": "string"})},
+			"parameters": object{
+				"strict":  declare("strict", "query", "Refuse a request that would get the header Kvd-Warning, such as one with a null condition.", object{"type": "boolean"}),
+				"timeout": declare("timeout", "query", "How long the node works on the request. The default is 10s, and no limit for streams and waits.", object{"type": "string"}),
+			},
 			"responses": object{"Error": object{
 				"description": "An error. Its kinds and their statuses are: " + strings.Join(kinds, ", ") + ". A caller that is not authenticated gets denied with 401, and an unknown path or method gets invalid with 404 or 405.",
 				"content":     content("application/json", failure),
@@ -176,7 +179,7 @@ func (g generator) operation(r route, m protoreflect.MethodDescriptor) object {
 		line := object{"anyOf": []object{g.reference(m.Output(), true), {"$ref": "#/components/schemas/ErrorResponse"}}}
 		ok["content"] = content("application/x-ndjson", line)
 	}
-	o["parameters"] = append(parameters, object{"$ref": "#/components/parameters/timeout"})
+	o["parameters"] = append(parameters, object{"$ref": "#/components/parameters/timeout"}, object{"$ref": "#/components/parameters/strict"})
 	return o
 }
 

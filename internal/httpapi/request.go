@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -43,6 +44,7 @@ type exchange struct {
 	parameters []parameter
 	body       []byte // until it is decoded
 	bodyRead   bool
+	strict     bool // refuse the request instead of warning
 }
 
 func invalid(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }
@@ -88,11 +90,20 @@ func (x *exchange) discardBody() {
 	}
 }
 
-// readQuery adds the query to the parameters, except for the timeout, which it returns.
+// readQuery adds the query to the parameters, except for strict and the timeout, which it returns.
 func (x *exchange) readQuery() (timeout time.Duration, _ error) {
 	query, err := url.ParseQuery(x.r.URL.RawQuery)
 	if err != nil {
 		return 0, invalid("the query is malformed: percent-encode its values (%.128v)", err)
+	}
+	if slices.Contains(strings.Split(x.r.URL.RawQuery, "&"), "all=") { // unlike ?all, this is an unset variable
+		return 0, invalid("all is empty: give all=true to delete every key")
+	}
+	if values := query["strict"]; values != nil {
+		if x.strict, err = strconv.ParseBool(cmp.Or(values[0], "true")); err != nil || len(values) > 1 {
+			return 0, invalid("strict must be given once, as true or false")
+		}
+		delete(query, "strict")
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		for _, value := range query[name] {
@@ -196,7 +207,10 @@ func (x *exchange) bind(message any) error {
 			return err
 		}
 	}
-	return x.bindConditions(m)
+	if err := x.bindConditions(m); err != nil {
+		return err
+	}
+	return x.reportDoubts(d)
 }
 
 // bindConditions converts If-Match and If-None-Match. Those of a read apply to its response.

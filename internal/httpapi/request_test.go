@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"testing"
 
@@ -16,13 +17,14 @@ func FuzzRequest(f *testing.F) {
 	f.Add("PUT", "/v1/k/keys/a%2F/..%ff?ttl=1.5d&keep_ttl&timeout=1s", `"7"`, "once", "value")
 	f.Add("GET", "/v1/k/keys?start_base64=/w==&limit=10&at=7&reverse=0", "", "", "")
 	f.Add("POST", "/v1/_groups/g/candidates/n?lease=-1", "*", "", `{"wait":"0s"}`)
+	f.Add("POST", "/v1/k/commit?strict", "", `""`, `{"reads":null,"writes":[{"delete_range":{"end":""}}]}`)
 	methods := methodDescriptors()
 	f.Fuzz(func(t *testing.T, method, target, match, once, body string) {
 		u, err := url.ParseRequestURI(target)
 		if err != nil {
 			return
 		}
-		x := &exchange{r: &http.Request{Method: method, URL: u, Header: http.Header{}}, body: []byte(body)}
+		x := &exchange{w: httptest.NewRecorder(), r: &http.Request{Method: method, URL: u, Header: http.Header{}}, body: []byte(body)}
 		for name, value := range map[string]string{"If-Match": match, "Idempotency-Key": once} {
 			if value != "" {
 				x.r.Header.Set(name, value)

@@ -31,6 +31,9 @@ func (x *exchange) respond(ctx context.Context, m proto.Message) {
 		x.sendValue(m.Pair)
 		return
 	case *apipb.CommitResponse:
+		if warning := x.w.Header().Get(warningHeader); warning != "" { // curl shows no headers
+			m.Warning = &warning
+		}
 		if x.route.call == apipb.Keys_Put_FullMethodName {
 			x.w.Header().Set("ETag", etag(m.Timestamp))
 		}
@@ -116,6 +119,9 @@ func describe(err error) (*apipb.ErrorResponse, int) {
 	}
 	if d.Oldest != 0 {
 		e.Oldest = &d.Oldest
+	}
+	if d.AppliedAt != 0 {
+		e.AppliedAt = &d.AppliedAt
 	}
 	if d.CommitToken != "" {
 		e.CommitToken = &d.CommitToken

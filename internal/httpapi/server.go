@@ -99,9 +99,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 			x.fail(err)
 		}
 	case allowed != nil:
+		x.discardBody()
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
 		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), r.Method))
 	default:
+		x.discardBody()
 		x.failWith(http.StatusNotFound, kv.Errorf(kv.Invalid,
 			"%.128q is not a path of the API: keys are at /v1/KEYSPACE/keys/KEY, and /v1/openapi.json lists all paths; the console and the metrics are on the admin port", r.URL.Path))
 	}

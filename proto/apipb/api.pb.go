@@ -254,11 +254,14 @@ func (x *Keyspace) GetId() uint32 {
 
 // The keys that satisfy all of start, end and prefix. An empty range contains all keys.
 type Range struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`       // inclusive
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`           // exclusive; empty means no upper bound
-	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"` // empty means the keyspace of the request
+	Start    []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`       // inclusive
+	End      []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`           // exclusive; empty means no upper bound
+	Prefix   []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// For delete_range: if set, whether the range has no bounds and so deletes every key. A range that
+	// disagrees is refused. If absent, a range without bounds deletes every key with a warning.
+	All           *bool `protobuf:"varint,5,opt,name=all,proto3,oneof" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -319,6 +322,13 @@ func (x *Range) GetPrefix() []byte {
 		return x.Prefix
 	}
 	return nil
+}
+
+func (x *Range) GetAll() bool {
+	if x != nil && x.All != nil {
+		return *x.All
+	}
+	return false
 }
 
 // A condition on a key. If it does not hold, nothing is written, and the call fails with the kind
@@ -422,10 +432,13 @@ func (*Expect_Version) isExpect_Is() {}
 func (*Expect_Value) isExpect_Is() {}
 
 type GetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // the timestamp to read at; 0 reads the newest value
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key      []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	At       uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // the timestamp to read at; 0 reads the newest value
+	// If set, the call fails with the kind "not_found" unless the keyspace still has this ID, which
+	// comes from the keyspaces of an earlier response. Pass it along with a timestamp.
+	KeyspaceId    uint32 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -477,6 +490,13 @@ func (x *GetRequest) GetKey() []byte {
 func (x *GetRequest) GetAt() uint64 {
 	if x != nil {
 		return x.At
+	}
+	return 0
+}
+
+func (x *GetRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
 	}
 	return 0
 }
@@ -537,7 +557,8 @@ type ReadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Keys          []*Key                 `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // the timestamp to read at; 0 allocates a new one
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
+	KeyspaceId    uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,6 +610,13 @@ func (x *ReadRequest) GetKeys() []*Key {
 func (x *ReadRequest) GetAt() uint64 {
 	if x != nil {
 		return x.At
+	}
+	return 0
+}
+
+func (x *ReadRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
 	}
 	return 0
 }
@@ -665,7 +693,8 @@ type ScanRequest struct {
 	// The maximum number of pairs in this page: 1,000 by default, and at most 10,000. A page also
 	// ends after about 1 MiB.
 	Limit         uint32 `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`
-	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // the next_page_token of the previous page; repeat the other fields too
+	PageToken     string `protobuf:"bytes,9,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`      // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    uint32 `protobuf:"varint,10,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -763,6 +792,13 @@ func (x *ScanRequest) GetPageToken() string {
 	return ""
 }
 
+func (x *ScanRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type ScanResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
@@ -834,10 +870,11 @@ func (x *ScanResponse) GetKeyspaces() []*Keyspace {
 type CountRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`   // inclusive
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`       // exclusive; empty means no upper bound
-	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"` // only keys with this prefix
-	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`        // the timestamp to read at; 0 allocates a new one
+	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                              // inclusive
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                  // exclusive; empty means no upper bound
+	Prefix        []byte                 `protobuf:"bytes,4,opt,name=prefix,proto3" json:"prefix,omitempty"`                            // only keys with this prefix
+	At            uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
+	KeyspaceId    uint32                 `protobuf:"varint,6,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -907,6 +944,13 @@ func (x *CountRequest) GetAt() uint64 {
 	return 0
 }
 
+func (x *CountRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type CountResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Count         int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
@@ -970,13 +1014,14 @@ func (x *CountResponse) GetKeyspaces() []*Keyspace {
 type ListRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                        // the level to list, such as "photos/"
-	Delimiter     []byte                 `protobuf:"bytes,3,opt,name=delimiter,proto3" json:"delimiter,omitempty"`                  // separates the levels; the default is "/"
-	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                               // the timestamp to read at; 0 allocates a new one
-	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                     // descending key order
-	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`   // omit the values
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                         // as in ScanRequest
-	PageToken     string                 `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // the next_page_token of the previous page; repeat the other fields too
+	Prefix        []byte                 `protobuf:"bytes,2,opt,name=prefix,proto3" json:"prefix,omitempty"`                            // the level to list, such as "photos/"
+	Delimiter     []byte                 `protobuf:"bytes,3,opt,name=delimiter,proto3" json:"delimiter,omitempty"`                      // separates the levels; the default is "/"
+	At            uint64                 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
+	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                         // descending key order
+	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`       // omit the values
+	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                             // as in ScanRequest
+	PageToken     string                 `protobuf:"bytes,8,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`     // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    uint32                 `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,6 +1110,13 @@ func (x *ListRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *ListRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
 }
 
 type ListResponse struct {
@@ -1208,10 +1260,11 @@ type HistoryRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                               // start with the version that was current at this timestamp; 0 means now
-	KeysOnly      bool                   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`   // omit the values
-	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                         // as in ScanRequest
-	PageToken     string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // the next_page_token of the previous page; repeat the other fields too
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // start with the version that was current at this timestamp; 0 means now
+	KeysOnly      bool                   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`       // omit the values
+	Limit         uint32                 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                             // as in ScanRequest
+	PageToken     string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`     // the next_page_token of the previous page; repeat the other fields too
+	KeyspaceId    uint32                 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1286,6 +1339,13 @@ func (x *HistoryRequest) GetPageToken() string {
 		return x.PageToken
 	}
 	return ""
+}
+
+func (x *HistoryRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
 }
 
 type HistoryResponse struct {
@@ -1498,12 +1558,13 @@ func (x *GetTTLResponse) GetExpiresAt() *timestamppb.Timestamp {
 }
 
 type RenewTTLRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"` // the key expires this long after the commit
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Ttl            *durationpb.Duration   `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
+	IdempotencyKey string                 `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RenewTTLRequest) Reset() {
@@ -1555,6 +1616,13 @@ func (x *RenewTTLRequest) GetTtl() *durationpb.Duration {
 		return x.Ttl
 	}
 	return nil
+}
+
+func (x *RenewTTLRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
 }
 
 type PutRequest struct {
@@ -2123,7 +2191,10 @@ type Fence struct {
 	//
 	//	*Fence_Lock
 	//	*Fence_LeaderOf
-	Owner         isFence_Owner `protobuf_oneof:"owner"`
+	Owner isFence_Owner `protobuf_oneof:"owner"`
+	// With lock or leader_of: the owner must also have this lease. Unlike tokens, leases do not repeat
+	// if the keyspace "_leases" is dropped.
+	Lease         int64 `protobuf:"varint,6,opt,name=lease,proto3" json:"lease,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2204,6 +2275,13 @@ func (x *Fence) GetLeaderOf() string {
 	return ""
 }
 
+func (x *Fence) GetLease() int64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
 type isFence_Owner interface {
 	isFence_Owner()
 }
@@ -2234,7 +2312,8 @@ type CommitRequest struct {
 	Fences        []*Fence `protobuf:"bytes,6,rep,name=fences,proto3" json:"fences,omitempty"`
 	// A unique string of at most 256 bytes, such as a UUID. For one hour, the user's requests with
 	// this key are applied at most once, on whichever nodes they arrive. A repeated request gets the
-	// result of the first. After a conflict or any other final error, use a new key.
+	// result of the first, and a different one an error with applied_at. After a conflict or any other
+	// final error, use a new key. Double quotes around the key are ignored.
 	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// The keyspaces from the responses of the reads, with or without repetitions. They must include
 	// those of all reads and ranges. If one has been dropped, the kind of the error is "not_found".
@@ -2331,7 +2410,8 @@ func (x *CommitRequest) GetKeyspaces() []*Keyspace {
 
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the commit timestamp, which is the version of all written keys
+	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`  // the commit timestamp, which is the version of all written keys
+	Warning       *string                `protobuf:"bytes,2,opt,name=warning,proto3,oneof" json:"warning,omitempty"` // for people: why the request may have done more than was meant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2371,6 +2451,13 @@ func (x *CommitResponse) GetTimestamp() uint64 {
 		return x.Timestamp
 	}
 	return 0
+}
+
+func (x *CommitResponse) GetWarning() string {
+	if x != nil && x.Warning != nil {
+		return *x.Warning
+	}
+	return ""
 }
 
 type OutcomeRequest struct {
@@ -2521,7 +2608,8 @@ type WatchRequest struct {
 	//	*WatchRequest_After
 	//	*WatchRequest_Initial
 	From          isWatchRequest_From `protobuf_oneof:"from"`
-	Prev          bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"` // include the previous value in each event
+	Prev          bool                `protobuf:"varint,8,opt,name=prev,proto3" json:"prev,omitempty"`                               // include the previous value in each event
+	KeyspaceId    uint32              `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2623,6 +2711,13 @@ func (x *WatchRequest) GetPrev() bool {
 		return x.Prev
 	}
 	return false
+}
+
+func (x *WatchRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
 }
 
 type isWatchRequest_From interface {
@@ -3895,13 +3990,15 @@ func (x *ErrorResponse) GetError() *Error {
 }
 
 type Error struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                        // a stable name, such as "conflict"; docs/api.md lists them
-	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`                                  // the cause and the remedy, for people
-	Key           []byte                 `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`                                    // the affected key, if known
-	Actual        *Pair                  `protobuf:"bytes,4,opt,name=actual,proto3" json:"actual,omitempty"`                                    // for expectation_failed: the key's current version, unless it does not exist
-	Oldest        *uint64                `protobuf:"varint,5,opt,name=oldest,proto3,oneof" json:"oldest,omitempty"`                             // for too_old: the oldest readable timestamp, if known
-	CommitToken   *string                `protobuf:"bytes,6,opt,name=commit_token,json=commitToken,proto3,oneof" json:"commit_token,omitempty"` // for ambiguous, without an idempotency key: see Keys.Outcome
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                        // a stable name, such as "conflict"; docs/api.md lists them
+	Message     string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`                                  // the cause and the remedy, for people
+	Key         []byte                 `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`                                    // the affected key, if known
+	Actual      *Pair                  `protobuf:"bytes,4,opt,name=actual,proto3" json:"actual,omitempty"`                                    // for expectation_failed: the key's current version, unless it does not exist
+	Oldest      *uint64                `protobuf:"varint,5,opt,name=oldest,proto3,oneof" json:"oldest,omitempty"`                             // for too_old: the oldest readable timestamp, if known
+	CommitToken *string                `protobuf:"bytes,6,opt,name=commit_token,json=commitToken,proto3,oneof" json:"commit_token,omitempty"` // for ambiguous, without an idempotency key: see Keys.Outcome
+	// Set if a write with the request's idempotency key was applied: its commit timestamp.
+	AppliedAt     *uint64 `protobuf:"varint,7,opt,name=applied_at,json=appliedAt,proto3,oneof" json:"applied_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3978,6 +4075,13 @@ func (x *Error) GetCommitToken() string {
 	return ""
 }
 
+func (x *Error) GetAppliedAt() uint64 {
+	if x != nil && x.AppliedAt != nil {
+		return *x.AppliedAt
+	}
+	return 0
+}
+
 var File_proto_apipb_api_proto protoreflect.FileDescriptor
 
 const file_proto_apipb_api_proto_rawDesc = "" +
@@ -3997,33 +4101,39 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\".\n" +
 	"\bKeyspace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"c\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"\x82\x01\n" +
 	"\x05Range\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
-	"\x06prefix\x18\x04 \x01(\fR\x06prefix\"\\\n" +
+	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x15\n" +
+	"\x03all\x18\x05 \x01(\bH\x00R\x03all\x88\x01\x01B\x06\n" +
+	"\x04_all\"\\\n" +
 	"\x06Expect\x12\x18\n" +
 	"\x06exists\x18\x01 \x01(\bH\x00R\x06exists\x12\x1a\n" +
 	"\aversion\x18\x02 \x01(\x04H\x00R\aversion\x12\x16\n" +
 	"\x05value\x18\x03 \x01(\fH\x00R\x05valueB\x04\n" +
-	"\x02is\"J\n" +
+	"\x02is\"k\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\"I\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
+	"keyspaceId\"I\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"^\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\x7f\n" +
 	"\vReadRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12#\n" +
 	"\x04keys\x18\x02 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\x12\x0e\n" +
-	"\x02at\x18\x03 \x01(\x04R\x02at\"\x91\x01\n" +
+	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
+	"keyspaceId\"\x91\x01\n" +
 	"\fReadResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
-	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xe5\x01\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\x86\x02\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -4034,23 +4144,28 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\b \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\t \x01(\tR\tpageToken\"\xd2\x01\n" +
+	"page_token\x18\t \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vkeyspace_id\x18\n" +
+	" \x01(\rR\n" +
+	"keyspaceId\"\xd2\x01\n" +
 	"\fScanResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
 	"\x0fnext_page_token\x18\x03 \x01(\tH\x00R\rnextPageToken\x88\x01\x01\x122\n" +
 	"\tkeyspaces\x18\x04 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspacesB\x12\n" +
-	"\x10_next_page_token\"z\n" +
+	"\x10_next_page_token\"\x9b\x01\n" +
 	"\fCountRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x04R\x02at\"\x80\x01\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x1f\n" +
+	"\vkeyspace_id\x18\x06 \x01(\rR\n" +
+	"keyspaceId\"\x80\x01\n" +
 	"\rCountResponse\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x03R\x05count\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
-	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xdb\x01\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\xfc\x01\n" +
 	"\vListRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x1c\n" +
@@ -4060,7 +4175,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\x06 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\b \x01(\tR\tpageToken\"\xd7\x01\n" +
+	"page_token\x18\b \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vkeyspace_id\x18\t \x01(\rR\n" +
+	"keyspaceId\"\xd7\x01\n" +
 	"\fListResponse\x12+\n" +
 	"\aentries\x18\x01 \x03(\v2\x11.kvd.api.v1.EntryR\aentries\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12+\n" +
@@ -4072,7 +4189,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\fH\x00R\x05value\x88\x01\x01\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1b\n" +
 	"\tis_prefix\x18\x04 \x01(\bR\bisPrefixB\b\n" +
-	"\x06_value\"\xa0\x01\n" +
+	"\x06_value\"\xc1\x01\n" +
 	"\x0eHistoryRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x0e\n" +
@@ -4080,7 +4197,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x06 \x01(\tR\tpageToken\"\x83\x01\n" +
+	"page_token\x18\x06 \x01(\tR\tpageToken\x12\x1f\n" +
+	"\vkeyspace_id\x18\a \x01(\rR\n" +
+	"keyspaceId\"\x83\x01\n" +
 	"\x0fHistoryResponse\x12/\n" +
 	"\bversions\x18\x01 \x03(\v2\x13.kvd.api.v1.VersionR\bversions\x12+\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tH\x00R\rnextPageToken\x88\x01\x01B\x12\n" +
@@ -4095,11 +4214,12 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03key\x18\x02 \x01(\fR\x03key\"K\n" +
 	"\x0eGetTTLResponse\x129\n" +
 	"\n" +
-	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"l\n" +
+	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x95\x01\n" +
 	"\x0fRenewTTLRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12+\n" +
-	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\"\x83\x02\n" +
+	"\x03ttl\x18\x03 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12'\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\x83\x02\n" +
 	"\n" +
 	"PutRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -4146,13 +4266,14 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x05lease\x18\t \x01(\x03R\x05lease\x12\x19\n" +
 	"\bkeep_ttl\x18\n" +
 	" \x01(\bR\akeepTtlB\x04\n" +
-	"\x02op\"\x89\x01\n" +
+	"\x02op\"\x9f\x01\n" +
 	"\x05Fence\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\x04R\x05token\x12\x14\n" +
 	"\x04lock\x18\x04 \x01(\tH\x00R\x04lock\x12\x1d\n" +
-	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOfB\a\n" +
+	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOf\x12\x14\n" +
+	"\x05lease\x18\x06 \x01(\x03R\x05leaseB\a\n" +
 	"\x05owner\"\xd7\x02\n" +
 	"\rCommitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
@@ -4162,16 +4283,19 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06writes\x18\x05 \x03(\v2\x11.kvd.api.v1.WriteR\x06writes\x12)\n" +
 	"\x06fences\x18\x06 \x03(\v2\x11.kvd.api.v1.FenceR\x06fences\x12'\n" +
 	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\x122\n" +
-	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\".\n" +
+	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"Y\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
-	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"f\n" +
+	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1d\n" +
+	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
+	"\n" +
+	"\b_warning\"f\n" +
 	"\x0eOutcomeRequest\x12)\n" +
 	"\x0fidempotency_key\x18\x01 \x01(\tH\x00R\x0eidempotencyKey\x12#\n" +
 	"\fcommit_token\x18\x02 \x01(\tH\x00R\vcommitTokenB\x04\n" +
 	"\x02of\"M\n" +
 	"\x0fOutcomeResponse\x12\x1c\n" +
 	"\tcommitted\x18\x01 \x01(\bR\tcommitted\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xdf\x01\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\x80\x02\n" +
 	"\fWatchRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -4180,7 +4304,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\fresume_token\x18\x05 \x01(\tH\x00R\vresumeToken\x12\x16\n" +
 	"\x05after\x18\x06 \x01(\x04H\x00R\x05after\x12\x1a\n" +
 	"\ainitial\x18\a \x01(\bH\x00R\ainitial\x12\x12\n" +
-	"\x04prev\x18\b \x01(\bR\x04prevB\x06\n" +
+	"\x04prev\x18\b \x01(\bR\x04prev\x12\x1f\n" +
+	"\vkeyspace_id\x18\t \x01(\rR\n" +
+	"keyspaceIdB\x06\n" +
 	"\x04from\"\xa4\x01\n" +
 	"\rWatchResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.kvd.api.v1.EventR\x06events\x12&\n" +
@@ -4261,17 +4387,20 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
 	"\blocality\x18\x03 \x01(\tR\blocality\"8\n" +
 	"\rErrorResponse\x12'\n" +
-	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xdf\x01\n" +
+	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\x92\x02\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x15\n" +
 	"\x03key\x18\x03 \x01(\fH\x00R\x03key\x88\x01\x01\x12(\n" +
 	"\x06actual\x18\x04 \x01(\v2\x10.kvd.api.v1.PairR\x06actual\x12\x1b\n" +
 	"\x06oldest\x18\x05 \x01(\x04H\x01R\x06oldest\x88\x01\x01\x12&\n" +
-	"\fcommit_token\x18\x06 \x01(\tH\x02R\vcommitToken\x88\x01\x01B\x06\n" +
+	"\fcommit_token\x18\x06 \x01(\tH\x02R\vcommitToken\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"applied_at\x18\a \x01(\x04H\x03R\tappliedAt\x88\x01\x01B\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_oldestB\x0f\n" +
-	"\r_commit_token2\xbb\a\n" +
+	"\r_commit_tokenB\r\n" +
+	"\v_applied_at2\xbb\a\n" +
 	"\x04Keys\x126\n" +
 	"\x03Get\x12\x16.kvd.api.v1.GetRequest\x1a\x17.kvd.api.v1.GetResponse\x129\n" +
 	"\x04Read\x12\x17.kvd.api.v1.ReadRequest\x1a\x18.kvd.api.v1.ReadResponse\x129\n" +
@@ -4505,6 +4634,7 @@ func file_proto_apipb_api_proto_init() {
 	}
 	file_proto_apipb_api_proto_msgTypes[0].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[1].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[4].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[5].OneofWrappers = []any{
 		(*Expect_Exists)(nil),
 		(*Expect_Version)(nil),
@@ -4526,6 +4656,7 @@ func file_proto_apipb_api_proto_init() {
 		(*Fence_Lock)(nil),
 		(*Fence_LeaderOf)(nil),
 	}
+	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{
 		(*OutcomeRequest_IdempotencyKey)(nil),
 		(*OutcomeRequest_CommitToken)(nil),

@@ -425,7 +425,10 @@ type GetRequest struct {
 	Follower bool `protobuf:"varint,5,opt,name=follower,proto3" json:"follower,omitempty"`
 	// An alternative to timestamp. Any replica may serve the read, at a timestamp of its choice that
 	// is at least this one.
-	NotBefore     uint64 `protobuf:"varint,6,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	NotBefore uint64 `protobuf:"varint,6,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
+	// If set, the call fails with the kind "not found" unless the keyspace still has this ID, which
+	// comes from an earlier response. A keyspace that is dropped and created again has a new ID.
+	KeyspaceId    uint32 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -502,6 +505,13 @@ func (x *GetRequest) GetNotBefore() uint64 {
 	return 0
 }
 
+func (x *GetRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type GetResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Found bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
@@ -513,6 +523,7 @@ type GetResponse struct {
 	// The timestamp for further reads of the same state, and for CommitRequest.read_timestamp. It is
 	// 0 unless the request has stamped, timestamp or not_before.
 	ReadTimestamp uint64 `protobuf:"varint,4,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"`
+	KeyspaceId    uint32 `protobuf:"varint,5,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it on along with the timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,13 +586,21 @@ func (x *GetResponse) GetReadTimestamp() uint64 {
 	return 0
 }
 
+func (x *GetResponse) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type GetManyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Keys          [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                  // the timestamp to read at; 0 allocates a new one
-	Follower      bool                   `protobuf:"varint,4,opt,name=follower,proto3" json:"follower,omitempty"`                    // as in GetRequest
-	NotBefore     uint64                 `protobuf:"varint,5,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // as in GetRequest
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the timestamp to read at; 0 allocates a new one
+	Follower      bool                   `protobuf:"varint,4,opt,name=follower,proto3" json:"follower,omitempty"`                       // as in GetRequest
+	NotBefore     uint64                 `protobuf:"varint,5,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`    // as in GetRequest
+	KeyspaceId    uint32                 `protobuf:"varint,6,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,11 +670,19 @@ func (x *GetManyRequest) GetNotBefore() uint64 {
 	return 0
 }
 
+func (x *GetManyRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type GetManyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One entry for each key, in the order of the request. Their timestamp fields are not set.
 	Answers       []*GetResponse `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	Timestamp     uint64         `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp at which all keys were read
+	Timestamp     uint64         `protobuf:"varint,2,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the timestamp at which all keys were read
+	KeyspaceId    uint32         `protobuf:"varint,3,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it on along with the timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,18 +731,26 @@ func (x *GetManyResponse) GetTimestamp() uint64 {
 	return 0
 }
 
+func (x *GetManyResponse) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type ScanRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                            // inclusive
-	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                // exclusive; empty means no upper bound
-	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                   // the timestamp to read at; 0 allocates a new one
-	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                       // scan in descending key order
-	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`     // omit the values
-	CountOnly     bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`  // return counts instead of pairs
-	Limit         int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                           // the maximum number of keys; 0 means no limit
-	Follower      bool                   `protobuf:"varint,9,opt,name=follower,proto3" json:"follower,omitempty"`                     // as in GetRequest
-	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // as in GetRequest
+	Start         []byte                 `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`                               // inclusive
+	End           []byte                 `protobuf:"bytes,3,opt,name=end,proto3" json:"end,omitempty"`                                   // exclusive; empty means no upper bound
+	Timestamp     uint64                 `protobuf:"varint,4,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                      // the timestamp to read at; 0 allocates a new one
+	Reverse       bool                   `protobuf:"varint,5,opt,name=reverse,proto3" json:"reverse,omitempty"`                          // scan in descending key order
+	KeysOnly      bool                   `protobuf:"varint,6,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`        // omit the values
+	CountOnly     bool                   `protobuf:"varint,7,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`     // return counts instead of pairs
+	Limit         int64                  `protobuf:"varint,8,opt,name=limit,proto3" json:"limit,omitempty"`                              // the maximum number of keys; 0 means no limit
+	Follower      bool                   `protobuf:"varint,9,opt,name=follower,proto3" json:"follower,omitempty"`                        // as in GetRequest
+	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`    // as in GetRequest
+	KeyspaceId    uint32                 `protobuf:"varint,11,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -820,11 +855,19 @@ func (x *ScanRequest) GetNotBefore() uint64 {
 	return 0
 }
 
+func (x *ScanRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 type ScanPage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`
-	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`         // with count_only, the number of keys counted in this page
-	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // the timestamp of the scan
+	Count         int64                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`                             // with count_only, the number of keys counted in this page
+	Timestamp     uint64                 `protobuf:"varint,3,opt,name=timestamp,proto3" json:"timestamp,omitempty"`                     // the timestamp of the scan
+	KeyspaceId    uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // pass it on along with the timestamp
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -876,6 +919,13 @@ func (x *ScanPage) GetCount() int64 {
 func (x *ScanPage) GetTimestamp() uint64 {
 	if x != nil {
 		return x.Timestamp
+	}
+	return 0
+}
+
+func (x *ScanPage) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
 	}
 	return 0
 }
@@ -1499,7 +1549,8 @@ type CommitPart struct {
 	Keyspace      string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	Reads         [][]byte               `protobuf:"bytes,4,rep,name=reads,proto3" json:"reads,omitempty"`
 	Ranges        []*KeyRange            `protobuf:"bytes,5,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Writes        []*Write               `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"` // each key at most once
+	Writes        []*Write               `protobuf:"bytes,6,rep,name=writes,proto3" json:"writes,omitempty"`                            // each key at most once
+	KeyspaceId    uint32                 `protobuf:"varint,7,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1576,6 +1627,13 @@ func (x *CommitPart) GetWrites() []*Write {
 	return nil
 }
 
+func (x *CommitPart) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
+}
+
 // A transaction. Read at one timestamp, then send the keys and ranges that were read together with
 // the writes. The commit fails with the kind "conflict" if any of them has changed since. A commit
 // without writes only validates its reads.
@@ -1593,6 +1651,7 @@ type CommitRequest struct {
 	// has 16 bytes: 8 bytes of time, big-endian, and 8 random bytes. Choose it for the first attempt
 	// and keep it for retries. An absent age counts as the youngest.
 	Age           []byte `protobuf:"bytes,8,opt,name=age,proto3" json:"age,omitempty"`
+	KeyspaceId    uint32 `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,6 +1740,13 @@ func (x *CommitRequest) GetAge() []byte {
 		return x.Age
 	}
 	return nil
+}
+
+func (x *CommitRequest) GetKeyspaceId() uint32 {
+	if x != nil {
+		return x.KeyspaceId
+	}
+	return 0
 }
 
 type CommitResponse struct {
@@ -1942,7 +2008,9 @@ type Error struct {
 	// in gRPC statuses, except by older releases.
 	NamedKind ErrorKind `protobuf:"varint,16,opt,name=named_kind,json=namedKind,proto3,enum=kvd.v1.ErrorKind" json:"named_kind,omitempty"`
 	// For ambiguous in kvd.api.v1, if the write had no idempotency key: the token for Keys.Outcome.
-	CommitToken   string `protobuf:"bytes,17,opt,name=commit_token,json=commitToken,proto3" json:"commit_token,omitempty"`
+	CommitToken string `protobuf:"bytes,17,opt,name=commit_token,json=commitToken,proto3" json:"commit_token,omitempty"`
+	// In kvd.api.v1, if a write with the request's idempotency key was applied: its commit timestamp.
+	AppliedAt     uint64 `protobuf:"varint,18,opt,name=applied_at,json=appliedAt,proto3" json:"applied_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2094,6 +2162,13 @@ func (x *Error) GetCommitToken() string {
 		return x.CommitToken
 	}
 	return ""
+}
+
+func (x *Error) GetAppliedAt() uint64 {
+	if x != nil {
+		return x.AppliedAt
+	}
+	return 0
 }
 
 // The copy of a partition on one node.
@@ -6951,7 +7026,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04Pair\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x18\n" +
-	"\aversion\x18\x03 \x01(\x04R\aversion\"\xad\x01\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xce\x01\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -6960,22 +7035,30 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\astamped\x18\x04 \x01(\bR\astamped\x12\x1a\n" +
 	"\bfollower\x18\x05 \x01(\bR\bfollower\x12\x1d\n" +
 	"\n" +
-	"not_before\x18\x06 \x01(\x04R\tnotBefore\"\x8a\x01\n" +
+	"not_before\x18\x06 \x01(\x04R\tnotBefore\x12\x1f\n" +
+	"\vkeyspace_id\x18\a \x01(\rR\n" +
+	"keyspaceId\"\xab\x01\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12 \n" +
 	"\x04pair\x18\x02 \x01(\v2\f.kvd.v1.PairR\x04pair\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12%\n" +
-	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\"\x99\x01\n" +
+	"\x0eread_timestamp\x18\x04 \x01(\x04R\rreadTimestamp\x12\x1f\n" +
+	"\vkeyspace_id\x18\x05 \x01(\rR\n" +
+	"keyspaceId\"\xba\x01\n" +
 	"\x0eGetManyRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x1c\n" +
 	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1a\n" +
 	"\bfollower\x18\x04 \x01(\bR\bfollower\x12\x1d\n" +
 	"\n" +
-	"not_before\x18\x05 \x01(\x04R\tnotBefore\"^\n" +
+	"not_before\x18\x05 \x01(\x04R\tnotBefore\x12\x1f\n" +
+	"\vkeyspace_id\x18\x06 \x01(\rR\n" +
+	"keyspaceId\"\x7f\n" +
 	"\x0fGetManyResponse\x12-\n" +
 	"\aanswers\x18\x01 \x03(\v2\x13.kvd.v1.GetResponseR\aanswers\x12\x1c\n" +
-	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\x96\x02\n" +
+	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\x12\x1f\n" +
+	"\vkeyspace_id\x18\x03 \x01(\rR\n" +
+	"keyspaceId\"\xb7\x02\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -6989,11 +7072,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bfollower\x18\t \x01(\bR\bfollower\x12\x1d\n" +
 	"\n" +
 	"not_before\x18\n" +
-	" \x01(\x04R\tnotBefore\"b\n" +
+	" \x01(\x04R\tnotBefore\x12\x1f\n" +
+	"\vkeyspace_id\x18\v \x01(\rR\n" +
+	"keyspaceId\"\x83\x01\n" +
 	"\bScanPage\x12\"\n" +
 	"\x05pairs\x18\x01 \x03(\v2\f.kvd.v1.PairR\x05pairs\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x1c\n" +
-	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\"c\n" +
+	"\ttimestamp\x18\x03 \x01(\x04R\ttimestamp\x12\x1f\n" +
+	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
+	"keyspaceId\"c\n" +
 	"\n" +
 	"CommitName\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
@@ -7036,7 +7123,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x02op\"2\n" +
 	"\bKeyRange\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\xcd\x01\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xee\x01\n" +
 	"\n" +
 	"CommitPart\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x1e\n" +
@@ -7046,7 +7133,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05reads\x18\x04 \x03(\fR\x05reads\x12(\n" +
 	"\x06ranges\x18\x05 \x03(\v2\x10.kvd.v1.KeyRangeR\x06ranges\x12%\n" +
-	"\x06writes\x18\x06 \x03(\v2\r.kvd.v1.WriteR\x06writes\"\x9d\x02\n" +
+	"\x06writes\x18\x06 \x03(\v2\r.kvd.v1.WriteR\x06writes\x12\x1f\n" +
+	"\vkeyspace_id\x18\a \x01(\rR\n" +
+	"keyspaceId\"\xbe\x02\n" +
 	"\rCommitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12\x14\n" +
@@ -7055,7 +7144,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06writes\x18\x05 \x03(\v2\r.kvd.v1.WriteR\x06writes\x12&\n" +
 	"\x04name\x18\x06 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\x12(\n" +
 	"\x05parts\x18\a \x03(\v2\x12.kvd.v1.CommitPartR\x05parts\x12\x10\n" +
-	"\x03age\x18\b \x01(\fR\x03age\"j\n" +
+	"\x03age\x18\b \x01(\fR\x03age\x12\x1f\n" +
+	"\vkeyspace_id\x18\t \x01(\rR\n" +
+	"keyspaceId\"j\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12&\n" +
 	"\x04name\x18\x02 \x01(\v2\x12.kvd.v1.CommitNameR\x04name\x12\x12\n" +
@@ -7073,7 +7164,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\aOutcome\x12\v\n" +
 	"\aUNKNOWN\x10\x00\x12\r\n" +
 	"\tCOMMITTED\x10\x01\x12\v\n" +
-	"\aABORTED\x10\x02\"\xe1\x03\n" +
+	"\aABORTED\x10\x02\"\x80\x04\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x10\n" +
@@ -7094,7 +7185,9 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06closed\x18\x0f \x01(\x04R\x06closed\x120\n" +
 	"\n" +
 	"named_kind\x18\x10 \x01(\x0e2\x11.kvd.v1.ErrorKindR\tnamedKind\x12!\n" +
-	"\fcommit_token\x18\x11 \x01(\tR\vcommitToken\"A\n" +
+	"\fcommit_token\x18\x11 \x01(\tR\vcommitToken\x12\x1d\n" +
+	"\n" +
+	"applied_at\x18\x12 \x01(\x04R\tappliedAt\"A\n" +
 	"\aReplica\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12\x12\n" +

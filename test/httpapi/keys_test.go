@@ -25,6 +25,7 @@ func TestAPI(t *testing.T) {
 		"BadRequests": badRequests, "Transactions": transactions, "RangesOfHashKeyspace": rangesOfHashKeyspace, "IdempotencyKeys": idempotencyKeys,
 		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "GRPC": overGRPC,
+		"BlankArguments": blankArguments, "KeySpellings": keySpellings, "MalformedKeepsKey": malformedKeepsKey, "KeyspaceIDs": keyspaceIDs, "Releases": releases,
 	}
 	ran := 0
 	t.Run("calls", func(t *testing.T) {

@@ -1,0 +1,143 @@
+package httpapi
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+func blankArguments(s caller) {
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "blank", client.ByRange()))
+	s.must("PUT", "blank/keys/k", "v")
+	deletion := func(r string) string { return `{"writes":[{"delete_range":{` + r + `}}]}` }
+	for _, r := range []string{`"prefix":""`, `"prefix":null`, `"prefix_base64":""`, `"prefix":"","start":"a"`, `"prefx":"a"`, `"all":false`, `"all":true,"end":"z"`} {
+		s.fails("400 invalid", "POST", "blank/commit", deletion(r))
+	}
+	s.fails("400 invalid", "DELETE", "blank/keys?all=", "")
+	for _, header := range []string{"If_Match", "If-Not-Match", "X-If-Match"} {
+		s.fails("400 invalid", "DELETE", "blank/keys/k", "", header, "1")
+	}
+	s.fails("400 invalid", "DELETE", "blank/keys/k?strict", "", "Idempotency_Key", "1")
+	for _, w := range []*kvpb.Write{{Op: &kvpb.Write_Delete{}}, {Op: &kvpb.Write_Put{}, Expect: &kvpb.Expectation{}}} {
+		w.Key = []byte("k")
+		s.equal(kindOf(kvpb.NewKVClient(s.grpc(s.nodes[0])).Commit(s.ctx, &kvpb.CommitRequest{Keyspace: "blank", Writes: []*kvpb.Write{w}})), kvpb.ErrorKind_ERROR_KIND_INVALID)
+	}
+	for _, c := range [][3]string{
+		{"POST", "commit?", deletion("")},
+		{"POST", "commit?", deletion(`"start":"a","end":null`)},
+		{"POST", "commit?", `{"writes":[{"key":"k","delete":true,"expect":null}]}`},
+		{"POST", "commit?", `{"writes":[{"key":"k","delete":true}],"fences":null}`},
+		{"DELETE", "keys?start=a&end=&", ""},
+		{"DELETE", "keys/k?", `{"idempotency_key":""}`},
+	} {
+		s.fails("400 invalid", c[0], "blank/"+c[1]+"strict", c[2])
+		s.equal(s.must("GET", "blank/keys/k", "").text, "v")
+		a := s.read(s.open(c[0], "blank/"+c[1], strings.NewReader(c[2])), "") // the OpenAPI file has no nulls
+		s.equal(a.get("warning"), a.Header.Get("Kvd-Warning"))
+		s.must("PUT", "blank/keys/k?strict", "v", "If-None-Match", "*")
+	}
+	s.equal(s.must("POST", "blank/commit?strict", deletion(`"all":true`)).get("warning"), nil)
+	s.equal(s.must("GET", "blank/count", "").get("count"), 0)
+}
+
+func keySpellings(admin caller) {
+	s := admin.user("spellings", writes("shop", "spelled"))
+	keys := apipb.NewKeysClient(s.grpc(s.nodes[0]))
+	const path = "shop/counters/spelled?delta="
+	both := func(r reply) string { return r.get("timestamp") + " " + r.get("error.applied_at") }
+	spellings := []func(key string, delta int64) string{
+		func(k string, d int64) string {
+			return both(s.send("POST", fmt.Sprint(path, d), "", "Idempotency-Key", k))
+		},
+		func(k string, d int64) string {
+			return both(s.send("POST", fmt.Sprint(path, d), "", "Idempotency-Key", `"`+k+`"`))
+		},
+		func(k string, d int64) string {
+			return both(s.send("POST", fmt.Sprint(path, d), `{"idempotency_key":"`+k+`"}`))
+		},
+		func(k string, d int64) string {
+			ctx := metadata.AppendToOutgoingContext(s.ctx, "authorization", "Bearer "+s.token, "idempotency-key", k)
+			a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: "shop", Key: []byte("spelled"), Delta: &d})
+			for _, detail := range status.Convert(err).Details() {
+				return fmt.Sprint("<nil> ", detail.(*kvpb.Error).AppliedAt)
+			}
+			return fmt.Sprint(a.GetTimestamp(), " <nil>")
+		},
+	}
+	for i, first := range spellings {
+		key := fmt.Sprint("key", i)
+		at, _, _ := strings.Cut(first(key, 1), " ")
+		for _, again := range spellings {
+			s.equal(again(key, 1), at+" <nil>")
+			s.equal(again(key, 2), "<nil> "+at)
+		}
+		s.equal(s.must("POST", "_outcome?idempotency_key="+key, "").get("timestamp"), at)
+		s.equal(s.fails("400 invalid", "POST", "shop/commit", `{"writes":[]}`, "Idempotency-Key", key).get("error.applied_at"), at)
+	}
+	s.equal(s.must("GET", "shop/keys/spelled", "").text, len(spellings))
+}
+
+func malformedKeepsKey(s caller) {
+	for _, body := range []string{
+		`"writes":[{"key":"","add":1}]`, `"writes":[{"key":"` + strings.Repeat("k", 9000) + `","add":1}]`,
+		`"writes":[{"key":"kept","add":1,"ttl":"0s"}]`, `"fences":[{"key":"kept"}]`, `"fences":[{"key":"kept","token":1,"lock":""}]`,
+	} {
+		kind := s.send("POST", "shop/commit", "{"+body+"}", "Idempotency-Key", "kept").get("error.kind")
+		s.equal(kind == "invalid" || kind == "limit", true)
+	}
+	s.must("PUT", "shop/keys/kept", "text", "Idempotency-Key", "kept")
+
+	// This request is well formed, so a late duplicate could succeed.
+	s.fails("400 invalid", "POST", "shop/counters/kept", "", "Idempotency-Key", "sealed")
+	s.must("DELETE", "shop/keys/kept", "")
+	s.fails("409 aborted", "POST", "shop/counters/kept", "", "Idempotency-Key", "sealed")
+}
+
+func keyspaceIDs(s caller) {
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "ids", client.ByRange()))
+	old, key := kvpb.NewKVClient(s.grpc(s.nodes[0])), []byte("k")
+	name := result[*kvpb.CommitResponse](s)(old.Put(s.ctx, &kvpb.PutRequest{Keyspace: "ids", Key: key})).Name
+	read := result[*kvpb.GetResponse](s)(old.Get(s.ctx, &kvpb.GetRequest{Keyspace: "ids", Key: key, Stamped: true}))
+	applied := s.must("PUT", "ids/keys/k", "", "Idempotency-Key", "ids").text
+	paths, pin := []string{"keys/k", "keys", "list", "count", "history/k"}, fmt.Sprint("?keyspace_id=", read.KeyspaceId)
+	for _, path := range paths {
+		s.must("GET", "ids/"+path+pin, "")
+	}
+
+	s.ok(s.admin.Admin().DropKeyspace(s.ctx, "ids"))
+	for _, n := range s.nodes {
+		s.cluster.Eventually(s, "the drop", func() error { return s.only(n).send("GET", "ids/count", "").is(http.StatusNotFound) })
+	}
+	s.equal(s.must("PUT", "ids/keys/k", "", "Idempotency-Key", "ids").text, applied)
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "ids", client.ByRange()))
+	for _, path := range append(paths, "watch") {
+		s.fails("404 not_found", "GET", "ids/"+path+pin, "")
+	}
+	s.cluster.Eventually(s, "the new keyspace", func() error {
+		_, err := old.Get(s.ctx, &kvpb.GetRequest{Keyspace: "ids", Key: key})
+		return err
+	})
+	const dropped = kvpb.ErrorKind_ERROR_KIND_NOT_FOUND
+	s.equal(kindOf(old.Outcome(s.ctx, &kvpb.OutcomeRequest{Keyspace: "ids", Key: key, Name: name})), dropped)
+	s.equal(kindOf(old.Put(s.ctx, &kvpb.PutRequest{Keyspace: "ids", Key: key, Name: name})), dropped)
+	s.equal(kindOf(old.Commit(s.ctx, &kvpb.CommitRequest{Keyspace: "ids", KeyspaceId: read.KeyspaceId, ReadTimestamp: read.ReadTimestamp, Reads: [][]byte{key}})), dropped)
+}
+
+func releases(s caller) {
+	holder, waiter := s.lease(), s.lease()
+	token := s.must("POST", "_locks/released?lease="+holder, "").get("token")
+	s.must("POST", "_locks/released?wait=0s&keep_place&lease="+waiter, "")
+	s.fails("404 no_lease", "POST", "shop/commit", `{"fences":[{"key":"released","lock":"released","token":"`+token+`","lease":"`+waiter+`"}]}`)
+	var held []string
+	for _, path := range []string{"_locks/released?lease=" + waiter, "_locks/released?token=1&lease=" + holder, "_locks/released?lease=" + holder, "_leases/" + holder, "_leases/" + holder} {
+		held = append(held, s.must("DELETE", path, "").get("held"))
+	}
+	s.equal(held, "[false false true true false]")
+}
