@@ -19,7 +19,7 @@ type Leadership struct {
 	Token uint64
 	turn  *turn
 	ctx   context.Context
-	end   context.CancelFunc
+	end   context.CancelCauseFunc
 }
 
 // Elect blocks until the member is the leader of its group. Members become leader in the order in
@@ -47,7 +47,11 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	}
 	m.leadership = &Leadership{Token: uint64(t.created), turn: t}
 	m.leadership.ctx, m.leadership.end = m.lease.part()
-	t.held = m.leadership.ctx
+	end := m.leadership.end
+	t.hold(m.leadership.ctx, func(cause error) {
+		end(cause)
+		t.release() // after a restore, the key may still be queued behind an earlier leader's
+	})
 	return m.leadership, nil
 }
 
@@ -55,16 +59,19 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 func (l *Leadership) Context() context.Context { return l.ctx }
 
 // Resign gives up the leadership, so that the next candidate becomes leader. The membership
-// continues.
+// continues. Resign returns ErrLeaseLost if the leadership had already ended, unless this process had
+// resigned or left the group.
 func (l *Leadership) Resign(ctx context.Context) error {
-	l.end()
-	ctx, cancel := withDeadline(ctx)
-	defer cancel()
-	err := l.turn.giveUp(ctx)
-	if err != nil {
-		l.turn.release()
+	if context.Cause(l.ctx) == context.Canceled {
+		l.turn.finishing.Do(func() {})
 	}
-	return typed(err)
+	return l.turn.finish(ctx, l.end, func(ctx context.Context) error {
+		err := l.turn.giveUp(ctx)
+		if err != nil {
+			l.turn.release()
+		}
+		return typed(err)
+	})
 }
 
 // Lock is a held distributed lock. Each group has one lock, which one process holds at a time.
@@ -91,7 +98,7 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 		lease.release()
 		return nil, bad
 	}
-	t.held = lease.ctx
+	t.hold(lease.ctx, lease.lose)
 	return &Lock{Token: uint64(t.created), turn: t}, nil
 }
 
@@ -107,8 +114,9 @@ func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	t := &turn{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease, held: lease.ctx}
+	t := &turn{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease}
 	if err = t.createFirst(ctx); err == nil && t.created != 0 {
+		t.hold(lease.ctx, lease.lose)
 		return &Lock{Token: uint64(t.created), turn: t}, nil
 	}
 	if err != nil {
@@ -123,5 +131,8 @@ func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 // Lease.Context).
 func (l *Lock) Context() context.Context { return l.turn.lease.Context() }
 
-// Unlock releases the lock.
-func (l *Lock) Unlock(ctx context.Context) error { return l.turn.lease.Revoke(ctx) }
+// Unlock releases the lock. It returns ErrLeaseLost if the lock had been lost before the first call of
+// Unlock, so that another process may have held it in the meantime.
+func (l *Lock) Unlock(ctx context.Context) error {
+	return l.turn.finish(ctx, l.turn.lease.lose, l.turn.lease.Revoke)
+}

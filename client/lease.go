@@ -33,6 +33,7 @@ type leaseTerm struct {
 	due     time.Time     // time of the next renewal
 	timer   *time.Timer   // ends the lease locally at the time until
 	sooner  time.Duration // how much RenewEvery has shortened the renewal interval
+	refusal *kv.Error     // the denial of a renewal since the last successful one, or nil
 	holders []*Lease      // the open handles; the lease is renewed while there is one
 }
 
@@ -97,8 +98,8 @@ func (c leaseContext) Err() error {
 }
 
 // part returns a cancelable child of the lease's context.
-func (l *Lease) part() (context.Context, context.CancelFunc) {
-	ctx, end := context.WithCancel(l.ctx)
+func (l *Lease) part() (context.Context, context.CancelCauseFunc) {
+	ctx, end := context.WithCancelCause(l.ctx)
 	return leaseContext{ctx, l}, end
 }
 
@@ -136,6 +137,7 @@ func (l *Lease) TTL() time.Duration {
 // Context returns a context that is canceled when the lease may have expired, with the cause
 // (context.Cause) ErrLeaseLost. That happens at the latest one TTL after the last successful
 // renewal was sent, which is before the cluster expires the lease, unless the lease is revoked.
+// If the renewals were denied, the cause wraps both ErrLeaseLost and that denial.
 //
 // A paused process notices the loss only when it resumes, so protect its writes with a fencing
 // token (see Tx.Fence).
@@ -149,7 +151,7 @@ func (l *Lease) Detach() { l.shared.leases.detach(l) }
 // ctx has ended, the client keeps trying in the background, and the lease expires after its TTL at
 // the latest.
 func (l *Lease) Revoke(ctx context.Context) error {
-	l.shared.leases.revoked(l.term)
+	l.lose(nil)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	err := l.shared.revoke(ctx, l.id)
@@ -171,7 +173,7 @@ func (s *shared) revoke(ctx context.Context, id LeaseID) *kv.Error {
 // release revokes the lease in the background. If that fails, the lease expires on its own.
 func (l *Lease) release() {
 	s, ttl := l.shared, l.TTL()
-	s.leases.revoked(l.term)
+	l.lose(nil)
 	s.leases.releaseAsync(ttl, func(ctx context.Context) { _ = s.revoke(ctx, l.id) })
 }
 

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -27,9 +28,23 @@ func (l *Lock) ownTurn() *turn       { return l.turn }
 func (l *Leadership) ownTurn() *turn { return l.turn }
 
 func (t *turn) check(ctx context.Context) *kv.Error {
+	if err := t.checkLocally(); err != nil {
+		return err
+	}
+	return t.checkInCluster(ctx)
+}
+
+func (t *turn) checkLocally() *kv.Error {
 	if t.held.Err() != nil { // released locally, or the lease may have expired
+		if cause, ok := errors.AsType[*kv.Error](context.Cause(t.held)); ok {
+			return kv.Errorf(kv.NoLease, "%q is no longer held: %s", t.key, cause.Message)
+		}
 		return kv.Errorf(kv.NoLease, "%q is no longer held: acquire it again", t.key)
 	}
+	return nil
+}
+
+func (t *turn) checkInCluster(ctx context.Context) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	_, a, err := t.predecessor(ctx)

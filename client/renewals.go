@@ -138,6 +138,7 @@ func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
 		return
 	}
 	t.ttl, t.until, t.due = ttl, until, sent.Add(ttl/3-t.sooner)
+	t.refusal = nil
 	t.timer.Reset(time.Until(until))
 }
 
@@ -145,7 +146,11 @@ func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
 func (s *leases) expire(t *leaseTerm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.held[t.id] == t && !time.Now().Before(t.until) {
+	switch {
+	case s.held[t.id] != t || time.Now().Before(t.until):
+	case t.refusal != nil:
+		s.remove(t, lostTo(t.refusal))
+	default:
 		s.remove(t, ErrLeaseLost)
 	}
 }
@@ -162,12 +167,13 @@ func (s *leases) detach(l *Lease) {
 	}
 }
 
-// revoked stops tracking a lease that this client is revoking.
-func (s *leases) revoked(t *leaseTerm) {
+// lose stops renewing the lease for all its holders. cause is nil if this client is revoking it.
+func (l *Lease) lose(cause error) {
+	s, t := l.shared.leases, l.term
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.held[t.id] == t {
-		s.remove(t, nil)
+		s.remove(t, cause)
 	}
 }
 
@@ -261,10 +267,29 @@ func (s *shared) renew(r renewal) *kv.Error {
 		if err.Kind == kv.NotFound { // the keyspace was dropped
 			_ = s.router.Refresh(ctx, kv.KeyspaceLeases) // on failure, the next attempt refreshes again
 		}
+		if err.Kind == kv.Denied {
+			s.denied(r, err)
+		}
 		return err
 	}
 	s.leases.answered(a.Leases, sent)
 	return nil
+}
+
+// denied records the denial of a renewal. A node denies the whole request for one lease that the user
+// may not renew, so denied repeats a request for several leases in halves.
+func (s *shared) denied(r renewal, refusal *kv.Error) {
+	if len(r.ids) > 1 {
+		for half := range slices.Chunk(r.ids, (len(r.ids)+1)/2) {
+			_ = s.renew(renewal{ids: half, attempt: r.attempt}) // leases that were not renewed stay due
+		}
+		return
+	}
+	s.leases.mu.Lock()
+	defer s.leases.mu.Unlock()
+	if t := s.leases.held[r.ids[0]]; t != nil {
+		t.refusal = refusal
+	}
 }
 
 // answered applies a renewal response. sent is when the request was sent.

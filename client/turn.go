@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"fmt"
+	"sync"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -19,6 +20,9 @@ type turn struct {
 	// owner has a larger one.
 	created kv.Revision
 	held    context.Context // context of the Lock or Leadership
+
+	finishing sync.Once
+	loss      error // set by finishing if the turn had ended before it was released
 }
 
 // takeTurn creates the key prefix+name and waits until it is first in the queue, or until ctx or
@@ -128,10 +132,14 @@ func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after
 	}
 }
 
-// release deletes the key in the background. Other waiters stay blocked until that succeeds or the
-// lease ends.
+// release deletes the key in the background. If that fails, it lets the lease expire, because the key
+// would otherwise block all other waiters for ever.
 func (t *turn) release() {
-	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) { _ = t.giveUp(ctx) }) // on failure, the key expires with the lease
+	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) {
+		if err := t.giveUp(ctx); err != nil && t.created != 0 {
+			t.lease.lose(lostTo(err))
+		}
+	})
 }
 
 // giveUp deletes the key. It is safe even if the key was never created, because its name is unique.
