@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -62,7 +63,18 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 	for _, o := range opts {
 		o(q)
 	}
-	return typed(a.client.createKeyspace(ctx, q))
+	err := a.client.createKeyspace(ctx, q)
+	if err == nil {
+		a.refreshCached(ctx, name)
+	}
+	return typed(err)
+}
+
+// refreshCached updates the client's entry for a keyspace that it has dropped or created, if it has one.
+func (a *Admin) refreshCached(ctx context.Context, name string) {
+	if _, ok := router.Keyspaces(a.client.router)[name]; ok {
+		_ = a.client.router.Refresh(ctx, name) // otherwise the next request finds out
+	}
 }
 
 // createKeyspace creates a keyspace. If the cluster's version is too old for revisioned keyspaces,
@@ -92,6 +104,9 @@ func (a *Admin) SetRetention(ctx context.Context, name string, d time.Duration) 
 // have finished.
 func (a *Admin) DropKeyspace(ctx context.Context, name string) error {
 	_, err := a.ask(ctx, "", &kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: name}})
+	if err == nil {
+		a.refreshCached(ctx, name)
+	}
 	return err
 }
 

@@ -23,6 +23,7 @@ func (t *Tx) Again(ctx context.Context) (*Tx, error) {
 		return nil, ErrTxDone
 	}
 	if t.close() {
+		t.view.close()
 		_, _ = t.run.end(ctx, t.attempt, Commit{ID: t.ID()}, errRolledBack) // only to notify the hooks
 	}
 	r, id := t.run, t.client.router.NewID()

@@ -70,3 +70,13 @@ func (c *Client) recreated(ctx context.Context, was kv.Keyspace, err *kv.Error) 
 	now, bad := c.router.Keyspace(ctx, c.keyspace)
 	return bad == nil && now.ID != was.ID
 }
+
+// follow moves a query for the newest state that has returned nothing but err to the successor of its
+// keyspace. It reports whether the query should be retried.
+func (c *Client) follow(ctx context.Context, q *router.ScanQuery, err *kv.Error) bool {
+	if q.At != 0 || !c.recreated(ctx, q.Keyspace, err) {
+		return false
+	}
+	q.Keyspace, err = c.ownKeyspace(ctx)
+	return err == nil
+}

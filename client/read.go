@@ -122,6 +122,7 @@ func (c *Client) resolve(ctx context.Context, b FixedBound) (Timestamp, *kv.Erro
 	}
 	if heard, _ := c.router.Observed(); heard == 0 {
 		v := newView(c, nil, 0)
+		defer v.close()
 		if err := v.draw(ctx, c.keyspace); err != nil {
 			return 0, err
 		}
@@ -206,10 +207,15 @@ func (c *Client) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq
 			return
 		}
 		s := c.router.Scan(ctx, q)
-		defer s.Close()
+		defer func() { s.Close() }()
 		var copies arena
-		for {
+		for first := true; ; first = false {
 			row, ok, err := s.Next()
+			if first && c.follow(ctx, &q, err) {
+				s.Close()
+				s = c.router.Scan(ctx, q)
+				row, ok, err = s.Next()
+			}
 			if err != nil {
 				failure = typed(err)
 				yield(Pair{}, failure)
@@ -252,6 +258,9 @@ func (c *Client) Count(ctx context.Context, r Range, opts ...ScanOption) (_ int6
 		return 0, typed(err)
 	}
 	n, _, err := c.router.Count(ctx, q)
+	if c.follow(ctx, &q, err) {
+		n, _, err = c.router.Count(ctx, q)
+	}
 	return n, typed(err)
 }
 

@@ -75,8 +75,15 @@ func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapsho
 	if err != nil {
 		return nil, typed(err)
 	}
-	if err = s.view.releaseOnGC().draw(ctx, c.keyspace); err != nil {
-		s.end()
+	// Bind the keyspace even if the timestamp is given, in which case the first read reports a failure.
+	ks, err := s.view.releaseOnGC().keyspace(ctx, c.keyspace)
+	if err == nil || s.view.stale {
+		err = s.view.draw(ctx, c.keyspace)
+	}
+	if err != nil {
+		if s.end(); c.recreated(ctx, ks, err) {
+			return c.Snapshot(ctx, opts...)
+		}
 		return nil, typed(err)
 	}
 	return s, nil
@@ -92,7 +99,7 @@ func (c *Client) snapshot(ctx context.Context, opts []SnapshotOption) (*Snapshot
 		return nil, err
 	}
 	v := newView(c, nil, at)
-	v.stale = at != 0
+	v.stale, v.opened = at != 0, router.Keyspaces(c.router)
 	return &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: v, drawIn: ctx}}, nil
 }
 

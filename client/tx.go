@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -69,6 +70,10 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
 	a.view.claims = claims{age: r.age, keys: r.claims, hot: &c.hot}
+	if !r.managed {
+		a.view.releaseOnGC().opened = router.Keyspaces(c.router)
+	}
+	r.latest.Store(a)
 	return &Tx{attempt: a, space: a.in(c.keyspace)}
 }
 
@@ -113,7 +118,7 @@ func (t *Tx) OnCommit(fn func(Commit)) {
 
 // Put sets a key. It copies key and value. Like all writes, it is buffered until the commit and
 // returns no error: an invalid key or value makes the commit fail instead. Writes after the end of
-// the transaction are ignored.
+// the transaction are ignored. A write through the Tx of an earlier attempt makes the commit fail.
 func (t *Tx) Put(key, value []byte, opts ...WriteOption) {
 	var s writeSettings
 	for _, o := range opts {
@@ -170,16 +175,29 @@ func (t *Tx) DeleteRange(r Range) {
 	r = r.clone()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.done {
+	if t.writable() {
 		t.space.writes.clear(r)
 	}
+}
+
+// writable reports whether the attempt is open. If a later attempt is open instead, it makes that one
+// fail, because it would commit without the write. a.mu must be held.
+func (a *attempt) writable() bool {
+	if next := a.run.latest.Load(); a.done && next != a {
+		next.mu.Lock()
+		defer next.mu.Unlock()
+		if !next.done && next.invalid == nil {
+			next.invalid = kv.Errorf(kv.Invalid, "attempt %d of the transaction wrote through the Tx of attempt %d: use only the current Tx", next.number, a.number)
+		}
+	}
+	return !a.done
 }
 
 // write buffers one write, unless it is invalid.
 func (t *Tx) write(key []byte, invalid *kv.Error, do func(*overlay) *kv.Error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.done {
+	if !t.writable() {
 		return
 	}
 	if invalid == nil {

@@ -77,6 +77,9 @@ func (a *attempt) commit(ctx context.Context) (Commit, *kv.Error) {
 	}
 	if a.expiring.any {
 		if err := a.expire(ctx); err != nil {
+			if err.Kind == kv.Ambiguous { // not ambiguous for the caller, as the commit was not sent
+				err = &kv.Error{Kind: kv.Unavailable, Late: err.Late, Message: "cannot prepare the expiry of the keys, so nothing was committed: " + err.Message}
+			}
 			return done, err
 		}
 	}

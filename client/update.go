@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -71,9 +72,7 @@ func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 	r, id := newRun(c, opts, false)
 	r.hooked = r.start(ctx, id)
 	r.attempts = 1
-	tx := newAttempt(c, r, id, 1)
-	tx.view.releaseOnGC()
-	return tx, nil
+	return newAttempt(c, r, id, 1), nil
 }
 
 // run is the state of a transaction across all its attempts.
@@ -88,6 +87,7 @@ type run struct {
 	age      kv.Age
 	began    time.Time
 	attempts int
+	latest   atomic.Pointer[attempt]
 	backoff  time.Duration
 	claims   []claimed // keys written by the last attempt, for the next to claim
 	over     bool      // committed or possibly committed, so no attempt may follow

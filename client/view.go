@@ -18,6 +18,9 @@ type view struct {
 	pin     pin
 	drawing chan struct{} // semaphore held by the read that determines the timestamp
 	lazy    bool          // choose the timestamp as late as possible (WithLazySnapshots)
+	// opened has the keyspaces that were cached when the view was opened. A successor of one of them
+	// would seem to be empty at the view's timestamp.
+	opened map[string]kv.Keyspace
 
 	mu      sync.Mutex
 	at      Timestamp // 0 until determined
@@ -108,9 +111,11 @@ func (v *view) keyspace(ctx context.Context, name string) (kv.Keyspace, *kv.Erro
 	if ok {
 		return ks, nil
 	}
-	ks, err := v.pin.resolve(ctx, v.router, name)
-	if err != nil {
-		return ks, err
+	if ks, ok = v.opened[name]; !ok || name == v.pin.name || ks.Scheme == kv.SchemeRevisioned {
+		var err *kv.Error
+		if ks, err = v.pin.resolve(ctx, v.router, name); err != nil {
+			return ks, err
+		}
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()

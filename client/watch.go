@@ -155,6 +155,11 @@ type watch struct {
 
 // run delivers events until an error occurs. It returns nil if the consumer stops the iteration.
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
+	if _, id, _ := parseResume(w.settings.resume); id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
+		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map
+			return err
+		}
+	}
 	if w.keyspace, err = w.client.ownKeyspace(ctx); err != nil {
 		return err
 	}
@@ -172,6 +177,10 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 		}
 		defer s.end()
 		kept = s.end
+		var bad *kv.Error
+		if w.keyspace, bad = s.view.keyspace(ctx, w.client.keyspace); bad != nil {
+			return bad
+		}
 		if after = s.Timestamp(); w.settings.initial {
 			if more, err := w.scan(ctx, s); !more || err != nil {
 				return err

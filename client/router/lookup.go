@@ -66,3 +66,10 @@ func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 	r.startRefresh(refreshKey{keyspace: keyspace})
 	return false
 }
+
+// Keyspaces returns the cached keyspaces by name. The result never changes, and must not be modified.
+func Keyspaces(r *Router) map[string]kv.Keyspace {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.session.Map.Keyspaces()
+}

@@ -16,11 +16,12 @@ type Map struct {
 	locations []*Location // sorted by Span.Start, without overlaps
 	byID      map[kv.PartitionID]*Location
 	keyspaces map[string]knownKeyspace
-	local     bool          // the last topology was a node's local view
-	queries   uint64        // number of topology queries issued
-	nodes     []kv.NodeInfo // sorted by ID
-	core      kv.NodeID     // leader of the core, or 0 if unknown
-	coreDoubt bool          // the core leader's node lost a leadership since the last CoreDoubted
+	frozen    map[string]kv.Keyspace // the result of Keyspaces, or nil if it is outdated
+	local     bool                   // the last topology was a node's local view
+	queries   uint64                 // number of topology queries issued
+	nodes     []kv.NodeInfo          // sorted by ID
+	core      kv.NodeID              // leader of the core, or 0 if unknown
+	coreDoubt bool                   // the core leader's node lost a leadership since the last CoreDoubted
 }
 
 // Location is the map's entry for one partition.
@@ -96,6 +97,17 @@ func (m *Map) Cut(s kv.Span) []kv.Span {
 func (m *Map) Keyspace(name string) (kv.Keyspace, bool) {
 	k, ok := m.keyspaces[name]
 	return k.Keyspace, ok
+}
+
+// Keyspaces returns the known keyspaces by name. The result never changes, and must not be modified.
+func (m *Map) Keyspaces() map[string]kv.Keyspace {
+	if m.frozen == nil {
+		m.frozen = make(map[string]kv.Keyspace, len(m.keyspaces))
+		for name, k := range m.keyspaces {
+			m.frozen[name] = k.Keyspace
+		}
+	}
+	return m.frozen
 }
 
 // KeyspaceName returns the name of the keyspace that a full key belongs to, or "" if it is unknown.

@@ -76,6 +76,7 @@ func (m *Map) dropped(key kv.Key) bool { return !m.local && m.KeyspaceName(key) 
 // learnKeyspaces applies the keyspaces listed in a response. Of two keyspaces with the same name,
 // the one with the higher ID was created later.
 func (m *Map) learnKeyspaces(q Question, listed []kv.Keyspace) {
+	m.frozen = nil
 	named := make(map[string]bool, len(listed))
 	for _, k := range listed {
 		named[k.Name] = true
