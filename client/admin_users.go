@@ -67,9 +67,17 @@ func (a *Admin) NewToken(ctx context.Context, name string) (string, error) {
 }
 
 // RevokeToken revokes the token with the given ID (see User.TokenIDs), or all the user's tokens if
-// id is empty.
+// id is empty. Use RevokeOneToken for a computed ID.
 func (a *Admin) RevokeToken(ctx context.Context, name, id string) error {
 	return a.changeUser(ctx, kv.UserChange{Action: kv.UserRevokeToken, Name: name, TokenID: id})
+}
+
+// RevokeOneToken is like RevokeToken, but rejects an empty ID.
+func (a *Admin) RevokeOneToken(ctx context.Context, name, id string) error {
+	if id == "" {
+		return typed(kv.Errorf(kv.Invalid, "the token ID is empty: pass one of the user's TokenIDs"))
+	}
+	return a.RevokeToken(ctx, name, id)
 }
 
 func (a *Admin) changeUser(ctx context.Context, c kv.UserChange) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/tls"
 	"log/slog"
+	"reflect"
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
@@ -123,8 +124,18 @@ type writeSettings struct {
 }
 
 // If makes a Put or Delete conditional. If the key does not meet the condition, the write has no
-// effect and fails with an *ExpectationError.
-func If(e Expect) WriteOption { return func(s *writeSettings) { s.expect = e } }
+// effect and fails with an *ExpectationError. A write can have only one condition. The zero Expect is
+// no condition.
+func If(e Expect) WriteOption {
+	return func(s *writeSettings) {
+		switch {
+		case s.expect.expect.Kind == kv.ExpectNothing:
+			s.expect = e
+		case e.expect.Kind != kv.ExpectNothing && !reflect.DeepEqual(s.expect, e):
+			s.bad = kv.Errorf(kv.Invalid, "a write can have only one condition: check the others by reading the key in a transaction")
+		}
+	}
+}
 
 // WithTTL makes the key of a Put or an Add expire d after the commit, measured in cluster time. The
 // key is usually deleted within two seconds of expiring. A later write replaces the TTL, unless it

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 
@@ -47,6 +48,9 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 	}
 	if c.PerCall = t; t.file == nil {
 		return wire.CheckToken(t.user, t.token)
+	}
+	if abs, err := filepath.Abs(*t.file); err == nil && *t.file != "" { // the working directory may change
+		t.file = &abs
 	}
 	return t.load()
 }

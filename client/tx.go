@@ -168,6 +168,8 @@ func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
 // DeleteRange deletes all keys in a range. The commit scans the range at the transaction's
 // timestamp to find the keys, which counts as a read of the range. It fails with a LimitError if
 // there are more than kv.CommitKeysMax.
+//
+// The zero Range and the Prefix of no bytes contain all keys. Use DeletePrefix for a computed prefix.
 func (t *Tx) DeleteRange(r Range) {
 	if r.empty() {
 		return
@@ -178,6 +180,15 @@ func (t *Tx) DeleteRange(r Range) {
 	if t.writable() {
 		t.space.writes.clear(r)
 	}
+}
+
+// DeletePrefix is like DeleteRange(Prefix(p)), but makes the commit fail if p is empty.
+func (t *Tx) DeletePrefix(p []byte) {
+	if len(p) == 0 {
+		t.write(nil, kv.Errorf(kv.Invalid, "the prefix to delete is empty: use DeleteRange(All()) to delete all keys"), nil)
+		return
+	}
+	t.DeleteRange(Prefix(p))
 }
 
 // writable reports whether the attempt is open. If a later attempt is open instead, it makes that one

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -99,7 +100,7 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	case len(m.cleared) > 0:
 		q.Limit = 0
 	case q.Limit > 0:
-		q.Limit += len(m.writes)
+		q.Limit += min(len(m.writes), math.MaxInt-q.Limit)
 	}
 	if m.store, err = t.view.scan(ctx, q); err != nil {
 		return nil, t.failed(err)

@@ -155,6 +155,9 @@ type watch struct {
 
 // run delivers events until an error occurs. It returns nil if the consumer stops the iteration.
 func (w *watch) run(ctx context.Context) (err *kv.Error) {
+	if w.keys.empty() {
+		return kv.Errorf(kv.Invalid, "cannot watch the empty range from %.64q to %.64q: the end must be after the start", w.keys.Start, w.keys.End)
+	}
 	if _, id, _ := parseResume(w.settings.resume); id > router.Keyspaces(w.client.router)[w.client.keyspace].ID {
 		if err := w.client.router.Refresh(ctx, w.client.keyspace); err != nil { // the token is newer than the map
 			return err

@@ -90,6 +90,9 @@ func (f *Feed) Close() {
 // Next returns the next transaction's writes within the feed's range. It returns nil if there is no
 // change but Mark has advanced by about a second.
 func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
+	if len(f.merged.Places()) == 0 {
+		return nil, kv.Errorf(kv.Invalid, "cannot watch an empty range: the end must be after the start")
+	}
 	for {
 		if all := f.merged.Next(); all != nil {
 			f.keep(all[0].Version)

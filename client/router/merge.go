@@ -85,6 +85,7 @@ func (s *Scan) pageRows() int {
 	}
 	n := s.left
 	if s.query.Keyspace.Scheme == kv.SchemeHash {
+		n = min(n, kv.ScanPageKeysMax*s.query.Keyspace.Partitions) // so that the sum cannot overflow
 		n = n/s.query.Keyspace.Partitions + n/(2*s.query.Keyspace.Partitions) + 4
 	}
 	return min(n, kv.ScanPageKeysMax)
