@@ -47,8 +47,18 @@ type Item struct {
 // keyAt returns a new key for an item that may be taken from t on.
 func (q Queue) keyAt(t time.Time) []byte { return q.Keys.Pack(tuple.Tuple{t.UnixNano(), rand.Text()}) }
 
+// in returns the handle of tx for the queue's keyspace. The transaction may have begun in another.
+func (q Queue) in(tx *client.Tx) *client.Tx {
+	if q.Client == nil { // a producer needs no client of its own
+		return tx
+	}
+	return tx.In(q.Client.Keyspace())
+}
+
 // Push adds an item when tx commits. It never conflicts.
-func (q Queue) Push(tx *client.Tx, value []byte) { tx.Put(q.keyAt(time.Now()), value) }
+func (q Queue) Push(tx *client.Tx, value []byte) {
+	q.in(tx).Put(q.keyAt(time.Now()), value)
+}
 
 // Take returns one of the oldest items, and hides it from other consumers for timeout.
 func (q Queue) Take(ctx context.Context, timeout time.Duration) (Item, error) {
@@ -81,6 +91,7 @@ func (q Queue) Take(ctx context.Context, timeout time.Duration) (Item, error) {
 // Finish deletes an item when tx commits. Write the item's results in the same transaction, and
 // return the error from its function.
 func (q Queue) Finish(ctx context.Context, tx *client.Tx, item Item) error {
+	tx = q.in(tx)
 	_, err := tx.Get(ctx, item.key)
 	if errors.Is(err, client.ErrNotFound) {
 		return ErrLost
