@@ -21,6 +21,8 @@ func (t *turn) hold(held context.Context, lose func(cause error)) {
 	t.shared.leases.start(func() {
 		for permitted := time.Now(); t.shared.router.Wait(held, ttl/3); {
 			switch err := t.check(held); {
+			case held.Err() != nil:
+				return
 			case err == nil || err.Kind != kv.NoLease && err.Kind != kv.Denied:
 				permitted = time.Now()
 			case err.Kind == kv.NoLease:

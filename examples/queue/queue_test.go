@@ -16,6 +16,18 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
+func TestQueueInItsOwnKeyspace(t *testing.T) {
+	c, ctx := kvtest.NewServer(t).Client(), t.Context()
+	q := queue.Queue{Client: c.In("jobs"), Keys: tuple.Sub("mails")}
+	created := c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange())
+	_, pushed := c.Update(ctx, func(_ context.Context, tx *client.Tx) error { q.Push(tx, nil); return nil })
+	item, taken := q.Take(ctx, time.Hour)
+	_, finished := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error { return q.Finish(ctx, tx, item) })
+	if err := errors.Join(created, pushed, taken, finished); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // drain pushes items into a new queue, and has consumers process them. work returns false to
 // abandon an item. drain returns the items per second, and checks that each was finished once.
 func drain(tb testing.TB, c *client.Client, items, consumers int, timeout time.Duration, work func() bool) float64 {

@@ -1,0 +1,94 @@
+package kvtest_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/client/kvtest"
+)
+
+func recreate(t testing.TB, c *client.Client) {
+	t.Helper()
+	succeed(t, c.Admin().DropKeyspace(t.Context(), c.Keyspace()))
+	succeed(t, c.Admin().CreateKeyspace(t.Context(), c.Keyspace(), client.ByRange()))
+}
+
+func TestOutcomeStaysWithItsKeyspace(t *testing.T) { outcomeStaysWithItsKeyspace(t) }
+
+func outcomeStaysWithItsKeyspace(t testing.TB) {
+	nodes, ctx := kvtest.NewServer(t), t.Context()
+	c, other := nodes.Client().In("jobs"), nodes.Client().In("jobs")
+	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
+	for range 2 { // in the second round, the other client has cached the first keyspace
+		putKeys(t, c, "k")
+		brief, cancel := context.WithCancel(ctx)
+		impatient := nodes.Client(client.WithHooks(client.Hooks{TxRetry: func(_ context.Context, _ client.TxID, _ int, why error, _ time.Duration) {
+			if errors.Is(why, client.ErrAmbiguous) {
+				cancel()
+			}
+		}}))
+		nodes.FailNextCommit(kvtest.AfterCommitPoint)
+		_, err := impatient.In("jobs").Put(brief, []byte("k"), nil)
+		cancel()
+		lost, ok := errors.AsType[*client.AmbiguousError](err)
+		if !ok {
+			t.Fatalf("the response was not lost: %v", err)
+		}
+		succeed(t, errorOf(c.Admin().Split(ctx, []byte("b"))))
+		if o, err := other.OutcomeOf(ctx, lost.Token); o != client.Committed {
+			t.Errorf("after a split: %v, %v", o, err)
+		}
+		recreate(t, c)
+		wantError(t, "the outcome after a drop", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
+	}
+}
+
+func TestHandlesStayWithTheirKeyspace(t *testing.T) {
+	nodes, ctx, key := kvtest.NewCluster(t, 3), t.Context(), []byte("k")
+	c := nodes.Client().In("jobs")
+	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
+	var stale [5]*client.Client
+	for i := range stale {
+		stale[i] = nodes.Client().In("jobs")
+		putKeys(t, stale[i], "k")
+	}
+	old, err := c.KeyspaceID(ctx)
+	succeed(t, err)
+	elsewhere, err := c.In("default").Snapshot(ctx)
+	succeed(t, err)
+	defer elsewhere.Close()
+	fixed, err := c.Snapshot(ctx, client.WithSnapshotBound(client.At(elsewhere.Timestamp())))
+	succeed(t, err)
+	defer fixed.Close()
+	tx, err := c.Begin(ctx)
+	succeed(t, err)
+	tx.Put(key, nil)
+
+	recreate(t, c)
+	putKeys(t, stale[0], "x", "y")
+	for what, err := range map[string]error{
+		"a snapshot from another keyspace": errorOf(elsewhere.In("jobs").Get(ctx, key)),
+		"a snapshot at a timestamp":        errorOf(fixed.Get(ctx, key)),
+		"a commit":                         errorOf(tx.Commit(ctx)),
+		"a pinned read":                    errorOf(c.Pinned(old).Get(ctx, key)),
+		"a pinned write":                   errorOf(c.Pinned(old).Put(ctx, key, nil, client.WithTTL(time.Hour))),
+		"a pinned watch":                   errorOf(drain(c.Pinned(old).Watch(ctx, client.All()))),
+	} {
+		wantError(t, what, err, client.ErrNoKeyspace)
+	}
+
+	id, err := c.KeyspaceID(ctx)
+	succeed(t, err)
+	succeed(t, errorOf(stale[1].Pinned(id).Get(ctx, []byte("x"))))
+	rows, err := drain(stale[2].Scan(ctx, client.All()))
+	if n, bad := stale[3].Count(ctx, client.All()); rows != 2 || n != 2 {
+		t.Errorf("with a stale map: %d rows (%v) and the count %d (%v)", rows, err, n, bad)
+	}
+	events, _ := client.WatchChan(ctx, stale[4], client.All(), client.WithInitialScan())
+	if e := <-events; string(e.Pair.Key) != "x" {
+		t.Errorf("with a stale map, a watch starts with %+v", e)
+	}
+}
