@@ -48,7 +48,8 @@
 //     or Token can be used to query the outcome later.
 //   - The versions that a Snapshot, View, transaction or scan reads are protected from garbage
 //     collection while it is open, for at most a day.
-//   - Returned keys and values belong to the caller.
+//   - Returned keys and values belong to the caller, who may also reuse any argument as soon as a
+//     call has returned. That includes calls that return an iterator, a condition or an option.
 //   - A Membership, Leadership or Lock has a Context that is canceled before the cluster passes it
 //     to another process, unless its lease is ended forcibly by RevokeLease or by a Join with the
 //     same name.
