@@ -23,6 +23,7 @@ type Version struct {
 // The options Limit, KeysOnly and WithBound apply. WithBound(At(t)) starts with the version that
 // was current at t, and fails with ErrTooOld if t is no longer retained.
 func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) iter.Seq2[Version, error] {
+	key, opts = slices.Clone(key), slices.Clone(opts)
 	return func(yield func(Version, error) bool) {
 		var failure error
 		ctx, call := c.hooks.begin(ctx, CallInfo{Method: "history", Keyspace: c.keyspace}, key)

@@ -58,7 +58,7 @@ func oneCommitGivesOneExpiry(t testing.TB) {
 	for p, err := range c.In(kv.KeyspaceExpiry).Scan(ctx, client.All()) {
 		succeed(t, err)
 		e, bad := kv.DecodeExpiry(p.Key, p.Value, p.Version)
-		if sign := map[client.Timestamp]int{together: 1, apart: -1}[e.Version]; bad == nil && sign != 0 {
+		if sign := map[client.Timestamp]int{together: 1, apart: -1}[e.Version]; bad == nil && len(e.Key) > 0 && sign != 0 {
 			surplus[fmt.Sprintf("writes %s: TTL %v, lease %d", []byte(e.Key[kv.KeyspacePrefixBytes+1:]), e.TTL.Round(time.Hour), e.Lease)] += sign
 		}
 	}
