@@ -12,23 +12,29 @@ import time
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from pathlib import Path
+from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeVar
 
 from ._coordination import TTL_DEFAULT, Group, Lease, Lock, acquire
+from ._credentials import Certificates, Token
 from ._errors import ConflictError, KvdError
-from ._reader import Reader, Snapshot
-from ._transaction import Transaction, lifetime
+from ._reader import Reader, Snapshot, pin
+from ._replay import Argument, check_retry, unreplayed
+from ._transaction import Transaction, checked_delta, lifetime
 from ._transport import Request, Transport, backoff, now, path
 from ._types import (
+    ABSENT,
     Changes,
     Data,
     Duration,
     Json,
     Range,
+    duration_text,
     range_fields,
     to_bytes,
     to_range,
     to_seconds,
+    warn,
 )
 from ._watch import Stream, Watch, watch_keys
 
@@ -51,6 +57,7 @@ class Client(Reader):
             tls.crt and tls.key. Any node of that CA is trusted, whatever its address. An
             SSLContext is used as it is.
         token: The token of a user, which is only ever sent over TLS.
+        token_file: A file with the token. Like certs, it may be replaced at any time.
         timeout: How long a call retries while the cluster is unavailable or conflicts recur.
         discover: Whether to fail over to nodes that are not in target. Turn this off if the
             addresses that the nodes advertise cannot be reached.
@@ -63,19 +70,28 @@ class Client(Reader):
         *,
         certs: str | os.PathLike[str] | ssl.SSLContext | None = None,
         token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
         timeout: Duration = 30.0,
         discover: bool = True,
     ) -> None:
         seeds = [s.strip() for s in (target.split(",") if isinstance(target, str) else target)]
         if not seeds or not all(re.fullmatch(r"[^/\s]+:\d+", seed) for seed in seeds):
             raise ValueError(f"target must be HOST:PORT,HOST:PORT,..., got {target!r}")
-        if token is not None and certs is None:
+        if token is not None and token_file is not None:
+            raise ValueError("pass either token or token_file")
+        secret = token if token_file is None else Path(token_file)
+        if secret is not None and certs is None:
             raise ValueError("a token needs TLS: pass certs, a directory with the cluster's ca.crt")
         if not 0 < (timeout := to_seconds(timeout)) <= _TIMEOUT_MAX:
             raise ValueError(f"timeout must be positive and at most {_TIMEOUT_MAX} seconds")
-        tls = certs if certs is None or isinstance(certs, ssl.SSLContext) else Path(certs)
+        tls = (
+            certs
+            if certs is None or isinstance(certs, ssl.SSLContext)
+            else Certificates(Path(certs))
+        )
         super().__init__(
-            Transport(seeds, tls, token and token.strip(), timeout, discover), keyspace
+            Transport(seeds, tls, None if secret is None else Token(secret), timeout, discover),
+            keyspace,
         )
 
     def keyspace(self, name: str) -> Client:
@@ -99,8 +115,9 @@ class Client(Reader):
         key: Data,
         value: Data,
         *,
-        if_version: int | None = None,
-        if_value: Data | None = None,
+        if_version: int | EllipsisType | None = ...,
+        if_value: Data | EllipsisType | None = ...,
+        expect: Data | EllipsisType | None = ...,
         ttl: Duration | None = None,
         lease: Lease | None = None,
         keep_ttl: bool = False,
@@ -109,27 +126,29 @@ class Client(Reader):
 
         Args:
             if_version: Raise ExpectationError unless the key has this version, or is ABSENT.
-            if_value: Raise ExpectationError unless the key has this value.
+            if_value: Raise ExpectationError unless the key has this value. For both, None means
+                no condition, and causes a warning.
+            expect: Raise ExpectationError unless get would return this, so None means absent.
             ttl: Delete the key after this time. Otherwise a write makes the key permanent.
             lease: Delete the key when this lease ends.
             keep_ttl: Keep the time at which the key expires. Then ttl applies only if it has none.
         """
         write = {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl)
-        return self._write_one(key, write, if_version, if_value)
+        return self._write_one(key, write, _condition(if_version, if_value, expect))
 
     def delete(
-        self, key: Data, *, if_version: int | None = None, if_value: Data | None = None
+        self,
+        key: Data,
+        *,
+        if_version: int | EllipsisType | None = ...,
+        if_value: Data | EllipsisType | None = ...,
+        expect: Data | EllipsisType | None = ...,
     ) -> int:
         """Delete a key if it exists, and return the commit timestamp. The options are as in put."""
-        return self._write_one(key, {"delete": True}, if_version, if_value)
+        return self._write_one(key, {"delete": True}, _condition(if_version, if_value, expect))
 
-    def _write_one(self, key: Data, write: Json, version: int | None, value: Data | None) -> int:
-        write["key"] = to_bytes(key)
-        if version is not None or value is not None:
-            write["expect"] = {
-                "version": version,
-                "value": None if value is None else to_bytes(value),
-            }
+    def _write_one(self, key: Data, write: Json, condition: Json | None) -> int:
+        write |= {"key": to_bytes(key), "expect": condition}
         response = self._transport.write(path(self._keyspace, "commit"), {"writes": [write]})
         return int(response["timestamp"])
 
@@ -144,7 +163,7 @@ class Client(Reader):
 
         With ttl and keep_ttl, the counter starts over ttl after its first addition.
         """
-        fields = {"delta": delta} | lifetime(ttl, None, keep_ttl)
+        fields = {"delta": checked_delta(delta)} | lifetime(ttl, None, keep_ttl)
         response = self._transport.write(path(self._keyspace, "counters", to_bytes(key)), fields)
         return int(response["sum"])
 
@@ -160,9 +179,22 @@ class Client(Reader):
         return None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
 
     def renew(self, key: Data, ttl: Duration) -> None:
-        """Give a key a new TTL, and keep its value. Raise KeyError if it is missing."""
+        """Give a key a new TTL, and keep its value and lease. Raise KeyError if it is missing."""
+        if ttl is not None:
+            target = path(self._keyspace, "ttl", to_bytes(key))
+            try:
+                self._transport.write(target, {"ttl": duration_text(ttl)}, "PUT")
+                return
+            except KvdError as error:
+                if error.kind == "key_not_found":
+                    raise KeyError(key) from None
+                if not str(error).startswith('"idempotency_key" is not a field'):
+                    raise
+        else:
+            warn("ttl=None makes the key permanent: use put if that is intended")
 
-        def rewrite(tx: Transaction) -> None:  # unlike PUT /ttl, a commit is applied only once
+        # A node of protocol 9 could apply a renewal twice. A commit is safe, but drops the lease.
+        def rewrite(tx: Transaction) -> None:
             if (value := tx.get(key)) is None:
                 raise KeyError(key)
             tx.put(key, value, ttl=ttl)
@@ -176,20 +208,37 @@ class Client(Reader):
 
         After a conflict, the function is called again with a new transaction, so it must have no
         other effects. If it raises an exception, nothing is written.
+
+        An argument that is a generator, a built-in iterator or a seekable file starts over for each
+        call. If the function refers to another iterator, a retry causes a warning, or InvalidError
+        if it makes fewer writes.
         """
         deadline, conflicts = now() + self._transport.timeout, itertools.count()
+        positional, named = [Argument(a) for a in args], {k: Argument(a) for k, a in kwargs.items()}
+        call: Callable[..., T] = function
+        spent: list[object] = []
+        writes = 0
         while True:
             tx = self.begin()
-            result = function(tx, *args, **kwargs)
-            if inspect.isawaitable(result) or inspect.isgenerator(result):
+            result = call(
+                tx, *(a.fresh() for a in positional), **{k: a.fresh() for k, a in named.items()}
+            )
+            if (
+                inspect.isawaitable(result)
+                or inspect.isgenerator(result)
+                or inspect.isasyncgen(result)
+            ):
                 raise TypeError(
                     "the function must do its work before it returns: it cannot be lazy"
                 )
+            check_retry(spent, tx._state.writes() < writes)
             try:
                 tx.commit()
             except ConflictError:
                 if now() > deadline:
                     raise
+                spent = unreplayed(function, [*positional, *named.values()])
+                writes = tx._state.writes()
                 time.sleep(backoff(next(conflicts)))
             else:
                 return result
@@ -209,17 +258,20 @@ class Client(Reader):
     def snapshot(self, at: int | None = None) -> Snapshot:
         """Return the state at a version or timestamp, or else the current state."""
         if at is None:
-            at = int(self._transport.call("POST", path(self._keyspace, "read"))["read_timestamp"])
+            response = self._transport.call("POST", path(self._keyspace, "read"))
+            snapshot = Snapshot(self._transport, self._keyspace, int(response["read_timestamp"]))
+            pin(snapshot._ids, response)
+            return snapshot
         if at <= 0:
             raise ValueError(f"{at} is not a timestamp")
-        return Snapshot(self._transport, self._keyspace, at)
+        return Snapshot(self._transport, self._keyspace, at).keyspace(self._keyspace)
 
     def watch(
         self,
         keys: Data | Range = b"",
         *,
         resume: str | None = None,
-        after: int | None = None,
+        after: int | Snapshot | None = None,
         initial: bool = False,
         prev: bool = False,
     ) -> Watch[Changes]:
@@ -229,10 +281,21 @@ class Client(Reader):
 
         Args:
             resume: Continue after the Changes that had this resume_token.
-            after: Start with the commits after this version or timestamp.
+            after: Start with the commits after this version, timestamp or snapshot. Only a
+                snapshot notices that the keyspace was dropped and created again meanwhile.
             initial: First yield all existing keys, as one Changes.
             prev: Include the previous value in each event.
         """
+        if isinstance(after, Snapshot):
+            watch = self.watch(
+                keys, resume=resume, after=after.timestamp, initial=initial, prev=prev
+            )
+            try:
+                after.keyspace(self._keyspace)._check_id()
+            except BaseException:
+                watch.close()
+                raise
+            return watch
         if (keys := to_range(keys)).empty:
             raise ValueError("the range to watch contains no keys")
         if after == 0 or resume == "":  # the API would start now
@@ -262,3 +325,24 @@ class Client(Reader):
     def group(self, name: str) -> Group:
         """Return the group with a name. All keyspaces share the names of groups."""
         return Group(self._transport, name)
+
+
+def _condition(
+    version: int | EllipsisType | None,
+    value: Data | EllipsisType | None,
+    expect: Data | EllipsisType | None,
+) -> Json | None:
+    """Return the field "expect" of a write. An ellipsis is an argument that was not passed."""
+    if not isinstance(expect, EllipsisType):
+        if version is not ... or value is not ...:
+            raise ValueError("pass only one of expect, if_version and if_value")
+        return {"version": ABSENT} if expect is None else {"value": to_bytes(expect)}
+    condition: Json = {}
+    if version is not None and version is not ...:
+        condition["version"] = version
+    if value is not None and not isinstance(value, EllipsisType):
+        condition["value"] = to_bytes(value)
+    if not condition and (version is None or value is None):
+        name = "if_value" if value is None else "if_version"
+        warn(f"{name}=None means no condition: pass expect=None to require that the key is absent")
+    return condition or None

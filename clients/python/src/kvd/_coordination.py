@@ -156,7 +156,7 @@ class Lock:
         self.lease = lease
         self.token = token
         """A fencing token, larger than that of every earlier holder."""
-        self._claim: Json = {"token": token, "lock": name}
+        self._claim: Json = {"token": token, "lock": name, "lease": lease.id}
         self._lasted: bool | None = None  # set by the release
         lease._verify = self._verify
 
@@ -314,7 +314,11 @@ class Leadership:
         self.token = token
         """A fencing token, larger than that of every earlier leader."""
         self._membership = membership
-        self._claim: Json = {"token": token, "leader_of": membership.group.name}
+        self._claim: Json = {
+            "token": token,
+            "leader_of": membership.group.name,
+            "lease": membership.lease.id,
+        }
         self._over = False
         membership.lease._verify = self._verify
 

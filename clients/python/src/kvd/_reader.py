@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import itertools
 from collections.abc import Iterable, Iterator
 
-from ._errors import KvdError
+from ._errors import KvdError, NotFoundError
 from ._transport import Request, Transport, path
 from ._types import (
     Data,
@@ -52,8 +53,8 @@ class Reader:
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, which are read at one timestamp."""
         wanted = [{"key": key} for key in key_list(keys)]
-        response = self._transport.call(
-            "POST", path(self._keyspace, "read"), keys=wanted, at=self._at
+        response = self._page(
+            "POST", path(self._keyspace, "read"), {"keys": wanted, "at": self._at}
         )
         return [pair.value if pair.version else None for pair in map(pair_of, response["pairs"])]
 
@@ -82,7 +83,7 @@ class Reader:
         if (keys := to_range(keys)).empty:
             return 0
         fields = range_fields(keys) | {"at": self._at}
-        return int(self._transport.call("GET", path(self._keyspace, "count"), **fields)["count"])
+        return int(self._page("GET", path(self._keyspace, "count"), fields)["count"])
 
     def children(
         self,
@@ -104,8 +105,10 @@ class Reader:
     def history(self, key: Data, *, limit: int | None = None) -> Iterator[Version]:
         """Iterate over the retained writes of a key, newest first."""
         rows = self._rows("GET", ["history", to_bytes(key)], {}, "versions", limit)
-        for row in itertools.islice(rows, limit):
-            yield Version(int(row["version"]), None if row["deleted"] else bytes_of(row, "value"))
+        return (
+            Version(int(row["version"]), None if row["deleted"] else bytes_of(row, "value"))
+            for row in itertools.islice(rows, limit)
+        )
 
     def _rows(
         self, method: str, segments: list[Data], fields: Json, name: str, first: int | None
@@ -124,18 +127,52 @@ class Reader:
 
 
 class Snapshot(Reader):
-    """The state of the whole cluster at one timestamp. It is readable for the retention period."""
+    """The state of the whole cluster at one timestamp. It is readable for the retention period.
+
+    Once its keyspace is dropped, reads raise NotFoundError, even if the name is used again.
+    """
 
     def __init__(self, transport: Transport, keyspace: str, timestamp: int) -> None:
         super().__init__(transport, keyspace, timestamp)
         self.timestamp = timestamp
+        self._ids: dict[str, int] = {}  # shared with the snapshots that keyspace returns
 
     def keyspace(self, name: str) -> Snapshot:
         """Return the same snapshot for another keyspace."""
-        return Snapshot(self._transport, name, self.timestamp)
+        other = Snapshot(self._transport, name, self.timestamp)
+        other._ids = self._ids
+        if name not in self._ids:
+            with contextlib.suppress(KvdError):  # the first read reports it
+                other._check_id()
+        return other
+
+    def get_pair(self, key: Data) -> Pair | None:
+        """Return a key with its value and version, or None if it does not exist."""
+        fields = {"keys": [{"key": to_bytes(key)}], "at": self._at}
+        pair = pair_of(self._page("POST", path(self._keyspace, "read"), fields)["pairs"][0])
+        return pair if pair.version else None
+
+    def _check_id(self) -> None:
+        pin(self._ids, self._transport.call("POST", path(self._keyspace, "read")))
+
+    def _page(self, method: str, path: str, fields: Json) -> Json:
+        page = super()._page(method, path, fields)
+        if "keyspaces" in page:
+            pin(self._ids, page)
+        else:  # a history does not say which keyspace it is from
+            self._check_id()
+        return page
+
+
+def pin(ids: dict[str, int], response: Json) -> None:
+    """Record the IDs of the keyspaces that a response was read from. They must not change."""
+    for keyspace in response["keyspaces"]:
+        name = keyspace["name"]
+        if ids.setdefault(name, keyspace["id"]) != keyspace["id"]:
+            raise NotFoundError(f"keyspace {name!r} was dropped after it was first read")
 
 
 def key_list(keys: Iterable[Data]) -> list[bytes]:
-    if isinstance(keys, str | bytes):
+    if isinstance(keys, str | bytes | bytearray | memoryview):
         raise TypeError("expected several keys, got one: put it in a list")
     return [to_bytes(key) for key in keys]

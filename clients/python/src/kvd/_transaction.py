@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from ._coordination import Leadership, Lease, Lock
-from ._errors import InvalidError, NotFoundError
-from ._reader import Reader, key_list
+from ._errors import InvalidError
+from ._reader import Reader, key_list, pin
 from ._transport import Transport, path
 from ._types import (
     Data,
@@ -25,6 +25,7 @@ from ._types import (
     range_fields,
     to_bytes,
     to_range,
+    warn,
 )
 
 
@@ -66,13 +67,16 @@ class _State:
     fences: list[Json] = field(default_factory=list)
     ended: bool = False
 
+    def writes(self) -> int:
+        """Return the number of buffered writes."""
+        return sum(
+            len(own.cleared) + sum(map(len, own.writes.values())) for own in self.keyspaces.values()
+        )
+
     def note(self, response: Json) -> Json:
         """Record the state that a response was read from, and return the response."""
         self.timestamp = int(response["read_timestamp"])
-        for keyspace in response["keyspaces"]:
-            name = keyspace["name"]
-            if self.ids.setdefault(name, keyspace["id"]) != keyspace["id"]:
-                raise NotFoundError(f"keyspace {name!r} was dropped during the transaction")
+        pin(self.ids, response)
         return response
 
 
@@ -101,6 +105,8 @@ class Transaction:
 
     def keyspace(self, name: str) -> Transaction:
         """Return the same transaction for another keyspace."""
+        if not name:  # the API would use the keyspace of the commit
+            raise ValueError("the name of the keyspace is empty")
         view = copy.copy(self)
         view._keyspace = name
         return view
@@ -210,7 +216,7 @@ class Transaction:
         self, key: Data, delta: int = 1, *, ttl: Duration | None = None, keep_ttl: bool = False
     ) -> None:
         """Add to the decimal integer in a key without reading it, and so without a conflict."""
-        self._write(key, {"add": delta} | lifetime(ttl, None, keep_ttl))
+        self._write(key, {"add": checked_delta(delta)} | lifetime(ttl, None, keep_ttl))
 
     def delete(self, key: Data) -> None:
         """Delete a key, if it exists."""
@@ -226,6 +232,8 @@ class Transaction:
         if not keys:
             raise ValueError("the prefix is empty: to delete every key, pass kvd.Range()")
         own, keys = self._own, to_range(keys)
+        if keys._empty_prefix:
+            warn("an empty prefix deletes every key: pass kvd.Range() if that is intended")
         if not keys.empty:
             own.cleared.append(keys)
             own.writes = {key: writes for key, writes in own.writes.items() if key not in keys}
@@ -264,6 +272,13 @@ class Transaction:
         fields["read_timestamp"] = state.timestamp
         fields["keyspaces"] = [{"name": name, "id": id_} for name, id_ in state.ids.items()]
         return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
+
+
+def checked_delta(delta: int) -> int:
+    """Reject None, for which the API would add 1."""
+    if delta is None:
+        raise TypeError("delta must be an integer, not None")
+    return delta
 
 
 def lifetime(ttl: Duration | None, lease: Lease | None, keep_ttl: bool) -> Json:

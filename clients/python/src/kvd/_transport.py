@@ -14,9 +14,9 @@ import uuid
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
-from pathlib import Path
 from urllib.parse import quote, urlencode
 
+from ._credentials import Certificates, Token
 from ._errors import (
     AmbiguousError,
     ConflictError,
@@ -25,15 +25,17 @@ from ._errors import (
     UnavailableError,
     error_of,
 )
-from ._types import Data, Json, encode
+from ._types import Data, Json, encode, to_bytes
 
-_NODE_NAME = "kvd-node"  # every node's certificate has this name, and no user's
+_FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
 _IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
 
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
+# How a node of protocol 9 refuses a field that it lacks. The commit is the same without the field.
+_NO_FENCE_LEASE = '"lease" is not a field of Fence'
 
 
 def now() -> float:
@@ -48,7 +50,7 @@ def backoff(failures: int) -> float:
 
 
 def path(*segments: Data) -> str:
-    return "/v1/" + "/".join(quote(segment, safe="") for segment in segments)
+    return "/v1/" + "/".join(quote(to_bytes(segment), safe="") for segment in segments)
 
 
 @dataclass(frozen=True)
@@ -78,6 +80,7 @@ class Connection(http.client.HTTPConnection):
         super().__init__(address)
         self.address = address
         self._transport = transport
+        self._headers: dict[str, str] = {}  # of the last request
 
     def connect(self) -> None:
         try:
@@ -108,20 +111,59 @@ class Connection(http.client.HTTPConnection):
         """Send a request and read the response's headers. wait limits each step."""
         self.timeout = wait
         with self.guarded():
+            self._headers = self._transport.headers()
             if self.sock is None:
                 self.connect()
+                if len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
+                    self._introduce()
             self.sock.settimeout(wait)
-            # A node may refuse a request and disconnect before it has received the body.
-            with contextlib.suppress(BrokenPipeError, ConnectionResetError):
-                self.request(method, target, body, self._transport.headers)
-            return self.getresponse()
+            return self._exchange(method, target, body)
+
+    def _exchange(self, method: str, target: str, body: bytes | None) -> _Reply:
+        # A node may refuse a request and disconnect before it has received the body. The error for
+        # that depends on the version of Python.
+        with contextlib.suppress(ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError):
+            self.request(method, target, body, self._headers)
+        return self.getresponse()
+
+    def _introduce(self) -> None:
+        """Authenticate with a small request. A node reads little from an unknown caller."""
+        try:
+            response = self._exchange("GET", path(), None)
+            content = response.read()
+        except (OSError, http.client.HTTPException) as cause:
+            raise self._failure(cause, UnavailableError) from cause
+        if self.sock is None:  # a refusal closes the connection, but so do some proxies
+            error = self.failure_of(response, content)
+            if isinstance(error, DeniedError | UnavailableError):
+                raise error
+            self.connect()
+
+    def reusable(self) -> bool:
+        """Report whether an idle connection is still open, so that no write is lost in it."""
+        if self.sock is None:
+            return False
+        try:
+            self.sock.settimeout(0)
+            self.sock.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
 
     def failure_of(self, response: _Reply, body: bytes) -> KvdError:
+        if response.status == http.HTTPStatus.REQUEST_HEADER_FIELDS_TOO_LARGE:
+            return error_of({"kind": "limit", "message": "the URL is too long: use shorter keys"})
         try:
-            return error_of(json.loads(body)["error"])
+            return self.error_of(json.loads(body)["error"])
         except (ValueError, KeyError, TypeError):  # from a proxy, or from another kind of server
             cls = AmbiguousError if response.status >= 500 else KvdError
             return cls(f"{self.address} is not kvd's HTTP API: {response.status} {body[:200]!r}")
+
+    def error_of(self, message: Json) -> KvdError:
+        error = error_of(message)
+        if isinstance(error, DeniedError) and self._headers != self._transport.headers():
+            return UnavailableError(f"the token was replaced during the request: {error}")
+        return error
 
 
 _Reply = http.client.HTTPResponse
@@ -166,18 +208,15 @@ class Transport:
     def __init__(
         self,
         seeds: Sequence[str],
-        tls: Path | ssl.SSLContext | None,
-        token: str | None,
+        tls: Certificates | ssl.SSLContext | None,
+        token: Token | None,
         timeout: float,
         discover: bool,
     ) -> None:
         self.timeout = timeout
         self.closed = False
-        self.headers = {"Content-Type": "application/json"}
-        if token is not None:
-            self.headers["Authorization"] = f"Bearer {token}"
-        self._certs = tls if isinstance(tls, Path) else None
-        self._context = _load_certs(tls) if isinstance(tls, Path) else tls
+        self._tls = tls
+        self._token = token
         self._seeds = self._addresses = list(seeds)
         self.current = random.choice(seeds)
         self._discover_at = 0.0 if discover else float("inf")
@@ -185,13 +224,13 @@ class Transport:
         self._pid = os.getpid()
 
     def secure(self, sock: socket.socket, host: str) -> socket.socket:
-        if self._context is None:
-            return sock
-        if self._certs is None:
-            return self._context.wrap_socket(sock, server_hostname=host)
-        with contextlib.suppress(OSError):  # the files may be in the middle of a renewal
-            self._context = _load_certs(self._certs)
-        return self._context.wrap_socket(sock, server_hostname=_NODE_NAME)
+        return sock if self._tls is None else self._tls.wrap_socket(sock, server_hostname=host)
+
+    def headers(self) -> dict[str, str]:
+        headers = {"Content-Type": "application/json"}
+        if self._token is not None:
+            headers["Authorization"] = f"Bearer {self._token.current()}"
+        return headers
 
     def after(self, address: str) -> str:
         """Return the address to try when another one has failed."""
@@ -217,7 +256,7 @@ class Transport:
             self._drop_idle()
             self._pid = os.getpid()
         with contextlib.suppress(IndexError):
-            while (connection := self._idle.pop()).address != address:
+            while (connection := self._idle.pop()).address != address or not connection.reusable():
                 connection.close()
             return connection
         return Connection(address, self)
@@ -262,6 +301,10 @@ class Transport:
             else:
                 self._discover(address)
                 return replace(response, repeated=failures.count > 0)
+            if error.kind == "invalid" and str(error).startswith(_NO_FENCE_LEASE):
+                fences = [fence | {"lease": None} for fence in request.fields["fences"]]
+                prepared = prepare(replace(request, fields=request.fields | {"fences": fences}))
+                continue
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
             if not failures.add(error):
                 break
@@ -271,7 +314,7 @@ class Transport:
                 self.current = self.after(address)
                 self._drop_idle()
             time.sleep(failures.pause())
-        if key and in_doubt and error.kind not in _SEALED:
+        if key and in_doubt and not self._refused(key, error, deadline):
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
             doubt.idempotency_key = key
             raise doubt from error
@@ -280,14 +323,26 @@ class Transport:
             raise UnavailableError(f"no node could serve the request in time: {error}") from error
         raise error
 
+    def _refused(self, key: str, error: KvdError, deadline: float) -> bool:
+        """Report whether the error of a write's last attempt is also its outcome."""
+        if error.kind in _SEALED:
+            return True
+        if isinstance(error, AmbiguousError | UnavailableError):
+            return False
+        request = Request("POST", path("_outcome"), {"idempotency_key": key})
+        try:
+            return not self.send(request, timeout=deadline - now()).json()["committed"]
+        except KvdError:
+            return False
+
     def call(self, method: str, path: str, **fields: object) -> Json:
         return self.send(Request(method, path, fields)).json()
 
-    def write(self, path: str, fields: Json) -> Json:
+    def write(self, path: str, fields: Json, method: str = "POST") -> Json:
         """Send a write that is applied at most once, however often it has to be resent."""
         deadline = now() + self.timeout
         while True:
-            request = Request("POST", path, fields, uuid.uuid4().hex)
+            request = Request(method, path, fields, uuid.uuid4().hex)
             try:
                 return self.send(request, timeout=deadline - now()).json()
             except ConflictError:
@@ -307,13 +362,3 @@ class Transport:
             self._discover_at = now() + 1.0
         else:
             self._addresses = list(dict.fromkeys(self._seeds + [n["address"] for n in nodes]))
-
-
-def _load_certs(directory: Path) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.hostname_checks_common_name = False
-    context.load_verify_locations(cadata=(directory / "ca.crt").read_text())
-    if (directory / "tls.crt").exists():
-        context.load_cert_chain(directory / "tls.crt", directory / "tls.key")
-    return context

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import base64
+import sys
+import warnings
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, NamedTuple
 
 Json = dict[str, Any]
-Data = bytes | str
+Data = bytes | bytearray | memoryview | str
 Duration = float | timedelta
 
 ABSENT = 0
@@ -69,6 +71,7 @@ class Range:
 
     start: bytes
     end: bytes | None
+    _empty_prefix = False  # not a field, so it does not affect equality
 
     def __init__(self, start: Data = b"", end: Data | None = None) -> None:
         object.__setattr__(self, "start", to_bytes(start))
@@ -78,7 +81,9 @@ class Range:
     def prefix(prefix: Data) -> Range:
         """Return the range of the keys that begin with a prefix."""
         stem = to_bytes(prefix).rstrip(b"\xff")
-        return Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else None)
+        keys = Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else None)
+        object.__setattr__(keys, "_empty_prefix", not keys.start)
+        return keys
 
     @staticmethod
     def key(key: Data) -> Range:
@@ -91,6 +96,14 @@ class Range:
     @property
     def empty(self) -> bool:
         return self.end is not None and self.end <= self.start
+
+
+def warn(message: str) -> None:
+    """Issue a warning for the line that called into the package."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, RuntimeWarning, stacklevel=level)
 
 
 def to_range(keys: Data | Range) -> Range:

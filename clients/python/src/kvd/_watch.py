@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import socket
 import threading
 from collections.abc import Callable, Generator, Iterator
 from typing import Generic, TypeVar
 from urllib.parse import urlencode
 
-from ._errors import AmbiguousError, KvdError, UnavailableError, error_of
+from ._errors import AmbiguousError, KvdError, UnavailableError
 from ._transport import Connection, Failures, Request, Transport, now, prepare
 from ._types import Changes, Event, Json, bytes_of, pair_of
 
@@ -29,10 +30,15 @@ class Stream:
         self._transport = transport
         self._closed = threading.Event()
         self._socket: socket.socket | None = None
+        self._pid = os.getpid()  # of the process that opened the socket
+
+    def _inherited(self) -> bool:
+        """Report whether the socket is shared with a parent process, which still reads it."""
+        return self._pid != os.getpid()
 
     def close(self) -> None:
         self._closed.set()
-        if sock := self._socket:
+        if (sock := self._socket) and not self._inherited():
             with contextlib.suppress(OSError):  # it may be closed already
                 socket.socket.shutdown(sock, socket.SHUT_RDWR)  # wakes a thread that is reading
 
@@ -76,8 +82,8 @@ class Stream:
             with response, connection.guarded():
                 if response.status != 200:
                     raise connection.failure_of(response, response.read())
+                self._socket, self._pid = connection.sock, os.getpid()
                 if (sock := connection.sock) is not None:
-                    self._socket = sock
                     sock.settimeout(_SILENCE_MAX)
                 line = bytearray()
                 while not self._closed.is_set() and (chunk := response.read1(1 << 16)):
@@ -86,9 +92,11 @@ class Stream:
                     for end in ends:
                         message, line = json.loads(line + end), bytearray()
                         if "error" in message:
-                            raise error_of(message["error"])
+                            raise connection.error_of(message["error"])
                         yield message
                     line += rest
+                    if self._inherited():
+                        break
         raise AmbiguousError(f"{address}: the stream has ended")
 
 
@@ -103,6 +111,7 @@ class Watch(Generic[T]):
         self._stream = stream
         self._items = items
         self._reading = threading.Lock()
+        self._failure: KvdError | None = None
         self._ready = next(items)
 
     def __iter__(self) -> Iterator[T]:
@@ -110,15 +119,24 @@ class Watch(Generic[T]):
 
     def __next__(self) -> T:
         with self._reading:
-            while not self._ready:
-                self._ready = next(self._items)
+            if self._failure is not None:  # the end of the iteration would look like close
+                raise self._failure
+            try:
+                while not self._ready:
+                    self._ready = next(self._items)
+            except StopIteration:
+                raise
+            except BaseException as error:
+                interrupted = KvdError("the watch was interrupted: resume it from its last token")
+                self._failure = error if isinstance(error, KvdError) else interrupted
+                raise
             return self._ready.pop()
 
     def close(self) -> None:
         self._stream.close()
         if self._reading.acquire(blocking=False):  # otherwise the reading thread cleans up
             self._items.close()
-            self._ready = []
+            self._ready, self._failure = [], None
             self._reading.release()
 
     def __enter__(self) -> Watch[T]:

@@ -156,7 +156,7 @@ class Subspace:
     """
 
     def __init__(self, *elements: Element, raw: bytes = b"") -> None:
-        self.prefix = raw + pack(elements)
+        self.prefix = bytes(memoryview(raw)) + pack(elements)
 
     def sub(self, *elements: Element) -> Subspace:
         """Return the subspace of the tuples that continue with the given elements."""

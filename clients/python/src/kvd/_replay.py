@@ -1,0 +1,88 @@
+"""Keeps the retry of a transaction from losing the input that an earlier attempt consumed."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import inspect
+import io
+import itertools
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from ._errors import InvalidError
+from ._types import warn
+
+_SEARCH_DEPTH = 3
+_SEARCH_WIDTH = 100  # the search runs after each conflict, so it must stay cheap
+
+
+def _one_shot(value: object) -> bool:
+    if isinstance(value, io.IOBase):
+        return not value.closed and value.readable()
+    return isinstance(value, Iterator) and not isinstance(value, itertools.count | itertools.cycle)
+
+
+class Argument:
+    """An argument that is the same for each attempt, even if it is a plain iterator or a file."""
+
+    def __init__(self, value: Any) -> None:
+        self.value = value
+        self._position: int | None = None
+        self._items: Iterator[object] | None = None
+        if not _one_shot(value):
+            return
+        if isinstance(value, io.IOBase):
+            with contextlib.suppress(OSError):  # such as a pipe
+                self._position = value.tell() if value.seekable() else None
+        elif type(value).__module__ in ("builtins", "itertools"):  # others have more methods
+            (self._items,) = itertools.tee(value, 1)
+
+    @property
+    def replayed(self) -> bool:
+        return self._items is not None or self._position is not None
+
+    def fresh(self) -> Any:
+        if self._position is not None and self.value.tell() != self._position:
+            self.value.seek(self._position)
+        return self.value if self._items is None else copy.copy(self._items)
+
+
+def _parts(value: Any) -> list[object]:
+    """Return the objects that a function or a container refers to."""
+    if inspect.isfunction(value):
+        parts = [value.__globals__.get(name) for name in value.__code__.co_names]
+        for cell in value.__closure__ or ():
+            with contextlib.suppress(ValueError):  # the variable has no value yet
+                parts.append(cell.cell_contents)
+        return [*parts, value.__defaults__, value.__kwdefaults__]
+    if inspect.ismethod(value):
+        fields = getattr(value.__self__, "__dict__", {})
+        names = value.__func__.__code__.co_names if inspect.isfunction(value.__func__) else ()
+        return [value.__func__, *map(fields.get, names)]
+    if isinstance(value, functools.partial):
+        return [value.func, *value.args, *value.keywords.values()]
+    if type(value) is dict:
+        return list(itertools.islice(value.values(), _SEARCH_WIDTH))
+    return list(value[:_SEARCH_WIDTH]) if isinstance(value, list | tuple) else []
+
+
+def unreplayed(function: Callable[..., object], arguments: list[Argument]) -> list[object]:
+    """Return the iterators within a function's reach that a retry does not restart."""
+    level: list[object] = [function, *(a.value for a in arguments if not a.replayed)]
+    found = list(filter(_one_shot, level))
+    for _ in range(_SEARCH_DEPTH):
+        level = [part for value in level[:_SEARCH_WIDTH] for part in _parts(value)]
+        found += filter(_one_shot, level)
+    return found
+
+
+def check_retry(iterators: list[object], wrote_less: bool) -> None:
+    """Refuse a retry that has lost input, and warn if it may have."""
+    if not iterators:
+        return
+    what = f"the transaction ran again, but its {type(iterators[0]).__name__} did not start over"
+    if wrote_less:
+        raise InvalidError(f"{what}, so nothing was written: use a list")
+    warn(f"{what}, so it may have missed items: use a list")
