@@ -34,6 +34,10 @@ type Batch struct {
 	changes  changeListWriter
 	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
+	// basis, if not nil, is the view from which a job outside the applier chose the writes. Commit
+	// returns errReplaced if any replica was replaced or deleted since that view was opened.
+	basis    *Reader
+	replicas replicaChanges
 	// pause, if not nil, is called between the steps of a large batch. paused is the value of Len
 	// at the last call.
 	pause  func()
@@ -323,7 +327,7 @@ func (b *Batch) SetReplicaState(p kv.PartitionID, s *ReplicaState) error {
 	if s.Descriptor.Partition != p {
 		return kv.Errorf(kv.Internal, "the replica state for partition %d has the descriptor of partition %d; report this as a bug", p, s.Descriptor.Partition)
 	}
-	b.e.retained.set(p, s)
+	b.changeReplica(p, retainedOf(s))
 	if err := b.set(appendStateKey(nil, p, stateRecord), appendStateRecord(nil, s)); err != nil {
 		return err
 	}
@@ -355,7 +359,7 @@ func (b *Batch) SetCounters(p kv.PartitionID, c Counters) error {
 // span. Use it only to remove replicas: it writes range deletions, which slow down all reads
 // slightly until the next flush.
 func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
-	b.e.retained.remove(p)
+	b.changeReplica(p, Retained{})
 	for _, sub := range [...]byte{stateRecord, stateApplied, stateCounters} {
 		if err := b.b.Delete(appendStateKey(nil, p, sub), nil); err != nil {
 			return wrapError("deleting the state of a replica", err)
@@ -444,7 +448,7 @@ func (b *Batch) Commit() error {
 	if b.e.isLarge(b.Len(), b.pause) {
 		b.e.health.large.committed.Add(int64(size)) // in advance, because the commit starts the flush
 	}
-	err := wrapError("committing a batch", b.e.versionCache.commit(b.b, b.late, func() error { return b.b.Commit(pebble.NoSync) }))
+	err := b.e.changeReplicas(b.replicas, func() error { return b.e.versionCache.commit(b) })
 	if err == nil {
 		b.e.recent.committed(&b.locks)
 	}

@@ -46,10 +46,11 @@ func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool,
 
 // RememberCount caches that s has n keys as of ts, for later calls of CountAt. This speeds up
 // paginated listings, in which every page reports the number of remaining keys. The count must be
-// final: ts must already be applied, and the count must not be affected by garbage collection.
+// final: the view must have all versions of s up to ts, unaffected by garbage collection.
 func (r *Reader) RememberCount(s kv.Span, ts kv.Timestamp, n int64) {
-	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 { // without a version cache, nothing would invalidate the count
-		r.e.versionCache.counts.put(s, ts, n, r.lastBatch)
+	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 {
+		// The view may include batches after lastBatch, but none that has not begun.
+		r.e.versionCache.counts.put(s, ts, cachedCount{n, r.e.versionCache.begun.Load()}, r.lastBatch)
 	}
 }
 
@@ -60,12 +61,12 @@ func (r *Reader) RememberedCount(s kv.Span, ts kv.Timestamp) (int64, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	i := slices.Index(c.order, countedSpan{string(s.Start), string(s.End), ts})
-	if i < 0 || r.lastBatch < c.replaced {
+	if i < 0 || c.counts[c.order[i]].batch > r.lastBatch {
 		return 0, false
 	}
 	used := c.order[i]
 	c.order = append(slices.Delete(c.order, i, i+1), used)
-	return c.counts[used], true
+	return c.counts[used].keys, true
 }
 
 // countsMax is the capacity of countCache. With keys of maximum length, the cache takes 4 MiB.
@@ -74,13 +75,19 @@ const countsMax = 256
 // countCache caches the number of keys in a span as of a timestamp.
 //
 // Invariant: the field replaced is the number of the last batch that replaced or deleted a replica,
-// and every count comes from a view that includes that batch. Views that may be older neither add
-// counts nor use them.
+// and every count comes from a view that includes that batch. A view uses a count only if it is
+// at least as new as the view that counted (rule S17). An older view may be complete for the keys
+// that it reads, and still lack versions in the rest of the counted span.
 type countCache struct {
 	mu       sync.Mutex
 	replaced uint64
-	counts   map[countedSpan]int64
+	counts   map[countedSpan]cachedCount
 	order    []countedSpan // in eviction order
+}
+
+type cachedCount struct {
+	keys  int64
+	batch uint64 // views that include the batch with this number may use the count
 }
 
 type countedSpan struct {
@@ -93,23 +100,21 @@ type countedSpan struct {
 func (c *countCache) nearest(s kv.Span, ts kv.Timestamp, seen uint64) (start kv.Key, n int64, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if seen < c.replaced {
-		return nil, 0, false
-	}
 	best := -1
 	for i := range c.order {
 		x := &c.order[i]
-		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) && (best < 0 || x.start > c.order[best].start) {
+		if x.ts == ts && x.start <= string(s.Start) && x.end == string(s.End) && (best < 0 || x.start > c.order[best].start) &&
+			c.counts[*x].batch <= seen {
 			best = i
 		}
 	}
 	if best < 0 {
 		return nil, 0, false
 	}
-	return kv.Key(c.order[best].start), c.counts[c.order[best]], true
+	return kv.Key(c.order[best].start), c.counts[c.order[best]].keys, true
 }
 
-func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
+func (c *countCache) put(s kv.Span, ts kv.Timestamp, n cachedCount, seen uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	at := countedSpan{string(s.Start), string(s.End), ts}
@@ -117,7 +122,7 @@ func (c *countCache) put(s kv.Span, ts kv.Timestamp, n int64, seen uint64) {
 		return
 	}
 	if c.counts == nil {
-		c.counts = map[countedSpan]int64{}
+		c.counts = map[countedSpan]cachedCount{}
 	}
 	if len(c.order) == countsMax {
 		delete(c.counts, c.order[0])

@@ -79,7 +79,7 @@ func TestFewCountsAreRemembered(t *testing.T) {
 	var c countCache
 	s := kv.Span{Start: kv.Key("a")}
 	for i := range kv.Timestamp(3*countsMax + 7) {
-		c.put(s, i+1, int64(i), 0)
+		c.put(s, i+1, cachedCount{keys: int64(i)}, 0)
 		if _, _, ok := c.nearest(s, i+1, 0); !ok || len(c.counts) > countsMax || len(c.counts) != len(c.order) {
 			t.Fatalf("after %d there are %d, in a ring of %d; the newest: %v", i+1, len(c.counts), len(c.order), ok)
 		}

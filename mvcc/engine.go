@@ -69,7 +69,7 @@ func Open(opts Options) (*Engine, error) {
 	e.pace = newPace(&opts, e.health)
 	e.closing, e.beginClosing = context.WithCancel(context.Background())
 	e.readers = map[*Reader]struct{}{}
-	e.retained.byPartition = map[kv.PartitionID]Retained{}
+	e.retained.byPartition = map[kv.PartitionID]retainedEntry{}
 	// Remove partially received snapshots left by a crash. They were never part of the store.
 	if err := fs.RemoveAll(e.staging); err != nil {
 		return nil, wrapError("removing "+e.staging, err)

@@ -23,6 +23,9 @@ type GCArgs struct {
 	// show no overwritten version. That misses versions whose successor is still in another
 	// sstable, and tombstones without older versions, so an occasional full pass is needed.
 	Full bool
+	// Partition, if not zero, confines the step to the span and the threshold that this partition's
+	// replica has in the step's view. It may have been split or removed since the step was planned.
+	Partition kv.PartitionID
 }
 
 // The default limits of a GC step correspond to a few milliseconds of work.
@@ -53,15 +56,33 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 	if a.Deleted <= 0 {
 		a.Deleted = GCDeletedDefault
 	}
-	if a.Span.IsEmpty() || a.Threshold == 0 || a.Threshold == MaxTimestamp {
-		return GCResult{}, nil
+	// The deletions are valid only for the data from which they were chosen. A snapshot may bring
+	// older versions that a deleted tombstone would uncover (rule S18).
+	for {
+		if res, err := e.collectOnce(a); err != errReplaced {
+			return res, err
+		}
 	}
+}
+
+func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	r, err := e.NewReader()
 	if err != nil {
 		return GCResult{}, err
 	}
 	defer r.Close()
+	if a.Partition != 0 {
+		own, ok := r.Replica(a.Partition)
+		if !ok {
+			return GCResult{}, nil
+		}
+		a.Span, a.Threshold = own.Descriptor.Span.Clamp(a.Span), min(a.Threshold, own.GC)
+	}
+	if a.Span.IsEmpty() || a.Threshold == 0 || a.Threshold == MaxTimestamp {
+		return GCResult{}, nil
+	}
 	g := collector{r: r, a: a, b: e.NewBatch()}
+	g.b.basis = r
 	if err = g.run(); err == nil && g.res.Resume == nil {
 		err = g.b.trimChangeLists(a.Span, a.Threshold)
 	}
@@ -69,12 +90,13 @@ func (e *Engine) CollectGarbage(a GCArgs) (GCResult, error) {
 		g.b.Discard()
 		return GCResult{}, err
 	}
-	defer e.noteFreed(a.Span, g.res)
 	if g.b.Empty() {
 		g.b.Discard()
-		return g.res, nil
+	} else if err := g.b.Commit(); err != nil {
+		return GCResult{}, err
 	}
-	return g.res, g.b.Commit()
+	e.noteFreed(a.Span, g.res)
+	return g.res, nil
 }
 
 // collector runs one step of garbage collection. It finds keys with garbage using an iterator with

@@ -49,7 +49,7 @@ func (s *SnapshotSink) Span() kv.Span { return s.args.Span }
 // which happens if the replica has missed splits. The old span is final only at ingestion, when the
 // replica has stopped applying entries.
 func (s *SnapshotSink) widen() {
-	old, ok := s.e.retained.get(s.args.Partition)
+	old, ok := s.e.Replica(s.args.Partition)
 	if !ok || len(s.args.Span.End) == 0 || !old.Descriptor.Span.Contains(s.args.Span.End) {
 		return
 	}
@@ -177,15 +177,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		err = s.e.checkExcise(s.excise)
 	}
 	if err == nil {
-		s.e.retained.set(s.args.Partition, state)
-		done := s.e.pace.suspendPacing() // commits block while an overlapping memtable is flushed
-		err = s.e.versionCache.replace(func() error {
-			_, err := s.e.db.IngestAndExcise(context.Background(), slices.Concat(s.tables.paths, s.index.paths), nil, nil, s.excise)
-			return err
-		})
-		done()
-		s.e.recent.clear()
-		err = wrapError("ingesting a snapshot", err)
+		err = s.e.changeReplicas(replicaChanges{s.args.Partition: retainedOf(state)}, s.ingestTables)
 	}
 	if err != nil {
 		s.tables.rollback(was)
@@ -195,6 +187,16 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	s.tables.paths, s.index.paths = nil, nil
 	s.e.HoldSpan(s.args.Partition, s.args.Span)
 	return nil
+}
+
+// ingestTables replaces the replica's keys with the finished sstables.
+func (s *SnapshotSink) ingestTables() error {
+	defer s.e.pace.suspendPacing()() // commits block while an overlapping memtable is flushed
+	defer s.e.recent.clear()
+	return s.e.versionCache.replace(func() error {
+		_, err := s.e.db.IngestAndExcise(context.Background(), slices.Concat(s.tables.paths, s.index.paths), nil, nil, s.excise)
+		return wrapError("ingesting a snapshot", err)
+	})
 }
 
 // Close releases the sink's resources. It must be called even after a successful Ingest.

@@ -29,10 +29,11 @@ import (
 //     version in that view, since any later write of the key would have updated the entry.
 //   - A read adds an entry only if no batch after its view can have written the key.
 type versionCache struct {
-	shards   []cacheShard // the length is a power of two, or 0 if the cache is disabled
-	commits  sync.Mutex   // orders the updates of the caches; guards begun
-	begun    uint64       // number of the newest batch
-	advanced sync.Cond    // signaled when visible advances
+	shards   []cacheShard  // the length is a power of two, or 0 if the cache is disabled
+	commits  sync.Mutex    // orders the updates of the caches; guards replaced
+	begun    atomic.Uint64 // number of the newest batch
+	replaced uint64        // number of the newest ingestion or deletion of a replica
+	advanced sync.Cond     // signaled when visible advances
 	visible  atomic.Uint64
 	counts   countCache // cached key counts; cleared when a replica is replaced or deleted
 	scans    scanCache
@@ -139,49 +140,6 @@ func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64
 	s.put(hash, k, seen, ts, stored)
 }
 
-// commit updates the caches for batch b and then calls do, which commits b. late means that b's
-// versions may not be the newest of their keys.
-func (c *versionCache) commit(b *pebble.Batch, late bool, do func() error) error {
-	if len(c.shards) == 0 {
-		return do()
-	}
-	return c.numbered(do, func(n uint64) {
-		if !c.write(n, b, late) {
-			c.clear(n)
-		}
-	})
-}
-
-// replace clears the caches and then calls do, which changes the store without a batch, as an
-// ingestion does.
-func (c *versionCache) replace(do func() error) error { return c.numbered(do, c.clear) }
-
-// numbered gives a change to the store the next number, updates the caches, and calls do, which makes
-// the change. Several calls of do may run at once. It returns when the change and all earlier ones are
-// visible.
-func (c *versionCache) numbered(do func() error, update func(n uint64)) error {
-	c.commits.Lock()
-	c.begun++
-	n, failed := c.begun, true
-	update(n)
-	c.commits.Unlock()
-	defer func() { // also after a panic, since later changes would wait forever
-		c.commits.Lock()
-		defer c.commits.Unlock()
-		if failed {
-			c.clear(c.begun) // the store's contents are unknown
-		}
-		for c.visible.Load() != n-1 {
-			c.advanced.Wait()
-		}
-		c.visible.Store(n)
-		c.advanced.Broadcast()
-	}()
-	err := do()
-	failed = err != nil
-	return err
-}
-
 // write updates the caches with batch n. It returns false if the batch has a range deletion or
 // cannot be decoded, in which case the caller must clear the caches.
 func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
@@ -197,7 +155,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 			continue
 		case kind == pebble.InternalKeyKindRangeDelete:
 			return false
-		case ek[0] != kindData:
+		case ek[0] != kindData || len(c.shards) == 0:
 			continue
 		}
 		k, ts, err := splitDataKey(ek)
@@ -215,6 +173,7 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 
 // clear empties all caches. It must be called before batch n becomes visible.
 func (c *versionCache) clear(n uint64) {
+	c.replaced = n
 	c.counts.forget(n)
 	c.scans.clear(n)
 	c.dead.clear(n)
@@ -391,11 +350,11 @@ func (n Newest) Beginning(k kv.Key, ts kv.Timestamp) (Version, bool) {
 // CountHits adds keys to the version cache's hit counter.
 func (n Newest) CountHits(keys int) { n.e.versionCache.hits.Add(int64(keys)) }
 
-// GCThreshold is equivalent to Reader.GCThreshold.
+// GCThreshold is like Reader.GCThreshold, except that false means a cache miss.
 func (n Newest) GCThreshold(p kv.PartitionID) (kv.Timestamp, bool) {
-	x, ok := n.e.retained.get(p)
+	x, ok := n.Replica(p)
 	return x.GC, ok
 }
 
-// Replica is equivalent to Reader.Replica.
-func (n Newest) Replica(p kv.PartitionID) (Retained, bool) { return n.e.retained.get(p) }
+// Replica is like Reader.Replica, except that false means a cache miss.
+func (n Newest) Replica(p kv.PartitionID) (Retained, bool) { return n.e.retained.get(p, n.lastBatch) }

@@ -362,7 +362,7 @@ func TestCommitsBecomeVisibleInOrder(t *testing.T) {
 		var written atomic.Int32
 		commits.Go(func() { _ = c.replace(func() error { <-release; return nil }) })
 		synctest.Wait()
-		commits.Go(func() { _ = c.replace(func() error { written.Add(1); return nil }) })
+		commits.Go(func() { _ = c.numbered(func() error { written.Add(1); return nil }, func(uint64) {}) })
 		synctest.Wait()
 		if written.Load() != 1 || c.visible.Load() != 0 {
 			t.Errorf("%d later commits were written, and %d are visible; want 1 and 0", written.Load(), c.visible.Load())

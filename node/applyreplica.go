@@ -92,6 +92,10 @@ func halved(c mvcc.Counters) mvcc.Counters {
 // destroy deletes a replica and the key span that the engine has on record for it. The event loop's
 // descriptor may have a different span, because a split takes effect there before it is applied.
 func (r *runner) destroy(a *Apply) error {
+	// Commit first, so that the replica's last state and keys are visible.
+	if err := r.commit(); err != nil {
+		return err
+	}
 	p := a.Partition()
 	if err := r.open().PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(a.state.Replica))); err != nil {
 		return err

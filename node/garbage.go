@@ -231,7 +231,7 @@ func (k *garbageCollection) begin(r *replica, full bool) {
 	r.garbage.busy = true
 	k.loop.out.Collects = append(k.loop.out.Collects, &CollectTask{
 		partition: r.group.Partition(), rep: r,
-		args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: r.applied.gc, Full: full},
+		args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: r.applied.gc, Full: full, Partition: r.group.Partition()},
 	})
 }
 

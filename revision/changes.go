@@ -168,7 +168,10 @@ func (x *previousLook) Length() view.Length { return view.Long }
 
 // Execute reads the previous values and returns the page as the response.
 func (x *previousLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
-	gc, _ := r.GCThreshold(t.Partition)
+	gc, ok := r.GCThreshold(t.Partition)
+	if !ok {
+		return view.Failed(replicaRemoved(t.Partition))
+	}
 	p, left := x.page, pageBytes(x.q)
 	first := 0 // index of the first change of the current revision
 	for i := 0; i < len(p.changes); i++ {

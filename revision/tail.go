@@ -156,17 +156,20 @@ func (x *tailLook) Length() view.Length {
 // Execute reads the previous values from the engine.
 func (x *tailLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	gc, held := r.GCThreshold(t.Partition)
-	result, _ := x.complete(t, gc, held, r.Get)
+	if !held {
+		return view.Failed(replicaRemoved(t.Partition))
+	}
+	result, _ := x.complete(t, gc, r.Get)
 	return result
 }
 
 // ExecuteAtHand reads the previous values from the version cache, and returns false on a miss.
 func (x *tailLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, bool) {
-	if x.page.unknown && x.Length() != view.Short {
+	gc, cached := n.GCThreshold(t.Partition)
+	if !cached || x.page.unknown && x.Length() != view.Short {
 		return nil, false
 	}
-	gc, held := n.GCThreshold(t.Partition)
-	return x.complete(t, gc, held, func(k kv.Key, at kv.Timestamp) (mvcc.Version, bool, error) {
+	return x.complete(t, gc, func(k kv.Key, at kv.Timestamp) (mvcc.Version, bool, error) {
 		v, ok := n.Get(k, at)
 		return v, ok, nil
 	})
@@ -174,10 +177,7 @@ func (x *tailLook) ExecuteAtHand(t *view.Task, n mvcc.Newest) (*view.Result, boo
 
 // complete builds the response. It ends the page before a revision that no longer fits, or whose
 // previous values are compacted or not found. whole is false in the latter case.
-func (x *tailLook) complete(t *view.Task, gc kv.Timestamp, held bool, get func(kv.Key, kv.Timestamp) (mvcc.Version, bool, error)) (_ *view.Result, whole bool) {
-	if !held {
-		return view.Failed(replicaRemoved(t.Partition)), true
-	}
+func (x *tailLook) complete(t *view.Task, gc kv.Timestamp, get func(kv.Key, kv.Timestamp) (mvcc.Version, bool, error)) (_ *view.Result, whole bool) {
 	p, left, whole := x.page, pageBytes(x.q), true
 	for i, first := 0, 0; p.unknown && i < len(p.changes); i++ {
 		c := &p.changes[i]

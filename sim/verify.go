@@ -337,7 +337,7 @@ func (w *World) awaitLeaders() {
 			if p == nil {
 				return false
 			}
-			if r, ok := p.applier.engine.Newest().Replica(id); ok {
+			if r, ok := p.applier.engine.Replica(id); ok {
 				spans = append(spans, r.Descriptor.Span)
 			}
 		}

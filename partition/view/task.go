@@ -225,6 +225,12 @@ func (a *cachedVersions) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, err
 	return v, true, nil
 }
 
+func (a *cachedVersions) Replica(p kv.PartitionID) (mvcc.Retained, bool) {
+	kept, ok := a.Newest.Replica(p)
+	a.missed = a.missed || !ok
+	return kept, ok
+}
+
 // executeRead reads the requested keys. r may be nil if there are no Candidates.
 func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 	if err := t.checkRetained(view, t.At); err != nil {
@@ -292,7 +298,7 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	return &Result{Response: resp}
 }
 
-// checkRetained checks at against the GC threshold of the snapshot or of a newer state (rule D6).
+// checkRetained checks at against the GC threshold of the snapshot (rule D6).
 // It also checks the keys against the partition's span, because keys that were split off since the
 // read was admitted may have been garbage-collected or deleted here.
 func (t *Task) checkRetained(r versions, at kv.Timestamp) *kv.Error {
