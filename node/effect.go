@@ -126,6 +126,25 @@ type Read struct {
 	Bare   bool // no lease check is needed: ReadIndex confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter mvcc.Meter
+
+	replica kv.ReplicaID // the replica that admitted a Bare read; 0 means any
+}
+
+// bareRead returns a read that needs no lease, and that only this replica may serve.
+func (r *replica) bareRead(t *view.Task) *Read {
+	return &Read{Task: t, Bare: true, replica: r.group.Replica()}
+}
+
+// execute runs the task on a view. While the read waited, its replica may have been removed and
+// another one created, which is empty until it receives a snapshot (rule S17). The results of reads
+// that are not Bare are discarded in that case, because their lease and their term have ended.
+func (x *Read) execute(r *mvcc.Reader) *view.Result {
+	if x.replica != 0 {
+		if kept, _ := r.Replica(x.Task.Partition); kept.Replica != x.replica {
+			return view.Failed(kv.Errorf(kv.Unavailable, "partition %d is no longer on this node; try another node", x.Task.Partition))
+		}
+	}
+	return x.Task.Execute(r)
 }
 
 // Run executes the read on a newly opened engine snapshot.
@@ -136,7 +155,7 @@ func (x *Read) Run(e *mvcc.Engine) {
 		return
 	}
 	defer r.Close()
-	x.Result = x.Task.Execute(r)
+	x.Result = x.execute(r)
 }
 
 // RunReads executes several reads on one engine snapshot. If clock is not nil, it is used to
@@ -155,10 +174,10 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	for _, x := range reads {
 		r.SetMeter(x.Meter)
 		if clock == nil || !x.Task.Timed() {
-			x.Result = x.Task.Execute(r)
+			x.Result = x.execute(r)
 		} else {
 			begin := clock()
-			x.Result = x.Task.Execute(r)
+			x.Result = x.execute(r)
 			x.Result.Took = time.Duration(clock() - begin)
 		}
 		if m, ok := x.Meter.(ResultMeter); ok {

@@ -80,7 +80,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 	}
 	t := view.FollowerTask(id, req, at, s.loop.observed, r.group.Replica(), r.group.Applied())
 	t.On(s.loop.id.Node)
-	s.read(t)
+	s.read(r, t)
 	return true
 }
 
@@ -97,7 +97,7 @@ func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Reques
 		return
 	}
 	t.Request, t.Partition, t.Term = id, r.group.Partition(), r.group.Term()
-	s.read(t)
+	s.read(r, t)
 }
 
 // notClosed returns the error that redirects a read to another replica. The error includes this
@@ -111,8 +111,8 @@ func (s *followerReads) notClosed(r *replica) *kv.Error {
 
 // read submits a follower read. It needs neither a lease nor ReadIndex, because data at a closed
 // timestamp cannot change.
-func (s *followerReads) read(t *view.Task) {
-	s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t, Bare: true})
+func (s *followerReads) read(r *replica, t *view.Task) {
+	s.loop.out.Reads = append(s.loop.out.Reads, r.bareRead(t))
 }
 
 // queryAnchors continues a read that found locks by asking their anchor partitions for the
@@ -144,7 +144,7 @@ func (s *followerReads) answered(f *followerRead, i int, resp *kv.Response, err 
 	if t, ok := f.task.Again(); ok {
 		delete(s.open, f.id)
 		t.Waited(time.Duration(s.loop.now - f.at))
-		s.read(t)
+		s.read(f.rep, t)
 	}
 }
 

@@ -122,7 +122,7 @@ func (s *leaderReads) proceed(x *indexRead) {
 		s.core.drawProven(x.from, x.draw)
 	default:
 		s.timeProof(x)
-		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: x.task, Bare: true})
+		s.loop.out.Reads = append(s.loop.out.Reads, x.rep.bareRead(x.task))
 	}
 }
 

@@ -76,7 +76,7 @@ func (s *tails) serve(t *tail, p tailPoll) bool {
 	case p.q.After < t.Newest():
 		task := t.Read(p.q)
 		task.Request, task.Partition, task.Term = p.id, t.rep.group.Partition(), t.rep.group.Term()
-		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: task, Bare: true})
+		s.loop.out.Reads = append(s.loop.out.Reads, t.rep.bareRead(task))
 	case s.loop.now >= p.until:
 		t.lagging = p.q.After > t.Newest()
 		s.decline(t.rep, p)
