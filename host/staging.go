@@ -27,10 +27,8 @@ func (d *disk) classify(w diskWork) (overtake.Kind, kv.PartitionID) {
 		return overtake.Ordered, 0
 	case w.append == nil:
 		return overtake.Small, 0
-	case d.log.WorthStaging(&w.append.Log) && d.syncsAreCheap(w.bytes()):
-		return overtake.Large, w.append.Partition()
 	}
-	return overtake.Small, w.append.Partition()
+	return w.append.Order(d.log.WorthStaging(&w.append.Log) && d.syncsAreCheap(w.bytes()))
 }
 
 // stagingSyncs is how many more syncs the writer needs for a staged append than for an ordinary one.

@@ -4,6 +4,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/wal"
@@ -33,6 +34,19 @@ func (a *Append) IsMark() bool { return a.group == nil }
 
 // Partition returns the partition that the write belongs to.
 func (a *Append) Partition() kv.PartitionID { return a.Log.Group }
+
+// Order tells an overtake.Line how to order the write, given whether it is worth staging (rule S15).
+// The creation of a replica overtakes nothing, because after a split the parent's commit index must
+// reach the log first (rule X6).
+func (a *Append) Order(large bool) (overtake.Kind, kv.PartitionID) {
+	switch {
+	case a.Log.Mark.Kind == wal.MarkCreate:
+		return overtake.Ordered, a.Partition()
+	case large:
+		return overtake.Large, a.Partition()
+	}
+	return overtake.Small, a.Partition()
+}
 
 // logStore is the log of one group. It implements raft.Storage over the completed writes and tracks
 // the writes that are in flight.

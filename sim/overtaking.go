@@ -56,10 +56,8 @@ func (p *process) treatAsLarge(every int) {
 	p.log.large.line = overtake.Line[*replication.Append]{
 		Size: func(*replication.Append) int64 { return 0 },
 		Classify: func(a *replication.Append) (overtake.Kind, kv.PartitionID) {
-			if es := a.Log.Entries; !a.IsMark() && len(es) > 0 && int(es[0].Index)%every == 0 {
-				return overtake.Large, a.Partition()
-			}
-			return overtake.Small, a.Partition()
+			es := a.Log.Entries
+			return a.Order(!a.IsMark() && len(es) > 0 && int(es[0].Index)%every == 0)
 		},
 	}
 	p.applier.lane.line = overtake.Line[*node.Apply]{

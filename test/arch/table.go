@@ -40,7 +40,7 @@ var floors = []struct {
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
 	{1, "mvcc", []string{"kv", "kv/codec", "invariant"}, false},
-	{2, "replication", []string{"internal/delay", "kv", "invariant", "wal"}, true},
+	{2, "replication", []string{"internal/delay", "internal/overtake", "kv", "invariant", "wal"}, true},
 	{2, "txn", []string{"kv", "invariant"}, true},
 	{2, "placement", []string{"kv", "invariant"}, true},
 	{2, "core", []string{"internal/delay", "kv", "invariant", "placement"}, true},
