@@ -12,7 +12,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -113,6 +113,10 @@ bench-backup: ## measure the data at risk, the cost of a follower, and the speed
 
 sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)
+
+interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that runs other work in the middle of the engine's reads and commits
+	$(GO) build -tags invariants -o $(BIN)/kvd-invariants ./cmd/kvd
+	for s in "" -snapshots -moving -collected -large -splitting; do $(BIN)/kvd-invariants sim --scenario interleaved$$s --seed $(SEED) --seeds $(SEEDS) || exit 1; done
 
 # The packages that start goroutines. The deterministic packages start none.
 GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' ':!tools' ':!bench/etcd' | xargs -n1 dirname | sort -u | sed 's,^,./,')

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -15,6 +16,7 @@ func (r *Reader) CountAt(s kv.Span, ts kv.Timestamp) (int64, error) {
 	if s.IsEmpty() {
 		return 0, nil
 	}
+	r.e.opts.Interleave.At(interleave.Reading)
 	if start, n, ok := r.e.versionCache.counts.nearest(s, ts, r.lastBatch); ok {
 		before, all, err := r.count(kv.Span{Start: start, End: s.Start}, ts, countBeforeMax)
 		if err != nil || all {
@@ -48,6 +50,7 @@ func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool,
 // paginated listings, in which every page reports the number of remaining keys. The count must be
 // final: the view must have all versions of s up to ts, unaffected by garbage collection.
 func (r *Reader) RememberCount(s kv.Span, ts kv.Timestamp, n int64) {
+	r.e.opts.Interleave.At(interleave.Reading)
 	if ts != MaxTimestamp && len(r.e.versionCache.shards) > 0 {
 		// The view may include batches after lastBatch, but none that has not begun.
 		r.e.versionCache.counts.put(s, ts, cachedCount{n, r.e.versionCache.begun.Load()}, r.lastBatch)

@@ -29,9 +29,9 @@
 //   - A key has at most one exclusive lock.
 //   - A Reader is a point-in-time view. It pins its sstables, so neither ingestion nor garbage
 //     collection changes its results.
-//   - The version cache returns the same result for a view as Pebble would.
+//   - Every cache returns the same result for a view as Pebble would (rule S17).
 //   - Garbage collection removes only versions that are invisible to all reads at or above the GC
-//     threshold.
+//     threshold, and only from the data in which it found them (rule S18).
 //   - Reclaim and Defragment only return space to the filesystem and never change a result.
 //   - Returned keys and values are copies and never alias Pebble's buffers.
 //   - A key or value that cannot be decoded or read from disk causes a Corruption error. It is

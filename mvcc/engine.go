@@ -78,6 +78,7 @@ func Open(opts Options) (*Engine, error) {
 		return nil, wrapError("creating "+e.staging, err)
 	}
 	e.versionCache = newVersionCache(opts.versionCacheBytes())
+	e.versionCache.interleave = opts.Interleave
 	if d := &e.versionCache.dead; opts.Deterministic {
 		d.keysMin = min(d.keysMin, 2) // simulations have few keys, so cache even short tombstone runs
 	}

@@ -24,6 +24,8 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DeadRunLate:    deadRunsHideNothing,
 	invariant.DeadRunWritten: writesDuringAScan,
 
+	invariant.IngestOvertakes: collectionBesideIngestion,
+
 	invariant.ShortRowsStay: recordsReplaced,
 }
 

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -11,6 +12,7 @@ import (
 // span is cheap.
 func (r *Reader) NewestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, bool, error) {
 	for {
+		r.e.opts.Interleave.At(interleave.Reading)
 		near, far, skipped := r.e.versionCache.dead.cut(s, false, r.lastBatch, after)
 		if k, ts, ok, err := r.newestIn(near, after); ok || err != nil || skipped == 0 {
 			return k, ts, ok, err

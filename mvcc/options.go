@@ -7,6 +7,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/kvd-db/kvd/internal/interleave"
 )
 
 // Default values for Options, in bytes.
@@ -44,6 +46,9 @@ type Options struct {
 	// Automatic compactions are disabled. The store flushes only within Flush, or within Commit
 	// when the memtable fills up, and compacts after every few flushes.
 	Deterministic bool
+	// Interleave lets the simulator run other work in the middle of a read or a commit. It has an
+	// effect only in test builds.
+	Interleave interleave.Hook
 	// Pace is called for each file that a flush or compaction writes, and for each Measure. The
 	// returned function is called after each block, by one goroutine at a time, and may sleep. A
 	// nil Pace disables pacing. A deterministic store ignores Pace.

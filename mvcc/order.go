@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/kvd-db/kvd/internal/interleave"
 )
 
 // This file numbers the changes to the store, which are batches and ingestions. The numbers tell a
@@ -49,6 +51,7 @@ func (c *versionCache) replace(do func() error) error {
 // the change. Several calls of do may run at once. It returns when the change and all earlier ones are
 // visible.
 func (c *versionCache) numbered(do func() error, update func(n uint64)) error {
+	c.interleave.At(interleave.Writing)
 	c.commits.Lock()
 	n, failed := c.begun.Add(1), true
 	update(n)
@@ -63,13 +66,18 @@ func (c *versionCache) numbered(do func() error, update func(n uint64)) error {
 		c.visible.Store(n)
 		c.advanced.Broadcast()
 	}()
+	c.interleave.At(interleave.Committing)
 	err := do()
+	c.interleave.At(interleave.Committing)
 	failed = err != nil
 	return err
 }
 
 // await returns once all changes up to number n are visible.
 func (c *versionCache) await(n uint64) {
+	for c.interleave.Active() && c.visible.Load() < n {
+		c.interleave.At(interleave.Blocked)
+	}
 	c.commits.Lock()
 	defer c.commits.Unlock()
 	for c.visible.Load() < n {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -35,6 +36,7 @@ func (e *Engine) NewReader() (*Reader, error) { return e.newReader(nil) }
 
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
 	lastBatch := e.versionCache.visible.Load() // must be loaded before the iterator is opened
+	e.opts.Interleave.At(interleave.Opening)
 	it, err := e.db.NewIter(o)
 	if err != nil {
 		return nil, wrapError("opening a reader", err)
@@ -44,6 +46,7 @@ func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
 	if e.opts.Deterministic {
 		e.readers[r] = struct{}{}
 	}
+	e.opts.Interleave.At(interleave.Opening)
 	return r, nil
 }
 
@@ -121,6 +124,7 @@ func (r *Reader) get(k kv.Key, ts kv.Timestamp, mayCut bool) (Version, bool, err
 		return Version{}, false, err
 	}
 	if ts == MaxTimestamp {
+		r.e.opts.Interleave.At(interleave.Reading)
 		r.e.versionCache.add(k, v.Timestamp, stored, r.lastBatch)
 	}
 	v.Value = clone(v.Value, v.Tombstone)

@@ -4,6 +4,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -58,6 +59,7 @@ func (e *Engine) changeReplicas(changes replicaChanges, commit func() error) err
 	if err := commit(); err != nil {
 		return err
 	}
+	e.opts.Interleave.At(interleave.Committing)
 	for p, to := range changes {
 		e.retained.set(p, to, e.versionCache.visible.Load())
 	}
@@ -87,6 +89,7 @@ func (t *retained) get(p kv.PartitionID, seen uint64) (Retained, bool) {
 // Replica returns the metadata of partition p's replica in this view. It returns false if the view
 // has no replica, or if its state is unreadable; ReplicaState tells these apart.
 func (r *Reader) Replica(p kv.PartitionID) (Retained, bool) {
+	r.e.opts.Interleave.At(interleave.Reading)
 	if x, ok := r.e.retained.get(p, r.lastBatch); ok {
 		return x, true
 	}

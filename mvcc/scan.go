@@ -5,6 +5,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -79,6 +80,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 		runs = nil
 	}
 	for left := a.Span; ; {
+		r.e.opts.Interleave.At(interleave.Reading)
 		var skipped kv.Timestamp
 		if runs != nil {
 			s.a.Span, left, skipped = runs.cut(left, a.Reverse, r.lastBatch, a.Timestamp)
@@ -126,6 +128,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if err == nil {
 		err = wrapError("scanning", s.it.Error())
 	}
+	r.e.opts.Interleave.At(interleave.Reading)
 	s.runDetector.stop()
 	if err == nil && s.gap != nil {
 		s.fillGap(cache)

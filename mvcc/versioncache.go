@@ -8,6 +8,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -39,6 +40,7 @@ type versionCache struct {
 	scans    scanCache
 	dead     deadRuns
 
+	interleave   interleave.Hook
 	hits, misses atomic.Int64 // keys read from the cache and from Pebble
 }
 
@@ -100,6 +102,7 @@ const (
 // get returns the newest version of k, if it is cached and at or below ts. seen is the number of
 // the newest batch in the caller's view. get returns a truncated value only if beginning is set.
 func (c *versionCache) get(k kv.Key, ts kv.Timestamp, seen uint64, beginning bool) (Version, cacheResult) {
+	c.interleave.At(interleave.Reading)
 	if len(c.shards) == 0 {
 		return Version{}, cacheMiss
 	}

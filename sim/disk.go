@@ -10,6 +10,8 @@ type DiskFaults struct {
 	BlockBytes int // of the engine's tables; 0: as in real life, which is much for such small stores
 	// LargeEvery makes about one in so many log writes and applies count as large. 0 means none.
 	LargeEvery int
+
+	interleaved bool // the engine's work is suspended in the middle; see threads
 }
 
 // disk is how one machine's disk behaves now.

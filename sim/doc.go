@@ -21,7 +21,8 @@
 // output. These rules keep runs deterministic:
 //
 //   - One goroutine processes one event at a time. Pebble's background goroutines do not affect
-//     results (mvcc.Options.Deterministic).
+//     results (mvcc.Options.Deterministic). Work on the engine runs in coroutines, which the
+//     interleaved scenarios suspend in the middle of a read or a commit (threads.go).
 //   - All randomness derives from the seed. The raft library reads its election jitter from
 //     crypto/rand.Reader, which is replaced while a World runs (entropy.go), so only one World can
 //     run at a time.

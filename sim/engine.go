@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -16,7 +17,6 @@ type applier struct {
 	lane     lane[*node.Apply]
 	large    bool // the batch in progress is the lane's large apply
 	busy     bool
-	run      *applyRun
 	flushing bool
 	again    bool // another flush was asked for meanwhile
 	stalled  ns   // nothing is applied before
@@ -38,35 +38,54 @@ func (t *applier) pump() {
 		return
 	}
 	t.busy, t.large = true, large
-	p.later(max(p.m.disk.applyTime(), t.stalled-p.w.now), func() { t.applied(batch) })
+	p.later(max(p.m.disk.applyTime(), t.stalled-p.w.now), func() { t.apply(batch) })
+}
+
+// apply writes a batch to the engine. With interleavings, the work of each event loop has its own
+// thread, unless it may change the spans of replicas (rule S16).
+func (t *applier) apply(batch []*node.Apply) {
+	p, parts := t.p, [][]*node.Apply{batch}
+	if p.w.cfg.Disk.interleaved && !slices.ContainsFunc(batch, (*node.Apply).MayChangeSpans) {
+		parts = byLoop(p, batch, (*node.Apply).Partition)
+	}
+	errs, left := make([]error, len(parts)), len(parts)
+	for i, part := range parts {
+		p.threads.start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace) }, func() {
+			if left--; left == 0 {
+				t.applied(batch, cmp.Or(errs...))
+			}
+		})
+	}
+}
+
+// awaitSpace suspends an apply that found the disk full, and reports whether to try again. Pebble
+// retries its flush meanwhile.
+func (t *applier) awaitSpace(error) bool {
+	p := t.p
+	if p.dead {
+		return false
+	}
+	t.tellFull(true)
+	p.threads.suspend(func(resume func()) {
+		p.later(retryFull, func() {
+			if t.tryFlush() {
+				resume()
+			}
+		})
+	})
+	return !p.dead
 }
 
 // applied is when the engine has taken a batch; the node hears of it later, and readers may
 // see it before.
-func (t *applier) applied(batch []*node.Apply) {
-	t.run = newApplyRun(t.engine, batch)
-	t.goOn(batch)
-}
-
-// goOn is also how an attempt is made again that found the disk full; Pebble does the same with its flush.
-func (t *applier) goOn(batch []*node.Apply) {
+func (t *applier) applied(batch []*node.Apply, err error) {
 	p := t.p
-	if t.run.step() {
-		t.tellFull(true)
-		p.later(retryFull, func() {
-			if t.tryFlush() {
-				t.goOn(batch)
-			}
-		})
-		return
-	}
-	err := t.run.err
-	t.run = nil
 	if err != nil {
 		p.w.fatal(p, "applying", err)
 		return
 	}
 	t.tellFull(false)
+	p.threads.applied(batch)
 	if p.w.splits() && slices.ContainsFunc(batch, (*node.Apply).ChangesSpans) {
 		p.noStrayRows()
 	}
@@ -145,17 +164,25 @@ type readers struct{ p *process }
 func (t readers) add(rs []*node.Read) {
 	const atHandIn = 3 // one in so many is looked for where the loop is
 	for _, r := range rs {
-		if t.p.w.between(1, atHandIn) == 1 && r.RunAtHand(t.p.applier.engine.Newest()) {
-			t.finish(r)
-			continue
-		}
-		t.p.later(t.p.m.disk.readTime(), func() { t.run(r) })
+		cached := t.p.w.between(1, atHandIn) == 1
+		t.p.threads.run(r.Task.Partition, readThread, func() { cached = cached && r.RunAtHand(t.p.applier.engine.Newest()) }, func() {
+			if cached {
+				t.finish(r)
+				return
+			}
+			t.p.later(t.p.m.disk.readTime(), func() { t.run(r) })
+		})
 	}
 }
 
 func (t readers) run(r *node.Read) {
-	r.Run(t.p.applier.engine)
-	t.p.later(t.p.m.disk.readTime(), func() { t.finish(r) })
+	kind := readThread
+	if r.Bare {
+		kind = bareReadThread
+	}
+	t.p.threads.run(r.Task.Partition, kind, func() { r.Run(t.p.applier.engine) }, func() {
+		t.p.later(t.p.m.disk.readTime(), func() { t.finish(r) })
+	})
 }
 
 func (t readers) finish(r *node.Read) {

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"iter"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -74,27 +73,6 @@ func (d *engineDisk) space() {
 	d.full = 0
 }
 
-// applyRun is applies on their way into the engine: a coroutine that stands still while the disk is full.
-type applyRun struct {
-	next func() (struct{}, bool)
-	stop func()
-	err  error
-}
-
-func newApplyRun(e *mvcc.Engine, batch []*node.Apply) *applyRun {
-	r := &applyRun{}
-	r.next, r.stop = iter.Pull(func(yield func(struct{}) bool) {
-		r.err = node.RunApplies(e, batch, func(error) bool { return yield(struct{}{}) })
-	})
-	return r
-}
-
-// step goes on until the end, or until the disk is full.
-func (r *applyRun) step() (full bool) {
-	_, full = r.next()
-	return full
-}
-
 // tellFull tells the node of the engine's disk, as the applier finds it.
 func (t *applier) tellFull(full bool) {
 	p := t.p
@@ -104,14 +82,6 @@ func (t *applier) tellFull(full bool) {
 	t.full = full
 	p.w.trace.line("node %d: engine full %v", p.m.id, full)
 	p.every(fromTimer, func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) })
-}
-
-// close ends what waits for space.
-func (t *applier) close() {
-	if t.run != nil {
-		t.run.stop()
-		t.run = nil
-	}
 }
 
 // damaged is an error that damage explains: the node hears of it, and the process goes on.

@@ -25,6 +25,7 @@ type logThread struct {
 	grown   uint64 // the newest segment that the loops were told of
 	ready   uint64 // the segment after which one is ready, or will be soon
 	written written
+	splits  splitOrder
 	newest  wal.Position                    // of the first record of the batch that was synced last: a crash leaves it there
 	places  map[kv.PartitionID]wal.Position // of the longest of each group's newest records: that with its entries
 }
@@ -112,6 +113,7 @@ func (t *logThread) finish() {
 	}
 	for i, a := range batch {
 		t.places[a.Partition()] = longest(pos[i])
+		t.splits.written(p, &a.Log)
 	}
 	p.w.trace.note(4, uint64(p.m.id), uint64(len(batch)))
 	p.later(0, func() {

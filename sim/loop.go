@@ -262,8 +262,9 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	}
 	for _, c := range fx.Collects {
 		p.later(p.w.between(us, 5*ms), func() {
-			c.Run(p.applier.engine)
-			l.post(fromAnywhere, func(now kv.Instant) { l.node.Collected(now, c) })
+			p.threads.run(c.Partition(), jobThread, func() { c.Run(p.applier.engine) }, func() {
+				l.post(fromAnywhere, func(now kv.Instant) { l.node.Collected(now, c) })
+			})
 		})
 	}
 	if t := fx.Plan; t != nil {

@@ -69,7 +69,7 @@ func (m *machine) start() {
 	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
 		p.treatAsLarge(every)
 	}
-	p.log.p, p.applier.p, p.readers.p = p, p, p
+	p.log.p, p.applier.p, p.readers.p, p.threads.p = p, p, p, p
 	m.process, m.down = p, 0
 	w.trace.note(40, uint64(m.id), m.incarnation)
 	w.trace.line("node %d starts, incarnation %d", m.id, m.incarnation)
@@ -127,7 +127,7 @@ func (p *process) open(fresh bool) (node.Boot, error) {
 	if p.log.log, boot.Log, err = openLog(opts); err != nil {
 		return boot, err
 	}
-	e, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cacheBytes, MemTableBytes: memTable, BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true})
+	e, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cacheBytes, MemTableBytes: memTable, BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true, Interleave: p.threads.at})
 	if err != nil {
 		return boot, err
 	}

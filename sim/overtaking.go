@@ -3,10 +3,14 @@ package sim
 import (
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
+
 	"github.com/kvd-db/kvd/internal/overtake"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/wal"
 )
 
 // overtaking treats some log writes and applies as large, so that other partitions overtake them
@@ -66,5 +70,39 @@ func (p *process) treatAsLarge(every int) {
 			n := a.Bytes()
 			return a.Order(n + n%int64(every))
 		},
+	}
+}
+
+// splitOrder checks rule X6 on the log of one process: the parent's commit index covers a split entry
+// before the first record of the new replica is written.
+type splitOrder struct {
+	entries map[kv.PartitionID]splitEntry // by the new partition
+	commits map[kv.PartitionID]kv.LogIndex
+}
+
+type splitEntry struct {
+	parent kv.PartitionID
+	index  kv.LogIndex
+}
+
+func (o *splitOrder) written(p *process, a *wal.Append) {
+	if o.entries == nil {
+		*o = splitOrder{map[kv.PartitionID]splitEntry{}, map[kv.PartitionID]kv.LogIndex{}}
+	}
+	for _, e := range a.Entries {
+		if raftpb.EntryType(e.Type) != raftpb.EntryConfChangeV2 {
+			continue
+		}
+		if cc := new(raftpb.ConfChangeV2); proto.Unmarshal(e.Data, cc) == nil && replication.SplitOff(cc) != nil {
+			o.entries[replication.SplitOff(cc).Partition] = splitEntry{a.Group, e.Index}
+		}
+	}
+	if a.HardState != nil {
+		o.commits[a.Group] = a.HardState.Commit
+	}
+	fromSplit := a.Mark.Kind == wal.MarkCreate && a.Mark.Term > 1
+	if x := o.entries[a.Group]; fromSplit && o.commits[x.parent] < x.index {
+		p.w.violate("splits are logged in order", "", "node %d logs the creation of partition %d before it has logged that entry %d of partition %d is committed",
+			p.m.id, a.Group, x.index, x.parent)
 	}
 }

@@ -41,6 +41,7 @@ type process struct {
 	log       logThread
 	applier   applier
 	readers   readers
+	threads   threads
 	requests  clientRequests
 	snapshots snapshots
 	flow      replication.Flow   // as the node is configured
@@ -129,8 +130,8 @@ func (p *process) kill() {
 		l.inbox, l.waiting = nil, 0
 	}
 	p.requests.close()
+	p.threads.close()
 	p.snapshots.close()
-	p.applier.close()
 	p.endScripts()
 	p.w.net.disconnect(p.m.id)
 }

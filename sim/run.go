@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -39,6 +40,9 @@ func Run(c Config) (*Result, error) {
 		return nil, kv.Errorf(kv.Invalid, "no scenario is named: choose one of %s", strings.Join(Names(), ", "))
 	}
 	cfg := c.Scenario.withDeprecatedFields()
+	if cfg.Disk.interleaved && !interleave.Enabled {
+		return nil, kv.Errorf(kv.Invalid, "scenario %q needs a build with the tag invariants: run `make interleavings`", cfg.Name)
+	}
 	if c.Nodes != 0 {
 		cfg.Nodes = c.Nodes
 	}
@@ -156,8 +160,8 @@ func (w *World) close() {
 	for _, m := range w.machines {
 		if p := m.alive(); p != nil {
 			p.dead = true
+			p.threads.close()
 			p.snapshots.close()
-			p.applier.close()
 			p.endScripts()
 			p.abandon()
 		}
@@ -198,11 +202,13 @@ func (w *World) place() {
 	}
 }
 
-// Names are the names of all scenarios.
+// Names are the names of all scenarios that this build can run.
 func Names() []string {
 	var names []string
 	for _, c := range scenarios() {
-		names = append(names, c.Name)
+		if interleave.Enabled || !c.Disk.interleaved {
+			names = append(names, c.Name)
+		}
 	}
 	return names
 }

@@ -141,6 +141,7 @@ func splitMutants() []MutantCase {
 		{Mutant: invariant.SplitWideCopy, Scenarios: []string{"split-missed"}, Seeds: 30},
 		{Mutant: invariant.SplitKeepsRows, Scenarios: []string{"split-missed"}, Seeds: 10},
 		{Mutant: invariant.SplitForgotten, Scenarios: []string{"split-behind"}, Seeds: 3},
+		{Mutant: invariant.SplitOvertakes, Scenarios: []string{"overtaking"}, Seeds: 20},
 		{Mutant: invariant.SplitReborn, Scenarios: []string{"split-crashes"}, Seeds: 5},
 		{Mutant: invariant.SplitStillborn, Scenarios: []string{"split-births"}, Seeds: 10},
 	}

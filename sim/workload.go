@@ -57,6 +57,10 @@ var workloads = map[string]workload{
 	"follow":   follow,
 	"hold":     hold,
 
+	"churn":          churn,
+	"listings":       listings,
+	"compact-newest": compactNewest,
+
 	"append":    appendLists,
 	"transfer":  transfers,
 	"skew":      skew,
