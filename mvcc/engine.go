@@ -39,6 +39,7 @@ type Engine struct {
 // caches holds in-memory state that would otherwise have to be read from Pebble.
 type caches struct {
 	retained       retained
+	frozen         frozen
 	unflushed      unflushed
 	uncheckedBytes atomic.Int64 // bytes committed since the last successful capacity check
 	recent         recentLocks

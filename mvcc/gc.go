@@ -72,9 +72,9 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	}
 	defer r.Close()
 	if a.Partition != 0 {
-		own, ok := r.Replica(a.Partition)
+		own, ok, err := r.ReplicaState(a.Partition)
 		if !ok {
-			return GCResult{}, nil
+			return GCResult{}, err
 		}
 		a.Span, a.Threshold = own.Descriptor.Span.Clamp(a.Span), min(a.Threshold, own.GC)
 	}

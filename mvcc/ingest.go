@@ -7,6 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
+	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
 )
@@ -194,7 +195,12 @@ func (s *SnapshotSink) ingestTables() error {
 	defer s.e.pace.suspendPacing()() // commits block while an overlapping memtable is flushed
 	defer s.e.recent.clear()
 	return s.e.versionCache.replace(func() error {
+		if err := s.e.frozen.freeze(s.e.db); err != nil {
+			return err
+		}
+		defer s.e.frozen.thaw()
 		_, err := s.e.db.IngestAndExcise(context.Background(), slices.Concat(s.tables.paths, s.index.paths), nil, nil, s.excise)
+		s.e.opts.Interleave.At(interleave.Committing)
 		return wrapError("ingesting a snapshot", err)
 	})
 }

@@ -37,7 +37,7 @@ func (e *Engine) NewReader() (*Reader, error) { return e.newReader(nil) }
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
 	lastBatch := e.versionCache.visible.Load() // must be loaded before the iterator is opened
 	e.opts.Interleave.At(interleave.Opening)
-	it, err := e.db.NewIter(o)
+	it, err := e.frozen.open(e.db, o)
 	if err != nil {
 		return nil, wrapError("opening a reader", err)
 	}

@@ -47,10 +47,13 @@ func (x *restore) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) { 
 // Execute decodes all metadata rows of the keyspace, and returns a *restored in Result.Found.
 func (x *restore) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	found := &restored{newest: firstRevision, writers: map[kv.NodeID]*writer{}}
-	found.threshold, _ = r.GCThreshold(t.Partition)
+	var err error
+	if found.threshold, _, _, err = r.Retained(t.Partition); err != nil {
+		return view.Failed(err)
+	}
 	revision, observed := command.RevisionRow(x.keyspace), command.ObservedRow(x.keyspace)
 	keys := map[kv.LeaseID]map[string]struct{}{}
-	err := r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
+	err = r.Rows(kv.Keyspace{ID: x.keyspace}.Span(), func(k kv.Key, v []byte) error {
 		if len(k) == kv.KeyspacePrefixBytes {
 			return kv.Errorf(kv.Corruption, "a row of keyspace %d is damaged: its key ends before the byte that gives its kind; replace this replica", x.keyspace)
 		}
