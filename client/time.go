@@ -10,6 +10,7 @@ import (
 // AtTime reads the state at a wall-clock time. The state contains every write that was acknowledged
 // more than a second before t. If the cluster cannot guarantee that, the read fails with the error
 // of CheckTime. To read anyway, use At(kv.MakeTimestamp(t.UnixMilli(), 0)).
+// A read at the present time waits until cluster time has reached t.
 func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
 		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before the earliest possible timestamp: use Strong to read the newest state", t)}

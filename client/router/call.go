@@ -454,7 +454,7 @@ func (c *ClientCall) refused(err *kv.Error) session.Action {
 		if c.Op.Anywhere {
 			c.router.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)
 		}
-		return m.Refused(err)
+		return m.Refused(retryPresent(&c.Op.Request, err))
 	})
 }
 

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -15,4 +16,38 @@ func (r *Router) ClusterTime(ctx context.Context, keyspace string) (*kv.ClusterT
 		return nil, err
 	}
 	return a.Topology.Time, nil
+}
+
+// A timestamp that was made from a wall clock can be ahead of the oracle, which reads its clock once
+// per tick. These limits, relative to this machine's clock, say which timestamps are worth a wait.
+const (
+	presentAhead  = kv.TimeErrorMax / 2 // the difference up to which two wall clocks agree (rule T1)
+	presentBehind = 2 * kv.TimeErrorMax // verified cluster time has passed anything older
+)
+
+// IsPresent reports whether a timestamp is so close to this machine's clock that the oracle should
+// be about to reach it, if it has not done so yet.
+func IsPresent(t kv.Timestamp) bool {
+	ahead := time.Until(time.UnixMilli(t.UnixMillis()))
+	return -presentBehind < ahead && ahead <= presentAhead
+}
+
+// retryPresent makes the refusal of a read at the present time retryable, and returns other errors
+// unchanged. Reading at an older timestamp instead would let two reads at one time differ.
+func retryPresent(q *kv.Request, err *kv.Error) *kv.Error {
+	var at kv.Timestamp
+	switch {
+	case err.Kind != kv.Future:
+		return err
+	case q.Read != nil:
+		at = max(q.Read.Timestamp, q.Read.NotBefore)
+	case q.Scan != nil:
+		if at = max(q.Scan.Timestamp, q.Scan.NotBefore); q.Scan.Feed != nil {
+			at = max(at, q.Scan.Feed.After)
+		}
+	}
+	if !IsPresent(at) {
+		return err
+	}
+	return kv.Errorf(kv.Unavailable, "cluster time has not reached %v yet: try again", at)
 }

@@ -7,7 +7,9 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -86,6 +88,10 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		dir: dir, keys: t.keys, format: format,
 	}
 	now, exact, err := t.chooseTimestamp(ctx)
+	for err == nil && t.At > now && router.IsPresent(t.At) {
+		t.router.Wait(ctx, 20*time.Millisecond) // a fraction of the oracle's tick
+		now, err = t.newTimestamp(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}
