@@ -21,7 +21,8 @@ type Version struct {
 // A key without any such version yields nothing. An error is yielded as the last element.
 //
 // The options Limit, KeysOnly and WithBound apply. WithBound(At(t)) starts with the version that
-// was current at t, and fails with ErrTooOld if t is no longer retained.
+// was current at t, and fails with ErrTooOld if neither t nor that version is retained. To continue
+// after the version v, pass At(v.Timestamp-1); ErrTooOld then means that v is the oldest one left.
 func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) iter.Seq2[Version, error] {
 	key, opts = slices.Clone(key), slices.Clone(opts)
 	return func(yield func(Version, error) bool) {
@@ -66,6 +67,12 @@ func (h *history) run(ctx context.Context, c *Client, key []byte) *kv.Error {
 		_, at, err = s.view.getOne(ctx, full, s.view.from(at))
 		return at, err
 	})
+	if err != nil && err.Kind == kv.TooOld && err.Oldest != 0 {
+		// The oldest retained version may have been written long before the GC threshold.
+		if failed := h.last(ctx, s.view, full, err.Oldest, s.view.timestamp()); failed != nil || h.yielded > 0 {
+			return failed
+		}
+	}
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ const (
 type keyBrowser struct {
 	keys     keyPrinter
 	keyspace browsable
+	id       kv.KeyspaceID
 }
 
 // browsable is a keyspace of any scheme. Its iterators may stop after a page and one more element.
@@ -63,10 +64,12 @@ type keyListing struct {
 	Path    []keyName `json:"path"` // the levels above the entries
 	Entries []keyName `json:"entries"`
 	Next    string    `json:"next"` // the parameter after for the next page; empty on the last page
+	// KeyspaceID is the parameter id, which binds further queries to this keyspace.
+	KeyspaceID kv.KeyspaceID `json:"keyspaceId"`
 }
 
 func (b *keyBrowser) list(ctx context.Context, prefix, after []byte) (any, error) {
-	var l keyListing
+	l := keyListing{KeyspaceID: b.id}
 	level := 0
 	for part := range bytes.SplitAfterSeq(prefix, []byte(delimiter)) {
 		if bytes.HasSuffix(part, []byte(delimiter)) && len(l.Path) < listedMax {
@@ -88,9 +91,10 @@ func (b *keyBrowser) list(ctx context.Context, prefix, after []byte) (any, error
 }
 
 type keyHistory struct {
-	Key      string       `json:"key"`
-	Versions []versionRow `json:"versions"`
-	Next     string       `json:"next"` // as in keyListing
+	Key        string        `json:"key"`
+	Versions   []versionRow  `json:"versions"`
+	Next       string        `json:"next"` // as in keyListing
+	KeyspaceID kv.KeyspaceID `json:"keyspaceId"`
 }
 
 type versionRow struct {
@@ -104,14 +108,18 @@ type versionRow struct {
 }
 
 func (b *keyBrowser) history(ctx context.Context, key, after []byte) (any, error) {
-	h := keyHistory{Key: b.keys.format(key)}
+	h := keyHistory{Key: b.keys.format(key), KeyspaceID: b.id}
 	upTo, _ := strconv.ParseUint(string(after), 10, 64) // 0 on the first page
 	for v, err := range b.keyspace.history(ctx, key, upTo) {
+		if upTo != 0 && kv.KindOf(err) == kv.TooOld { // the rest was collected since the previous page
+			break
+		}
 		if err != nil {
 			return nil, err
 		}
 		if len(h.Versions) == versionsPerPage {
-			h.Next = hex.EncodeToString(strconv.AppendUint(nil, uint64(v.Timestamp), 10))
+			// The time of v itself may be too old to read at, although v is retained.
+			h.Next = hex.EncodeToString(strconv.AppendUint(nil, h.Versions[versionsPerPage-1].Version-1, 10))
 			break
 		}
 		h.Versions = append(h.Versions, b.versionRow(v))
