@@ -1,10 +1,11 @@
 // Package terminal implements the prompt's line editor.
 //
-//	keyboard ──► paste filter ──► liner ──► a line
-//	                  └─► further pasted lines, offered one at a time until Enter
+//	keyboard ──► decoder ──► liner, or readPlain ──► a line
+//	                            └─► further pasted lines, offered one at a time until Enter
 //
 // Invariants:
-//   - A pasted line end never runs a command, provided that the terminal supports bracketed paste.
+//   - A pasted line end never runs a command, and pasted bytes reach the command unchanged, provided
+//     that the terminal supports bracketed paste.
 //   - The keyboard is read only while a line is being edited, so programs run by a command get all
 //     input.
 //   - The history file is appended to line by line, so concurrent prompts do not overwrite each
@@ -16,77 +17,162 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
+	"strings"
 
 	"github.com/peterh/liner"
+	"golang.org/x/sys/unix"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
 )
 
 // Editor implements shell.Terminal on standard input and output.
-type Editor struct {
+type Editor struct{ *editor }
+
+// editor is separate from Editor, which must stay comparable.
+type editor struct {
 	state    *liner.State
-	keyboard *keyboard // nil if the terminal does not support editing
+	width    int // of the terminal, when liner last measured it
+	keyboard *keyboard
+	complete liner.WordCompleter
+	waiting  []string // queued pasted lines
+	echoes   bool     // false if the other end shows the input, as an editor's shell window does
+	restore  func() error
 	history  history
-	lost     error // first error from saving the history
+	recent   []string // the lines in liner's history
+	lost     error    // first error from saving the history
 }
 
 // Open takes over the terminal until Close. It saves the history in historyPath, unless that is
 // empty.
-func Open(historyPath string, complete func(line string, pos int) (head string, list []string, tail string)) (*Editor, error) {
-	e := &Editor{history: history(historyPath)}
-	stdin := os.Stdin
-	if liner.TerminalSupported() {
-		var err error
-		if e.keyboard, err = newKeyboard(stdin); err != nil {
-			return nil, err
-		}
-		os.Stdin = e.keyboard.typed // liner reads only os.Stdin, and sets modes by descriptor number
-		fmt.Print(markPastes)
+func Open(historyPath string, complete func(line string, pos int) (head string, list []string, tail string)) (_ *Editor, err error) {
+	e := &Editor{&editor{history: history(historyPath), complete: complete}}
+	if e.keyboard, err = newKeyboard(os.Stdin); err != nil {
+		return nil, err
 	}
-	e.state = liner.NewLiner()
-	os.Stdin = stdin
-	e.state.SetCtrlCAborts(true)
-	e.state.SetTabCompletionStyle(liner.TabPrints)
-	e.state.SetWordCompleter(complete)
-	lines, _ := e.history.load() // treat an unreadable history as empty
-	for _, line := range lines {
-		e.state.AppendHistory(line)
+	restoreMode, err := changeMode(func(m *unix.Termios) {
+		e.echoes = m.Lflag&unix.ECHO != 0
+		unbuffered(m)
+	})
+	if err != nil {
+		e.keyboard.close()
+		return nil, err
+	}
+	e.recent, _ = e.history.load() // treat an unreadable history as empty
+	if e.restore = restoreMode; liner.TerminalSupported() {
+		restoreWidth := assumeWidth()
+		e.startLiner()
+		fmt.Print(markPastes)
+		e.restore = func() error {
+			fmt.Print(markNoPastes)
+			restoreWidth()
+			return errors.Join(e.state.Close(), restoreMode())
+		}
 	}
 	return e, nil
+}
+
+func (e *Editor) startLiner() {
+	stdin := os.Stdin
+	os.Stdin = e.keyboard.typed // liner reads only os.Stdin, and sets modes by descriptor number
+	e.state, e.width = liner.NewLiner(), columns()
+	os.Stdin = stdin
+	e.state.SetCtrlCAborts(true)
+	e.state.SetBeep(false) // keyNothing would ring
+	e.state.SetTabCompletionStyle(liner.TabPrints)
+	e.state.SetWordCompleter(e.onTab)
+	for _, line := range e.recent {
+		e.state.AppendHistory(line)
+	}
 }
 
 // ReadLine shows the prompt and reads a line, prefilled with the next pasted line if one is queued.
 // It returns shell.ErrInterrupted for Ctrl-C.
 func (e *Editor) ReadLine(prompt string) (line string, err error) {
-	if k := e.keyboard; k == nil {
-		line, err = e.state.Prompt(prompt)
-	} else {
-		if n := len(k.filter.waiting); n > 0 {
-			fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C discards all)\n", n)
-		}
-		offered := k.filter.next()
-		k.listen(func() { line, err = e.state.PromptWithSuggestion(prompt, offered, -1) })
-		if err != nil {
-			k.filter.waiting = nil
-		}
+	offered := ""
+	if n := len(e.waiting); n > 0 {
+		fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C discards all)\n", n)
+		offered, e.waiting = toSymbols(e.waiting[0]), e.waiting[1:]
+	}
+	if line, err = e.edit(prompt, offered); err != nil {
+		e.waiting = nil
 	}
 	if errors.Is(err, liner.ErrPromptAborted) {
 		return "", shell.ErrInterrupted
 	}
-	return line, err
+	return fromSymbols(line), err
+}
+
+func (e *Editor) edit(prompt, offered string) (line string, err error) {
+	// With fewer columns, liner falls back on the kernel's line editing.
+	needed := len(prompt) + 10
+	plain := e.state == nil || columns() < needed
+	if !plain && e.width < needed { // liner does not notice that the terminal has grown
+		_ = e.state.Close() // it never fails
+		e.startLiner()
+	}
+	restore, err := changeMode(func(m *unix.Termios) {
+		unbuffered(m) // a program or a suspension may have reset the mode
+		m.Lflag &^= unix.ECHO | unix.ISIG
+		m.Iflag &^= unix.ICRNL | unix.IXON | unix.ISTRIP
+	})
+	if err != nil {
+		return "", err
+	}
+	if plain {
+		line, err = e.readPlain(prompt, offered)
+	} else {
+		e.keyboard.listen(func() { line, err = e.state.PromptWithSuggestion(prompt, offered, -1) })
+		e.width = columns()
+	}
+	return line, cmp.Or(err, restore())
+}
+
+// completionsMax is the number of completions that liner lists without asking a question.
+const completionsMax = 100
+
+// onTab is liner's completer. It also inserts pastes, because no other hook sees the line.
+func (e *Editor) onTab(line string, pos int) (head string, list []string, tail string) {
+	runes := []rune(line)
+	head, tail = string(runes[:pos]), string(runes[pos:])
+	if before, ok := strings.CutSuffix(head, pasteSymbol); ok {
+		return before, []string{e.insertion(before, e.keyboard.takePaste())}, tail
+	}
+	var start, rest string
+	if e.complete != nil {
+		start, list, rest = e.complete(line, pos)
+	}
+	if len(list) == 0 && openQuote(fromSymbols(head)) != "" { // typed, or pasted without brackets
+		return head, []string{toSymbols("\t")}, tail
+	}
+	if len(list) > completionsMax {
+		slices.Sort(list)
+		list = slices.Delete(list, completionsMax-1, len(list)-1) // the last one limits the common prefix
+	}
+	for i := range list {
+		list[i] = toSymbols(list[i])
+	}
+	return start, list, rest
+}
+
+// insertion returns the part of a paste to insert after head, and queues the further lines.
+func (e *Editor) insertion(head, paste string) string {
+	first, rest := splitPaste(fromSymbols(head), paste)
+	e.waiting = append(e.waiting, rest...)
+	return toSymbols(first)
 }
 
 // Remember adds a line to the editor's history and to the history file.
 func (e *Editor) Remember(line string) {
-	e.state.AppendHistory(line)
+	if line = toSymbols(line); e.state != nil {
+		e.state.AppendHistory(line)
+		e.recent = append(e.recent[max(0, len(e.recent)-liner.HistoryLimit):], line)
+	}
 	e.lost = cmp.Or(e.lost, e.history.add(line))
 }
 
 // Close restores the terminal. It returns an error if the history could not be saved.
 func (e *Editor) Close() error {
-	if e.keyboard != nil {
-		fmt.Print(markNoPastes)
-		e.keyboard.close()
-	}
-	return errors.Join(e.state.Close(), e.lost)
+	e.keyboard.close()
+	return errors.Join(e.restore(), e.lost)
 }

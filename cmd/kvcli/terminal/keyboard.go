@@ -8,13 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// keyboard forwards terminal input through the paste filter to the line editor.
+// keyboard forwards terminal input through the decoder to the line editor.
 type keyboard struct {
 	in          *os.File
 	typed, feed *os.File // pipe to the editor
 	woken, wake *os.File // pipe that interrupts the wait for input
-	filter      pasteFilter
-	unfed       []byte // input that did not fit in the pipe
+	decoder     decoder
+
+	mu     sync.Mutex
+	pastes []string // one for each pasteSymbol that liner has not handled yet
 }
 
 func newKeyboard(in *os.File) (_ *keyboard, err error) {
@@ -49,19 +51,59 @@ func (k *keyboard) listen(edit func()) {
 	_, _ = k.woken.Read(signal[:])
 }
 
+// pass forwards the keys of one line. Later keys stay in the decoder, because liner may not be the
+// reader of the next line.
 func (k *keyboard) pass() {
-	buffer := make([]byte, 4096)
-	for {
-		n, err := k.feed.Write(k.unfed)
-		if k.unfed = k.unfed[n:]; err != nil || !k.await() {
-			return
-		}
-		if n, err = k.in.Read(buffer); err != nil {
+	var strokes []byte
+	for len(k.decoder.keys) > 0 || k.await() {
+		if len(k.decoder.keys) == 0 && k.read() != nil {
 			_ = k.feed.Close()
 			return
 		}
-		k.unfed = k.filter.take(buffer[:n])
+		ended := false
+		for strokes = strokes[:0]; !ended && len(k.decoder.keys) > 0; {
+			next, _ := k.next() // a key is ready
+			if next.paste != "" {
+				k.mu.Lock()
+				k.pastes = append(k.pastes, next.paste)
+				k.mu.Unlock()
+				next.stroke = keyNothing + pasteSymbol + "\t" + keyNothing
+			}
+			strokes = append(strokes, next.stroke...)
+			ended = next.stroke == "\r" || next.stroke == "\n" || next.stroke == keyInterrupt
+		}
+		if _, err := k.feed.Write(strokes); err != nil || ended {
+			return
+		}
 	}
+}
+
+func (k *keyboard) read() error {
+	var buffer [4096]byte
+	n, err := k.in.Read(buffer[:])
+	k.decoder.take(buffer[:n])
+	return err
+}
+
+// next waits for the next key.
+func (k *keyboard) next() (next key, _ error) {
+	for len(k.decoder.keys) == 0 {
+		if err := k.read(); err != nil {
+			return next, err
+		}
+	}
+	next, k.decoder.keys = k.decoder.keys[0], k.decoder.keys[1:]
+	return next, nil
+}
+
+// takePaste removes and returns the oldest paste that was announced to liner.
+func (k *keyboard) takePaste() (text string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.pastes) > 0 {
+		text, k.pastes = k.pastes[0], k.pastes[1:]
+	}
+	return text
 }
 
 // await blocks until input is available, and returns false if it was woken instead. It uses select

@@ -1,9 +1,7 @@
 package terminal
 
 import (
-	"bytes"
 	"strings"
-	"unicode"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 )
@@ -14,73 +12,50 @@ const (
 	pasteBegins, pasteEnds   = "\x1b[200~", "\x1b[201~"
 )
 
-// pasteFilter passes the first pasted line through without its line end, and queues the other
-// lines.
-type pasteFilter struct {
-	pasting bool
-	held    []byte   // text pasted so far, or a partial paste marker
-	waiting []string // queued pasted lines
+// splitPaste splits text that was pasted after head into the part that continues head and further
+// lines. A line end inside quotes is data. Empty lines are dropped.
+func splitPaste(head, text string) (first string, rest []string) {
+	var lines []string
+	for text != "" {
+		n := lineLength(head, text)
+		if n > 0 {
+			lines, head = append(lines, text[:n]), ""
+		}
+		text = text[min(n+1, len(text)):]
+	}
+	if len(lines) == 0 {
+		return "", nil
+	}
+	return lines[0], lines[1:]
 }
 
-// take filters input and returns the bytes to pass to the editor.
-func (f *pasteFilter) take(in []byte) (keys []byte) {
-	for _, b := range in {
-		f.held = append(f.held, b)
-		if f.pasting {
-			if text, ended := bytes.CutSuffix(f.held, []byte(pasteEnds)); ended {
-				keys = append(keys, f.pasted(string(text))...)
-				f.pasting, f.held = false, nil
-			}
-			continue
+// lineLength returns the offset in text of the first line end outside quotes, or len(text).
+func lineLength(head, text string) int {
+	for from := 0; ; {
+		end := strings.IndexAny(text[from:], "\r\n")
+		if end < 0 {
+			return len(text)
 		}
-		for !strings.HasPrefix(pasteBegins, string(f.held)) {
-			keys, f.held = append(keys, f.held[0]), f.held[1:]
+		end += from
+		quote := openQuote(head + text[from:end])
+		if quote == "" {
+			return end
 		}
-		if len(f.held) == len(pasteBegins) {
-			f.pasting, f.held = true, nil
-		}
+		head, from = quote, end+1 // only the open quote matters for the rest
 	}
-	// A lone ESC byte is the Escape key, not the start of a paste marker.
-	if !f.pasting && len(in) == 1 && len(f.held) == 1 {
-		keys, f.held = append(keys, f.held...), nil
-	}
-	return keys
 }
 
-func (f *pasteFilter) pasted(text string) (first string) {
-	for i, line := range strings.FieldsFunc(text, func(r rune) bool { return r == '\r' || r == '\n' }) {
-		if i == 0 {
-			first = typeable(line)
-		} else {
-			f.waiting = append(f.waiting, typeable(line))
-		}
+// openQuote returns the quote that is open at the end of line, or "".
+func openQuote(line string) string {
+	words, err := literal.SplitTyped(line + "\n")
+	if err == nil {
+		return ""
 	}
-	return first
-}
-
-// next removes and returns the next queued line, or "" if there is none.
-func (f *pasteFilter) next() (line string) {
-	if len(f.waiting) > 0 {
-		line, f.waiting = f.waiting[0], f.waiting[1:]
+	switch last := words[len(words)-1].Text; {
+	case !strings.HasSuffix(last, "\n"):
+		return ""
+	case literal.Requote(last) != last:
+		return "'"
 	}
-	return line
-}
-
-// typeable replaces characters that the editor would interpret as keystrokes. An unquoted tab
-// becomes a space, and other control characters become escapes.
-func typeable(line string) string {
-	var b strings.Builder
-	quoted, escaped := false, false
-	for _, r := range line {
-		switch {
-		case r == '\t' && !quoted:
-			b.WriteByte(' ')
-		case unicode.IsControl(r):
-			b.WriteString(strings.Trim(literal.Quote([]byte(string(r))), `"`))
-		default:
-			b.WriteRune(r)
-		}
-		quoted, escaped = quoted != (r == '"' && !escaped), quoted && r == '\\' && !escaped
-	}
-	return b.String()
+	return `"`
 }
