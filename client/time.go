@@ -15,6 +15,9 @@ func AtTime(t time.Time) FixedBound {
 	if t.UnixMilli() <= 0 {
 		return FixedBound{err: kv.Errorf(kv.Invalid, "%v is before the earliest possible timestamp: use Strong to read the newest state", t)}
 	}
+	if t.UnixMilli() > (^Timestamp(0)).UnixMillis() { // it would wrap around to the past
+		return FixedBound{err: kv.Errorf(kv.Future, "%v is after the latest possible timestamp: use Strong to read the newest state", t)}
+	}
 	return FixedBound{at: kv.MakeTimestamp(t.UnixMilli(), 0), byTime: true}
 }
 

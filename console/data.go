@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
@@ -95,7 +96,7 @@ func (c *Console) readCoordination(_ context.Context, _ *http.Request, r *router
 }
 
 // browse returns a handler for one of the key browser's queries, whose parameters key and after are
-// hexadecimal.
+// hexadecimal. The optional parameter id is the keyspace's ID on an earlier page.
 func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, after []byte) (any, error)) http.HandlerFunc {
 	return c.dataHandler(func(ctx context.Context, r *http.Request, rt *router.Router) (any, error) {
 		q := r.URL.Query()
@@ -110,11 +111,19 @@ func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, afte
 		case <-ctx.Done():
 			return nil, kv.Errorf(kv.Unavailable, "the key browser is busy; try again")
 		}
+		db := nodeonly.NewClient(rt).(*client.Client).In(q.Get("keyspace"))
+		id, err := db.KeyspaceID(ctx)
+		if err != nil {
+			return nil, err
+		}
 		keyspace, failed := rt.Keyspace(ctx, q.Get("keyspace"))
 		if failed != nil {
 			return nil, failed
 		}
-		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, keyspace: ordinaryKeyspace{nodeonly.NewClient(rt).(*client.Client).In(keyspace.Name)}}
+		if shown := q.Get("id"); keyspace.ID != id || shown != "" && shown != strconv.FormatUint(uint64(id), 10) {
+			return nil, kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again: search again to browse the new one", keyspace.Name)
+		}
+		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, id: id, keyspace: ordinaryKeyspace{db.Pinned(id)}}
 		if keyspace.Scheme == kv.SchemeRevisioned {
 			b.keyspace = revisionedKeyspace{rt, keyspace}
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -37,14 +38,15 @@ const (
 
 // globals holds the flags that every command accepts.
 type globals struct {
-	target   string
-	certs    string
-	login    login
-	keyspace string
-	timeout  time.Duration
-	format   string
-	verbose  bool
-	literal  bool
+	target     string
+	certs      string
+	login      login
+	keyspace   string
+	timeout    time.Duration
+	format     string
+	verbose    bool
+	literal    bool
+	strictArgs bool
 }
 
 // app holds the state of one kvcli process.
@@ -64,6 +66,7 @@ type app struct {
 	session       *session.Session // the open transaction, or nil
 	scripts       int              // nesting depth of running scripts
 	usualTarget   string           // the default cluster address, used without --target
+	logLevel      *slog.LevelVar   // of the connection, which outlives the line that opened it
 	traced        bool             // enables tracing on the next connection
 }
 
@@ -89,12 +92,11 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 		if a.session != nil {
 			return nil, usage("the open transaction (%s) is on %s: commit or rollback before changing --target", a.session.Name(), a.connection.target)
 		}
-		token, err := g.login.secret()
-		if err != nil {
+		if err := g.login.check(); err != nil {
 			return nil, err
 		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, User: g.login.user, Token: token, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
@@ -110,10 +112,17 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 }
 
 func (a *app) logger(g *globals) *slog.Logger {
-	if g.verbose {
-		return slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: slog.LevelDebug}))
+	a.setVerbose(g.verbose)
+	return slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: a.logLevel}))
+}
+
+func (a *app) setVerbose(verbose bool) {
+	a.logLevel = cmp.Or(a.logLevel, new(slog.LevelVar))
+	level := slog.LevelError + 1 // above all messages
+	if verbose {
+		level = slog.LevelDebug
 	}
-	return slog.New(slog.DiscardHandler)
+	a.logLevel.Set(level)
 }
 
 // close closes the connection, if there is one.
@@ -129,9 +138,10 @@ type invocation struct {
 	app        *app
 	globals    globals
 	format     output.Format
-	started    bool   // the flags and arguments passed validation
-	note       string // summary for the prompt, such as "3 rows"
-	completing bool   // this invocation only computes tab completions
+	words      []string // the command line
+	started    bool     // the flags and arguments passed validation
+	note       string   // summary for the prompt, such as "3 rows"
+	completing bool     // this invocation only computes tab completions
 }
 
 // execute runs one command and returns its summary for the prompt. The error is ready to be passed
@@ -145,6 +155,7 @@ func (a *app) execute(ctx context.Context, args []string) (note string, err erro
 // run builds the command tree and runs the command in args.
 func (c *invocation) run(ctx context.Context, args []string) error {
 	c.completing = slices.Contains(args, cobra.ShellCompRequestCmd) || slices.Contains(args, cobra.ShellCompNoDescRequestCmd)
+	c.words = args
 	root := newRoot(c)
 	root.SetArgs(reorderNegatives(root, args))
 	root.SetIn(c.app.in)
@@ -179,6 +190,24 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 // store returns the command's store. The time to connect counts against the deadline of ctx.
 func (c *invocation) store(ctx context.Context) (store.Store, error) {
 	return c.app.open(ctx, &c.globals)
+}
+
+// pinnedStore is like invocation.store, for a command that sends many independent requests. They
+// must not continue in a new keyspace of the same name.
+func pinnedStore(ctx context.Context, c *invocation) (store.Store, error) {
+	s, err := c.store(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return store.Pin(ctx, s)
+}
+
+// keyspaceOf returns the name of the keyspace that a command uses through s.
+func keyspaceOf(c *invocation, s store.Store) string {
+	if connected, ok := s.(*store.Client); ok {
+		return connected.Keyspace()
+	}
+	return cmp.Or(c.globals.keyspace, "default")
 }
 
 // data returns the open transaction if there is one, and otherwise the store.

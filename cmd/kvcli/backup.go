@@ -38,6 +38,9 @@ backup, run the same command again.
 			if len(args) == 2 && (args[0] == "list" || args[0] == "keygen") {
 				return nil
 			}
+			if len(args) == 1 && (args[0] == "list" || args[0] == "keygen") {
+				return usage("%s needs an argument; to back up to a directory with this name, write ./%[1]s", args[0])
+			}
 			return exactly("DEST")(cmd, args)
 		},
 	}
@@ -211,9 +214,12 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 	return cmd
 }
 
+// backupNeedsValue lists the flags whose empty value is refused, as it probably comes from an unset
+// shell variable.
+var backupNeedsValue = []string{"at", "since", "keyspace", "as", "s3-endpoint"}
+
 func (b *backupCommand) begin(cmd *cobra.Command, dir string) error {
-	// Reject empty flag values, which probably come from an unset shell variable.
-	for _, name := range []string{"at", "since", "keyspace", "as", "s3-endpoint"} {
+	for _, name := range backupNeedsValue {
 		if f := cmd.Flags().Lookup(name); f != nil && f.Changed && f.Value.String() == "" {
 			return usage("--%s is empty: give it a value or omit it", name)
 		}

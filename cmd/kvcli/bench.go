@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -109,10 +110,10 @@ func (c *invocation) benchRun(cmd *cobra.Command, flags *benchFlags) error {
 	}
 	o.Observe.Progress = func(p bench.Progress) { fmt.Fprintln(c.app.err, p) }
 	ctx, cancel := c.within(cmd.Context())
-	s, err := c.store(ctx)
+	s, err := pinnedStore(ctx, c)
 	var target *benchTarget
 	if err == nil {
-		target, err = newBenchTarget(ctx, s, c.globals.target, c.globals.keyspace)
+		target, err = newBenchTarget(ctx, s, c.globals.target, keyspaceOf(c, s))
 	}
 	err = cause(ctx, err)
 	cancel()

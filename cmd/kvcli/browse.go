@@ -84,6 +84,16 @@ func (b *browseFlags) run(c *invocation, cmd *cobra.Command, print func(ctx cont
 	return cause(ctx, err)
 }
 
+// startBefore makes the command read just before a version.
+func (b *browseFlags) startBefore(version string) error {
+	if b.bound != (boundFlags{}) {
+		return usage("--before cannot be combined with --at, --stale-by or --max-stale")
+	}
+	t, err := parseTimestamp(version)
+	b.bound.at = max(t-1, 1).String()
+	return err
+}
+
 func newList(c *invocation) *cobra.Command {
 	var flags browseFlags
 	var delimiter, after string
@@ -134,13 +144,18 @@ func newHistory(c *invocation) *cobra.Command {
 		Use:   "history KEY",
 		Short: "List the writes and deletions of a key, newest first",
 		Long: `history lists the versions of KEY as far back as the keyspace's retention, and ends with the value that the
-key had then. With --at, it starts with the version that was current at that time.`,
+key had then. With --at, it starts with the version that was current at that time. To page through a
+long history, pass --limit, and then the last version of each page to --before, until a page is empty.`,
 		Args:              exactly("KEY"),
 		ValidArgsFunction: c.completeKey,
 	}
 	flags.add(cmd)
+	before := cmd.Flags().String("before", "", "`T` list only the versions older than this one, to continue an earlier listing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		words, err := c.parse(args[0])
+		if err == nil && *before != "" {
+			err = flags.startBefore(*before)
+		}
 		if err != nil {
 			return err
 		}
@@ -155,7 +170,11 @@ key had then. With --at, it starts with the version that was current at that tim
 			return append(rec, output.Field{Name: "value", Value: output.Bytes(v.Value)})
 		}
 		return flags.run(c, cmd, func(ctx context.Context, s store.Browser, touch func()) error {
-			return printAll(c, s.Versions(ctx, words[0], flags.Range), row, touch)
+			err := printAll(c, s.Versions(ctx, words[0], flags.Range), row, touch)
+			if *before != "" && kv.KindOf(err) == kv.TooOld { // no older version is retained
+				return nil
+			}
+			return err
 		})
 	}
 	return cmd

@@ -87,14 +87,23 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	}
 	defer closer()
 	connectCtx, cancel := c.within(cmd.Context())
-	s, err := c.store(connectCtx)
+	s, err := pinnedStore(connectCtx, c)
 	err = cause(connectCtx, err)
 	cancel()
 	if err != nil {
 		return err
 	}
 	meter := c.progressMeter(verb)
-	sum, err := run(cmd.Context(), s, all, transfer.Options{
+	expiring := int64(0)
+	counted := func(yield func(transfer.Item, error) bool) {
+		all(func(item transfer.Item, err error) bool {
+			if item.Skip == "" && !item.Expires.IsZero() {
+				expiring++
+			}
+			return yield(item, err)
+		})
+	}
+	sum, err := run(cmd.Context(), s, counted, transfer.Options{
 		Workers: source.workers, RetryFor: source.retryFor, OpTimeout: c.globals.timeout, Progress: meter.show,
 		Repeats: source.dir == "", // only a directory tree cannot repeat a key
 		Skipped: func(key []byte, why string) {
@@ -105,6 +114,15 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 	meter.clear()
 	c.note = plural(sum.Keys-sum.Replaced.Rows, "key")
 	c.reportReplaced(sum)
+	switch {
+	case err != nil:
+	case sum.Keys == 0 && sum.Skipped > 0:
+		warnf(c, "nothing was %s, because every key of the source was skipped", verb)
+	case sum.Keys == 0:
+		warnf(c, "nothing was %s, because the source has no keys", verb)
+	case verb == "verified" && expiring > 0:
+		warnf(c, "only values were compared, not the expiry times of %s: kvcli ttl shows them", plural(expiring, "key"))
+	}
 	if printErr := c.one(summaryRecord(sum, verb), ""); err == nil {
 		err = printErr
 	}
@@ -202,10 +220,14 @@ func newExport(c *invocation) *cobra.Command {
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
 			s, err := c.store(ctx)
-			if err == nil {
-				err = c.export(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry || dir != "", Alive: touch}), c.text(dir), touch)
+			if err != nil {
+				return cause(ctx, err)
 			}
-			return cause(ctx, err)
+			dir := c.text(dir)
+			if dir != "" && !withoutExpiry { // reading the expiry times could fail, as they are retained for less long
+				c.printNotice("note: files keep no TTLs or leases, so imported keys will not expire; --without-expiry omits this note")
+			}
+			return cause(ctx, c.export(s.Export(ctx, r, store.ExportOptions{WithoutExpiry: withoutExpiry || dir != "", Alive: touch}), dir, touch))
 		},
 	}
 	flags.add(cmd)
@@ -219,9 +241,17 @@ func newExport(c *invocation) *cobra.Command {
 // export writes pairs to standard output, or to files under dir if dir is set. It prints a summary
 // only in the second case, so that the summary never mixes with the data.
 func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, touch func()) error {
+	leased := int64(0)
+	defer func() {
+		if leased > 0 {
+			warnf(c, "leases are not exported, so %s will outlive the lease once imported", plural(leased, "key"))
+		}
+	}()
 	touched := func(yield func(store.Lasting, error) bool) {
 		for p, err := range pairs {
-			touch()
+			if touch(); p.Leased {
+				leased++
+			}
 			if !yield(p, err) {
 				return
 			}

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
@@ -14,8 +16,11 @@ const timeCheckMax = 2 * time.Second
 
 // warnOfTime warns if a read at a wall-clock time may miss writes that were acknowledged before
 // that time. The time is either the argument at or the duration ago before now. If at is a version,
-// no clock is involved and there is no warning.
+// it warns only of one that precedes all writes.
 func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duration) {
+	if n, err := strconv.ParseUint(at, 10, 64); err == nil && n < dateMin {
+		warnf(c, "%s is read as a version from the year 1970, before any write; it is not a time or a revision", at)
+	}
 	from, err := time.Parse(time.RFC3339Nano, at)
 	to := from
 	if relative, ok := parseAgo(at); ok {
@@ -47,4 +52,47 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 // warn calls warnOfTime for the time that the flags select.
 func (b *boundFlags) warn(ctx context.Context, c *invocation) {
 	c.warnOfTime(ctx, b.at, max(b.staleBy, b.maxStale))
+}
+
+// A plain number is a version. The following ranges hold no version of a cluster with a correct
+// clock, but they do hold dates and Unix times.
+const (
+	dateMin        = 1970_01_01
+	versionMin     = 946_684_800_000 << kv.TimestampCounterBits // the year 2000
+	nanosecondsMin = 1e18                                       // 2001, or as a version 2090
+	nanosecondsMax = 4e18
+)
+
+// parseTimestamp is like parseVersion, but refuses a number that was probably meant as a time. A
+// read at such a version would find an empty keyspace.
+func parseTimestamp(s string) (kv.Timestamp, error) {
+	const text = "%s looks like a Unix time or a date, but a number is a version, and this one is from the year %d: " +
+		"write a time as 2026-11-24T10:00:00Z or -10s, or %[1]s@ if you mean the version"
+	n, _ := strconv.ParseUint(s, 10, 64)
+	switch year := time.UnixMilli(kv.Timestamp(n).UnixMillis()).UTC().Year(); {
+	case dateMin <= n && n < versionMin && time.Now().Year() >= 2000:
+		return 0, usage(text, s, year)
+	case nanosecondsMin <= n && n < nanosecondsMax && time.Now().Year() < year:
+		return 0, kv.Errorf(kv.Future, text, s, year)
+	}
+	return parseVersion(s)
+}
+
+// parseVersion parses a version in the form that kvcli prints, an RFC 3339 time, or a time relative
+// to this machine's clock, such as -10s.
+func parseVersion(s string) (kv.Timestamp, error) {
+	digits, _, _ := strings.Cut(s, "@")
+	if n, err := strconv.ParseUint(digits, 10, 64); err == nil && n > 0 {
+		return kv.Timestamp(n), nil
+	}
+	if t, err := time.Parse(time.RFC3339Nano, s); err == nil && t.UnixMilli() > 0 {
+		if at := kv.MakeTimestamp(t.UnixMilli(), 0); at.UnixMillis() == t.UnixMilli() {
+			return at, nil
+		}
+		return 0, kv.Errorf(kv.Future, "%s is in the future, beyond every version: use a time that has passed", s)
+	}
+	if ago, ok := parseAgo(s); ok {
+		return kv.MakeTimestamp(max(time.Now().Add(-ago).UnixMilli(), 1), 0), nil
+	}
+	return 0, usage("%q is not a version: use a version number that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10s", s)
 }

@@ -45,6 +45,9 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 	if err != nil {
 		return err
 	}
+	if replicasWanted(t) == 1 {
+		warnf(c, "each partition of this cluster has one replica, so there is nothing to compare it with")
+	}
 	l := c.list()
 	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the core has no versions to compare
 	var differs, missing error

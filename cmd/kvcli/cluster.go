@@ -275,10 +275,7 @@ func newLocate(c *invocation) *cobra.Command {
 }
 
 func (c *invocation) locate(ctx context.Context, s store.Store, key []byte) (output.Record, error) {
-	name := c.globals.keyspace
-	if name == "" {
-		name = "default"
-	}
+	name := keyspaceOf(c, s)
 	t, err := s.Placement(ctx, name)
 	if err != nil {
 		return nil, err

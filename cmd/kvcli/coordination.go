@@ -140,6 +140,7 @@ read VALUE, which might be the leader's address.
 Without VALUE, elect only prints the current leader. The exit code is 3 if the group has no leader.`,
 		Args: between(1, "NAME", "[VALUE]"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			args[0] = c.text(args[0])
 			switch {
 			case follow && len(args) > 1:
 				return usage("--follow only watches the leader: omit VALUE")
@@ -186,7 +187,7 @@ func newMembers(c *invocation) *cobra.Command {
 		Short: "List the member processes of a group",
 		Args:  exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if follow {
+			if args[0] = c.text(args[0]); follow {
 				return c.followMembers(cmd.Context(), args[0])
 			}
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
@@ -256,9 +257,9 @@ func (c *invocation) hold(ctx context.Context, what string, waitLimit func(conte
 	}
 	select {
 	case <-h.Lost:
-		return lostError(what)
+		return lostError(what, h)
 	case <-ctx.Done():
-		return c.releaseHeld(ctx, h)
+		return c.releaseHeld(ctx, what, h)
 	}
 }
 
@@ -279,19 +280,27 @@ func (c *invocation) take(ctx context.Context, waitLimit func(context.Context) (
 	return h, cause(waiting, err)
 }
 
-// releaseHeld releases h even if ctx is canceled. It does nothing if h is already lost, because the
-// cluster may then be unreachable.
-func (c *invocation) releaseHeld(ctx context.Context, h store.Held) error {
+// releaseHeld releases h even if ctx is canceled. It fails if h was lost, and sends no request if
+// that is already known, because the cluster may then be unreachable.
+func (c *invocation) releaseHeld(ctx context.Context, what string, h store.Held) error {
 	select {
 	case <-h.Lost:
-		return nil
+		return lostError(what, h)
 	default:
 	}
 	ctx, cancel := c.within(context.WithoutCancel(ctx))
 	defer cancel()
-	return cause(ctx, h.Release(ctx))
+	err := h.Release(ctx)
+	if kv.KindOf(err) == kv.NoLease {
+		return lostError(what, h)
+	}
+	return cause(ctx, err)
 }
 
-func lostError(what string) error {
+// lostError has the same exit code for every cause, because scripts test for it.
+func lostError(what string, h store.Held) error {
+	if h.Refusal != nil && h.Refusal() != nil {
+		return kv.Errorf(kv.NoLease, "%s was lost, because its renewal was not allowed: %v", what, h.Refusal())
+	}
 	return kv.Errorf(kv.NoLease, "%s", fmt.Sprintf("%s was lost: it was revoked, or the cluster could not be reached in time to renew it", what))
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -87,6 +88,7 @@ func newPut(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				flags.warnOfRemoval(ctx, c, words[0], done)
 				return c.written(words[0], done)
 			})
 		},
@@ -137,29 +139,8 @@ func (b *boundFlags) bound() (store.Bound, error) {
 	return bound, nil
 }
 
-// parseTimestamp parses a version in the form that kvcli prints, an RFC 3339 time, or a time
-// relative to this machine's clock, such as -10s.
-func parseTimestamp(s string) (kv.Timestamp, error) {
-	digits := s
-	for i, r := range s {
-		if r == '@' {
-			digits = s[:i]
-			break
-		}
-	}
-	if n, err := strconv.ParseUint(digits, 10, 64); err == nil && n > 0 {
-		return kv.Timestamp(n), nil
-	}
-	if t, err := time.Parse(time.RFC3339Nano, s); err == nil && t.UnixMilli() > 0 {
-		return kv.MakeTimestamp(t.UnixMilli(), 0), nil
-	}
-	if ago, ok := parseAgo(s); ok {
-		return kv.MakeTimestamp(max(time.Now().Add(-ago).UnixMilli(), 1), 0), nil
-	}
-	return 0, usage("%q is not a version: use a version number that kvcli printed, or a time such as 2026-11-24T10:00:00Z or -10s", s)
-}
-
 func newCas(c *invocation) *cobra.Command {
+	var flags lifetimeFlags
 	var absent bool
 	var value, version string
 	cmd := &cobra.Command{
@@ -169,12 +150,13 @@ func newCas(c *invocation) *cobra.Command {
 		ValidArgsFunction: c.completeKey,
 	}
 	f := cmd.Flags()
+	flags.add(cmd)
 	f.BoolVar(&absent, "expect-absent", false, "write only if the key does not exist")
 	f.StringVar(&value, "expect-value", "", "write only if the key currently has this value")
 	f.StringVar(&version, "expect-version", "", "write only if the key currently has this version")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		want, err := c.expectation(f, value, version)
-		if err != nil {
+		if err = cmp.Or(err, flags.check(cmd)); err != nil {
 			return err
 		}
 		words, err := c.parse(args...)
@@ -182,10 +164,11 @@ func newCas(c *invocation) *cobra.Command {
 			return err
 		}
 		return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-			done, err := d.CompareAndSet(ctx, words[0], want, words[1])
+			done, err := flags.compareAndSet(ctx, c, d, words[0], want, words[1])
 			if err != nil {
 				return err
 			}
+			flags.warnOfRemoval(ctx, c, words[0], done)
 			return c.written(words[0], done)
 		})
 	}
@@ -207,8 +190,13 @@ func (c *invocation) expectation(f *pflag.FlagSet, value, version string) (kv.Ex
 		b, err := c.parseBy((&literal.Source{}).Parse, value)
 		return kv.Expect{Kind: kv.ExpectValue, Value: b}, err
 	case f.Changed("expect-version"):
-		t, err := parseTimestamp(version)
+		t, err := parseVersion(c.text(version))
+		if _, why := parseTimestamp(c.text(version)); err == nil && why != nil { // the comparison fails, which is safe
+			err = doubtf(c, "%s", kv.AsError(why).Message)
+		}
 		return kv.Expect{Kind: kv.ExpectVersion, Version: t}, err
+	case f.Lookup("expect-absent").Value.String() == "false":
+		return kv.Expect{}, usage("--expect-absent=false states no expectation: use --expect-value or --expect-version")
 	}
 	return kv.Expect{Kind: kv.ExpectAbsent}, nil
 }
@@ -242,6 +230,7 @@ therefore prints no sum, and the commit fails if the stored value is not an inte
 				if err != nil {
 					return err
 				}
+				flags.warnOfRemoval(ctx, c, words[0], done)
 				if done.Version == store.Buffered { // the sum is unknown until the commit
 					return c.written(words[0], done)
 				}

@@ -108,6 +108,9 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	ctx, touch, cancel := c.idle(cmd.Context())
 	defer cancel()
 	d, err := c.data(ctx)
+	if err == nil && c.app.session == nil {
+		d, err = pinnedStore(ctx, c)
+	}
 	if err != nil {
 		return cause(ctx, err)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -47,7 +48,7 @@ func newLock(c *invocation) *cobra.Command {
 		Short: "Run a program while holding a lock",
 		Long:  lockLong,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if n := cmd.ArgsLenAtDash(); len(args) == 1 || n == 1 && len(args) > 1 {
+			if n := cmd.ArgsLenAtDash(); len(args) == 1 && n != 1 || n == 1 && len(args) > 1 {
 				return nil
 			}
 			return usage("expected a lock NAME, optionally followed by -- and the program to run")
@@ -78,6 +79,11 @@ func newLock(c *invocation) *cobra.Command {
 				}
 			}
 			what := "the lock " + args[0]
+			if len(args) == 1 && cmd.ArgsLenAtDash() == 0 && !strings.HasPrefix(args[0], "-") {
+				if err := doubtf(c, "no NAME precedes --, so %q is the name of the lock and no program is run", args[0]); err != nil {
+					return err
+				}
+			}
 			if len(args) == 1 {
 				return c.hold(cmd.Context(), what, waitLimit, take, func(h store.Held) output.Record {
 					return output.Record{{Name: "name", Value: args[0]}, {Name: "token", Value: h.Token}}
@@ -150,13 +156,17 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 			defer cancel()
 			_ = h.Release(ctx)
 		}
-		return lostError(what)
+		return lostError(what, h)
 	case err == nil:
 		err = programExitError(j.Args[0], r.Status)
 	case errors.As(err, new(*os.PathError)):
 		err = usage("%v", err)
 	}
-	return cmp.Or(err, c.releaseHeld(ctx, h))
+	released := c.releaseHeld(ctx, what, h)
+	if err != nil && released != nil { // the exit code stays that of the program
+		warnf(c, "%s", explain(released))
+	}
+	return cmp.Or(err, released)
 }
 
 // programExitError converts a program's wait status into an error with the same exit code, or nil

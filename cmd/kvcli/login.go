@@ -2,8 +2,6 @@ package main
 
 import (
 	"errors"
-	"io"
-	"os"
 	"slices"
 	"strings"
 
@@ -24,7 +22,7 @@ func (l *login) addFlags(root *cobra.Command) {
 		l.token, l.file = token, ""
 		return notEmpty(token)
 	})
-	f.Func("token-file", "`FILE` authenticate with the token in this file (env KVD_TOKEN_FILE)", func(path string) error {
+	f.Func("token-file", "`FILE` authenticate with the token in this file, which is read again when it changes (env KVD_TOKEN_FILE)", func(path string) error {
 		l.token, l.file = "", path
 		return notEmpty(path)
 	})
@@ -39,35 +37,12 @@ func notEmpty(value string) error {
 	return nil
 }
 
-// secret returns the token, or "" if none was given.
-func (l login) secret() (string, error) {
-	switch {
-	case l.file != "":
-		return readToken(l.file)
-	case l.user != "" && l.token == "":
-		return "", usage("--user requires --token, --token-file or KVD_TOKEN; without a token, the certificate in --certs identifies the user")
+// check rejects a user without a token.
+func (l login) check() error {
+	if l.user != "" && l.token == "" && l.file == "" {
+		return usage("--user requires --token, --token-file or KVD_TOKEN; without a token, the certificate in --certs identifies the user")
 	}
-	return l.token, nil
-}
-
-// readToken reads a token from a file. Its errors omit the path, because the user may have passed
-// the token itself by mistake.
-func readToken(path string) (string, error) {
-	const bytesMax = 4 << 10 // larger than any token
-	var text []byte
-	f, err := os.Open(path)
-	if err == nil {
-		defer f.Close()
-		text, err = io.ReadAll(io.LimitReader(f, bytesMax))
-	}
-	if err != nil {
-		return "", usage("--token-file cannot be read: %v", errors.Unwrap(err))
-	}
-	token := strings.TrimSpace(string(text))
-	if token == "" {
-		return "", usage("--token-file is empty: it must contain the output of kvcli user token")
-	}
-	return token, nil
+	return nil
 }
 
 // withoutToken returns a copy of args with the value of --token redacted.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -47,7 +48,8 @@ func main() {
 func defaultsOf(getenv func(string) string) globals {
 	return globals{
 		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
-		login: login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE")},
+		strictArgs: !slices.Contains([]string{"", "0", "false"}, getenv("KVCLI_STRICT_ARGS")),
+		login:      login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE")},
 	}
 }
 

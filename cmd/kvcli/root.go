@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -43,7 +44,7 @@ func newRoot(c *invocation) *cobra.Command {
 		SilenceUsage:       true,
 		SilenceErrors:      true,
 		DisableSuggestions: true, // explainUsage adds them
-		PersistentPreRunE:  func(cmd *cobra.Command, _ []string) error { return c.start(cmd) },
+		PersistentPreRunE:  func(cmd *cobra.Command, args []string) error { return c.start(cmd, args) },
 	}
 	f := root.PersistentFlags()
 	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster (env KVD_TARGET)")
@@ -54,6 +55,7 @@ func newRoot(c *invocation) *cobra.Command {
 	f.StringVarP(&c.globals.format, "output", "o", c.globals.format, "`FORMAT` output format: "+strings.Join(output.Formats(), ", ")+" (default: table on a terminal, otherwise jsonl)")
 	f.BoolVar(&c.globals.verbose, "verbose", c.globals.verbose, "log the client's activity to standard error")
 	f.BoolVar(&c.globals.literal, "literal", c.globals.literal, "use keys and values unchanged, without interpreting quotes, @, -, 0x or b64:")
+	f.BoolVar(&c.globals.strictArgs, "strict-args", c.globals.strictArgs, "fail instead of warning if an argument is empty or has no effect (env KVCLI_STRICT_ARGS=1)")
 	c.mustCompleteBy(root, "keyspace", c.completeKeyspace)
 	c.mustComplete(root, "output", output.Formats())
 	root.SetFlagErrorFunc(flagError)
@@ -89,7 +91,12 @@ func addGroup(root *cobra.Command, id, title string, commands ...*cobra.Command)
 func addLines(root *cobra.Command, c *invocation) {
 	keepGoing := addKeepGoing(root)
 	version := root.Flags().Bool("version", false, "print the version of kvcli")
-	root.RunE = func(cmd *cobra.Command, _ []string) error {
+	root.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && args[0] != "-" { // cobra passes on empty words, and those after --
+			if err := doubtf(c, "the arguments %q are not a command: commands are read from standard input", args); err != nil {
+				return err
+			}
+		}
 		if *version {
 			_, err := fmt.Fprintln(c.app.out, "kvcli", versionRecord()[0].Value)
 			return err
@@ -103,7 +110,7 @@ func addLines(root *cobra.Command, c *invocation) {
 }
 
 // start validates the global flags before any command runs.
-func (c *invocation) start(cmd *cobra.Command) error {
+func (c *invocation) start(cmd *cobra.Command, args []string) error {
 	if s := c.app.session; s != nil && (cmd.GroupID == bulkGroup || cmd.HasParent() && cmd.Parent().GroupID == bulkGroup) {
 		return usage("this command cannot run in a transaction: commit or rollback (%s) first", s.Name())
 	}
@@ -122,7 +129,11 @@ func (c *invocation) start(cmd *cobra.Command) error {
 		return usage("--timeout %v: must be greater than zero", c.globals.timeout)
 	}
 	c.started = true
-	return nil
+	c.app.setVerbose(c.globals.verbose)
+	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.certs, &c.globals.login.file} {
+		*word = cmp.Or(c.text(*word), *word) // empty quotes must not select the default
+	}
+	return commandLine{c, cmd, args}.check()
 }
 
 // exactly returns a validator that requires exactly the named arguments.
@@ -172,7 +183,11 @@ func newUse(c *invocation) *cobra.Command {
 		Args:              exactly("KEYSPACE"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(_ *cobra.Command, args []string) error {
-			c.app.defaults.keyspace = args[0]
+			name := c.text(args[0])
+			if name == "" {
+				return usage("KEYSPACE is empty: name the keyspace, as in use default")
+			}
+			c.app.defaults.keyspace = name
 			return nil
 		},
 	}

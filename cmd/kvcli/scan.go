@@ -64,6 +64,7 @@ func (r *rangeFlags) read(c *invocation, cmd *cobra.Command, args []string) (out
 	}
 	if out.End != nil && bytes.Compare(out.Start, out.End) > 0 {
 		out.Start = out.End // return an empty range, not an inverted one
+		return out, doubtf(c, "the range is empty, because it starts after its end: --from is the lower bound, even with --reverse")
 	}
 	return out, nil
 }

@@ -51,6 +51,9 @@ func (c *invocation) importSnapshot(cmd *cobra.Command, path string, revisions b
 	if err == nil {
 		err = c.prepareImport(opening, s, auth)
 	}
+	if err == nil {
+		s, err = store.Pin(opening, s)
+	}
 	if err != nil {
 		return cause(opening, err)
 	}

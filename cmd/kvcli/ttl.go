@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/internal/units"
@@ -16,12 +17,14 @@ import (
 type lifetimeFlags struct {
 	store.Lifetime
 	lease string
+	none  bool // --no-ttl
 }
 
 func (l *lifetimeFlags) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.DurationVar(&l.TTL, "ttl", 0, "`DURATION` expire the key after this time, such as 10s or 7d, unless it is written again")
 	f.BoolVar(&l.Keep, "keep-ttl", false, "keep the key's expiry time and lease; --ttl then applies only if it has none, or its time is up")
+	f.BoolVar(&l.none, "no-ttl", false, "remove the key's expiry time and lease, as by default, but without checking for them and warning")
 	f.StringVar(&l.lease, "lease", "", "`ID` delete the key when this lease ends, as printed by lease grant or join; this renews the lease once")
 }
 
@@ -30,14 +33,17 @@ func (l *lifetimeFlags) check(cmd *cobra.Command) (err error) {
 	if cmd.Flags().Changed("ttl") && (l.TTL <= 0 || l.TTL > kv.TTLMax) {
 		return usage("--ttl %v: must be greater than 0 and at most %v; omit the flag for a key that never expires", l.TTL, kv.TTLMax)
 	}
+	if l.none && l.given() {
+		return usage("--no-ttl cannot be combined with --ttl, --keep-ttl or --lease")
+	}
 	if cmd.Flags().Changed("lease") {
 		_, err = parseLease(l.lease)
 	}
 	return err
 }
 
-// given reports whether any of the flags is set.
-func (l *lifetimeFlags) given() bool { return *l != lifetimeFlags{} }
+// given reports whether the flags give the key a lifetime.
+func (l *lifetimeFlags) given() bool { return *l != lifetimeFlags{none: l.none} }
 
 // lifetime returns the lifetime that the checked flags specify.
 func (l *lifetimeFlags) lifetime(ctx context.Context, c *invocation) (store.Lifetime, error) {
@@ -70,6 +76,43 @@ func (l *lifetimeFlags) addTo(ctx context.Context, c *invocation, d store.Data, 
 		return 0, store.Commit{}, err
 	}
 	return s.AddFor(ctx, key, n, life)
+}
+
+// compareAndSet sets a key conditionally, with the lifetime that the flags specify.
+func (l *lifetimeFlags) compareAndSet(ctx context.Context, c *invocation, d store.Data, key []byte, want kv.Expect, value []byte) (store.Commit, error) {
+	if !l.given() {
+		return d.CompareAndSet(ctx, key, want, value)
+	}
+	s, ok := d.(store.ExpiringSetter)
+	if !ok {
+		return store.Commit{}, usage("this store does not support cas with --ttl, --keep-ttl or --lease")
+	}
+	life, err := l.lifetime(ctx, c)
+	if err != nil {
+		return store.Commit{}, err
+	}
+	return s.CompareAndSetFor(ctx, key, want, value, life)
+}
+
+// warnOfRemoval warns if a write made an expiring key permanent. It looks at the replaced version
+// afterwards, so that it can neither delay nor fail the write, and gives up as warnOfTime does.
+func (l *lifetimeFlags) warnOfRemoval(ctx context.Context, c *invocation, key []byte, done store.Commit) {
+	if l.none || l.given() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(store.WithTrace(ctx, nil), timeCheckMax)
+	defer cancel()
+	s, err := storeAs[store.Lifetimes](ctx, c)
+	if err != nil {
+		return
+	}
+	before := done.Version - 1
+	if done.Version == store.Buffered {
+		before = 0
+	}
+	if life, err := s.LifetimeAt(ctx, key, before); err == nil && !life.Over && (life.End != 0 || life.Lease != 0) {
+		warnf(c, "this write removes the TTL or lease of %s, so it will not expire: --keep-ttl keeps them, and --no-ttl omits this warning", literal.Format(key))
+	}
 }
 
 // withExpirer calls do with the store and the parsed key, outside a transaction.

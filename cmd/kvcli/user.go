@@ -55,18 +55,24 @@ func newUserGrant(c *invocation) *cobra.Command {
 
 func newUserRevoke(c *invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token [ID])",
+		Use:               "revoke NAME (read|write KEYSPACE [PREFIX] | admin | token [ID] | all-tokens)",
 		Short:             "Revoke a user's grant or token",
-		Long:              "revoke removes one grant, specified exactly as it was granted, or the token with the given ID, or all\ntokens if no ID is given. It prints the user's remaining grants and tokens.",
-		Args:              between(2, "NAME", "read|write|admin|token", "[KEYSPACE|ID]", "[PREFIX]"),
+		Long:              "revoke removes one grant, specified exactly as it was granted, or the token with the given ID, or all\ntokens. token without an ID also revokes all tokens, with a warning. It prints the user's remaining grants and tokens.",
+		Args:              between(2, "NAME", "read|write|admin|token|all-tokens", "[KEYSPACE|ID]", "[PREFIX]"),
 		ValidArgsFunction: c.completeGrant,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if args[1] != "token" {
+			all := len(args) == 2 && args[1] == "all-tokens"
+			if args[1] != "token" && !all {
 				return c.changeGrant(cmd, kv.UserRevoke, args)
 			}
 			id := strings.Join(c.texts(args[2:]), "")
 			if len(args) > 3 || len(args) == 3 && id == "" {
-				return usage("specify one token ID from kvcli user list, or omit the ID to revoke all tokens")
+				return usage("specify one token ID from kvcli user list, or all-tokens")
+			}
+			if id == "" && !all {
+				if err := doubtf(c, "token without an ID revokes all tokens of the user: write all-tokens if that is meant"); err != nil {
+					return err
+				}
 			}
 			return c.changeUser(cmd, kv.UserChange{Action: kv.UserRevokeToken, Name: c.text(args[0]), TokenID: id})
 		},

@@ -18,6 +18,9 @@ function fromHex(hex) {
   }
 }
 
+// keyspaceId binds the pages of one search to one keyspace, even if its name is reused.
+let keyspaceId = "";
+
 // Pane shows one page of a query.
 class Pane {
   query = null;
@@ -30,12 +33,13 @@ class Pane {
   }
 
   async show(hex, after = "") {
-    const query = (this.query = { keyspace: keyspace.value, key: hex, after });
+    const query = (this.query = { keyspace: keyspace.value, id: keyspaceId, key: hex, after });
     this.element.ariaBusy = true;
     const { data, failure } = await ask(`${this.path}?${new URLSearchParams(query)}`);
     if (query !== this.query) return;
     this.element.ariaBusy = false;
     const trouble = failure || data.trouble;
+    if (!trouble) keyspaceId = data.keyspaceId;
     const page = (text, value) => withAttributes(el("button.page", text), { value });
     update(this.element, trouble ? el("p.empty", trouble) : [this.render(data), el("p.pages", after && page("First page", ""), data.next && page("Next page", data.next))]);
     this.element.scrollTop = 0;
@@ -71,6 +75,7 @@ const history = new Pane("#history", "console/history.json", (data) => [
 ]);
 
 function search() {
+  keyspaceId = "";
   listing.show(toHex(prefix.value));
   history.clear("Select a key to see its value and history.");
 }

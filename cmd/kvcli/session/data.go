@@ -246,6 +246,15 @@ func (d *data) Add(_ context.Context, key []byte, delta int64) (int64, store.Com
 // CompareAndSet implements store.Data as a read followed by a write, so it sees the transaction's
 // own writes. A failed comparison reveals information, and is therefore recorded as a read.
 func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (store.Commit, error) {
+	return d.compareAndSet(ctx, key, want, value, func(tx store.Tx) { tx.Put(key, value) })
+}
+
+// CompareAndSetFor implements store.ExpiringSetter.
+func (d *data) CompareAndSetFor(ctx context.Context, key []byte, want kv.Expect, value []byte, l store.Lifetime) (store.Commit, error) {
+	return d.compareAndSet(ctx, key, want, value, func(tx store.Tx) { tx.PutFor(key, value, l) })
+}
+
+func (d *data) compareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte, put func(store.Tx)) (store.Commit, error) {
 	if err := checkSizes(key, value); err != nil {
 		return store.Commit{}, err
 	}
@@ -264,7 +273,7 @@ func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, va
 		}})
 		return store.Commit{}, err
 	}
-	in(d.session.tx, d.keyspace).Put(key, value)
+	put(in(d.session.tx, d.keyspace))
 	d.session.written = true
 	d.note(step{name: title, run: func(ctx context.Context, tx store.Tx) (shown, error) {
 		p, err := tx.Get(ctx, key)
@@ -274,7 +283,7 @@ func (d *data) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, va
 		if err := refusal(key, p, err == nil, want); err != nil {
 			return shown{}, err
 		}
-		tx.Put(key, value)
+		put(tx)
 		return shown{}, nil
 	}})
 	return d.buffered(), nil

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
@@ -66,7 +65,7 @@ const valueShownMax = 64
 
 // shownValue summarizes the result of reading one key. A missing key is a result, not an error.
 func shownValue(p store.Pair, err error) (shown, error) {
-	if kv.KindOf(err) == kv.NotFound && errors.As(err, new(*kv.Error)) {
+	if store.IsMissingKey(err) {
 		return shown{text: "nothing"}, nil
 	}
 	if err != nil {

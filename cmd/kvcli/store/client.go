@@ -21,6 +21,8 @@ type Options struct {
 	User, Token string
 	// Traced enables WithTrace, at a small cost for every request.
 	Traced bool
+	// TokenFile, if set, takes the place of Token. It is read again when it changes.
+	TokenFile string
 }
 
 // Open connects to a cluster. target has the same syntax as in client.Open.
@@ -29,7 +31,9 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	if o.Certs != "" {
 		opts = append(opts, client.WithCerts(o.Certs))
 	}
-	if o.Token != "" {
+	if o.TokenFile != "" {
+		opts = append(opts, client.WithTokenFile(o.User, o.TokenFile))
+	} else if o.Token != "" {
 		opts = append(opts, client.WithToken(o.User, o.Token))
 	}
 	if o.Traced {
@@ -178,6 +182,10 @@ func (c *Client) Delete(ctx context.Context, keys ...[]byte) (Commit, error) {
 
 // CompareAndSet sets a key if it meets the condition want, and otherwise fails with kv.Expectation.
 func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte) (Commit, error) {
+	return c.compareAndSet(ctx, key, want, value)
+}
+
+func (c *Client) compareAndSet(ctx context.Context, key []byte, want kv.Expect, value []byte, opts ...client.WriteOption) (Commit, error) {
 	var e client.Expect
 	switch want.Kind {
 	case kv.ExpectAbsent:
@@ -189,7 +197,7 @@ func (c *Client) CompareAndSet(ctx context.Context, key []byte, want kv.Expect, 
 	default:
 		return Commit{}, kv.Errorf(kv.Invalid, "no expectation (absent, a value or a version) was given for the key: use put to write unconditionally")
 	}
-	d, err := c.client.CompareAndSet(ctx, key, e, value)
+	d, err := c.client.CompareAndSet(ctx, key, e, value, opts...)
 	return commitOf(d), translate(key, err)
 }
 

@@ -50,10 +50,18 @@ type Held struct {
 	// Deadline returns the earliest time at which a lock can expire. It is nil except for locks.
 	Deadline func() time.Time
 	TTL      time.Duration // TTL that the cluster granted for a lock
+	// Refusal, which may be nil, returns the error with which the cluster denied a renewal, if any.
+	Refusal func() error
 }
 
 func held(token uint64, ctx context.Context, release func(context.Context) error) Held {
-	return Held{Token: token, Lost: ctx.Done(), Release: func(ctx context.Context) error { return translate(nil, release(ctx)) }}
+	refusal := func() error {
+		if why := context.Cause(ctx); errors.Is(why, client.ErrDenied) {
+			return why
+		}
+		return nil
+	}
+	return Held{Token: token, Lost: ctx.Done(), Refusal: refusal, Release: func(ctx context.Context) error { return translate(nil, release(ctx)) }}
 }
 
 // GrantLease creates a lease and does not renew it.

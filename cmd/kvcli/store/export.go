@@ -14,12 +14,14 @@ import (
 type Lasting struct {
 	Pair
 	Expires time.Time // millisecond precision; zero if the key has no TTL
+	Leased  bool      // the key is deleted when a lease ends
 }
 
 // end records when a version of a key expires.
 type end struct {
 	version kv.Timestamp
-	at      kv.Timestamp
+	at      kv.Timestamp // 0 without a TTL
+	leased  bool
 }
 
 // Export implements Exporter. It first loads the expiry times into memory, because the expiry index
@@ -42,7 +44,9 @@ func (c *Client) Export(ctx context.Context, r Range, o ExportOptions) iter.Seq2
 		for p, err := range s.Scan(ctx, client.Range{Start: r.Start, End: r.End}) {
 			x := Lasting{Pair: Pair(p)}
 			if e, ok := ends[string(p.Key)]; ok && e.version == p.Version { // otherwise the key has been overwritten
-				x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
+				if x.Leased = e.leased; e.at != 0 {
+					x.Expires = time.UnixMilli(e.at.UnixMillis()).UTC()
+				}
 			}
 			if !yield(x, translate(nil, err)) {
 				return
@@ -104,16 +108,25 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 		if err != nil {
 			return nil, err
 		}
-		if e.Lease != 0 || e.Key.Keyspace() != ks.ID {
+		if e.Key.Keyspace() != ks.ID {
 			continue
 		}
 		key := ks.UserKey(e.Key)
 		if bytes.Compare(key, r.Start) < 0 || len(r.End) > 0 && bytes.Compare(key, r.End) >= 0 {
 			continue
 		}
-		if e.Version > ends[string(key)].version {
-			ends[string(key)] = end{version: e.Version, at: clock.End(&e)}
+		known := ends[string(key)]
+		if e.Version > known.version {
+			known = end{version: e.Version}
 		}
+		switch {
+		case e.Version < known.version:
+		case e.Lease != 0:
+			known.leased = true
+		case known.at == 0:
+			known.at = clock.End(&e)
+		}
+		ends[string(key)] = known
 	}
 	return ends, nil
 }

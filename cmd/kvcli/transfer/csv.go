@@ -41,6 +41,11 @@ func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 			for _, note := range t.Notes() {
 				o.Note(note)
 			}
+			for _, name := range t.Columns() {
+				if o.WholeRow && name == expiresField || !o.WholeRow && slices.Contains(foreignExpiryFields, name) {
+					o.Note(expiryNote(name))
+				}
+			}
 		}
 		for {
 			p, err := t.Next()

@@ -118,6 +118,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	}
 	switch {
 	case d.KeyField != "":
+		d.noteExpiry(f, expiresField)
 		item, err := d.recordItem(f, text)
 		return []Item{item}, err
 	case d.Dialect == DialectMap:
@@ -143,6 +144,7 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 		d.Dialect = DialectPlain // not base64, so the file only resembles an etcd or Consul export
 		d.note(fmt.Sprintf("the fields look like an export of %s, but the content is not base64: it is read unchanged", dialect))
 	}
+	d.noteExpiry(f, foreignExpiryFields...)
 	item, err := f.plainItem(d.prefix)
 	return append(d.release(), item), err
 }
@@ -191,6 +193,23 @@ func (d *decoder) noteLosses(f fields, dialect string) {
 	if f.isSet("flags") {
 		d.note("some keys had flags in Consul, which are not stored")
 	}
+}
+
+// foreignExpiryFields are the usual names of an expiry in the files of other programs. Their unit
+// and starting point are unknown.
+var foreignExpiryFields = []string{"ttl", "TTL", "expires", "expires_at", "expiry", "expiration"}
+
+// noteExpiry reports those of the named fields that are set, because they are not applied.
+func (d *decoder) noteExpiry(f fields, names ...string) {
+	for _, name := range names {
+		if f.isSet(name) {
+			d.note(expiryNote(name))
+		}
+	}
+}
+
+func expiryNote(field string) string {
+	return fmt.Sprintf("the field %s does not give these keys a TTL: only %s does, and not with --key-field or --whole-row", field, expiresField)
 }
 
 func (d *decoder) release() (items []Item) {

@@ -28,10 +28,16 @@ type Item struct {
 }
 
 // Tree returns the files under root as items, in lexical order. Each key is prefix followed by the
-// file's relative path.
+// file's relative path. root may be a symbolic link; links below it are skipped.
 func Tree(root string, prefix []byte) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
-		err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+		// Resolving a link once keeps the walk in one tree, even if the link is replaced meanwhile.
+		root, err := filepath.EvalSymlinks(root)
+		if err != nil {
+			yield(Item{}, err)
+			return
+		}
+		err = filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 			if err != nil {
 				return err
 			}
