@@ -42,9 +42,7 @@ func retryPresent(q *kv.Request, err *kv.Error) *kv.Error {
 	case q.Read != nil:
 		at = max(q.Read.Timestamp, q.Read.NotBefore)
 	case q.Scan != nil:
-		if at = max(q.Scan.Timestamp, q.Scan.NotBefore); q.Scan.Feed != nil {
-			at = max(at, q.Scan.Feed.After)
-		}
+		at = max(q.Scan.Timestamp, q.Scan.NotBefore)
 	}
 	if !IsPresent(at) {
 		return err

@@ -30,7 +30,7 @@ var ineffective = []struct {
 	{"export", "max-stale", nil, "on an export, which reads the newest state: use --stale-by for an older one"},
 	{"export", "output", exportsOtherFormat, "here: export writes JSON lines, or CSV with --csv"},
 	{"import", "dialect key-field value-field", with("etcd-snapshot"), "with --etcd-snapshot"},
-	{"import, verify, backup, restore", "retry-for", retriesForNoTime, "unless it is positive: the default is used"},
+	{"import, verify", "retry-for", retriesForNoTime, "unless it is positive: the default is used"},
 	{"backup", "at since keyspace without-expiry follow keep encrypt-to", func(l commandLine) bool { return len(l.args) == 2 }, "on backup list and backup keygen"},
 	{"backup", "workers retry-for s3-endpoint output", func(l commandLine) bool { return len(l.args) == 2 && l.args[0] == "keygen" }, "on backup keygen"},
 	{"backup", "s3-endpoint", usesNoBucket, "without an s3:// location: the local directory is used"},

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -38,10 +39,17 @@ func openTerminal(t *testing.T) (master, slave *os.File) {
 }
 
 func startPrompt(t *testing.T, c *Cluster, history string) *prompt {
+	return startPromptOn(t, c, history, "xterm", 120)
+}
+
+func startPromptOn(t *testing.T, c *Cluster, history, term string, columns uint16) *prompt {
 	master, slave := openTerminal(t)
 	defer slave.Close()
+	if err := unix.IoctlSetWinsize(int(slave.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Col: columns}); err != nil {
+		t.Fatal(err)
+	}
 	p := &prompt{t: t, master: master, cmd: exec.CommandContext(t.Context(), c.Binaries.KVCLI, "--target", c.Target(), "-o", "raw")}
-	p.cmd.Env = append(Environment(), "TERM=xterm", "KVCLI_HISTORY="+history)
+	p.cmd.Env = append(Environment(), "TERM="+term, "KVCLI_HISTORY="+history)
 	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = slave, slave, slave
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := p.cmd.Start(); err != nil {
@@ -98,5 +106,39 @@ func TestPromptOnATerminal(t *testing.T) {
 	const want = "put 'a b' '@x \"y\"'\nput c 0xc29b1b\nget c\nwatch\nget 'a b'\nget c\nexit\nexit\n"
 	if got, err := os.ReadFile(history); string(got) != want {
 		t.Errorf("the history is %q, %v", got, err)
+	}
+}
+
+func TestPromptStoresExactBytes(t *testing.T) {
+	const done = "s)\r\n"
+	c := Start(t, 1)
+	c.WaitHealthy(t)
+	paste := func(text string) string { return "\x1b[200~" + text + "\x1b[201~" }
+	const odd = "a\tb\x03\x00\x7f\x1b[D\xff\u009b␉é \"\\"
+	long := strings.Repeat("0123456789", 500)
+	for _, x := range []struct {
+		term    string
+		columns uint16
+		edits   bool
+	}{{"xterm", 80, true}, {"vt100", 0, true}, {"xterm", 12, false}, {"dumb", 80, false}} {
+		p := startPromptOn(t, c, "", x.term, x.columns)
+		stores := func(keys, want string) {
+			t.Helper()
+			p.press(keys+"\r", done, "kvd> ")
+			if got := c.MustCLI(t, "get", "k", "--out", "-"); got != want {
+				t.Errorf("%+v: %.80q stored %d bytes, %.80q", x, keys, len(got), got)
+			}
+		}
+		stores(paste("put k '"+odd+"'"), odd)
+		stores("put k '"+paste("1\r\r\t2\r")+"'", "1\n\n\t2\n")
+		stores("put k "+long, long)
+		stores("put k 'x\ty\xff'", "x\ty\xff")
+		stores(paste("put\tk\t1\rput k 2\r"), "1")
+		stores("é\x7f3\x1b[5;5~", "23")
+		if x.edits {
+			stores("xput k ac\x1bODb\x1b[1;3D<\x1b[7~\x1b[3~\x1b[1;5F>", "<abc>")
+			stores("\x12k 'a\x05", odd) // from the history
+		}
+		p.press("exit\r")
 	}
 }

@@ -1,0 +1,119 @@
+package main
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestDoubtfulCommands(t *testing.T) {
+	a := servingApp(t)
+	t.Chdir(t.TempDir())
+	if err := errors.Join(os.Mkdir("v1", 0o700), os.Mkdir("empty", 0o700), os.WriteFile("v1/f", []byte("x"), 0o600), os.Symlink("v1", "current"),
+		os.WriteFile("rows", []byte(`{"key":"r","value":"1","kvd_expires":"2100-01-01T00:00:00Z"}`), 0o600),
+		os.WriteFile("table", []byte("key,value,ttl\nt,1,60\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	lease := strings.TrimSpace(a.must(t, "lease", "grant", "1h", "-o", "raw"))
+	for _, c := range []struct {
+		line string
+		code int
+		talk string // "" demands silence
+	}{
+		{"put k 1 --ttl 1h", 0, ""},
+		{"del --prefix= --to z", 2, "--prefix is empty"},
+		{"del --all --keyspace=", 2, "--keyspace is empty"},
+		{"del --to z --from --dry-run", 2, "takes the flag --dry-run"},
+		{"del --to z --from= --strict-args", 2, "no lower bound"},
+		{"del --to b --from=", 0, "no lower bound"},
+		{"del --prefix=--dry-run", 0, ""},
+		{"del --prefix k --prefix x", 0, "more than once"},
+		{"scan --from z --to a --reverse", 0, "range is empty"},
+		{"get k --keyspace=", 0, "same as omitting"},
+		{"cas new 1 --expect-absent=false", 2, "no expectation"},
+		{"cas k 1 --expect-version 1800000000", 4, "Unix time"},
+		{"get k --at 1800000000", 2, "Unix time"},
+		{"count --at 1800000000000000", 2, "Unix time"},
+		{"list --at 1800000000000000000", 1, "Unix time"},
+		{"history k --before 20300131", 2, "Unix time"},
+		{"watch --from 20300131120000", 2, "Unix time"},
+		{"restore x --at 1800000000000", 2, "Unix time"},
+		{"get k --at 4200-01-01T00:00:00Z", 1, "future"},
+		{"backup list", 2, "./list"},
+		{"backup x --encrypt-to=", 2, "key"},
+		{"lock l --", 2, "program to run"},
+		{"lock --strict-args -- true", 2, "no NAME"},
+		{"user revoke u token --strict-args", 2, "all-tokens"},
+		{"user revoke u all-tokens --strict-args", 3, `"u"`},
+		{"export -o csv", 0, "--output has no effect"},
+		{"export --to-dir out", 0, "no TTLs"},
+		{"cas k 2 --expect-value 1 --keep-ttl", 0, ""},
+		{"cas k 3 --expect-value 1 --keep-ttl", 4, "not as expected"},
+		{"add k 1", 0, "removes the TTL"},
+		{"add k 1", 0, ""},
+		{"cas k 5 --expect-value 4 --lease " + lease, 0, ""},
+		{"export", 0, "leases are not exported"},
+		{"put k 1", 0, "removes the TTL or lease"},
+		{"verify --from-dir current", 1, "f is missing"},
+		{"import --from-dir current", 0, ""},
+		{"verify --from-dir v1", 0, ""},
+		{"verify --from-dir empty", 0, "nothing was verified"},
+		{"import --jsonl rows --key-field key --value-field value", 0, "does not give these keys a TTL"},
+		{"import --csv table", 0, "does not give these keys a TTL"},
+		{"verify --jsonl rows", 0, "not the expiry times"},
+		{"check", 0, "nothing to compare"},
+	} {
+		if _, talk, code := a.run(strings.Fields(c.line)...); code != c.code || !strings.Contains(talk, c.talk) || c.talk == "" && talk != "" {
+			t.Errorf("%s: exit code %d, %q; want %d, %q", c.line, code, talk, c.code, c.talk)
+		}
+	}
+	for _, line := range []string{"get k", "get k f", "scan", "count", "list", "history k", "export", "backup now"} {
+		a.must(t, append(strings.Fields(line), "--at", time.Now().Add(100*time.Millisecond).Format(time.RFC3339Nano))...)
+	}
+}
+
+// onRead is an empty reader that calls a function.
+type onRead func()
+
+func (f onRead) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+func TestCommandsStayWithTheirKeyspace(t *testing.T) {
+	admin := servingApp(t)
+	admin.must(t, "keyspace", "create", "k")
+	recreate := onRead(func() {
+		admin.must(t, "keyspace", "drop", "k", "--yes")
+		admin.must(t, "keyspace", "create", "k")
+	})
+	const row = `{"key":"a","value":"1"}` + "\n"
+	for _, c := range [][3]string{
+		{"import --jsonl -", row, row},
+		{"--keep-going", "begin\nput a 1\n", "commit\nretry\ncommit\n"},
+		{"--keep-going", "begin\ncount\n", "cas a 1 --expect-absent\nput b 1\ncommit\nretry\ncommit\n"},
+		{"", "begin ro\ncount\n", "count\n"},
+	} {
+		a := newRealApp(t, admin.defaults.target)
+		a.in = io.MultiReader(strings.NewReader(c[1]), recreate, strings.NewReader(c[2]))
+		_, talk, code := a.run(strings.Fields(c[0] + " --keyspace k --timeout 1m")...)
+		if left := admin.must(t, "scan", "--keyspace", "k"); code != exitNotFound || left != "" {
+			t.Errorf("%q: exit code %d, %s; the new keyspace has %q", c, code, talk, left)
+		}
+	}
+}
+
+func TestLockThatWasLostDuringItsJob(t *testing.T) {
+	admin := servingApp(t)
+	a := newRealApp(t, admin.defaults.target)
+	a.in = onRead(func() { // the job reads this while it holds the lock
+		out, _, _ := admin.run("lease", "list", "-o", "raw")
+		admin.run("lease", "revoke", strings.Fields(out)[0])
+	})
+	if _, talk, code := a.run("lock", "l", "--ttl", "1h", "--timeout", "1m", "--", "cat"); code != exitNotFound || !strings.Contains(talk, "was lost") {
+		t.Errorf("exit code %d, %q", code, talk)
+	}
+}
