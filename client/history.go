@@ -47,6 +47,9 @@ func (a *Admin) revised(ctx context.Context, question func(kv.Keyspace) *kv.Revi
 	s := a.client.shared
 	for again := false; ; again = true {
 		ks, err := s.router.Keyspace(ctx, a.client.keyspace)
+		if err == nil {
+			err = a.client.pin.check(ks)
+		}
 		if err != nil {
 			return nil, err
 		}

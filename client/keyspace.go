@@ -23,7 +23,8 @@ func (c *Client) KeyspaceID(ctx context.Context) (kv.KeyspaceID, error) {
 
 // Pinned returns a client whose reads, writes and watches fail with ErrNoKeyspace unless its keyspace
 // has the given ID (see KeyspaceID). Other clients move on to a new keyspace of the same name. Use it
-// for work that spans several calls, such as reading pages at one timestamp. It does not affect Admin.
+// for work that spans several calls, such as reading pages at one timestamp. Of the calls of Admin,
+// it affects only History and ImportHistory.
 func (c *Client) Pinned(id kv.KeyspaceID) *Client {
 	return &Client{keyspace: c.keyspace, pin: pin{c.keyspace, id}, shared: c.shared}
 }

@@ -111,19 +111,18 @@ func (c *Console) browse(read func(b *keyBrowser, ctx context.Context, key, afte
 		case <-ctx.Done():
 			return nil, kv.Errorf(kv.Unavailable, "the key browser is busy; try again")
 		}
-		db := nodeonly.NewClient(rt).(*client.Client).In(q.Get("keyspace"))
-		id, err := db.KeyspaceID(ctx)
-		if err != nil {
-			return nil, err
-		}
+		soon, cancel := context.WithTimeout(ctx, dataTimeout/4)
+		defer cancel()
+		_ = rt.Refresh(soon, q.Get("keyspace")) // a stale ID only makes the read fail
 		keyspace, failed := rt.Keyspace(ctx, q.Get("keyspace"))
 		if failed != nil {
 			return nil, failed
 		}
-		if shown := q.Get("id"); keyspace.ID != id || shown != "" && shown != strconv.FormatUint(uint64(id), 10) {
+		if shown := q.Get("id"); shown != "" && shown != strconv.FormatUint(uint64(keyspace.ID), 10) {
 			return nil, kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again: search again to browse the new one", keyspace.Name)
 		}
-		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, id: id, keyspace: ordinaryKeyspace{db.Pinned(id)}}
+		db := nodeonly.NewClient(rt).(*client.Client).In(keyspace.Name).Pinned(keyspace.ID)
+		b := &keyBrowser{keys: keyPrinter{format: c.options.FormatKey}, id: keyspace.ID, keyspace: ordinaryKeyspace{db}}
 		if keyspace.Scheme == kv.SchemeRevisioned {
 			b.keyspace = revisionedKeyspace{rt, keyspace}
 		}

@@ -37,8 +37,8 @@ var sampleArguments = map[string]string{
 	"import": "--from-dir .", "verify": "--from-dir .", "backup": "other", "restore": "saved", "bench compare": "a b",
 }
 
-// lines runs a script, and returns all its output and its exit code.
-func (t *testApp) lines(text string, flags ...string) (string, int) {
+// runScript runs a script, and returns all its output and its exit code.
+func (t *testApp) runScript(text string, flags ...string) (string, int) {
 	defer func(before globals) { t.defaults = before }(t.defaults)
 	t.in = strings.NewReader(text)
 	out, talk, code := t.run(flags...)
@@ -102,7 +102,7 @@ func TestNoCommandIgnoresTheKeyspace(t *testing.T) {
 	for path := range commandsOf(modeScript) {
 		line := path + " --keyspace misspelled " + sampleArguments[path]
 		for _, script := range []string{line, "begin\n" + line + "\ncommit"} {
-			if got, _ := a.lines(script, "--strict-args"); !said.MatchString(got) {
+			if got, _ := a.runScript(script, "--strict-args"); !said.MatchString(got) {
 				t.Errorf("%q: %s", script, got)
 			}
 		}
@@ -121,11 +121,11 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 	}
 	varying := regexp.MustCompile(`[0-9a-f]{15,}|tx ....|\d{4}-[-\d:.T]+Z|"(left_ms|seconds)":[\d.]+`)
 	observe := func(script string) string {
-		if got, code := a.lines("begin\nput a 2 --ttl 1d\nput b/c 3 --no-ttl\ncommit"); code != 0 {
+		if got, code := a.runScript("begin\nput a 2 --ttl 1d\nput b/c 3 --no-ttl\ncommit"); code != 0 {
 			t.Fatal(got)
 		}
-		got, _ := a.lines(script)
-		stored, _ := a.lines("scan\nttl a")
+		got, _ := a.runScript(script)
+		stored, _ := a.runScript("scan\nttl a")
 		return varying.ReplaceAllString(got+stored, "")
 	}
 	for path, cmd := range commandsOf(modeScript) {

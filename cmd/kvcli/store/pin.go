@@ -2,10 +2,14 @@ package store
 
 import (
 	"context"
+	"time"
 )
 
 // Keyspace returns the name of the client's keyspace, which may come from the target.
 func (c *Client) Keyspace() string { return c.client.Keyspace() }
+
+// refreshTimeout is short because an import must be able to start during an outage, and wait it out.
+const refreshTimeout = 2 * time.Second
 
 // Pin binds s to the keyspace that has its name now. Calls on the result fail with kv.NotFound after
 // that keyspace is dropped, even if the name is reused. Only a Client can be bound.
@@ -14,9 +18,12 @@ func Pin(ctx context.Context, s Store) (Store, error) {
 	if !ok {
 		return s, nil
 	}
-	id, err := c.client.KeyspaceID(ctx)
+	soon, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	_ = c.Router().Refresh(soon, c.Keyspace()) // a stale ID only makes the calls fail
+	ks, err := c.Router().Keyspace(ctx, c.Keyspace())
 	if err != nil {
-		return nil, translate(nil, err)
+		return nil, err
 	}
-	return &Client{client: c.client.Pinned(id)}, nil
+	return &Client{client: c.client.Pinned(ks.ID)}, nil
 }
