@@ -89,6 +89,7 @@ func TestCommandsStayWithTheirKeyspace(t *testing.T) {
 	recreate := onRead(func() {
 		admin.must(t, "keyspace", "drop", "k", "--yes")
 		admin.must(t, "keyspace", "create", "k")
+		admin.close() // forget the old keyspace
 	})
 	const row = `{"key":"a","value":"1"}` + "\n"
 	for _, c := range [][3]string{

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -125,7 +126,9 @@ func (c *Client) Elect(ctx context.Context, group string, data []byte, ttl time.
 		_ = m.Leave(soon) // on failure, the membership expires
 		return Held{}, translate(nil, err)
 	}
-	return held(l.Token, l.Context(), m.Leave), nil
+	return held(l.Token, l.Context(), func(ctx context.Context) error {
+		return cmp.Or(l.Resign(ctx), m.Leave(ctx)) // only Resign reports a lost leadership
+	}), nil
 }
 
 // memberName returns a unique name, because joining with an existing name replaces that member. The
