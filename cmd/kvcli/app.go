@@ -64,6 +64,7 @@ type app struct {
 	connection    connection
 	line          editor           // set only while the prompt runs
 	session       *session.Session // the open transaction, or nil
+	used          usedKeyspaces    // by the open transaction
 	scripts       int              // nesting depth of running scripts
 	usualTarget   string           // the default cluster address, used without --target
 	logLevel      *slog.LevelVar   // of the connection, which outlives the line that opened it
@@ -216,7 +217,7 @@ func (c *invocation) data(ctx context.Context) (store.Data, error) {
 	if err != nil || c.app.session == nil {
 		return s, err
 	}
-	return c.app.session.In(c.globals.keyspace), nil
+	return c.app.session.In(c.globals.keyspace), c.app.used.add(ctx, s)
 }
 
 // within returns a context that expires after --timeout, for a command that sends one request.

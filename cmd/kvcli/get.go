@@ -95,6 +95,9 @@ func (c *invocation) view(ctx context.Context, s store.Store, keys [][]byte, b s
 		_, found, err := s.View(ctx, keys, b)
 		return found, err
 	}
+	if err := c.app.used.add(ctx, s); err != nil {
+		return nil, err
+	}
 	found := make([]store.Pair, len(keys))
 	for i, key := range keys {
 		var err error

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/session"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/internal/units"
+	"github.com/kvd-db/kvd/kv"
 )
 
 const beginLong = `begin opens a transaction. Until commit, the commands get, put, del, cas, add, scan and count run in the
@@ -120,7 +122,7 @@ func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (e
 	if err != nil {
 		return err
 	}
-	c.app.session = s
+	c.app.session, c.app.used = s, usedKeyspaces{}
 	if readOnly {
 		return c.event(output.Record{{Name: "read_only", Value: true}, {Name: "timestamp", Value: s.Timestamp()}})
 	}
@@ -167,6 +169,9 @@ Exit code 6 means that the response was lost; the error message contains the tok
 		RunE: c.inTransaction(func(cmd *cobra.Command, s *session.Session) error {
 			ctx, cancel := c.within(cmd.Context())
 			defer cancel()
+			if err := c.app.used.check(ctx, c.app.connection.store); err != nil && !s.ReadOnly() {
+				return err
+			}
 			done, err := s.Commit(ctx)
 			if err = cause(ctx, err); err != nil && s.Failed() {
 				return &refusedError{cause: err, open: c.app.mode == modePrompt}
@@ -234,7 +239,7 @@ The transaction is then marked as failed; use rollback to end it.`,
 			ctx, touch, cancel := c.idle(cmd.Context())
 			defer cancel()
 			n, err := s.Retry(ctx, touch)
-			if err != nil {
+			if err = cmp.Or(c.app.used.check(ctx, c.app.connection.store), err); err != nil {
 				return cause(ctx, err)
 			}
 			return c.event(output.Record{{Name: "id", Value: s.ID().String()}, {Name: "commands", Value: n}})
@@ -259,4 +264,33 @@ func (a *app) abandon() error {
 	err := fmt.Errorf("the transaction (%s) was still open and was rolled back", s.Name())
 	fmt.Fprintln(a.err, "kvcli: "+err.Error())
 	return &reportedError{err}
+}
+
+// usedKeyspaces maps the keyspaces of a transaction to their IDs. Package client binds only one
+// attempt to them, so retry would otherwise replay the writes in a new keyspace of the same name.
+type usedKeyspaces map[string]kv.KeyspaceID
+
+// add records the keyspace of s, and fails if its name has been reused since. The cached ID is
+// enough, because a request with a stale ID fails.
+func (u usedKeyspaces) add(ctx context.Context, s store.Store) error {
+	c, ok := s.(*store.Client)
+	if !ok {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeCheckMax) // buffering a write must work during an outage
+	defer cancel()
+	if ks, err := c.Router().Keyspace(ctx, c.Keyspace()); err == nil { // otherwise the read or commit fails
+		if u[ks.Name] = cmp.Or(u[ks.Name], ks.ID); u[ks.Name] != ks.ID {
+			return kv.Errorf(kv.NotFound, "keyspace %q was dropped and created again during the transaction: rollback and begin again", ks.Name)
+		}
+	}
+	return nil
+}
+
+// check fails if the name of any recorded keyspace has been reused.
+func (u usedKeyspaces) check(ctx context.Context, s store.Store) (err error) {
+	for name := range u {
+		err = cmp.Or(err, u.add(ctx, s.In(name)))
+	}
+	return err
 }

@@ -138,6 +138,10 @@ func TestPromptStoresExactBytes(t *testing.T) {
 		if x.edits {
 			stores("xput k ac\x1bODb\x1b[1;3D<\x1b[7~\x1b[3~\x1b[1;5F>", "<abc>")
 			stores("\x12k 'a\x05", odd) // from the history
+			wide := strings.Repeat("語", 40) + "z"
+			stores("put k "+wide, wide)
+			p.press("\x12z", "the line was discarded", "kvd> ")
+			stores("\x1b[A!", wide+"!")
 		}
 		p.press("exit\r")
 	}

@@ -73,6 +73,9 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 }
 
 func (e *Editor) startLiner() {
+	if e.state != nil {
+		_ = e.state.Close() // it never fails
+	}
 	stdin := os.Stdin
 	os.Stdin = e.keyboard.typed // liner reads only os.Stdin, and sets modes by descriptor number
 	e.state, e.width = liner.NewLiner(), columns()
@@ -108,7 +111,6 @@ func (e *Editor) edit(prompt, offered string) (line string, err error) {
 	needed := len(prompt) + 10
 	plain := e.state == nil || columns() < needed
 	if !plain && e.width < needed { // liner does not notice that the terminal has grown
-		_ = e.state.Close() // it never fails
 		e.startLiner()
 	}
 	restore, err := changeMode(func(m *unix.Termios) {
@@ -122,10 +124,31 @@ func (e *Editor) edit(prompt, offered string) (line string, err error) {
 	if plain {
 		line, err = e.readPlain(prompt, offered)
 	} else {
-		e.keyboard.listen(func() { line, err = e.state.PromptWithSuggestion(prompt, offered, -1) })
-		e.width = columns()
+		line, err = e.readEdited(prompt, offered)
 	}
 	return line, cmp.Or(err, restore())
+}
+
+// readEdited reads a line with liner. Its search of the history takes a byte offset for an index of
+// runes, and can panic on a match after non-ASCII text. That must not end an open transaction.
+func (e *Editor) readEdited(prompt, offered string) (line string, err error) {
+	var failure any
+	e.keyboard.listen(func() {
+		defer func() { failure = recover() }()
+		line, err = e.state.PromptWithSuggestion(prompt, offered, -1)
+	})
+	if e.width = columns(); failure == nil {
+		return line, err
+	}
+	fmt.Fprintf(os.Stderr, "\nthe line editor failed, and the line was discarded (%v); if this was a search, use the up arrow instead\n", failure)
+	fresh, err := newKeyboard(e.keyboard.in)
+	if err != nil {
+		return "", err
+	}
+	e.keyboard.close() // ends liner's reader
+	e.keyboard = fresh
+	e.startLiner()
+	return "", liner.ErrPromptAborted
 }
 
 // completionsMax is the number of completions that liner lists without asking a question.

@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
@@ -42,7 +43,8 @@ func CSV(in *bufio.Reader, prefix []byte, o CSVOptions) iter.Seq2[Item, error] {
 				o.Note(note)
 			}
 			for _, name := range t.Columns() {
-				if o.WholeRow && name == expiresField || !o.WholeRow && slices.Contains(foreignExpiryFields, name) {
+				plain := strings.ToLower(strings.TrimSpace(name))
+				if own := plain == expiresField; own == o.WholeRow && (plain == "ttl" || strings.Contains(plain, "expir")) {
 					o.Note(expiryNote(name))
 				}
 			}

@@ -209,7 +209,7 @@ func (d *decoder) noteExpiry(f fields, names ...string) {
 }
 
 func expiryNote(field string) string {
-	return fmt.Sprintf("the field %s does not give these keys a TTL: only %s does, and not with --key-field or --whole-row", field, expiresField)
+	return fmt.Sprintf("the field %.40q does not give these keys a TTL: only %s does, and not with --key-field or --whole-row", field, expiresField)
 }
 
 func (d *decoder) release() (items []Item) {
