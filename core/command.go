@@ -42,6 +42,9 @@ const (
 	kindRecordBackup   kind = 26
 	kindChangeEtcdAuth kind = 27
 	kindChangeMember   kind = 28
+
+	kindRecordComparison kind = 29 // since version 10
+	kindMarkComparison   kind = 30
 )
 
 // command is a replicated change to the applied state.
@@ -145,6 +148,10 @@ func newCommand(k kind) command {
 		return &saveLost{}
 	case kindDismissLost:
 		return &dismissLost{}
+	case kindRecordComparison:
+		return &recordComparison{}
+	case kindMarkComparison:
+		return &markComparison{}
 	}
 	return nil
 }

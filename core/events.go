@@ -120,7 +120,7 @@ func (el *eventLog) addDecision(p kv.PartitionID, kind string, n kv.NodeID, text
 // each partition and the last logged liveness of each node.
 func (el *eventLog) restore() {
 	for _, e := range el.state.events {
-		if _, ok := el.state.partition(e.Partition); ok && e.Kind != eventSkew && e.Kind != eventGivenUp {
+		if _, ok := el.state.partition(e.Partition); ok && !slices.Contains([]string{eventSkew, eventGivenUp, eventMismatch, eventMatch}, e.Kind) {
 			el.partitions.edit(e.Partition).reason = e.Text
 		}
 		switch ns := el.members.nodes[e.Node]; {

@@ -21,6 +21,8 @@ const (
 	keyVersion       = "meta/version" // cluster version; kv.VersionOldest if absent
 	keyVotersMin     = "meta/replicas"
 	keyDrops         = "meta/drops"
+	keyAlarms        = "meta/alarms"
+	keyMarker        = "meta/comparison"
 	keyBound         = "oracle/bound"
 	prefixKeyspace   = "keyspace/"
 	prefixNode       = "node/"
@@ -36,12 +38,14 @@ const (
 	prefixEtcdAuth   = "etcdauth/"
 	prefixFormer     = "former/"
 	prefixLost       = "lost/"
+	prefixAgreed     = "agreed/"
+	prefixAlarm      = "alarm/"
 	prefixUser       = "user/" // followed by the user's name
 	idDigits         = 20
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -133,6 +137,12 @@ func (s *state) load(key string, value []byte) error {
 	case keyBackup:
 		d.Format(valueFormat)
 		s.backup.decodeBody(d)
+	case keyAlarms:
+		d.Format(valueFormat)
+		s.compared.raised, s.compared.raisedAt = d.Uvarint(maxUint64), kv.Timestamp(d.Uvarint(maxUint64))
+	case keyMarker:
+		d.Format(valueFormat)
+		s.compared.marker = d.Uvarint(maxUint64)
 	case keyTime:
 		s.time = decodeTimeRecord(d)
 	default:
@@ -221,6 +231,10 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		w := d.LostWrite()
 		w.Seq = id
 		s.drops.addLost(w)
+	case prefixAgreed:
+		s.compared.agreedAt[kv.PartitionID(id)] = kv.Timestamp(d.Uvarint(maxUint64))
+	case prefixAlarm:
+		s.compared.alarms[kv.PartitionID(id)] = decodeAlarm(d)
 	case prefixEvent:
 		s.events = append(s.events, decodeEvent(d, id))
 	}

@@ -91,6 +91,10 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
 	}
+	l.reports.comparisons = comparisons{
+		env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members,
+		unsettled: map[kv.PartitionID]unsettled{}, suspected: map[kv.PartitionID]bool{},
+	}
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
 		policies: &l.policies, operators: &l.operators,
@@ -152,6 +156,7 @@ func (m *Machine) stateChanged(res result) {
 			m.lead.orders.sync(d)
 		} else {
 			m.lead.orders.forgetPartition(p)
+			m.lead.reports.comparisons.forget(p)
 		}
 	}
 	if res.born != 0 {

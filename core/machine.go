@@ -77,6 +77,10 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 		m.startClock()
 	case *extendBound:
 		m.boundApplied()
+	case *recordComparison:
+		if c.Alarm.text == "" {
+			m.lead.reports.comparisons.forget(c.Partition)
+		}
 	case *recordTime:
 		m.timeRecorded(c)
 	}
@@ -123,6 +127,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.lead.orders.send()
 	m.lead.operators.tick()
 	m.lead.splits.tick()
+	m.lead.reports.comparisons.tick()
 	m.lead.events.flush()
 	if m.lead.env.now >= m.lead.plans.nextAt {
 		m.lead.plans.nextAt = m.lead.env.now.Add(m.opts.PlanEvery)

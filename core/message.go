@@ -67,6 +67,10 @@ type Order struct {
 	// Settle tells a partition's leader, in response to a TransactionReport, which of the keyspaces
 	// that its transactions wait for have been deleted.
 	Settle *kv.Settlement
+	// Compare tells a partition's leader to have all replicas compute a checksum.
+	Compare *CompareOrder
+	// Stop tells the node to treat a replica as damaged, because it differs from the majority.
+	Stop *ReplicaRef
 }
 
 // Partition returns the partition to which the order applies.
@@ -88,6 +92,10 @@ func (o *Order) Partition() kv.PartitionID {
 		return o.Seal.Partition
 	case o.Settle != nil:
 		return o.Settle.Partition
+	case o.Compare != nil:
+		return o.Compare.Partition
+	case o.Stop != nil:
+		return o.Stop.Partition
 	}
 	return 0
 }

@@ -90,6 +90,9 @@ type Options struct {
 	// ReplicaMovesMax limits the number of concurrent replica moves for balance. The default is two
 	// per node. A negative value disables these moves.
 	ReplicaMovesMax int
+	// CompareEvery is the interval at which the replicas of each partition are compared. The default
+	// is 24 h. A negative value disables the comparisons.
+	CompareEvery time.Duration
 }
 
 func (o Options) withDefaults() Options {
@@ -116,6 +119,9 @@ func (o Options) withDefaults() Options {
 	o.RepairsMax, o.LoadMovesMax = max(o.RepairsMax, 0), max(o.LoadMovesMax, 0) // 0 selects a default in plans.limits
 	if o.DrainMovesMax <= 0 {
 		o.DrainMovesMax = 32
+	}
+	if o.CompareEvery == 0 {
+		o.CompareEvery = 24 * time.Hour
 	}
 	if o.PartitionBytes == 0 {
 		o.PartitionBytes = PartitionBytesDefault

@@ -44,6 +44,7 @@ type descriptors struct {
 	byID       map[kv.PartitionID]*kv.Descriptor // fast lookup for reports
 	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start and ID; omits the system partition
 	replicas   map[kv.NodeID]int                 // number of replicas on each node
+	compared   comparisonRecords
 }
 
 // departures holds the state of nodes that are drained, leaving, removed or replaced.
@@ -108,6 +109,7 @@ func newState() *state {
 			bySpan:     btree.NewG(treeDegree, spanLess),
 			byID:       map[kv.PartitionID]*kv.Descriptor{},
 			replicas:   map[kv.NodeID]int{},
+			compared:   comparisonRecords{agreedAt: map[kv.PartitionID]kv.Timestamp{}, alarms: map[kv.PartitionID]alarm{}},
 		},
 		names:         map[string]kv.KeyspaceID{},
 		ids:           idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
@@ -233,6 +235,7 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 	s.del(partitionKey(d.Partition))
 	s.deleteReservation(d.Partition)
 	s.deleteNewborn(d.Partition)
+	s.deleteComparison(d.Partition)
 }
 
 func (s *state) putIDs(ids idsRecord) {

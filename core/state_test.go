@@ -17,7 +17,14 @@ import (
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
-	switch rng.IntN(37) {
+	switch rng.IntN(40) {
+	case 39:
+		return &markComparison{ID: comparisonBits | rng.Uint64()}
+	case 37, 38:
+		return &recordComparison{
+			Partition: kv.PartitionID(rng.IntN(6)), Generation: 1, At: 5,
+			Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "ab"[:rng.IntN(3)]},
+		}
 	case 33, 34, 35, 36:
 		return &changeMember{
 			action: kv.MemberAction(1 + rng.IntN(4)), node: kv.NodeID(1 + rng.IntN(8)), learnersMax: rng.IntN(3),
@@ -175,6 +182,7 @@ func dump(s *state) map[string]string {
 	if s.backup.Restorable != 0 {
 		keys[keyBackup] = string(s.backup.appendBody([]byte{valueFormat}))
 	}
+	dumpComparisons(&s.compared, keys)
 	if s.time.exists {
 		keys[keyTime] = string(appendTimeRecord(nil, &s.time))
 	}
@@ -302,6 +310,8 @@ func sampleCommands() []command {
 			},
 		},
 		&changeMember{action: kv.MemberAdd, node: 300, learnersMax: 2, record: memberRecord{stage: stageLearner, name: "n", peerURLs: []string{"u"}}},
+		&markComparison{ID: comparisonBits},
+		&recordComparison{Partition: 2, Generation: 1, At: 1 << 50, Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "why"}},
 	}
 }
 
@@ -342,6 +352,8 @@ func TestCommandGolden(t *testing.T) {
 		"\x1b\x19\x01\x01\x01a\x01u\x01r\x01h\x01\x01\x01k\x01l\xac\x02\x01" + string(make([]byte, 31)) +
 			"\x01\xac\x02\x01\x01u\x01h\x00\x01\x01r\x01\x01r\x01\x00\x01k\x00",
 		"\x1c\x1a\x01\xac\x02\x02\x01\x01n\x01\x01u",
+		"\x1e\x1b\x80\x80\x80\x80\x80\x80\xc0\xff\xff\x01",
+		"\x1d\x1c\x02\x01\x80\x80\x80\x80\x80\x80\x80\x02\x04\x01\x02\x03why",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {
@@ -399,6 +411,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(idKey(prefixSplit, uint64(2)), appendNumber(nil, 3))
 	f.Add(idKey(prefixEvent, uint64(1)), appendEvent([]byte{valueFormat}, kv.Event{Kind: "split", Text: "why"}))
 	f.Add(keyBound, appendNumber(nil, 5))
+	f.Add(idKey(prefixAlarm, uint64(2)), appendAlarm([]byte{valueFormat}, alarm{outvoted: []kv.ReplicaID{2}, text: "why"}))
 	f.Add(nodeKey(1), kv.AppendNodeInfo(nil, founders(1)[0]))
 	f.Add(keyspaceKey(1), appendKeyspaceRecord(nil, keyspaceRecord{Keyspace: kv.Keyspace{ID: 1, Name: "a", Scheme: 1, Partitions: 1}, Phase: phaseReady}))
 	f.Add(partitionKey(1), kv.AppendDescriptor(nil, SystemDescriptor(founders(3))))

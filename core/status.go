@@ -77,6 +77,7 @@ func (m *Machine) status() *kv.Status {
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
 	s.Backup = m.backupStatus()
 	problems := &problemList{status: s}
+	m.state.alarmStatus(problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.nodeStatus(s, n, problems)
 		m.lead.members.findingsStatus(n, problems)
@@ -170,6 +171,9 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	ps, now := s.partitions.peek(d.Partition), s.env.now
 	var own kv.Status
 	s.partitionStatus(d, ps, &problemList{status: &own})
+	if a, ok := s.state.compared.alarms[d.Partition]; ok {
+		own.Unhealthy = append(own.Unhealthy, a.text)
+	}
 	rate := ps.place.currentDemand(now)
 	x := &kv.PartitionDetail{Requests: rate.requests, Written: rate.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
 	if now < ps.split.skewUntil && ps.split.skew != kv.SkewNone {

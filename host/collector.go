@@ -133,6 +133,7 @@ func (c collector) cluster(r *running, out scrape) {
 	if err != nil {
 		return
 	}
+	c.comparisons(r, out)
 	p := a.Status.Partitions
 	for state, n := range map[string]int{"all": p.Total, "under_replicated": p.UnderReplicated, "unavailable": p.Unavailable, "unknown": p.Unknown} {
 		out.gauge("kvd_partitions", "Partitions in the cluster, by state. Reported only by the core's leader.", float64(n), "state", state)

@@ -382,6 +382,10 @@ func (l *loop) startReads(e *node.Effects) {
 		work = append(work, w)
 	}
 	for _, d := range e.Digests {
+		if d.Background() {
+			l.executors.readers.comparer.start(d)
+			continue
+		}
 		work = append(work, readWork{digest: d})
 	}
 	if len(work) > 0 {

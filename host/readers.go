@@ -26,11 +26,11 @@ const readChunkMax = 64 // maximum number of short reads that share one engine v
 //   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
 //     start again in this lane, where a pacer throttles them.
 type readers struct {
-	engine     *mvcc.Engine
-	memory     *memory.Budget
-	now        func() kv.Instant
-	done       func([]readDone)
-	digestDone func(*node.DigestTask)
+	engine   *mvcc.Engine
+	memory   *memory.Budget
+	now      func() kv.Instant
+	done     func([]readDone)
+	comparer *comparer
 
 	listings atomic.Int32 // tasks of the class view.Listing that are queued or running
 
@@ -225,7 +225,7 @@ func (w *worker) run(r *readers) {
 		switch x := &w.chunk[i]; {
 		case x.digest != nil:
 			x.digest.Run()
-			r.digestDone(x.digest)
+			r.comparer.finished(x.digest)
 		case x.request != nil && x.request.answered.Load(): // the request has ended
 			done = append(done, readDone{read: x.read, request: x.request})
 			x.read = nil

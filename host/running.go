@@ -229,8 +229,15 @@ var errStopScan = kv.Errorf(kv.Canceled, "enough")
 func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	log, ls := h.options.Log, r.loops
 	h.connectDisk(r)
+	comparer := newComparer(func(t *node.DigestTask) {
+		ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
+	})
+	applied := func(work []*node.Apply) {
+		comparer.opened(work)
+		ls.applied(work)
+	}
 	r.applier = &applier{
-		engine: r.engine, applied: ls.applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
+		engine: r.engine, applied: applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
 		flushed: func(f []node.Flushed) { ls.every(func(n *node.Node, now kv.Instant) { n.Flushed(now, f) }) },
 		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
 		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
@@ -245,9 +252,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
-		digestDone: func(t *node.DigestTask) {
-			ls.of(t.Partition()).do(func(n *node.Node, now kv.Instant) { n.DigestDone(now, t) })
-		},
+		comparer: comparer,
 	}
 	links := link.Options{
 		Self: self, Addresses: h.addresses.book, Deliver: r.receive, Log: log.Named("peers"),
@@ -315,6 +320,7 @@ func (r *running) stop() error {
 	r.snapshots.close()
 	r.readers.close()
 	r.applier.close()
+	r.readers.comparer.close()
 	r.disk.close()
 	err := r.engine.Close()
 	if lerr := r.disk.log.Close(); err == nil {
@@ -322,6 +328,9 @@ func (r *running) stop() error {
 	}
 	return err
 }
+
+// askSelfTimeout keeps a stuck event loop from blocking metrics and health checks.
+const askSelfTimeout = 2 * time.Second
 
 // nodeStatus returns the status of this node's replicas.
 func (r *running) nodeStatus() (*kv.NodeStatus, error) {
@@ -333,8 +342,7 @@ func (r *running) nodeStatus() (*kv.NodeStatus, error) {
 }
 
 func (r *running) askSelf(q *kv.AdminRequest) (*kv.AdminResponse, error) {
-	const timeout = 2 * time.Second
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), askSelfTimeout)
 	defer cancel()
 	return r.loops.admin(ctx, q)
 }

@@ -21,6 +21,7 @@ const (
 	ProblemSpace           = "disk space"
 	ProblemMemory          = "memory"
 	ProblemConnections     = "connections"
+	ProblemDiverged        = "diverged replicas"
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -28,7 +29,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections,
+		ProblemMemory, ProblemConnections, ProblemDiverged,
 	}
 }
 

@@ -23,11 +23,55 @@ type Digest struct {
 // replicas at the same applied index therefore have the same digest, regardless of how much garbage
 // each has collected.
 func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
+	return r.DigestPaced(s, gc, ts, nil)
+}
+
+// digester is a hash that also paces the reads which feed it.
+type digester struct {
+	*xxhash.Digest
+	pace    func(bytes int) error // may be nil
+	unpaced int
+}
+
+const (
+	digestStepBytes = 64 << 10
+	// digestEntryBytes is added to the size of each entry, because small entries cost CPU time.
+	digestEntryBytes = 64
+)
+
+// read accounts for bytes that were read, whether or not they are hashed.
+func (h *digester) read(bytes int) error {
+	if h.unpaced += bytes; h.pace == nil || h.unpaced < digestStepBytes {
+		return nil
+	}
+	bytes, h.unpaced = h.unpaced, 0
+	return h.pace(bytes)
+}
+
+// DigestSystem computes a fingerprint of the system records whose keys start with prefix. It calls
+// pace as DigestPaced does.
+func (r *Reader) DigestSystem(prefix string, pace func(bytes int) error) (Digest, error) {
+	var d Digest
+	var buf []byte
+	h := &digester{Digest: xxhash.New(), pace: pace}
+	err := r.SystemScan(prefix, func(key string, value []byte) error {
+		d.Keys++
+		buf = kv.AppendBytes(kv.AppendString(buf[:0], key), value)
+		_, _ = h.Write(buf) // never fails
+		return h.read(digestEntryBytes + len(buf))
+	})
+	d.Hash = h.Sum64()
+	return d, err
+}
+
+// DigestPaced is like Digest, but calls pace, unless that is nil, with the number of bytes read since
+// the last call. pace may sleep, and ends the computation by returning an error.
+func (r *Reader) DigestPaced(s kv.Span, gc, ts kv.Timestamp, pace func(bytes int) error) (Digest, error) {
 	var d Digest
 	if s.IsEmpty() {
 		return d, nil
 	}
-	h := xxhash.New()
+	h := &digester{Digest: xxhash.New(), pace: pace}
 	err := r.digestVersions(s, gc, ts, &d, h)
 	if err == nil {
 		d.Locks, err = r.digestKind(kindLock, s, h)
@@ -43,7 +87,7 @@ func (r *Reader) Digest(s kv.Span, gc, ts kv.Timestamp) (Digest, error) {
 }
 
 // digestKind hashes all entries of one kind in s in their stored form and returns their number.
-func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, err error) {
+func (r *Reader) digestKind(kind byte, s kv.Span, h *digester) (n int64, err error) {
 	r.setBounds(spanBounds(kind, s))
 	var buf []byte
 	for ok := r.it.First(); ok; ok = r.it.Next() {
@@ -54,6 +98,9 @@ func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, er
 		if err := checkEntry(kind, r.it.Key(), v); err != nil {
 			return n, err
 		}
+		if err := h.read(digestEntryBytes + len(r.it.Key()) + len(v)); err != nil {
+			return n, err
+		}
 		n++
 		buf = kv.AppendBytes(kv.AppendBytes(buf[:0], r.it.Key()), v)
 		_, _ = h.Write(buf) // never fails
@@ -61,7 +108,7 @@ func (r *Reader) digestKind(kind byte, s kv.Span, h *xxhash.Digest) (n int64, er
 	return n, wrapError("computing a digest", r.it.Error())
 }
 
-func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *xxhash.Digest) error {
+func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *digester) error {
 	r.setBounds(spanBounds(kindData, s))
 	var prefix, buf []byte
 	counted, shadowed := false, false
@@ -73,6 +120,10 @@ func (r *Reader) digestVersions(s kv.Span, gc, ts kv.Timestamp, d *Digest, h *xx
 		}
 		k, t, err := splitDataKey(r.it.Key())
 		if err != nil {
+			return err
+		}
+		lv := r.it.LazyValue()
+		if err := h.read(digestEntryBytes + len(k) + lv.Len()); err != nil {
 			return err
 		}
 		if t > ts || shadowed {
@@ -108,7 +159,7 @@ func (r *Reader) DigestVersions(s kv.Span, gc, ts kv.Timestamp) (Digest, error) 
 	if s.IsEmpty() {
 		return d, nil
 	}
-	h := xxhash.New()
+	h := &digester{Digest: xxhash.New()}
 	err := r.digestVersions(s, gc, ts, &d, h)
 	d.Hash = h.Sum64()
 	return d, err

@@ -154,8 +154,9 @@ func (s *applies) applied(a *Apply) {
 	}
 	if s.loop.replicas[r.group.Partition()] != r {
 		for _, d := range a.digests {
-			d.reader.Close()
+			d.Close()
 		}
+		s.loop.out.Digests = append(s.loop.out.Digests, a.digests...) // the host tracks them until they have run
 		return
 	}
 	r.applying.add(a, -1)

@@ -24,6 +24,7 @@ const (
 	applyClaim             // reserve the key span of a replica before it is created
 	applyAdopt             // read the state that a split wrote for a new replica
 	applyFlush             // flush a replica's applied state before it is destroyed
+	applyOutvote           // durably record that a replica differs from the majority
 )
 
 // Apply is a unit of work for the applier, which writes to the engine. While an Apply is in
@@ -248,6 +249,9 @@ func (r *runner) run(a *Apply) error {
 	case applyFlush:
 		r.flush = true
 		return nil
+	case applyOutvote:
+		r.flush = true
+		return r.open().PutSystem(outvotedKey(a.Partition(), a.state.Replica), []byte{1})
 	case applyCreate:
 		r.flush = true
 		return r.open().SetReplicaState(a.state.Descriptor.Partition, a.state)
@@ -363,7 +367,7 @@ func (r *runner) digest(a *Apply, index kv.LogIndex, checks []uint64) error {
 			return err
 		}
 		a.digests = append(a.digests, &DigestTask{
-			reader: reader, span: s.Descriptor.Span, gc: s.GC,
+			reader: reader, span: s.Descriptor.Span, gc: s.GC, generation: s.Descriptor.Generation,
 			digest: Digest{Partition: s.Descriptor.Partition, Check: id, Index: index, Replica: s.Replica},
 		})
 	}
@@ -375,8 +379,12 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 	m := a.rep.machine
 	index, term := kv.LogIndex(e.GetIndex()), kv.Term(e.GetTerm())
 	data := e.GetData()
+	var checks []uint64
 	if a.writes != nil {
 		for _, w := range a.writes[i] {
+			if id, ok := w.Comparison(); ok {
+				checks = append(checks, id)
+			}
 			if err := putSystem(b, w); err != nil {
 				return nil, err
 			}
@@ -390,7 +398,7 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 	if err == nil && e.GetType() != raftpb.EntryNormal {
 		err = reconfigure(m, a.confs[i], e)
 	}
-	return res.Digests, err
+	return append(checks, res.Digests...), err
 }
 
 // These are the prefixes of the system keys. Core keys are the state of the system partition and

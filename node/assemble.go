@@ -77,7 +77,7 @@ func (x *lifecycle) assemble(n *Node) {
 	}
 	x.damage = damage{
 		loop: l, health: &n.health, creations: &x.creations, tombstones: &x.tombstones,
-		leaderships: &n.leading.terms, missing: map[kv.PartitionID]missing{},
+		leaderships: &n.leading.terms, missing: map[kv.PartitionID]missing{}, outvoted: map[string]bool{},
 	}
 	x.snapshots = snapshots{loop: l, sizes: &n.maintenance.sizes, applies: &n.applies, damage: &x.damage}
 }
@@ -87,5 +87,6 @@ func (m *maintenance) assemble(n *Node) {
 	m.sizes = sizes{loop: l, reports: &n.core.reports, retention: &m.garbage.retention}
 	m.garbage = garbageCollection{loop: l, sizes: &m.sizes}
 	m.log = logTruncation{loop: l, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, health: &n.health}
-	m.checks = checks{loop: l, admin: &n.admin}
+	m.checks = checks{loop: l, admin: &n.admin, comparisons: &m.comparisons}
+	m.comparisons = comparisons{loop: l, locator: &n.core.locator}
 }

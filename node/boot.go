@@ -17,6 +17,9 @@ func (x *creations) loadSystem(b Boot) error {
 		return nil
 	}
 	b.System(func(key string, value []byte) bool {
+		if strings.HasPrefix(key, outvotedPrefix) {
+			x.damage.outvoted[key] = true
+		}
 		if p, ok := strings.CutPrefix(key, tombstonePrefix); ok && len(p) == 8 && len(value) == 8 {
 			if id := kv.PartitionID(binary.BigEndian.Uint64([]byte(p))); x.loop.owns(id) {
 				x.tombstones.add(id, kv.ReplicaID(binary.BigEndian.Uint64(value)))
@@ -87,6 +90,9 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 	switch {
 	case x.tombstones.of(p) >= s.Replica: // a restart interrupted the replica's removal
 		x.applies.add(&Apply{kind: applyDestroy, state: stubState(p, x.tombstones.of(p))})
+		return nil
+	case x.damage.outvoted[outvotedKey(p, s.Replica)]:
+		x.damage.add(s, errOutvoted())
 		return nil
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
 		x.initLog(s, b.First)

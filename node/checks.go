@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
@@ -16,18 +17,47 @@ type DigestTask struct {
 	gc     kv.Timestamp
 	digest Digest
 	err    error
+
+	generation kv.Generation
 }
 
 // Partition returns the partition being checksummed.
 func (t *DigestTask) Partition() kv.PartitionID { return t.digest.Partition }
 
 // Run reads the whole partition and computes the checksum. Call it once, outside the event loop.
-func (t *DigestTask) Run() {
-	defer t.reader.Close()
-	d, err := t.reader.Digest(t.span, t.gc, ^kv.Timestamp(0))
-	t.err = err
+func (t *DigestTask) Run() { t.RunPaced(nil) }
+
+// RunPaced is like Run, but calls pace as mvcc.Reader.DigestPaced does.
+func (t *DigestTask) RunPaced(pace func(bytes int) error) {
+	if t.reader == nil {
+		t.err = kv.Errorf(kv.Canceled, "the replica has stopped")
+		return
+	}
+	defer t.Close()
+	var d mvcc.Digest
+	if t.Partition() == kv.SystemPartition {
+		d, t.err = t.reader.DigestSystem(corePrefix, pace)
+	} else {
+		d, t.err = t.reader.DigestPaced(t.span, t.gc, mvcc.MaxTimestamp, pace)
+	}
 	t.digest.Sum = kv.ReplicaDigest{Hash: d.Hash, Keys: d.Keys, Versions: d.Versions}
 }
+
+// Background reports whether the task belongs to the background comparison, so that no request
+// waits for it.
+func (t *DigestTask) Background() bool { return core.IsComparison(t.digest.Check) }
+
+// Close releases the task's view of the engine. It is needed only for a task that never runs.
+func (t *DigestTask) Close() {
+	if t.reader != nil {
+		t.reader.Close()
+		t.reader = nil
+	}
+}
+
+// Digests returns the tasks that the completed work has created. Node.Applied passes them on in
+// Effects.Digests. A host that stops before then must close them.
+func (a *Apply) Digests() []*DigestTask { return a.digests }
 
 // checks tracks the consistency checks started by this loop's leaders. A check compares the
 // checksums of all replicas at one log index.
@@ -36,6 +66,8 @@ type checks struct {
 	admin *admin
 	next  uint64
 	open  []*check
+
+	comparisons *comparisons
 }
 
 // check is one consistency check. A replica never responds if a snapshot took it past the digest
@@ -187,6 +219,9 @@ func (s *checks) finish(i int) {
 		if !c.answered(r.Node) {
 			a.Digests = append(a.Digests, kv.ReplicaDigest{Node: r.Node, Missing: true})
 		}
+	}
+	if slices.ContainsFunc(c.got, func(g kv.ReplicaDigest) bool { return g.Hash != c.got[0].Hash }) {
+		s.comparisons.suspect(a.Partition)
 	}
 	slices.SortFunc(a.Digests, func(x, y kv.ReplicaDigest) int { return cmp.Compare(x.Node, y.Node) })
 	s.admin.reply(c.request, &kv.AdminResponse{Check: a}, nil)

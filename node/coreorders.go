@@ -33,6 +33,12 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 		k.seal(from, o.Seal)
 	case o.Settle != nil:
 		k.settle(o.Settle)
+	case o.Compare != nil:
+		if r := k.loop.replicas[o.Compare.Partition]; r != nil && r.leading && r.server != nil {
+			r.server.ProposeDigest(o.Compare.ID)
+		}
+	case o.Stop != nil:
+		k.damage.outvote(o.Stop)
 	case o.MoveLeader != nil:
 		if r := k.loop.replicas[o.MoveLeader.Partition]; r != nil && r.leading {
 			to, _ := r.group.Descriptor().ReplicaOn(o.MoveLeader.To)

@@ -21,6 +21,7 @@ type damage struct {
 	replicas    []*mvcc.ReplicaState
 	missing     map[kv.PartitionID]missing
 	handovers   []*handover
+	outvoted    map[string]bool // the keys from outvotedKey that are stored, or about to be
 }
 
 // stopIfDamaged stops the replica of partition p if err reports corruption.

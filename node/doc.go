@@ -46,6 +46,7 @@
 //	│                    garbage.go        garbage-collects old versions        │
 //	│                    truncation.go     truncates the log                    │
 //	│                    checks.go         checks replicas for consistency      │
+//	│                    comparisons.go    compares them in the background      │
 //	│ health             health.go         tracks full and slow disks           │
 //	└────┬──────────────────────────────────────────────────────────────────────┘
 //	     │

@@ -126,6 +126,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.advanceVersion(m.Advance)
 	case m.LoadReport != nil:
 		n.core.replica.machine.LoadReport(from, m.LoadReport)
+	case m.Checksum != nil:
+		n.core.replica.machine.Checksum(from, m.Checksum)
 	case m.Findings != nil:
 		n.core.replica.machine.Findings(from, m.Findings)
 	case m.Transactions != nil:
@@ -182,6 +184,8 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 			n.lifecycle.creations.adopted(a)
 		case applyFlush:
 			n.lifecycle.tombstones.write(a.state)
+		case applyOutvote:
+			n.lifecycle.damage.stopReplica(a.Partition(), a.state.Replica, errOutvoted())
 		case applyInstall:
 			n.lifecycle.snapshots.installed(a)
 		case applyDestroy:
@@ -219,10 +223,13 @@ func (n *Node) SnapshotReceived(now kv.Instant, from kv.NodeID, s *Snapshot) {
 func (n *Node) DigestDone(now kv.Instant, t *DigestTask) {
 	n.at(now)
 	if t.err != nil {
-		n.lifecycle.damage.stopIfDamaged(t.digest.Partition, t.err)
-		return
+		n.lifecycle.damage.stopReplica(t.digest.Partition, t.digest.Replica, t.err)
 	}
-	n.maintenance.checks.send(t.digest)
+	if t.Background() {
+		n.maintenance.comparisons.done(t)
+	} else if t.err == nil {
+		n.maintenance.checks.send(t.digest)
+	}
 }
 
 // Collected reports a completed CollectTask: a garbage collection step, a size measurement or a

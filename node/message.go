@@ -40,11 +40,15 @@ type Message struct {
 	ClockQuery     *core.ClockQuery
 	ClockReply     *core.ClockReply
 	Transactions   *core.TransactionReport
+	Checksum       *core.Checksum
 }
 
 // Since returns the protocol version that introduced the message. The message is not sent to peers
 // with an older version.
 func (m *Message) Since() kv.Version {
+	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
+		return kv.VersionComparisons
+	}
 	if m.Health != nil {
 		return kv.VersionHealth
 	}

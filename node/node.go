@@ -44,6 +44,8 @@ type maintenance struct {
 	garbage garbageCollection
 	log     logTruncation
 	checks  checks
+
+	comparisons comparisons
 }
 
 // closedTimestamps groups the sending and receiving of closed timestamps.
@@ -164,6 +166,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.reads.follower.tick()
 	n.closed.sender.tick()
 	n.maintenance.checks.tick()
+	n.maintenance.comparisons.tick()
 	n.lifecycle.snapshots.tick()
 	n.lifecycle.damage.tick()
 	n.core.reports.tick()
@@ -186,6 +189,7 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 	n.core.replica.announce()
 	n.core.locator.sendToLoops()
 	n.loop.releaseSends()
+	n.maintenance.comparisons.started(n.loop.out.Digests)
 	out := n.loop.out
 	n.loop.out = &Effects{}
 	return out

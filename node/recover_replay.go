@@ -49,7 +49,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 	}
 	for i := 0; i < len(all); i++ {
 		r := all[i]
-		if err := r.noteDamage(r.run(stays(&r.state))); err != nil {
+		if err := r.noteDamage(cmp.Or(r.run(stays(&r.state)), r.checkOutvoted())); err != nil {
 			return nil, err
 		}
 		r.ID, r.Descriptor, r.Term = r.state.Replica, r.state.Descriptor, max(r.Term, r.state.AppliedTerm)

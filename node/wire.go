@@ -46,18 +46,7 @@ const (
 	wireClockReply     byte = 26
 	wireTransactions   byte = 27
 	wireUpkeep         byte = 28 // a Retain with additional fields
-)
-
-// These constants are the first byte of an encoded order.
-const (
-	orderCreate byte = 1
-	orderJoin   byte = 2
-	orderDrop   byte = 3
-	orderChange byte = 4
-	orderMove   byte = 5
-	orderSplit  byte = 6 // since version 8
-	orderSeal   byte = 7 // since version 9
-	orderSettle byte = 8
+	wireChecksum       byte = 29 // since version 10
 )
 
 const (
@@ -130,6 +119,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
 	case m.Transactions != nil:
 		return appendTransactionReport(append(b, wireTransactions), m.Transactions)
+	case m.Checksum != nil:
+		return appendChecksum(append(b, wireChecksum), m.Checksum)
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
 	case m.ClockQuery != nil:
@@ -204,30 +195,6 @@ func appendRefs(b []byte, refs []core.ReplicaRef) []byte {
 	return b
 }
 
-func appendOrder(b []byte, o *core.Order) []byte {
-	switch {
-	case o.Create != nil:
-		return kv.AppendDescriptor(append(b, orderCreate), o.Create)
-	case o.Join != nil:
-		return kv.AppendDescriptor(words(append(b, orderJoin), uint64(o.Join.Replica)), o.Join.Descriptor)
-	case o.Drop != nil:
-		return words(append(b, orderDrop), uint64(o.Drop.Partition), uint64(o.Drop.Replica))
-	case o.ChangeReplicas != nil:
-		c := o.ChangeReplicas
-		return kv.AppendString(words(append(b, orderChange), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
-	case o.MoveLeader != nil:
-		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
-	case o.Seal != nil:
-		return words(append(b, orderSeal), uint64(o.Seal.Partition), uint64(o.Seal.Generation))
-	case o.Settle != nil:
-		return appendSettlement(append(b, orderSettle), o.Settle)
-	case o.Split != nil:
-		s := o.Split
-		return append(kv.AppendBytes(words(append(b, orderSplit), uint64(s.Partition), uint64(s.Generation), uint64(s.New)), s.At), flag(s.ByLoad))
-	}
-	return b
-}
-
 // DecodeMessage decodes a message encoded by AppendMessage.
 func DecodeMessage(b []byte) (Message, error) {
 	if len(b) > 0 {
@@ -292,6 +259,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
 	case wireTransactions:
 		m.Transactions = decodeTransactionReport(d)
+	case wireChecksum:
+		m.Checksum = decodeChecksum(d)
 	case wireHealth:
 		m.Health = decodeHealth(d)
 	case wireClockQuery:
@@ -440,34 +409,6 @@ func decodeRefs(d *kv.Decoder) (refs []core.ReplicaRef) {
 		refs = append(refs, core.ReplicaRef{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))})
 	}
 	return refs
-}
-
-func decodeOrder(d *kv.Decoder) *core.Order {
-	o := &core.Order{}
-	switch kind := d.Byte(); kind {
-	case orderCreate:
-		o.Create = d.Descriptor()
-	case orderJoin:
-		o.Join = &core.JoinOrder{Replica: kv.ReplicaID(word(d))}
-		o.Join.Descriptor = d.Descriptor()
-	case orderDrop:
-		o.Drop = &core.DropOrder{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))}
-	case orderChange:
-		o.ChangeReplicas = &core.ReplicaChange{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Add: kv.NodeID(word(d)), Remove: kv.NodeID(word(d))}
-		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
-	case orderMove:
-		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
-	case orderSeal:
-		o.Seal = &core.SealOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d))}
-	case orderSettle:
-		o.Settle = decodeSettlement(d)
-	case orderSplit:
-		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
-		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), d.Byte() == 1
-	default:
-		d.Fail("unknown order kind %d", kind)
-	}
-	return o
 }
 
 func appendClosed(b []byte, c *Closed) []byte {

@@ -65,6 +65,8 @@ func describe(m *node.Message) string {
 		return fmt.Sprintf("call %x %s", m.RemoteRequest.Number, describeRequest(m.RemoteRequest.Request, nil))
 	case m.RemoteResponse != nil:
 		return fmt.Sprintf("call %x done %s", m.RemoteResponse.Number, describeAnswer(answer{response: m.RemoteResponse.Response, err: m.RemoteResponse.Err}))
+	case m.Checksum != nil:
+		return fmt.Sprintf("checksum %+v", *m.Checksum)
 	case m.Transactions != nil:
 		return fmt.Sprintf("transactions %+v", *m.Transactions)
 	case m.Closed != nil:

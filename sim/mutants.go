@@ -28,6 +28,7 @@ func Mutants() []MutantCase {
 	all = append(all, memberMutants()...)
 	all = append(all, dropMutants()...)
 	all = append(all, interleavedMutants()...)
+	all = append(all, comparisonMutants()...)
 	all = append(all, grayMutants()...)
 	all = append(all, timeMutants()...)
 	all = append(all, usersMutants()...)

@@ -116,6 +116,7 @@ func (w *World) live() {
 	}
 	w.endFaults()
 	w.heal()
+	w.converged()
 	w.settle()
 	w.settleRevised()
 	w.settleExpiring()

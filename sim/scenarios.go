@@ -134,6 +134,7 @@ func scenarios() []*Scenario {
 	all = append(all, splitScenarios()...)
 	all = append(all, dropScenarios()...)
 	all = append(all, interleavedScenarios()...)
+	all = append(all, comparisonScenarios()...)
 	all = append(all, grayScenarios()...)
 	all = append(all, timeScenarios()...)
 	all = append(all, usersScenario())

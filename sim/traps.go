@@ -34,6 +34,7 @@ type traps struct {
 	copies     map[member]copies  // to the newest replica there
 	calls      callTraps
 	loss       loss
+	divergence *divergence                    // nil unless replicas are compared in the background
 	onChange   func(*process, kv.PartitionID) // if set, hears of each change of a configuration that a process appends
 }
 

@@ -91,6 +91,7 @@ func (w *World) nodeConfig(p *process) node.Config {
 		Replication: w.params(), QuorumReads: w.cfg.QuorumReads, Seed: w.rng.Uint64(),
 		LogKeepBytes: 256 << 10, LogSegmentBytes: segmentBytes, EntryCacheBytes: 64 << 10, ReadEntry: p.log.log.Read,
 	}
+	c.Core.CompareEvery = -1 // see compared
 	if w.cfg.Node != nil {
 		w.cfg.Node(&c)
 	}
@@ -166,7 +167,7 @@ func (w *World) unstartable(p *process, err error) {
 func (w *World) faulty(p *process, what string) {
 	w.trace.line("node %d: faulty: %s", p.m.id, what)
 	w.hist.counts["faulty"]++
-	if !w.traps.flipped[p.m.id] {
+	if !w.traps.flipped[p.m.id] && !w.traps.divergence.explains(p, what) {
 		w.violate("no damage without a cause", "", "node %d: %s", p.m.id, what)
 	}
 }

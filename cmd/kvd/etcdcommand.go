@@ -22,7 +22,8 @@ const etcdLong = `Run one node in place of an etcd member. The same happens if t
 
 It takes the flags of etcd 3.4 to 3.7, their ETCD_* variables, and etcd's YAML file. A flag that has
 no effect in kvd is logged once. A flag without which kvd would be less safe is refused. KVD_*
-variables set kvd's own settings, such as KVD_MEMORY_LIMIT; see kvd start --help.`
+variables set kvd's own settings, such as KVD_MEMORY_LIMIT, or KVD_COMPARE_INTERVAL for the
+background consistency check; see kvd start --help.`
 
 func newEtcd() *cobra.Command {
 	c := &cobra.Command{

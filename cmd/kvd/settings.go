@@ -91,6 +91,7 @@ var settings = []setting{
 	duration("drain-timeout", "10s", "how long a shutdown waits for leadership transfers, and then again for in-flight calls", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
 	duration("slow-request", "100ms", "latency above which a request is logged and recorded for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),
 	duration("dead-after", "5m", "how long a node may be unresponsive before its replicas are rebuilt on other nodes", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
+	durationOrOff("compare-interval", "24h", "interval of the background consistency check, which compares the replicas of each partition and rebuilds one that differs from the majority; \"off\" disables it. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.CompareEvery = d }),
 	duration("retention", "1h", "how long old versions are kept in keyspaces that set no retention of their own; at least 10m", func(c *config, d time.Duration) { c.host.Retention = d }),
 	duration("hold-max", "24h", "longest time for which an open snapshot protects its versions from garbage collection. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),
 	number("gc-percent", gcPercentDefault, "percentage by which the heap may grow between garbage collections, like GOGC, but excluding the storage engine's blocks and memtables", func(c *config, n int64) { c.gcPercent = int(min(n, math.MaxInt32)) }),
@@ -162,12 +163,20 @@ func size(key string, def int64, help string, set func(*config, int64)) setting 
 
 // sizeOrOff returns a size setting that also accepts "off", which sets host.Off.
 func sizeOrOff(key string, def int64, help string, set func(*config, int64)) setting {
-	s := size(key, def, help, set)
-	bytes := s.apply
+	return orOff(size(key, def, help, set), set)
+}
+
+// durationOrOff is like sizeOrOff, for a duration.
+func durationOrOff(key, def, help string, set func(*config, time.Duration)) setting {
+	return orOff(duration(key, def, help, set), set)
+}
+
+func orOff[T ~int64](s setting, set func(*config, T)) setting {
+	parse := s.apply
 	s.apply = func(c *config, v string) error {
 		if v == "off" {
 			set(c, host.Off)
-		} else if err := bytes(c, v); err != nil {
+		} else if err := parse(c, v); err != nil {
 			return kv.Errorf(kv.Invalid, "%s; or off", kv.AsError(err).Message)
 		}
 		return nil

@@ -96,6 +96,17 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Nodes or replicas of {{ $labels.job }} need attention. See kvcli status."}
+      - alert: KvdReplicasDiverged
+        expr: max by (job, namespace) (kvd_problems{sort="diverged replicas"}) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "Replicas of {{ $labels.job }} hold different data. See kvcli status."}
+      - alert: KvdReplicaMismatchFound
+        # A replica may be rebuilt between two scrapes, so this alert lasts for a day.
+        expr: max by (job, namespace) (kvd_replica_mismatch_recent) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "Replicas of {{ $labels.job }} differed within the last day, and may have returned wrong data. See kvcli events."}
       - alert: KvdReplicaDamaged
         expr: kvd_replicas_damaged > 0
         for: 0m

@@ -108,7 +108,7 @@ var ignored = []struct{ reason, names string }{
 	{"kvd always syncs its log", "unsafe-no-fsync?"},
 	{"kvd adapts its timeouts to the delays that it observes", "heartbeat-interval election-timeout initial-election-tick-advance? " +
 		"pre-vote? raft-read-timeout raft-write-timeout"},
-	{"kvd verifies checksums whenever it reads its files, but does not compare replicas on a schedule", "initial-corrupt-check? " +
+	{"kvd verifies checksums whenever it reads its files, and compares replicas daily; KVD_COMPARE_INTERVAL sets another interval, or off", "initial-corrupt-check? " +
 		"corrupt-check-time compact-hash-check-enabled? compact-hash-check-time"},
 	{"kvd has its own rules for the remaining time of leases", "enable-lease-checkpoint? enable-lease-checkpoint-persist?"},
 	{"kvd gives each new cluster a random ID", "initial-cluster-token"},

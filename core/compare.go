@@ -1,0 +1,296 @@
+package core
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// CompareOrder tells a partition's leader to propose a digest command with the given ID. Every
+// replica that applies the command sends a Checksum to the core's leader.
+type CompareOrder struct {
+	Partition kv.PartitionID
+	ID        uint64
+}
+
+// Checksum is one replica's response to a CompareOrder.
+type Checksum struct {
+	Partition kv.PartitionID
+	// ID identifies the comparison. If it is 0, the message instead reports that an administrator's
+	// check has found a mismatch in the partition.
+	ID         uint64
+	Replica    kv.ReplicaID
+	Index      kv.LogIndex   // of the digest command
+	Generation kv.Generation // of the descriptor at that index
+	Pending    bool          // the replica is still reading its data, and Hash is not set
+	Hash       uint64
+}
+
+// comparisonBits are set in the ID of every comparison that the core starts. In the ID of an
+// administrator's check, these bits hold a node ID.
+const comparisonBits uint64 = 0xffff << 48
+
+// IsComparison reports whether the ID of a digest command belongs to a background comparison.
+func IsComparison(id uint64) bool { return id&comparisonBits == comparisonBits }
+
+const (
+	// compareDelayMax is how long a new leader waits before it compares replicas, so that restarted
+	// nodes can catch up first. It is also the time for which an alarm stays at least, and the first
+	// backoff. A short interval shortens it.
+	compareDelayMax = 20 * time.Second
+	// alarmRecheck is the longest time between two comparisons of a partition that has an alarm.
+	alarmRecheck = time.Hour
+	// compareLookahead limits the queued partitions that one tick examines.
+	compareLookahead = 64
+)
+
+// comparisons compares the replicas of every partition once per Options.CompareEvery, and stops the
+// replicas that a majority has outvoted (docs/design/comparisons.md).
+type comparisons struct {
+	env        *leaderEnv
+	state      *state
+	oracle     *oracle
+	partitions *partitionTable
+	members    *members
+
+	queue     []kv.PartitionID // partitions that were due at the last scan
+	scanAt    kv.Instant       // like all instants in this file, on the clock leaderEnv.listened
+	enforceAt kv.Instant
+	started   uint64
+	running   []*comparison
+	unsettled map[kv.PartitionID]unsettled
+	suspected map[kv.PartitionID]bool // an administrator's check has found a mismatch
+}
+
+// comparison is a comparison in progress.
+type comparison struct {
+	id      uint64
+	desc    *kv.Descriptor
+	asked   []kv.ReplicaID // the replicas that were reachable at the start
+	index   kv.LogIndex
+	sums    map[kv.ReplicaID]uint64
+	heardAt kv.Instant
+}
+
+// unsettled describes a partition's last comparison, until the core has recorded an agreement.
+type unsettled struct {
+	at         kv.Instant
+	generation kv.Generation
+	asked      []kv.ReplicaID
+	timeouts   int // consecutive comparisons in which a reachable replica did not respond
+}
+
+func (cs *comparisons) delay() time.Duration {
+	return min(compareDelayMax, cs.env.opts.CompareEvery/2)
+}
+
+func (cs *comparisons) age(t kv.Timestamp) time.Duration {
+	return duration(max(cs.oracle.clock-t.UnixMillis(), 0))
+}
+
+func (cs *comparisons) tick() {
+	now := cs.env.listened
+	if cs.env.opts.CompareEvery < 0 || cs.state.version < kv.VersionComparisons {
+		return
+	}
+	cs.running = slices.DeleteFunc(cs.running, cs.finish)
+	if len(cs.queue) == 0 && now >= cs.scanAt.Add(cs.delay()) {
+		cs.scan()
+	}
+	if now >= cs.enforceAt {
+		cs.enforceAt = now.Add(cs.env.opts.OrderRetry)
+		hastened := 0
+		for _, p := range sortedKeys(cs.state.compared.alarms) {
+			cs.enforce(p)
+			if d, ok := cs.state.partition(p); ok && hastened < compareLookahead && time.Duration(now) >= cs.delay() && cs.due(d) {
+				cs.hasten(p)
+				hastened++
+			}
+		}
+	}
+	for i := 0; i < min(len(cs.queue), compareLookahead); i++ {
+		d, ok := cs.state.partition(cs.queue[i])
+		if ok && cs.busy(d) {
+			continue
+		}
+		copy(cs.queue[1:], cs.queue[:i])
+		if cs.queue = cs.queue[1:]; ok && cs.due(d) {
+			cs.start(d)
+			return
+		}
+	}
+}
+
+// scan queues the partitions that are due, starting with those that have waited longest. Otherwise
+// leaders that change often would never reach the last partitions.
+func (cs *comparisons) scan() {
+	cs.scanAt = cs.env.listened
+	var never []kv.PartitionID
+	oldest, agreedAt := 0, cs.state.compared.agreedAt
+	cs.state.partitions.Ascend(func(d *kv.Descriptor) bool {
+		switch p := d.Partition; {
+		case !cs.due(d):
+		case agreedAt[p] == 0:
+			never = append(never, p)
+		default:
+			if cs.queue = append(cs.queue, p); agreedAt[p] < agreedAt[cs.queue[oldest]] {
+				oldest = len(cs.queue) - 1
+			}
+		}
+		return true
+	})
+	cs.queue = slices.Concat(never, cs.queue[oldest:], cs.queue[:oldest])
+}
+
+// hasten puts a partition at the head of the queue.
+func (cs *comparisons) hasten(p kv.PartitionID) {
+	if i := slices.Index(cs.queue, p); i >= 0 {
+		cs.queue[0], cs.queue[i] = p, cs.queue[0]
+	} else {
+		cs.queue = slices.Insert(cs.queue, 0, p)
+	}
+}
+
+// forget discards the volatile state of a partition that was deleted or found identical.
+func (cs *comparisons) forget(p kv.PartitionID) {
+	delete(cs.unsettled, p)
+	delete(cs.suspected, p)
+}
+
+// reachable returns the replicas that can be expected to send a checksum.
+func (cs *comparisons) reachable(d *kv.Descriptor) (ids []kv.ReplicaID) {
+	for _, r := range d.Replicas {
+		if cs.members.liveness(r.Node) == kv.NodeLive && !slices.Contains(cs.partitions.peek(d.Partition).damaged, r.ID) {
+			ids = append(ids, r.ID)
+		}
+	}
+	return ids
+}
+
+// due reports whether a partition should be compared now.
+func (cs *comparisons) due(d *kv.Descriptor) bool {
+	p, wait := d.Partition, cs.env.opts.CompareEvery
+	if at, ok := cs.state.compared.agreedAt[p]; ok && cs.age(at) < wait && !cs.suspected[p] {
+		return false
+	}
+	_, alarmed := cs.state.compared.alarms[p]
+	if ps := cs.partitions.peek(p); len(d.Replicas) == 1 && !alarmed || ps.leader == 0 || ps.operator != nil || cs.state.dropped(d) {
+		return false
+	}
+	last, tried := cs.unsettled[p]
+	switch {
+	case !tried:
+		return true
+	case last.generation != d.Generation || !slices.Equal(last.asked, cs.reachable(d)):
+		wait = cs.delay()
+	case last.timeouts > 0:
+		wait = min(wait, cs.delay()<<min(last.timeouts-1, 8))
+	case alarmed:
+		wait = min(wait, alarmRecheck)
+	}
+	return time.Duration(cs.env.listened-last.at) >= wait
+}
+
+// busy reports whether one of d's nodes takes part in a running comparison (rule Y2).
+func (cs *comparisons) busy(d *kv.Descriptor) bool {
+	for _, c := range cs.running {
+		for _, r := range d.Replicas {
+			if _, ok := c.desc.ReplicaOn(r.Node); ok {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func (cs *comparisons) start(d *kv.Descriptor) {
+	cs.started++
+	id := comparisonBits | uint64(cs.env.term)<<24 | cs.started&(1<<24-1)
+	cs.running = append(cs.running, &comparison{id: id, desc: d, asked: cs.reachable(d), sums: map[kv.ReplicaID]uint64{}, heardAt: cs.env.listened})
+	if d.Partition == kv.SystemPartition {
+		cs.env.propose(&markComparison{ID: id})
+		return
+	}
+	cs.env.sink.Order(cs.partitions.peek(d.Partition).leader, Order{Compare: &CompareOrder{Partition: d.Partition, ID: id}})
+}
+
+// Checksum handles a replica's checksum.
+func (m *Machine) Checksum(from kv.NodeID, sum *Checksum) {
+	if m.lead != nil {
+		m.lead.reports.comparisons.receive(from, sum)
+	}
+}
+
+func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
+	if _, ok := cs.state.partition(sum.Partition); ok && sum.ID == 0 {
+		cs.forget(sum.Partition)
+		cs.suspected[sum.Partition] = true
+		cs.hasten(sum.Partition)
+	}
+	for _, c := range cs.running {
+		if c.id != sum.ID || c.desc.Partition != sum.Partition || c.desc.Generation != sum.Generation || c.desc.NodeOf(sum.Replica) != from {
+			continue
+		}
+		// An order that arrives twice puts the same ID at two indexes (rule Y3).
+		if sum.Index > c.index {
+			c.index = sum.Index
+			clear(c.sums)
+		}
+		if c.heardAt = cs.env.listened; sum.Index == c.index && !sum.Pending {
+			c.sums[sum.Replica] = sum.Hash
+		}
+	}
+}
+
+// finish records the result of a comparison and returns true, unless more checksums may arrive.
+// Replicas report while they read, so the timeout need not depend on the partition's size. It grows
+// after each failure, for the sake of a replica that is always behind.
+func (cs *comparisons) finish(c *comparison) bool {
+	p, now := c.desc.Partition, cs.env.listened
+	if d, ok := cs.state.partition(p); !ok || d.Generation != c.desc.Generation {
+		return true
+	}
+	last := unsettled{at: now, generation: c.desc.Generation, asked: c.asked}
+	if slices.ContainsFunc(c.asked, func(id kv.ReplicaID) bool { _, ok := c.sums[id]; return !ok }) {
+		last.timeouts = cs.unsettled[p].timeouts + 1
+		if now < c.heardAt.Add(cs.env.opts.SuspectAfter*time.Duration(min(last.timeouts, 20))) {
+			return false
+		}
+	}
+	cs.unsettled[p] = last
+	a := cs.state.judge(c.desc, c.sums)
+	if a.text == "" && len(c.sums) < len(c.desc.Replicas) {
+		return true // the missing replica may be the one that differs (rule Y4)
+	}
+	cs.env.propose(&recordComparison{Partition: p, Generation: c.desc.Generation, At: kv.MakeTimestamp(cs.oracle.clock, 0), Alarm: a})
+	return true
+}
+
+// enforce acts on a partition's alarm. It orders the outvoted replicas to stop until they are
+// reported as damaged, but only if the other voters can replace them (rule Y7).
+func (cs *comparisons) enforce(p kv.PartitionID) {
+	d, ok := cs.state.partition(p)
+	if !ok {
+		return
+	}
+	// A move for balance would replace a replica that may be right with a copy of the leader's.
+	ps := cs.partitions.edit(p)
+	ps.pinnedUntil = max(ps.pinnedUntil, cs.env.now.Add(cs.env.opts.OperatorPause))
+	var stop []kv.Replica
+	sound := 0
+	for _, r := range d.Replicas {
+		switch {
+		case slices.Contains(ps.damaged, r.ID):
+		case slices.Contains(cs.state.compared.alarms[p].outvoted, r.ID):
+			stop = append(stop, r)
+		case r.Role == kv.RoleVoter:
+			sound++
+		}
+	}
+	if sound > voters(d)/2 {
+		for _, r := range stop {
+			cs.env.sink.Order(r.Node, Order{Stop: &ReplicaRef{Partition: p, Replica: r.ID}})
+		}
+	}
+}

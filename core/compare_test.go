@@ -1,0 +1,147 @@
+package core
+
+import (
+	"encoding/binary"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// comparing is a cluster whose replicas respond to comparisons.
+type comparing struct {
+	*fakeCluster
+	sums    map[kv.NodeID]uint64 // of the default keyspace's partition; all other checksums are 0
+	reading bool                 // the replicas have not finished reading
+	stopped []kv.NodeID
+	started map[uint64]bool
+}
+
+func newComparing(t *testing.T, nodes int, every time.Duration, v kv.Version) *comparing {
+	c := &comparing{fakeCluster: newFakeCluster(t, Options{CompareEvery: every}), started: map[uint64]bool{}}
+	c.found(nodes, nodes, func(int) string { return "" })
+	c.m.InitVersion(v)
+	c.run(5 * time.Second)
+	return c
+}
+
+func (c *comparing) run(d time.Duration) {
+	for end := c.now.Add(d); c.now < end; {
+		c.step()
+		cs := &c.m.lead.reports.comparisons
+		if len(cs.running) > 1 {
+			c.t.Fatalf("%d comparisons run on the same nodes", len(cs.running))
+		}
+		for _, x := range cs.running {
+			c.started[x.id] = true
+			for _, r := range x.desc.Replicas {
+				sum := &Checksum{Partition: x.desc.Partition, ID: x.id, Replica: r.ID, Index: 9, Generation: x.desc.Generation, Pending: c.reading}
+				if sum.Partition != kv.SystemPartition {
+					sum.Hash = c.sums[r.Node]
+				}
+				if c.nodes[r.Node].alive {
+					c.m.Checksum(r.Node, sum)
+				}
+			}
+		}
+		for p := range c.m.state.compared.alarms {
+			cs.enforce(p)
+		}
+		for _, o := range c.orders {
+			if o.order.Stop != nil && !slices.Contains(c.stopped, o.to) {
+				c.stopped = append(c.stopped, o.to)
+			}
+		}
+	}
+	slices.Sort(c.stopped)
+}
+
+func (c *comparing) restart() {
+	c.m = loaded(c.t, c.opts, c.fakeCluster, c.keys)
+	c.elect()
+}
+
+func TestOnlyAMajorityOutvotes(t *testing.T) {
+	for name, x := range map[string]struct {
+		nodes         int
+		sums          map[kv.NodeID]uint64
+		down, stopped []kv.NodeID
+	}{
+		"one of three":          {3, map[kv.NodeID]uint64{1: 7}, nil, []kv.NodeID{1}},
+		"two of five":           {5, map[kv.NodeID]uint64{1: 7, 4: 7}, nil, []kv.NodeID{1, 4}},
+		"all differ":            {3, map[kv.NodeID]uint64{1: 7, 2: 8}, nil, nil},
+		"one is down":           {3, map[kv.NodeID]uint64{1: 7}, []kv.NodeID{3}, nil},
+		"most of the reachable": {5, map[kv.NodeID]uint64{1: 7}, []kv.NodeID{4, 5}, nil},
+	} {
+		c := newComparing(t, x.nodes, 0, kv.VersionComparisons)
+		c.sums = x.sums
+		for _, n := range x.down {
+			c.nodes[n].alive = false
+		}
+		c.run(30 * time.Second)
+		c.restart()
+		if alarms := c.problems(kv.ProblemDiverged); alarms != 1 || !slices.Equal(c.stopped, x.stopped) {
+			t.Errorf("%s: %d alarms, and nodes %v were stopped; want 1 and %v", name, alarms, c.stopped, x.stopped)
+		}
+	}
+}
+
+func TestAlarmEndsOnlyWhenAllReplicasAgree(t *testing.T) {
+	c := newComparing(t, 3, 10*time.Second, kv.VersionComparisons)
+	c.sums = map[kv.NodeID]uint64{3: 7}
+	c.run(20 * time.Second)
+	c.sums, c.nodes[3].alive = nil, false
+	if c.run(30 * time.Second); c.problems(kv.ProblemDiverged) != 1 {
+		t.Error("the alarm ended while the differing replica was down")
+	}
+	c.nodes[3].alive = true
+	c.run(10 * time.Second)
+	if s := c.m.ComparisonStats(); s.Alarms != 0 || s.Mismatches != 1 || s.Unverified != 0 {
+		t.Errorf("after all replicas agreed: %+v", s)
+	}
+}
+
+func TestComparisonSchedule(t *testing.T) {
+	want := func(c *comparing, n int, when string) {
+		t.Helper()
+		if len(c.started) != n {
+			t.Errorf("%s: %d comparisons, want %d", when, len(c.started), n)
+		}
+	}
+	off, old := newComparing(t, 3, -1, kv.VersionComparisons), newComparing(t, 3, 0, kv.VersionComparisons-1)
+	off.run(time.Minute)
+	want(off, 0, "turned off")
+	old.run(time.Minute)
+	want(old, 0, "before the upgrade")
+	old.m.lead.env.propose(&raiseVersion{Version: kv.VersionComparisons})
+	old.reading = true
+	old.run(time.Minute)
+	want(old, 1, "while the first partition is read")
+	old.reading = false
+	old.run(time.Minute)
+	want(old, 2, "after the upgrade")
+
+	c := newComparing(t, 3, 3*time.Minute, kv.VersionComparisons)
+	for range 5 {
+		c.run(time.Minute)
+		c.restart()
+	}
+	want(c, 4, "in two intervals with a restart every minute")
+}
+
+// dumpComparisons adds the system keys that the records stand for.
+func dumpComparisons(r *comparisonRecords, keys map[string]string) {
+	for p, at := range r.agreedAt {
+		keys[idKey(prefixAgreed, p)] = string(appendNumber(nil, uint64(at)))
+	}
+	for p, a := range r.alarms {
+		keys[idKey(prefixAlarm, p)] = string(appendAlarm([]byte{valueFormat}, a))
+	}
+	if r.marker != 0 {
+		keys[keyMarker] = string(appendNumber(nil, r.marker))
+	}
+	if r.raised != 0 {
+		keys[keyAlarms] = string(binary.AppendUvarint(appendNumber(nil, r.raised), uint64(r.raisedAt)))
+	}
+}
