@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"iter"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -80,4 +81,22 @@ func (c *Client) follow(ctx context.Context, q *router.ScanQuery, err *kv.Error)
 	}
 	q.Keyspace, err = c.ownKeyspace(ctx)
 	return err == nil
+}
+
+// following runs an iteration over the newest state again if it yields nothing but the error that its
+// keyspace has been dropped, and the keyspace has a successor.
+func following[T any](ctx context.Context, c *Client, opts []ScanOption, all iter.Seq2[T, error]) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		s := scanSettingsOf(opts)
+		was, fresh := router.Keyspaces(c.router)[c.keyspace], s.bound == anyBound{} && len(s.after) == 0
+		for x, err := range all {
+			if fresh && c.recreated(ctx, was, kv.AsError(err)) {
+				all(yield)
+				return
+			}
+			if fresh = false; !yield(x, err) {
+				return
+			}
+		}
+	}
 }

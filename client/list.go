@@ -33,7 +33,7 @@ func StartAfter(key []byte) ScanOption {
 // last element.
 func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
 	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
-	return func(yield func(Entry, error) bool) {
+	return following(ctx, c, opts, func(yield func(Entry, error) bool) {
 		settings := scanSettingsOf(opts)
 		s, err := c.snapshotFor(ctx, &settings)
 		if err != nil {
@@ -42,7 +42,7 @@ func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...Sca
 		}
 		defer s.end()
 		s.list(ctx, &listing{prefix: prefix, delimiter: delimiter, settings: settings, yield: yield})
-	}
+	})
 }
 
 // List is like Client.List, at the snapshot's timestamp.

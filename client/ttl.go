@@ -31,6 +31,9 @@ func (c *Client) ExpiresAt(ctx context.Context, key []byte) (_ time.Time, _ bool
 	s := &Snapshot{keyspace: c.keyspace, snapshotState: &snapshotState{hooks: &c.hooks, view: newView(c, nil, 0)}}
 	defer s.end()
 	p, failure := s.Get(ctx, key)
+	if was := s.view.known(); len(was) > 0 && c.recreated(ctx, was[0], kv.AsError(failure)) {
+		return c.ExpiresAt(ctx, key)
+	}
 	if failure != nil {
 		return time.Time{}, false, failure
 	}

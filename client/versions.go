@@ -25,7 +25,7 @@ type Version struct {
 // after the version v, pass At(v.Timestamp-1); ErrTooOld then means that v is the oldest one left.
 func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) iter.Seq2[Version, error] {
 	key, opts = slices.Clone(key), slices.Clone(opts)
-	return func(yield func(Version, error) bool) {
+	return following(ctx, c, opts, func(yield func(Version, error) bool) {
 		var failure error
 		ctx, call := c.hooks.begin(ctx, CallInfo{Method: "history", Keyspace: c.keyspace}, key)
 		defer call.end(&failure)
@@ -33,7 +33,7 @@ func (c *Client) History(ctx context.Context, key []byte, opts ...ScanOption) it
 		if failure = typed(h.run(ctx, c, key)); failure != nil {
 			yield(Version{}, failure)
 		}
-	}
+	})
 }
 
 // history is one call of History.

@@ -50,7 +50,7 @@ func TestHandlesStayWithTheirKeyspace(t *testing.T) {
 	nodes, ctx, key := kvtest.NewCluster(t, 3), t.Context(), []byte("k")
 	c := nodes.Client().In("jobs")
 	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
-	var stale [5]*client.Client
+	var stale [8]*client.Client
 	for i := range stale {
 		stale[i] = nodes.Client().In("jobs")
 		putKeys(t, stale[i], "k")
@@ -87,6 +87,10 @@ func TestHandlesStayWithTheirKeyspace(t *testing.T) {
 	if n, bad := stale[3].Count(ctx, client.All()); rows != 2 || n != 2 {
 		t.Errorf("with a stale map: %d rows (%v) and the count %d (%v)", rows, err, n, bad)
 	}
+	succeed(t, errorOf(drain(stale[5].List(ctx, nil, []byte("/")))))
+	succeed(t, errorOf(drain(stale[6].History(ctx, []byte("x")))))
+	_, _, err = stale[7].ExpiresAt(ctx, []byte("x"))
+	succeed(t, err)
 	events, _ := client.WatchChan(ctx, stale[4], client.All(), client.WithInitialScan())
 	if e := <-events; string(e.Pair.Key) != "x" {
 		t.Errorf("with a stale map, a watch starts with %+v", e)
