@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/client/kvtest"
 )
 
 func TestDoubtfulCommands(t *testing.T) {
@@ -115,6 +117,23 @@ func TestLockThatWasLostDuringItsJob(t *testing.T) {
 		admin.run("lease", "revoke", strings.Fields(out)[0])
 	})
 	if _, talk, code := a.run("lock", "l", "--ttl", "1h", "--timeout", "1m", "--", "cat"); code != exitNotFound || !strings.Contains(talk, "was lost") {
+		t.Errorf("exit code %d, %q", code, talk)
+	}
+}
+
+func TestLockWhoseTokenWasRevoked(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it starts a node")
+	}
+	cluster := kvtest.NewSecureCluster(t, 1)
+	admin, a := newRealApp(t, cluster.Target()), newRealApp(t, cluster.Target())
+	admin.defaults.certs, admin.defaults.timeout = cluster.Certs("admin"), time.Minute
+	admin.must(t, "user", "add", "app")
+	admin.must(t, "user", "grant", "app", "admin")
+	a.defaults = admin.defaults
+	a.defaults.login.token = strings.TrimSpace(admin.must(t, "user", "token", "app"))
+	a.in = onRead(func() { admin.run("user", "revoke", "app", "all-tokens") })
+	if _, talk, code := a.run("lock", "l", "--ttl", "8s", "--", "sleep", "60"); code != exitNotFound || !strings.Contains(talk, "token") {
 		t.Errorf("exit code %d, %q", code, talk)
 	}
 }

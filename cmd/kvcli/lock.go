@@ -154,7 +154,10 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 		if h.Deadline != nil {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), min(time.Until(h.Deadline()), c.globals.timeout))
 			defer cancel()
-			_ = h.Release(ctx)
+			// The job is terminated before the lease ends, so the lease has no cause to report yet.
+			if err := h.Release(ctx); kv.KindOf(err) == kv.Denied {
+				h.Refusal = func() error { return errors.New(kv.AsError(err).Message) }
+			}
 		}
 		return lostError(what, h)
 	case err == nil:
