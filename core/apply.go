@@ -315,7 +315,7 @@ func (c *putDescriptor) apply(s *state) result {
 	s.putPartition(d)
 	if !sameSpan(old, d) {
 		born := s.putUpperHalf(old, d.Span.End)
-		s.inheritAlarm(d.Partition, born)
+		s.compared.inheritAlarm(s, d.Partition, born)
 		return result{touched: []kv.PartitionID{d.Partition, born}, born: born}
 	}
 	if d.Partition == kv.SystemPartition {

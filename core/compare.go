@@ -259,7 +259,7 @@ func (cs *comparisons) finish(c *comparison) bool {
 		}
 	}
 	cs.unsettled[p] = last
-	a := cs.state.judge(c.desc, c.sums)
+	a := cs.state.compared.judge(c.desc, c.sums)
 	if a.text == "" && len(c.sums) < len(c.desc.Replicas) {
 		return true // the missing replica may be the one that differs (rule Y4)
 	}

@@ -52,27 +52,27 @@ func decodeAlarm(d *kv.Decoder) alarm {
 	return a
 }
 
-func (s *state) putAlarm(p kv.PartitionID, a alarm) {
-	s.compared.alarms[p] = a
+func (cr *comparisonRecords) putAlarm(s *state, p kv.PartitionID, a alarm) {
+	cr.alarms[p] = a
 	s.put(idKey(prefixAlarm, p), appendAlarm([]byte{valueFormat}, a))
 }
 
-// deleteComparison deletes the result of a partition's last comparison.
-func (s *state) deleteComparison(p kv.PartitionID) {
-	if _, ok := s.compared.alarms[p]; ok {
-		delete(s.compared.alarms, p)
+// deleteResult deletes the result of a partition's last comparison.
+func (cr *comparisonRecords) deleteResult(s *state, p kv.PartitionID) {
+	if _, ok := cr.alarms[p]; ok {
+		delete(cr.alarms, p)
 		s.del(idKey(prefixAlarm, p))
 	}
-	if _, ok := s.compared.agreedAt[p]; ok {
-		delete(s.compared.agreedAt, p)
+	if _, ok := cr.agreedAt[p]; ok {
+		delete(cr.agreedAt, p)
 		s.del(idKey(prefixAgreed, p))
 	}
 }
 
 // inheritAlarm extends an alarm to the upper half of a split, which may hold the difference.
-func (s *state) inheritAlarm(lower, upper kv.PartitionID) {
-	if a, ok := s.compared.alarms[lower]; ok {
-		s.putAlarm(upper, alarm{copiesFrom: a.copiesFrom, text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet", upper, lower)})
+func (cr *comparisonRecords) inheritAlarm(s *state, lower, upper kv.PartitionID) {
+	if a, ok := cr.alarms[lower]; ok {
+		cr.putAlarm(s, upper, alarm{copiesFrom: a.copiesFrom, text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet", upper, lower)})
 	}
 }
 
@@ -106,12 +106,12 @@ func (c *recordComparison) apply(s *state) result {
 	}
 	old, alarmed := records.alarms[p]
 	event := kv.Event{At: c.At, Partition: p, Kind: eventMismatch, Text: c.Alarm.text}
-	s.deleteComparison(p)
+	s.compared.deleteResult(s, p)
 	if c.Alarm.text == "" {
 		records.agreedAt[p] = c.At
 		s.put(idKey(prefixAgreed, p), appendNumber(nil, uint64(c.At)))
 		event.Kind, event.Text = eventMatch, fmt.Sprintf("all replicas of partition %d are identical again", p)
-	} else if s.putAlarm(p, c.Alarm); !alarmed {
+	} else if s.compared.putAlarm(s, p, c.Alarm); !alarmed {
 		records.raised, records.raisedAt = records.raised+1, c.At
 		s.put(keyAlarms, binary.AppendUvarint(appendNumber(nil, records.raised), uint64(c.At)))
 	}
@@ -150,9 +150,9 @@ func (w Write) Comparison() (id uint64, ok bool) {
 // judge returns the alarm for the checksums of d's replicas, which has no text if they are equal. A
 // replica is outvoted only by a majority of all voters, whether or not they sent a checksum (rule
 // Y5). The leader has no special weight.
-func (s *state) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint64) alarm {
+func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint64) alarm {
 	a := alarm{copiesFrom: d.NextReplica}
-	if old, ok := s.compared.alarms[d.Partition]; ok {
+	if old, ok := cr.alarms[d.Partition]; ok {
 		a.copiesFrom = old.copiesFrom
 	}
 	var distinct []uint64
@@ -191,10 +191,10 @@ func (s *state) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint64) alarm {
 }
 
 // alarmStatus adds a problem for each partition whose replicas differ.
-func (s *state) alarmStatus(problems *problemList) {
-	for _, p := range sortedKeys(s.compared.alarms) {
+func (cr *comparisonRecords) alarmStatus(s *state, problems *problemList) {
+	for _, p := range sortedKeys(cr.alarms) {
 		if d, ok := s.partition(p); ok && !s.dropped(d) {
-			problems.add(kv.ProblemDiverged, s.compared.alarms[p].text)
+			problems.add(kv.ProblemDiverged, cr.alarms[p].text)
 		}
 	}
 }

@@ -235,7 +235,7 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 	s.del(partitionKey(d.Partition))
 	s.deleteReservation(d.Partition)
 	s.deleteNewborn(d.Partition)
-	s.deleteComparison(d.Partition)
+	s.compared.deleteResult(s, d.Partition)
 }
 
 func (s *state) putIDs(ids idsRecord) {

@@ -77,7 +77,7 @@ func (m *Machine) status() *kv.Status {
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
 	s.Backup = m.backupStatus()
 	problems := &problemList{status: s}
-	m.state.alarmStatus(problems)
+	m.state.compared.alarmStatus(m.state, problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.nodeStatus(s, n, problems)
 		m.lead.members.findingsStatus(n, problems)

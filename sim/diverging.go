@@ -221,11 +221,11 @@ func (d *divergence) watch() {
 }
 
 // converged waits until every divergence has been repaired, or has raised its lasting alarm.
-func (w *World) converged() {
-	d := w.traps.divergence
+func (d *divergence) converged() {
 	if d == nil {
 		return
 	}
+	w := d.w
 	for end := w.now + repairMax; w.phase.broken == nil && d.settled() == d.disputed; w.run(w.now + 100*ms) {
 		if w.now >= end {
 			w.violate("divergence is handled", "", "%d s after the end of all faults, with %d divergences: alarm %v", repairMax/s, len(d.injected), d.alarmed)

@@ -116,7 +116,7 @@ func (w *World) live() {
 	}
 	w.endFaults()
 	w.heal()
-	w.converged()
+	w.traps.divergence.converged()
 	w.settle()
 	w.settleRevised()
 	w.settleExpiring()
