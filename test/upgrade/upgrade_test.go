@@ -208,7 +208,7 @@ type load struct {
 
 func (l *load) repeat(kvcli string, args ...string) {
 	workload := strings.Join(args, " ")
-	args = append([]string{"--target", l.c.Target(), "-o", "json", "bench", "run", "--duration", "5s", "--workers", "3", "--rate", "100"}, args...)
+	args = append([]string{"--target", l.c.Target(), "-o", "json", "bench", "run", "--duration", "5s", "--workers", "3", "--rate", "100", "--no-warmup"}, args...)
 	l.group.Go(func() {
 		for runs := 1; ; runs++ {
 			if !l.judge(cluster.Run(l.t, nil, kvcli, args...)) {
