@@ -12,7 +12,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -125,6 +125,9 @@ race: ## run the race detector on the packages that start goroutines; needs a C 
 
 soak: ## run transactions, then single writes, on real processes under SIGKILL, SIGSTOP and network cuts for KVD_SOAK (default 10m)
 	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
+
+soak-engine: ## compare the responses of three real nodes with a model, under snapshots, compactions and garbage collection, on fresh seeds for KVD_SOAK (default 10m)
+	KVD_SOAK=$${KVD_SOAK:-10m} $(TEST) -timeout 0 -count=1 -v ./test/engine
 
 elastic: ## upgrade a loaded cluster, grow it to five nodes and 64 partitions, lose one node and decommission another; prints throughput and p99 per phase
 	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
