@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -66,18 +65,21 @@ func (s *soak) isolate(r *rand.Rand, n *node) {
 		q.Serializable, q.Revision = true, oneOf(r, 0, s.compacting.Load()) // the old replica has the latter too
 		s.readRange(ctx, n, q)
 	})()
-	var caughtUp atomic.Bool
+	behind, caughtUp := context.WithCancel(s.ctx)
 	var group sync.WaitGroup
 	group.Go(func() {
+		defer caughtUp()
 		s.awaitReplica(n, s.observed.Load())
-		caughtUp.Store(true)
 	})
-	for done := false; !done && n.snapshots == before; time.Sleep(time.Millisecond) {
-		done = caughtUp.Load()
+	for ; behind.Err() == nil && n.snapshots == before; time.Sleep(time.Millisecond) {
 		s.readLog(n)
 	}
-	s.collect(n)
+	// A pass cannot start once the snapshot is complete, and must still be running then.
+	time.Sleep(time.Duration(float64(s.transfer) * (0.5 + 0.4*r.Float64())))
+	_, _ = n.Defragment(behind, &pb.DefragmentRequest{}) // the pass continues if the call is canceled
 	group.Wait()
+	s.readLog(n)
+	s.transfer = n.transfer
 	if n.snapshots > before {
 		s.saw("snapshot over a replica")
 	} else {

@@ -29,8 +29,9 @@ type node struct {
 	pb.MaintenanceClient
 
 	log       *os.File
-	unread    []byte // the incomplete last line of the log
-	snapshots int    // of the revisioned keyspace, that the node has begun to receive
+	unread    []byte        // the incomplete last line of the log
+	snapshots int           // of the revisioned keyspace, that the node has begun to receive
+	transfer  time.Duration // how long the last of them took
 }
 
 // startNodes starts a cluster whose logs are so short that a node soon needs a snapshot.
@@ -119,8 +120,13 @@ func (s *soak) readLog(n *node) {
 	end := bytes.LastIndexByte(text, '\n') + 1
 	n.unread = text[end:]
 	for line := range strings.Lines(string(text[:end])) {
-		if strings.Contains(line, "receiving a snapshot") && strings.Contains(line, fmt.Sprintf(" partition=%d ", s.partition)) {
+		switch {
+		case !strings.Contains(line, fmt.Sprintf(" partition=%d ", s.partition)):
+		case strings.Contains(line, "receiving a snapshot"):
 			n.snapshots++
+		case strings.Contains(line, "received a snapshot"):
+			_, seconds, _ := strings.Cut(strings.TrimSpace(line), "seconds=")
+			n.transfer, _ = time.ParseDuration(seconds + "s") // only an estimate depends on it
 		}
 	}
 }

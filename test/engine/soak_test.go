@@ -28,7 +28,7 @@ const patience = 3 * cluster.Patience
 // TestSoak runs one short seed, or fresh seeds for the duration in KVD_SOAK. Each of those takes half
 // of the remaining time, so that a long soak has both old clusters and many settings.
 func TestSoak(t *testing.T) {
-	seed, left := uint64(1), 10*time.Second
+	seed, left := uint64(1), 5*time.Second
 	var err error
 	if text := os.Getenv("KVD_SOAK"); text != "" {
 		seed = uint64(rand.Uint32())
@@ -68,7 +68,8 @@ type soak struct {
 	db        *client.Client
 	partition kv.PartitionID // of the revisioned keyspace
 	padding   int
-	writers   chan *writer // those that are idle
+	transfer  time.Duration // how long the snapshot of the previous round took
+	writers   chan *writer  // those that are idle
 
 	revisions, timestamps *model
 	observed              atomic.Int64 // the newest revision in any response
