@@ -15,11 +15,11 @@ import (
 
 func comparisonMutants() []MutantCase {
 	return []MutantCase{
-		{Mutant: invariant.GarbageCompared, Scenarios: []string{"compared-revised"}, Seeds: 5},
-		{Mutant: invariant.IndexesMixed, Scenarios: []string{"compared-unordered"}, Seeds: 10},
-		{Mutant: invariant.AlarmVolatile, Scenarios: []string{"disputed"}, Seeds: 5},
-		{Mutant: invariant.MinorityDecides, Scenarios: []string{"disputed"}, Seeds: 5},
-		{Mutant: invariant.CopiesVote, Scenarios: []string{"disputed"}, Seeds: 5},
+		{Mutant: invariant.GarbageCompared, Scenarios: []string{"compared-revised"}, Seeds: 15},
+		{Mutant: invariant.IndexesMixed, Scenarios: []string{"compared-unordered"}, Seeds: 40},
+		{Mutant: invariant.AlarmVolatile, Scenarios: []string{"disputed"}, Seeds: 15},
+		{Mutant: invariant.MinorityDecides, Scenarios: []string{"disputed"}, Seeds: 15},
+		{Mutant: invariant.CopiesVote, Scenarios: []string{"disputed"}, Seeds: 15},
 		{Mutant: invariant.VerdictVolatile, Scenarios: []string{"diverging"}, Seeds: 5},
 		{Mutant: invariant.VerdictByNode, Scenarios: []string{"diverging"}, Seeds: 5},
 	}
@@ -28,7 +28,9 @@ func comparisonMutants() []MutantCase {
 func comparisonScenarios() []*Scenario {
 	revised, doubled := revisedGeneral(), unordered()
 	revised.configure(func(n *node.Config) { n.RetainInterval = time.Second })
-	doubled.Network.Double = 0.3
+	// An order that arrives twice must do so with writes in between.
+	doubled.Network.Double, doubled.Network.DelayMax = 0.3, 25*ms
+	doubled.Load.Clients, doubled.Load.Keys, doubled.Load.Mix = 24, 40, []Share{{"writer", 1}}
 	all := []*Scenario{revised, doubled, splitScenarios()[0], movingCore(), upgrading()}
 	for _, c := range all {
 		c.Name, c.About = "compared-"+c.Name, c.Name+", while the replicas are compared all the time"
