@@ -17,6 +17,7 @@
 // has the basic commands; each feature keeps its own commands in its file. command.go and keys.go
 // encode log entries and system keys, as specified in docs/format.md. The files clock*.go keep
 // cluster time, on which the oracle bases its timestamps.
+//
 //	comparisons     compare.go     compares replicas, and stops those that have diverged
 //
 // # The parts of the leader
