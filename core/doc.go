@@ -18,8 +18,6 @@
 // encode log entries and system keys, as specified in docs/format.md. The files clock*.go keep
 // cluster time, on which the oracle bases its timestamps.
 //
-//	comparisons     compare.go     compares replicas, and stops those that have diverged
-//
 // # The parts of the leader
 //
 // leadership.go creates these parts when a leadership begins, and connects them:
@@ -37,6 +35,7 @@
 //	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
 //	roster          roster.go      serves etcd's member API; the records are in roster_state.go
 //	versions        version.go     raises the cluster version
+//	comparisons     compare.go     compares replicas, and stops those that have diverged
 //	eventLog        events.go      records decisions for administrators
 //	adminRequests   admin.go       tracks admin requests until they have a reply
 //
