@@ -12,7 +12,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine conformance elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -99,7 +99,9 @@ test-packages: ## test the archives, the systemd unit, the Containerfile and the
 	$(call lint-module,test/packages)
 	$(GO) test -C test/packages -count=1 -v $(ARGS) ./...
 
+PYTHON_DRIVER = ../../test/conformance/testdata/driver.py
 test-python: build ## lint and test the Python client, and run docs/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
+	cd clients/python && ruff format --config pyproject.toml --check $(PYTHON_DRIVER) && ruff check --config pyproject.toml $(PYTHON_DRIVER) && mypy src $(PYTHON_DRIVER)
 	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
 	KVD_TEST_BINARIES=$(abspath $(BIN)) test/upgrade/python.sh
 
@@ -129,6 +131,9 @@ soak: ## run transactions, then single writes, on real processes under SIGKILL, 
 soak-engine: ## compare the responses of three real nodes with a model, under snapshots, compactions and garbage collection, on fresh seeds for KVD_SOAK (default 10m)
 	KVD_SOAK=$${KVD_SOAK:-10m} $(TEST) -timeout 0 -count=1 -v ./test/engine
 
+conformance: ## compare all client interfaces with one model, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding
+	$(TEST) -timeout 0 -count=1 -v -run '^TestConformance$$' ./test/conformance -duration $(DURATION) $(ARGS)
+
 elastic: ## upgrade a loaded cluster, grow it to five nodes and 64 partitions, lose one node and decommission another; prints throughput and p99 per phase
 	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
 
@@ -147,6 +152,8 @@ mutants: ## check that the tests or the simulator detect every planted bug in te
 	$(GO) test $(PLANTED) -tags mutants -run Mutant ./partition ./replication ./txn ./node ./mvcc ./wal ./host/internal/link ./etcdapi ./client/kvtest ./cmd/kvcli/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
+	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
+	KVD_TEST_BINARIES=$(abspath $(BIN))/_mutants $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
 
 bench: ## run the Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...

@@ -1,0 +1,106 @@
+package conformance
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/client"
+)
+
+// create creates one of the program's keyspaces, and writes some keys to it.
+func (p *program) create(i int) {
+	s := &space{name: fmt.Sprint(p.name, "-", i), keys: p.someKeys(), versions: map[data][]cell{}, restricted: p.login.token != "" && i == 0}
+	layout := pick(p, "one range", "three ranges", "three ranges", "hash", "hash")
+	scheme := map[string]client.Scheme{
+		"one range": client.ByRange(), "three ranges": client.ByRange([]byte("a/2"), []byte("m")), "hash": client.ByHash(3),
+	}[layout]
+	p.log = append(p.log, fmt.Sprintf("     create %s: %s, restricted=%v", s.name, layout, s.restricted))
+	p.must(p.admin.Admin().CreateKeyspace(p.ctx, s.name, scheme))
+	if p.spaces[i] = s; s.restricted {
+		p.grant(client.VerbRead, s.name, "m")
+		p.grant(client.VerbWrite, s.name, "a")
+	} else {
+		p.grant(client.VerbWrite, s.name, "")
+	}
+	for _, key := range s.keys {
+		if key == counters[0] || !p.oneIn(3) {
+			p.put(s, key, pick[int64](p, 0, 2*hour))
+		}
+	}
+}
+
+// gone returns the errors for a keyspace that was dropped. Its grants were dropped with it.
+func (p *program) gone() []string {
+	if p.login.token != "" {
+		return []string{"not_found", "denied"}
+	}
+	return []string{"not_found"}
+}
+
+// recreate replaces a keyspace with a new one of the same name, and then uses everything that still
+// refers to the old one.
+func (p *program) recreate() {
+	i := p.random.IntN(len(p.spaces))
+	old := p.spaces[i]
+	p.audit(old)
+	p.log = append(p.log, "     drop "+old.name)
+	p.must(p.admin.Admin().DropKeyspace(p.ctx, old.name))
+	if old.dropped = true; p.oneIn(2) {
+		p.do(p.via(everyInterface...), call{Op: "put", Keyspace: old.name, Key: "a"}, p.gone()...)
+	}
+	p.create(i)
+
+	for _, k := range slices.Clone(p.cursors) {
+		if k.space == old {
+			p.advance(k, call{Op: "next", Handle: k.read.Handle})
+		}
+	}
+	for _, t := range p.sessions {
+		if t != nil {
+			p.outlive(t, old)
+		}
+	}
+	for _, r := range p.receipts {
+		if r.token != "" {
+			p.checkOutcome(r)
+		}
+	}
+	if w := p.watcher; w != nil && w.space == old {
+		p.checkWatchFails(w, p.spaces[i])
+		p.watcher = nil
+	}
+	stale := func(at position) bool { return at.space == old }
+	if k := slices.IndexFunc(p.positions, stale); k >= 0 {
+		p.checkWatchFails(p.newWatcher(p.positions[k]), p.spaces[i])
+	}
+	p.positions = slices.DeleteFunc(p.positions, stale)
+	p.meet(viaGo, p.spaces[i])
+	p.meet(viaCLI, p.spaces[i])
+}
+
+// meet makes the first calls to a new keyspace with a client that may know its predecessor. The manual
+// promises that these succeed, whereas some other calls may fail once.
+func (p *program) meet(via string, s *space) {
+	if p.oneIn(2) {
+		p.check(via, s, permitted(s, false, func() call { return p.someRead(s, pick(p, "get", "scan", "count")) }), nil)
+	} else {
+		p.writeOne(via, s, p.someWrite(via, s, p.someKey(s), false))
+	}
+	p.check(via, s, call{Op: "get", Keyspace: s.name, Keys: counters[:1], Everywhere: true}, nil)
+}
+
+// outlive ends a session that was open while a keyspace was replaced.
+func (p *program) outlive(t *session, old *space) {
+	if t.hasRead(old) || t.home == old {
+		if t.readOnly || p.oneIn(2) {
+			p.check(t.via, old, permitted(old, false, func() call { return p.someRead(old, pick(p, "get", "scan")) }), t)
+		}
+		if !t.readOnly {
+			s := pick(p, p.spaces[:]...)
+			p.buffer(t, s, call{Op: "put", Keyspace: s.name, Key: counters[0], Value: "0"})
+			p.do(t.via, call{Op: "commit", Session: t.id}, append(p.gone(), "conflict", "expectation_failed")...)
+			p.cover(viaAdmin, "commit after drop")
+		}
+	}
+	p.end(t)
+}

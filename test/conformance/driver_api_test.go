@@ -1,0 +1,373 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/proto/kvpb"
+)
+
+// apiDriver uses kvd.api.v1 as docs/api.md describes, over gRPC or HTTP. Any call goes to any node.
+type apiDriver struct {
+	p *program
+	// nodes has a connection to each node, and others has one with the other protocol.
+	nodes, others []connection
+	iterators     iterators
+	sessions      map[int]*apipb.CommitRequest
+}
+
+type connection interface {
+	grpc.ClientConnInterface
+	io.Closer
+}
+
+func newAPIDrivers(p *program) (overHTTP, overGRPC driver) {
+	var web, rpc []connection
+	for _, n := range p.cluster.Nodes {
+		web, rpc = append(web, dialHTTP(p, n.Address)), append(rpc, dialGRPC(p, n.Address))
+	}
+	return &apiDriver{p, web, rpc, iterators{}, map[int]*apipb.CommitRequest{}}, &apiDriver{p, rpc, web, iterators{}, map[int]*apipb.CommitRequest{}}
+}
+
+func (d *apiDriver) close() {
+	d.iterators.close()
+	for _, n := range d.nodes {
+		_ = n.Close()
+	}
+}
+
+func (d *apiDriver) node(c call) connection { return d.nodes[c.Spelling%len(d.nodes)] }
+
+func (d *apiDriver) do(c call) result {
+	if c.Resend {
+		c.Resend = false
+		if lost := d.do(c); lost.Err != ok {
+			return lost
+		}
+		c.Spelling++
+	}
+	ctx := context.WithValue(d.p.ctx, callKey{}, c)
+	if c.GiveUp {
+		defer d.p.freeze()()
+		var cancel func()
+		ctx, cancel = context.WithTimeout(ctx, giveUpAfter)
+		defer cancel()
+	}
+	r, err := d.call(ctx, apipb.NewKeysClient(d.node(c)), c)
+	if err != nil {
+		r = result{Err: apiKind(err), Message: err.Error(), Rows: r.Rows}
+	}
+	return r
+}
+
+func apiKind(err error) string {
+	if r, is := errors.AsType[refusal](err); is {
+		return r.Kind
+	}
+	for _, detail := range status.Convert(err).Details() {
+		if e, is := detail.(*kvpb.Error); is {
+			return strings.ToLower(strings.TrimPrefix(e.NamedKind.String(), "ERROR_KIND_"))
+		}
+	}
+	if code := status.Code(err); code == codes.PermissionDenied || code == codes.InvalidArgument {
+		return "status_without_details"
+	}
+	return "ambiguous" // a lost response
+}
+
+func stamped(a *apipb.CommitResponse, err error) (result, error) {
+	return result{Stamp: a.GetTimestamp()}, err
+}
+
+func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r result, _ error) {
+	switch tx := d.sessions[c.Session]; c.Op {
+	case "get":
+		return d.get(ctx, keys, c)
+	case "scan", "list", "history":
+		return d.iterators.open(c, func(yield func(row, error) bool) { d.pages(ctx, c, yield) })
+	case "count":
+		a, err := keys.Count(ctx, &apipb.CountRequest{Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), At: c.At})
+		return result{Number: a.GetCount()}, err
+	case "put", "delete", "add", "delete_range":
+		if tx == nil {
+			return writeOnce(ctx, keys, c)
+		}
+		w := writeMessage(c)
+		w.Keyspace, tx.Writes = c.Keyspace, append(tx.Writes, w)
+	case "renew":
+		return stamped(keys.RenewTTL(ctx, &apipb.RenewTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key), Ttl: durationpb.New(c.duration())}))
+	case "ttl":
+		a, err := keys.GetTTL(ctx, &apipb.GetTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key)})
+		return result{Number: a.GetExpiresAt().AsTime().UnixMilli()}, err
+	case "watch":
+		return d.iterators.open(c, func(yield func(row, error) bool) { watchAPI(ctx, keys, c, yield) })
+	case "next":
+		return d.iterators.take(c)
+	case "abandon":
+		d.iterators[c.Handle].stop()
+	case "begin":
+		d.sessions[c.Session] = &apipb.CommitRequest{Keyspace: c.Keyspace}
+	case "snapshot":
+		d.sessions[c.Session] = &apipb.CommitRequest{}
+		return d.get(ctx, keys, c)
+	case "commit":
+		tx.IdempotencyKey = c.Idempotency
+		return stamped(keys.Commit(ctx, tx))
+	case "end":
+		delete(d.sessions, c.Session)
+	case "outcome":
+		q := &apipb.OutcomeRequest{Of: &apipb.OutcomeRequest_IdempotencyKey{IdempotencyKey: c.Idempotency}}
+		if c.Token != "" {
+			q.Of = &apipb.OutcomeRequest_CommitToken{CommitToken: c.Token}
+		}
+		a, err := keys.Outcome(ctx, q)
+		return result{Committed: a.GetCommitted(), Stamp: a.GetTimestamp()}, err
+	default:
+		return coordinate(ctx, d.node(c), c)
+	}
+	return r, nil
+}
+
+// state returns the timestamp at which a call reads, and the ID of its keyspace if its session has
+// read that before.
+func (d *apiDriver) state(c call) (at uint64, id uint32) {
+	tx := d.sessions[c.Session]
+	if i := slices.IndexFunc(tx.GetKeyspaces(), func(k *apipb.Keyspace) bool { return k.Name == c.Keyspace }); i >= 0 {
+		id = tx.Keyspaces[i].Id
+	}
+	return max(c.At, tx.GetReadTimestamp()), id
+}
+
+// note adds the state of a successful read to its session, if it has one.
+func (d *apiDriver) note(c call, at uint64, keyspaces []*apipb.Keyspace) {
+	if tx := d.sessions[c.Session]; tx != nil && at != 0 {
+		tx.ReadTimestamp, tx.Keyspaces = at, append(tx.Keyspaces, keyspaces...)
+	}
+}
+
+func pairRow(p *apipb.Pair) row {
+	return row{Key: data(p.Key), Value: data(p.Value), Version: p.Version}
+}
+
+func (d *apiDriver) get(ctx context.Context, keys apipb.KeysClient, c call) (r result, _ error) {
+	tx := d.sessions[c.Session]
+	if tx == nil && len(c.Keys) == 1 {
+		a, err := keys.Get(ctx, &apipb.GetRequest{Keyspace: c.Keyspace, Key: []byte(c.Keys[0]), At: c.At})
+		if a.GetFound() {
+			r.Rows = []row{pairRow(a.Pair)}
+		}
+		return r, err
+	}
+	q := &apipb.ReadRequest{Keyspace: c.Keyspace}
+	q.At, q.KeyspaceId = d.state(c)
+	for _, key := range c.Keys {
+		q.Keys = append(q.Keys, &apipb.Key{Keyspace: c.Keyspace, Key: []byte(key)})
+	}
+	a, err := keys.Read(ctx, q)
+	for _, p := range a.GetPairs() {
+		if p.Version != 0 {
+			r.Rows = append(r.Rows, pairRow(p))
+		}
+	}
+	if d.note(c, a.GetReadTimestamp(), a.GetKeyspaces()); err == nil && tx != nil && !c.Peek {
+		tx.Reads = append(tx.Reads, q.Keys...)
+	}
+	return r, err
+}
+
+// pages yields the rows of all pages. Each page token goes to another node, and many to the other
+// protocol. In a transaction, the range up to the last row counts as read.
+func (d *apiDriver) pages(ctx context.Context, c call, yield func(row, error) bool) {
+	all, read := slices.Concat(d.nodes, d.others), rangeMessage(c)
+	at, id := d.state(c)
+	for n, token, taken := c.Spelling%len(d.nodes), "", 0; ; n++ {
+		rows, next, err := d.page(ctx, apipb.NewKeysClient(all[n%len(all)]), c, at, id, token)
+		if err != nil {
+			yield(row{}, err)
+			return
+		}
+		if tx := d.sessions[c.Session]; tx != nil && !c.Peek && token == "" {
+			read.Keyspace, tx.Ranges = c.Keyspace, append(tx.Ranges, read)
+		}
+		for _, r := range rows {
+			if c.Reverse {
+				read.Start = []byte(r.Key)
+			} else {
+				read.End = []byte(r.Key + "\x00")
+			}
+			if taken++; !yield(r, nil) || taken == c.Limit {
+				return
+			}
+		}
+		if token = next; token == "" {
+			read.Start, read.End = []byte(c.Start), []byte(c.End)
+			return
+		}
+	}
+}
+
+func (d *apiDriver) page(ctx context.Context, keys apipb.KeysClient, c call, at uint64, id uint32, token string) (rows []row, next string, _ error) {
+	size := uint32(c.Spelling >> 6)
+	switch c.Op {
+	case "history":
+		a, err := keys.History(ctx, &apipb.HistoryRequest{Keyspace: c.Keyspace, Key: []byte(c.Key), At: at, Limit: size, PageToken: token})
+		for _, v := range a.GetVersions() {
+			rows = append(rows, row{Value: data(v.Value), Version: v.Version, Deleted: v.Deleted})
+		}
+		return rows, a.GetNextPageToken(), err
+	case "list":
+		a, err := keys.List(ctx, &apipb.ListRequest{
+			Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
+		})
+		for _, e := range a.GetEntries() {
+			rows = append(rows, row{Key: data(e.Key), Value: data(e.Value), Version: e.Version, IsPrefix: e.IsPrefix})
+		}
+		return rows, a.GetNextPageToken(), err
+	}
+	a, err := keys.Scan(ctx, &apipb.ScanRequest{
+		Keyspace: c.Keyspace, KeyspaceId: id, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End),
+		At: at, Reverse: c.Reverse, KeysOnly: c.KeysOnly, Limit: size, PageToken: token,
+	})
+	for _, p := range a.GetPairs() {
+		rows = append(rows, pairRow(p))
+	}
+	d.note(c, a.GetReadTimestamp(), a.GetKeyspaces())
+	return rows, a.GetNextPageToken(), err
+}
+
+func rangeMessage(c call) *apipb.Range {
+	return &apipb.Range{Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End)}
+}
+
+func writeMessage(c call) *apipb.Write {
+	w := &apipb.Write{Key: []byte(c.Key), Lease: c.Lease, KeepTtl: c.Keep, Expect: map[string]*apipb.Expect{
+		"absent":  {Is: &apipb.Expect_Exists{}},
+		"version": {Is: &apipb.Expect_Version{Version: c.IfVersion}},
+		"value":   {Is: &apipb.Expect_Value{Value: []byte(c.IfValue)}},
+	}[c.If]}
+	if c.TTL != 0 {
+		w.Ttl = durationpb.New(c.duration())
+	}
+	switch c.Op {
+	case "put":
+		w.Op = &apipb.Write_Value{Value: []byte(c.Value)}
+	case "delete":
+		w.Op = &apipb.Write_Delete{Delete: true}
+	case "add":
+		w.Op = &apipb.Write_Add{Add: c.Delta}
+	default:
+		w.Op = &apipb.Write_DeleteRange{DeleteRange: rangeMessage(c)}
+	}
+	return w
+}
+
+// writeOnce makes a single write with its own call, or as a commit.
+func writeOnce(ctx context.Context, keys apipb.KeysClient, c call) (result, error) {
+	switch w := writeMessage(c); {
+	case c.Op == "add":
+		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: c.Keyspace, Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency})
+		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
+	case c.spelled(0) || c.If == "value": // HTTP has no header for this condition
+		return stamped(keys.Commit(ctx, &apipb.CommitRequest{Keyspace: c.Keyspace, Writes: []*apipb.Write{w}, IdempotencyKey: c.Idempotency}))
+	case c.Op == "put":
+		return stamped(keys.Put(ctx, &apipb.PutRequest{
+			Keyspace: c.Keyspace, Key: w.Key, Value: w.GetValue(), Expect: w.Expect, Ttl: w.Ttl, Lease: c.Lease, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency,
+		}))
+	case c.Op == "delete":
+		return stamped(keys.Delete(ctx, &apipb.DeleteRequest{Keyspace: c.Keyspace, Key: w.Key, Expect: w.Expect, IdempotencyKey: c.Idempotency}))
+	}
+	return stamped(keys.DeleteRange(ctx, &apipb.DeleteRangeRequest{
+		Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End), All: c.Prefix+c.Start+c.End == "", IdempotencyKey: c.Idempotency,
+	}))
+}
+
+func watchAPI(ctx context.Context, keys apipb.KeysClient, c call, yield func(row, error) bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	q := &apipb.WatchRequest{Keyspace: c.Keyspace, Prefix: []byte(c.Prefix), Prev: true}
+	switch {
+	case c.Token != "":
+		q.From = &apipb.WatchRequest_ResumeToken{ResumeToken: c.Token}
+	case c.At != 0:
+		q.From = &apipb.WatchRequest_After{After: c.At}
+	case c.Initial:
+		q.From = &apipb.WatchRequest_Initial{Initial: true}
+	}
+	stream, err := keys.Watch(ctx, q)
+	for err == nil {
+		var a *apipb.WatchResponse
+		a, err = stream.Recv()
+		for _, e := range a.GetEvents() {
+			r := row{Key: data(e.Key), Value: data(e.Value), Version: e.Version, Deleted: e.Deleted, HasPrev: e.Prev != nil, Prev: data(e.Prev.GetValue())}
+			if !yield(r, nil) {
+				return
+			}
+		}
+		if a.GetResumeToken() != "" && !yield(row{Token: a.GetResumeToken()}, nil) {
+			return
+		}
+	}
+	yield(row{}, err)
+}
+
+func coordinate(ctx context.Context, node connection, c call) (r result, err error) {
+	leases, locks, groups := apipb.NewLeasesClient(node), apipb.NewLocksClient(node), apipb.NewGroupsClient(node)
+	member := fmt.Sprint(c.Handle)
+	switch c.Op {
+	case "grant", "acquire":
+		l, err := leases.GrantLease(ctx, &apipb.GrantLeaseRequest{Ttl: durationpb.New(c.duration())})
+		if err != nil || c.Op == "grant" {
+			return result{Lease: l.GetId()}, err
+		}
+		var turn *apipb.Turn
+		if !c.Election {
+			turn, err = locks.Lock(ctx, &apipb.LockRequest{Name: c.Name, Lease: l.Id, Wait: durationpb.New(0)})
+		} else if _, err = groups.Join(ctx, &apipb.MemberRequest{Group: c.Name, Name: member, Lease: l.Id}); err == nil {
+			turn, err = groups.Elect(ctx, &apipb.ElectRequest{Group: c.Name, Name: member, Lease: l.Id, Wait: durationpb.New(0)})
+		}
+		if err == nil && !turn.Acquired {
+			err = refusal{Kind: "locked"}
+		}
+		return result{Lease: l.Id, Number: int64(turn.GetToken())}, err
+	case "revoke":
+		_, err = leases.RevokeLease(ctx, &apipb.LeaseRequest{Id: c.Lease})
+		return r, err
+	case "release":
+		var done *apipb.Done
+		if c.Election {
+			done, err = groups.Resign(ctx, &apipb.ResignRequest{Group: c.Name, Name: member, Lease: c.Lease, Token: c.Fence})
+		} else {
+			done, err = locks.Unlock(ctx, &apipb.UnlockRequest{Name: c.Name, Lease: c.Lease, Token: c.Fence})
+		}
+		if err == nil && !done.GetHeld() {
+			err = refusal{Kind: "no_lease"}
+		}
+		return r, err
+	case "holder":
+		if c.Election {
+			a, err := groups.Leader(ctx, &apipb.GroupRequest{Group: c.Name})
+			return result{Number: int64(a.GetLeader().GetEpoch())}, err
+		}
+		a, err := locks.GetLock(ctx, &apipb.GetLockRequest{Name: c.Name})
+		return result{Number: int64(a.GetToken()), Lease: a.GetLease()}, err
+	case "fence":
+		f := &apipb.Fence{Key: []byte(c.Key), Token: c.Fence}
+		if c.Handle != 0 {
+			if f.Owner = (&apipb.Fence_Lock{Lock: c.Name}); c.Election {
+				f.Owner = &apipb.Fence_LeaderOf{LeaderOf: c.Name}
+			}
+		}
+		return stamped(apipb.NewKeysClient(node).Commit(ctx, &apipb.CommitRequest{Keyspace: c.Keyspace, Fences: []*apipb.Fence{f}}))
+	}
+	panic("unknown call " + c.Op)
+}
