@@ -33,3 +33,28 @@ func TestDeniedMapAfterLostCopyIsAmbiguous(t *testing.T) {
 		t.Errorf("action %d with %v, want an ambiguous end", a.Kind, a.Err)
 	}
 }
+
+// TestCommitNoticesDroppedPart drops a keyspace other than the anchor's. After a lost response, the
+// commit may have happened before the drop.
+func TestCommitNoticesDroppedPart(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		s, other := knowing(cut(1)), descriptor(20, 1, kv.MakeKey(2, nil), kv.MakeKey(3, nil))
+		other.Keyspace = 2
+		s.Map.Learn("b", &kv.Topology{Keyspaces: []kv.Keyspace{{ID: 2, Name: "b"}}, Partitions: []kv.PartitionInfo{{Descriptor: other}}})
+		var c session.Retrier
+		a := c.Begin(s, split(&kv.Commit{Writes: writes("a"), Reads: []kv.ReadMark{{Key: kv.MakeKey(2, []byte("k"))}}}))
+		for sent(t, a); a.Kind == session.Send; a = c.Woke() {
+			if why := kv.Errorf(kv.Unavailable, "no access policy"); lost {
+				c.Lost(why)
+			} else {
+				c.Refused(why)
+			}
+		}
+		s.Map.Forget("b")
+		if a = c.Refreshed(nil); lost {
+			sent(t, a)
+		} else if a.Kind != session.Done || a.Err.Kind != kv.NotFound {
+			t.Errorf("action %d with %v, want the end with NotFound", a.Kind, a.Err)
+		}
+	}
+}

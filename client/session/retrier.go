@@ -426,6 +426,9 @@ func (c *Retrier) Refreshed(err *kv.Error) Action {
 	case c.state != stateRefreshing:
 		return c.misused("Refreshed")
 	case err == nil:
+		if key := c.droppedPart(); key != nil {
+			return c.noPartition(key)
+		}
 		return c.route()
 	case err.Kind == kv.NotFound, err.Kind == kv.Denied:
 		return c.end(err)

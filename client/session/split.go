@@ -144,3 +144,15 @@ func containsCommit(s kv.Span, m *kv.Commit) bool {
 	}
 	return true
 }
+
+// droppedPart returns a key in a dropped keyspace of a divided commit that was never executed, or
+// nil. A node that checks grants cannot tell such a keyspace from a new one, and would respond
+// Unavailable until the deadline.
+func (c *Retrier) droppedPart() kv.Key {
+	if c.attempt.split && !c.attempt.maybeExecuted {
+		if _, missing := c.s.Map.split(c.op.Request.Commit); missing != nil && c.s.Map.dropped(missing) {
+			return missing
+		}
+	}
+	return nil
+}
