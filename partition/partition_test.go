@@ -53,7 +53,7 @@ func TestLimitsNameThemselves(t *testing.T) {
 		"key":   {Read: &kv.Read{Keys: []kv.Key{append(kv.Key("k"), make([]byte, limits.FullKeyBytesMax)...)}}},
 		"many":  {Read: &kv.Read{Keys: make([]kv.Key, kv.GetManyKeysMax+1)}},
 		"page":  {Scan: &kv.Scan{Span: w.desc.Span, Bytes: kv.ScanPageBytesMax + 1}},
-		"bound": {Scan: &kv.Scan{Span: kv.Span{Start: append(kv.Key("k"), make([]byte, limits.FullKeyBytesMax)...), End: kv.Key("l")}}},
+		"bound": {Scan: &kv.Scan{Span: kv.Span{Start: append(kv.Key("k"), make([]byte, limits.FullKeyBytesMax+1)...), End: kv.Key("l")}}},
 	} {
 		if _, err := w.ask(req); err == nil || err.Kind != kv.Limit || err.What == "" || err.Got <= err.LimitValue {
 			t.Errorf("%s: %v", name, err)

@@ -47,7 +47,7 @@ func (l Limits) CheckSpan(s kv.Span) *kv.Error {
 		}
 		return l.wrongPartition(l.Descriptor.Span.End) // first key outside the partition
 	}
-	if len(s.Start) > FullKeyBytesMax || len(s.End) > FullKeyBytesMax+1 {
+	if max(len(s.Start), len(s.End)) > FullKeyBytesMax+1 { // allows for the successor of the longest key
 		return kv.LimitError("the length of a key in bytes", FullKeyBytesMax, int64(max(len(s.Start), len(s.End))), "use shorter bounds")
 	}
 	return nil
