@@ -183,7 +183,7 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	if t.request.ReadTimestamp != 0 { // after a conflict, only the caller can read again
 		options = append(options, client.WithMaxAttempts(1))
 	}
-	done, err := t.in(t.request.Keyspace).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+	attempt := func(ctx context.Context, tx *client.Tx) error {
 		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
 			if err := step(ctx, tx); err != nil {
 				return err
@@ -191,7 +191,14 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 		}
 		extra(tx)
 		return nil
-	}, options...)
+	}
+	c := t.in(t.request.Keyspace)
+	done, err := c.Update(ctx, attempt, options...)
+	// The node may have remembered the predecessor of a keyspace that the caller only writes. Nothing
+	// was written, and the keyspaces that the caller has read stay pinned.
+	if t.request.ReadTimestamp != 0 && kv.KindOf(err) == kv.NotFound && t.router.Refresh(ctx, "") == nil {
+		done, err = c.Update(ctx, attempt, options...)
+	}
 	// A transaction that yields to an older one reports its anchor, which may be the record of its
 	// idempotency key or an entry of the expiry index.
 	if e := kv.AsError(err); e != nil && e.Kind == kv.Conflict && !t.covers(e.Key) {
