@@ -81,12 +81,16 @@ func (c *Client) View(ctx context.Context, keys [][]byte, b Bound) (at kv.Timest
 		return at, pairsOf(pairs), translate(nil, err)
 	}
 	var s *client.Snapshot
-	err = c.client.View(ctx, func(ctx context.Context, snapshot *client.Snapshot) error {
+	read := func(ctx context.Context, snapshot *client.Snapshot) error {
 		s = snapshot
 		pairs, err := s.GetMany(ctx, keys...)
 		found = pairsOf(pairs)
 		return err
-	}, b.snapshotOptions()...)
+	}
+	err = c.client.View(ctx, read, b.snapshotOptions()...)
+	if b == (Bound{}) && kv.KindOf(err) == kv.NotFound { // the first View of a re-created keyspace fails
+		err = c.client.View(ctx, read)
+	}
 	if err == nil {
 		at = s.Timestamp() // after the view has closed, Timestamp sends no request
 	}
