@@ -185,6 +185,7 @@ func (p *program) check(via string, s *space, c call, in *session) {
 		}
 	}
 	if kinds := s.refusals(c, false); len(kinds) > 0 {
+		c.Limit = 0 // a scan is denied only when it reaches a partition with a forbidden part
 		p.do(via, c, kinds...)
 		return
 	}
@@ -206,7 +207,9 @@ func (p *program) advance(k *cursor, c call) {
 	p.cursors = slices.DeleteFunc(p.cursors, func(other *cursor) bool { return other == k })
 	kinds := []string{ok}
 	if k.space.dropped { // the client may still have rows of the old keyspace
-		kinds = append(kinds, p.gone()...)
+		if kinds = append(kinds, p.gone()...); c.Op == "next" && !native(k.via) {
+			kinds = append(kinds, "invalid") // the page token
+		}
 	}
 	r, want := p.do(k.via, c, kinds...), slices.Clone(first(k.rows[k.taken:], c.Take))
 	if r.Err != ok {

@@ -126,8 +126,8 @@ func (p *program) readIn(t *session, s *space) {
 			op = "scan"
 		}
 		c = permitted(s, false, func() call { return p.someRead(s, op) })
-	} else if t.via == viaCLI && len(s.refusals(c, false)) > 0 {
-		return // a refused command may have read some of its keys
+	} else if (t.via == viaCLI || c.ranged()) && len(s.refusals(c, false)) > 0 {
+		return // such a call may have read some keys before it is refused
 	}
 	c.Peek = !t.readOnly && p.oneIn(6)
 	p.check(t.via, s, c, t)

@@ -281,7 +281,7 @@ func (d *goDriver) get(ctx context.Context, db *client.Client, in client.Reader,
 		pairs, err = in.GetMany(ctx, keys...)
 	case len(keys) > 1:
 		pairs, err = db.GetMany(ctx, keys, bound...)
-	case tx != nil && !c.Peek && c.spelled(0) && c.spelled(1):
+	case tx != nil && !c.Peek && c.spelled(0) && strings.HasPrefix(string(keys[0]), "a"): // a claim needs write access
 		pairs[0], err = tx.GetForUpdate(ctx, keys[0])
 	case in != nil:
 		pairs[0], err = in.Get(ctx, keys[0])
