@@ -3,6 +3,7 @@ package api
 import (
 	"bytes"
 	"context"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
@@ -15,6 +16,10 @@ import (
 // middle of a transaction.
 const watchMessageCost = 512 << 10
 
+// watchLookupTimeout limits the wait for the current ID of a keyspace. It is less than the 10 seconds
+// after which clients leave a silent node.
+const watchLookupTimeout = 5 * time.Second
+
 // Watch implements apipb.KeysServer.
 func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error {
 	ctx := out.Context()
@@ -24,6 +29,12 @@ func (h handlers) Watch(m *apipb.WatchRequest, out apipb.Keys_WatchServer) error
 	}
 	if len(r.End) > 0 && bytes.Equal(r.Start, r.End) {
 		return invalid("the range to watch contains no keys")
+	}
+	// Such a watch sends its first message before any partition can report that its keyspace is gone.
+	if m.GetAfter() != 0 {
+		lookup, cancel := context.WithTimeout(ctx, watchLookupTimeout)
+		_ = h.router.Refresh(lookup, h.in(m.Keyspace).Keyspace()) // the watch reports a lasting failure
+		cancel()
 	}
 	w := &watcher{out: out, lasting: callOf(ctx).lasting, next: &apipb.WatchResponse{}}
 	err = h.watch(ctx, m, r, w)
