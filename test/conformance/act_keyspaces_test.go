@@ -95,9 +95,8 @@ func (p *program) outlive(t *session, old *space) {
 		if t.readOnly || p.oneIn(2) {
 			p.check(t.via, old, permitted(old, false, func() call { return p.someRead(old, pick(p, "get", "scan")) }), t)
 		}
-		if !t.readOnly {
-			s := pick(p, p.spaces[:]...)
-			p.buffer(t, s, call{Op: "put", Keyspace: s.name, Key: counters[0], Value: "0"})
+		write := call{Op: "put", Session: t.id, Keyspace: pick(p, p.spaces[:]...).name, Key: counters[0], Value: "0"}
+		if !t.readOnly && p.do(t.via, write, append(p.gone(), ok)...).Err == ok {
 			p.do(t.via, call{Op: "commit", Session: t.id}, append(p.gone(), "conflict", "expectation_failed")...)
 			p.cover(viaAdmin, "commit after drop")
 		}
