@@ -190,7 +190,7 @@ func (p *program) check(via string, s *space, c call, in *session) {
 		return
 	}
 	if (c.Op == "scan" || c.Op == "list") && via != viaCLI {
-		c.Handle, c.Take = p.handle(), pick(p, 0, 0, 1, 2, 4)
+		c.Handle, c.Take = p.handle(), pick(p, 0, 0, 1, 1, 2, 3)
 	}
 	if k.read, k.rows = c, s.read(c, at, k.writes...); c.Op == "count" {
 		p.same("the count", p.do(via, c).Number, len(k.rows))
@@ -207,7 +207,7 @@ func (p *program) advance(k *cursor, c call) {
 	p.cursors = slices.DeleteFunc(p.cursors, func(other *cursor) bool { return other == k })
 	kinds := []string{ok}
 	if k.space.dropped { // the client may still have rows of the old keyspace
-		if kinds = append(kinds, p.gone()...); c.Op == "next" && !native(k.via) {
+		if kinds = append(kinds, p.gone()...); k.read.ranged() && !native(k.via) {
 			kinds = append(kinds, "invalid") // the page token
 		}
 	}

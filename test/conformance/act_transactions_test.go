@@ -111,6 +111,11 @@ func (p *program) interfere(t *session) {
 	if len(t.cursors) == 0 {
 		return
 	}
+	if i := slices.IndexFunc(p.cursors, func(k *cursor) bool { return k.in == t }); i >= 0 && !p.oneIn(3) {
+		open := p.cursors[i]
+		p.put(open.space, pick(p, open.rows[:open.taken]...).Key, 0)
+		return
+	}
 	k := pick(p, t.cursors...)
 	keys := slices.DeleteFunc(slices.Clone(k.space.keys), func(key data) bool { return !k.read.covers(key) })
 	if len(keys) > 0 && p.oneIn(2) {
@@ -245,10 +250,30 @@ func (p *program) replay(t *session) bool {
 
 // rewrite writes one key several times in one commit.
 func (p *program) rewrite() {
-	t, s := p.begin(), pick(p, p.spaces[:]...)
-	key := permitted(s, true, func() call { return call{Key: pick(p, counters[0], p.someKey(s))} }).Key
+	s := pick(p, p.spaces[:]...)
+	p.rewriteKey(s, permitted(s, true, func() call { return call{Key: pick(p, counters[0], p.someKey(s))} }).Key, p.oneIn(3))
+}
+
+// linger rewrites keys that have a TTL, and leaves them alone until the cluster has deleted an expired
+// key. Other keys are overwritten too soon for a wrong expiry to show.
+func (p *program) linger() {
+	for _, s := range p.spaces {
+		for _, key := range counters {
+			if len(s.refusals(call{Key: key}, true)) == 0 {
+				p.put(s, key, hour)
+				p.rewriteKey(s, key, true)
+			}
+		}
+	}
+	p.expire()
+}
+
+// rewriteKey commits several writes of a key. With keep, all that can do so keep its TTL.
+func (p *program) rewriteKey(s *space, key data, keep bool) {
+	t := p.begin()
 	for range 2 + p.random.IntN(2) {
 		c := p.someWrite(t.via, s, key, true)
+		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && !native(t.via))
 		if c.Keep && s.cell(key, newest, t.writes...).expires() && p.oneIn(2) {
 			c.TTL = 1 // it does not apply, and the key soon vanishes if it does
 		}

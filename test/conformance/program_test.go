@@ -146,6 +146,7 @@ func (p *program) run() (found *finding) {
 		p.random = rand.New(rand.NewPCG(p.seed, i+1))
 		pick(p, choices...)(p)
 	}
+	p.linger()
 	for _, s := range p.spaces {
 		p.audit(s)
 	}
