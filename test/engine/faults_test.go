@@ -52,6 +52,9 @@ func (s *soak) isolate(r *rand.Rand, n *node) {
 	s.retry("creating a keyspace", func(ctx context.Context) error {
 		return unless(kv.Exists, s.db.Admin().CreateKeyspace(ctx, "padding", client.ByRange()))
 	})
+	// A node measures its replica after a large change. If a pause interrupts that, its collector
+	// rests for as long as the pause took, and misses the snapshot.
+	time.Sleep(2 * time.Second)
 	s.readLog(n)
 	before := n.snapshots
 	s.absent.Store(n)
