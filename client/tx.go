@@ -70,8 +70,9 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
 	a.view.claims = claims{age: r.age, keys: r.claims, hot: &c.hot}
+	a.view.opened = router.Keyspaces(c.router)
 	if !r.managed {
-		a.view.releaseOnGC().opened = router.Keyspaces(c.router)
+		a.view.releaseOnGC()
 	}
 	r.latest.Store(a)
 	return &Tx{attempt: a, space: a.in(c.keyspace)}

@@ -96,3 +96,22 @@ func TestHandlesStayWithTheirKeyspace(t *testing.T) {
 		t.Errorf("with a stale map, a watch starts with %+v", e)
 	}
 }
+
+// An attempt without writes is not validated, so it must not combine an old state of one keyspace with
+// the successor of another, which is empty at that timestamp.
+func TestUpdateReadsNoSuccessorAtOldTimestamp(t *testing.T) {
+	c, ctx := kvtest.NewServer(t).Client(), t.Context()
+	jobs := c.In("jobs")
+	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
+	putKeys(t, jobs, "k")
+	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		succeed(t, errorOf(drain(tx.Scan(ctx, client.All()))))
+		if tx.Attempt() == 1 {
+			putKeys(t, c, "rebuilding")
+			recreate(t, jobs)
+			putKeys(t, jobs, "k")
+		}
+		return errorOf(tx.In("jobs").Get(ctx, []byte("k")))
+	})
+	succeed(t, err)
+}
