@@ -139,6 +139,16 @@ func TestTwoSurvivorsOfThree(t *testing.T) {
 	}
 }
 
+func TestIntactMajorityPrecedesALongerDamagedLog(t *testing.T) {
+	stores := newWorld(0).describe(1, 2, 3)
+	diverged := &stores[2].Replicas[1]
+	diverged.Damage = "outvoted"
+	diverged.End.Index++
+	if got := summary(mustMake(t, stores)); !strings.HasSuffix(got, " 2@1") {
+		t.Errorf("the plan is %q; want the replica on node 1 as the source", got)
+	}
+}
+
 func TestKeyspaceThatTheCoreMissed(t *testing.T) {
 	stores := newWorld(0).describe(1)
 	r := state{desc: onFirstThree(3, kv.KeyspaceID(2).For(kv.SchemeRevisioned)), replica: 1, index: 5}.described()

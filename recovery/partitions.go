@@ -73,6 +73,10 @@ func (p *planner) pieces() (pieces []piece) {
 	}
 	best := make([]storedReplica, len(bounds)) // best[i] covers bounds[i] up to bounds[i+1]
 	for _, r := range slices.Backward(p.replicas) {
+		// An intact majority has every commit, and a damaged replica may have diverged from it.
+		if r.Damage != "" && p.hasMajority(piece{id: r.Descriptor.Partition, span: r.Descriptor.Span, source: r}) {
+			continue
+		}
 		for i, end := index(r.Descriptor.Span.Start), index(r.Descriptor.Span.End); i < end && r.End.Index != 0; i++ {
 			best[i] = r
 		}
