@@ -91,6 +91,11 @@ func (cs *comparisons) age(t kv.Timestamp) time.Duration {
 
 func (cs *comparisons) tick() {
 	now := cs.env.listened
+	enforcing := now >= cs.enforceAt
+	if enforcing {
+		cs.enforceAt = now.Add(cs.env.opts.OrderRetry)
+		cs.pin()
+	}
 	if cs.env.opts.CompareEvery < 0 || cs.state.version < kv.VersionComparisons {
 		return
 	}
@@ -98,8 +103,7 @@ func (cs *comparisons) tick() {
 	if len(cs.queue) == 0 && now >= cs.scanAt.Add(cs.delay()) {
 		cs.scan()
 	}
-	if now >= cs.enforceAt {
-		cs.enforceAt = now.Add(cs.env.opts.OrderRetry)
+	if enforcing {
 		hastened := 0
 		for _, p := range sortedKeys(cs.state.compared.alarms) {
 			cs.enforce(p)
@@ -267,6 +271,17 @@ func (cs *comparisons) finish(c *comparison) bool {
 	return true
 }
 
+// pin keeps the partitions with an alarm from moving for balance, even while comparisons are off. A
+// move would replace a replica that may be right with a copy of the leader's (rule Y6).
+func (cs *comparisons) pin() {
+	for _, p := range sortedKeys(cs.state.compared.alarms) {
+		if _, ok := cs.state.partition(p); ok {
+			ps := cs.partitions.edit(p)
+			ps.pinnedUntil = max(ps.pinnedUntil, cs.env.now.Add(cs.env.opts.OperatorPause))
+		}
+	}
+}
+
 // enforce acts on a partition's alarm. It orders the outvoted replicas to stop until they are
 // reported as damaged, but only if the other voters can replace them (rule Y7).
 func (cs *comparisons) enforce(p kv.PartitionID) {
@@ -274,9 +289,7 @@ func (cs *comparisons) enforce(p kv.PartitionID) {
 	if !ok {
 		return
 	}
-	// A move for balance would replace a replica that may be right with a copy of the leader's.
-	ps := cs.partitions.edit(p)
-	ps.pinnedUntil = max(ps.pinnedUntil, cs.env.now.Add(cs.env.opts.OperatorPause))
+	ps := cs.partitions.peek(p)
 	var stop []kv.Replica
 	sound := 0
 	for _, r := range d.Replicas {
@@ -284,7 +297,7 @@ func (cs *comparisons) enforce(p kv.PartitionID) {
 		case slices.Contains(ps.damaged, r.ID):
 		case slices.Contains(cs.state.compared.alarms[p].outvoted, r.ID):
 			stop = append(stop, r)
-		case r.Role == kv.RoleVoter:
+		case r.Role == kv.RoleVoter && cs.members.liveness(r.Node) == kv.NodeLive:
 			sound++
 		}
 	}

@@ -102,6 +102,35 @@ func TestAlarmEndsOnlyWhenAllReplicasAgree(t *testing.T) {
 	}
 }
 
+func TestOutvotedReplicaStaysWhileTheQuorumNeedsIt(t *testing.T) {
+	c := newComparing(t, 3, 0, kv.VersionComparisons)
+	c.sums = map[kv.NodeID]uint64{3: 7}
+	c.run(30 * time.Second)
+	c.nodes[2].alive, c.reading = false, true // no later comparison replaces the verdict
+	c.run(2 * c.m.opts.SuspectAfter)
+	c.stopped, c.orders = nil, nil
+	if c.run(5 * time.Second); len(c.stopped) > 0 {
+		t.Errorf("nodes %v were told to stop while node 2 was down", c.stopped)
+	}
+	c.nodes[2].alive = true
+	if c.run(5 * time.Second); !slices.Equal(c.stopped, []kv.NodeID{3}) {
+		t.Errorf("nodes %v were told to stop after node 2 returned, want 3", c.stopped)
+	}
+}
+
+func TestDisputeStaysPinnedWhileComparisonsAreOff(t *testing.T) {
+	c := newComparing(t, 3, 0, kv.VersionComparisons)
+	c.sums = map[kv.NodeID]uint64{1: 7, 2: 8}
+	c.run(30 * time.Second)
+	c.opts.CompareEvery = -1
+	c.restart()
+	c.run(time.Minute)
+	disputed := sortedKeys(c.m.state.compared.alarms)
+	if len(disputed) != 1 || c.m.lead.reports.comparisons.partitions.peek(disputed[0]).pinnedUntil <= c.now {
+		t.Errorf("partitions %v have an alarm; want one, which does not move", disputed)
+	}
+}
+
 func TestComparisonSchedule(t *testing.T) {
 	want := func(c *comparing, n int, when string) {
 		t.Helper()
