@@ -1,6 +1,7 @@
 """Lost locks, forks, retries and doubtful arguments must not go unnoticed."""
 
 import io
+import itertools
 import os
 import shutil
 from collections.abc import Iterable
@@ -78,6 +79,30 @@ def test_retry_keeps_its_input(db: kvd.Client) -> None:
     db.delete("~")
     with pytest.raises(kvd.InvalidError, match="start over"):
         db.transact(lambda tx: store(tx, captured))
+
+
+def test_iterator_arguments_keep_their_behavior(db: kvd.Client) -> None:
+    shared, _ = itertools.tee("ab")
+    assert [db.transact(lambda _, items: next(items), shared) for _ in range(2)] == ["a", "b"]
+    assert db.transact(lambda _, items: items.send(None), (key for key in "ab")) == "a"
+
+    def first_line(tx: kvd.Transaction, lines: Iterable[str]) -> None:
+        if tx.get("line") is None:
+            db.put("line", "")  # makes the first attempt conflict
+        tx.put("line", next(iter(lines)))
+
+    db.transact(first_line, io.TextIOWrapper(io.BytesIO(b"a\nb\n")))
+    assert db.get("line") == b"a\n"
+    ids = (str(n) for n in itertools.count())
+
+    def insert_if_absent(tx: kvd.Transaction) -> None:
+        if tx.get("k") is None:
+            db.put("k", "other")
+            tx.put("k", next(ids))
+
+    with pytest.warns(RuntimeWarning, match="start over"):
+        db.transact(insert_if_absent)
+    assert db.get("k") == b"other"
 
 
 def test_blank_arguments(db: kvd.Client) -> None:

@@ -24,11 +24,25 @@ def _one_shot(value: object) -> bool:
     return isinstance(value, Iterator) and not isinstance(value, itertools.count | itertools.cycle)
 
 
+class _Replayed(Iterator[object]):
+    """The items of an iterator for one attempt. Other attributes are those of the original."""
+
+    def __init__(self, items: Iterator[object], original: object) -> None:
+        self._items, self._original = items, original
+
+    def __next__(self) -> object:
+        return next(self._items)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_original"), name)
+
+
 class Argument:
     """An argument that is the same for each attempt, even if it is a plain iterator or a file."""
 
     def __init__(self, value: Any) -> None:
         self.value = value
+        self._used = False
         self._position: int | None = None
         self._items: Iterator[object] | None = None
         if not _one_shot(value):
@@ -37,16 +51,18 @@ class Argument:
             with contextlib.suppress(OSError):  # such as a pipe
                 self._position = value.tell() if value.seekable() else None
         elif type(value).__module__ in ("builtins", "itertools"):  # others have more methods
-            (self._items,) = itertools.tee(value, 1)
+            # Without chain, tee would copy an iterator that can be copied, and never advance it.
+            (self._items,) = itertools.tee(itertools.chain(value), 1)
 
     @property
     def replayed(self) -> bool:
         return self._items is not None or self._position is not None
 
     def fresh(self) -> Any:
-        if self._position is not None and self.value.tell() != self._position:
+        if self._position is not None and self._used:
             self.value.seek(self._position)
-        return self.value if self._items is None else copy.copy(self._items)
+        self._used = True
+        return self.value if self._items is None else _Replayed(copy.copy(self._items), self.value)
 
 
 def _parts(value: Any) -> list[object]:
@@ -83,6 +99,7 @@ def check_retry(iterators: list[object], wrote_less: bool) -> None:
     if not iterators:
         return
     what = f"the transaction ran again, but its {type(iterators[0]).__name__} did not start over"
-    if wrote_less:
+    # A generator that has not ended may only supply IDs, so the retry may be right to write less.
+    if wrote_less and not all(inspect.isgenerator(x) and x.gi_frame for x in iterators):
         raise InvalidError(f"{what}, so nothing was written: use a list")
     warn(f"{what}, so it may have missed items: use a list")
