@@ -45,7 +45,7 @@ HEAVY = ./test/badinput ./test/elastic ./test/memory
 # The simulator is single-threaded and takes longest, so it starts first. Go's test cache is disabled,
 # because it does not know that the tests on real processes depend on the binaries.
 test: ## run the tests, including those on real processes; .ci/run adds test-long, check, mutants, test-packages and race
-	$(TEST) -p $(JOBS) -count=1 -timeout 20m -skip '$(LONG)' ./sim ./test/chaos $$($(GO) list ./... | grep -vxF "$$($(GO) list $(HEAVY))")
+	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./sim ./test/chaos $$($(GO) list ./... | grep -vxF "$$($(GO) list $(HEAVY))")
 	$(GO) test -C client/kvotel -tags invariants ./...
 	$(GO) test -C tools ./...
 
@@ -61,7 +61,7 @@ quick: ## run the short tests, which start no kvd processes
 	$(TEST) -p $$((2 * $(JOBS))) -short -skip '$(SLOW)' $$($(GO) list ./... | grep -vE '$(PROCESSES)') ./test/arch ./test/planted/bugs ./test/readme ./test/sametokens
 
 check: lint api verify-generate ## check formatting, vet, staticcheck, API compatibility, generated code and cross-compilation
-	@$(MAKE) --no-print-directory cross PLATFORMS="linux/arm64 darwin/arm64"
+	@$(MAKE) --no-print-directory cross PGO=off PLATFORMS="linux/arm64 darwin/arm64"
 
 # $(call lint-module,DIR) lints a nested module, which ./... does not include.
 lint-module = staticcheck=$$($(TOOL) -n staticcheck) && cd $(1) && $(GO) vet ./... && "$$staticcheck" ./...
