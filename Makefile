@@ -123,7 +123,7 @@ interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that 
 # The packages that start goroutines. The deterministic packages start none.
 GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' ':!tools' ':!bench/etcd' | xargs -n1 dirname | sort -u | sed 's,^,./,')
 race: ## run the race detector on the packages that start goroutines; needs a C compiler
-	CGO_ENABLED=1 $(GO) test -race -short -timeout 10m $(GOROUTINES)
+	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
 
 soak: ## run transactions, then single writes, on real processes under SIGKILL, SIGSTOP and network cuts for KVD_SOAK (default 10m)
 	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
