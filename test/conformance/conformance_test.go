@@ -104,7 +104,8 @@ func (s *suite) missing() (all []string) {
 	return all
 }
 
+// report puts the finding before the program, because a CI log may show only the first lines.
 func (p *program) report(found *finding) string {
-	return fmt.Sprintf("the program of seed %d:\n%s\nFINDING in seed %[1]d, as %[3]s, after the call above: %s\nTo repeat it: make conformance ARGS=-seed=%[1]d",
-		p.seed, strings.Join(p.log, "\n"), userOf(p.seed), found.text)
+	return fmt.Sprintf("FINDING in seed %d, as %s: %s\nafter the call\n%s\nTo repeat it: make conformance ARGS=-seed=%[1]d\nThe program:\n%[5]s",
+		p.seed, userOf(p.seed), found.text, p.log[len(p.log)-1], strings.Join(p.log, "\n"))
 }
