@@ -131,6 +131,14 @@ func (c *invocation) newJob(path string, args []string, variable string) *job.Jo
 	}
 }
 
+// runJob runs a job, to which the prompt leaves the terminal meanwhile.
+func (c *invocation) runJob(j *job.Job) (job.Result, error) {
+	if prompt, ok := c.app.line.(interface{ Suspend() func() }); ok {
+		defer prompt.Suspend()()
+	}
+	return j.Run()
+}
+
 // runHeld runs a job while a lock is held, and then releases the lock.
 func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h store.Held) error {
 	signals := make(chan os.Signal, 8)
@@ -145,7 +153,7 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	var r job.Result
 	err := ctx.Err()
 	if err == nil {
-		r, err = j.Run()
+		r, err = c.runJob(j)
 	}
 	signal.Stop(signals)
 	switch {

@@ -135,6 +135,11 @@ func TestPromptStoresExactBytes(t *testing.T) {
 		stores("put k 'x\ty\xff'", "x\ty\xff")
 		stores(paste("put\tk\t1\rput k 2\r"), "1")
 		stores("é\x7f3\x1b[5;5~", "23")
+		stores(paste("put k 4\r")+paste("put k 5"), "4")
+		stores(paste("\rput k 6"), "5")
+		stores("", "6")
+		p.press("lock l -- sh -c 'echo $((6*7)); read x; echo \"<$x>\"'\r", "42")
+		p.press("ab\x7fc\r", "<ac>", done, "kvd> ")
 		if x.edits {
 			stores("xput k ac\x1bODb\x1b[1;3D<\x1b[7~\x1b[3~\x1b[1;5F>", "<abc>")
 			stores("\x12k 'a\x05", odd) // from the history

@@ -5,7 +5,8 @@
 //
 // Invariants:
 //   - A pasted line end never runs a command, and pasted bytes reach the command unchanged, provided
-//     that the terminal supports bracketed paste.
+//     that the terminal supports bracketed paste. The exception is CR in a paste without LF, which
+//     is how most terminals send LF.
 //   - The keyboard is read only while a line is being edited, so programs run by a command get all
 //     input.
 //   - The history file is appended to line by line, so concurrent prompts do not overwrite each
@@ -35,8 +36,10 @@ type editor struct {
 	width    int // of the terminal, when liner last measured it
 	keyboard *keyboard
 	complete liner.WordCompleter
-	waiting  []string // queued pasted lines
-	echoes   bool     // false if the other end shows the input, as an editor's shell window does
+	waiting  []string     // queued pasted lines
+	ended    string       // the current line, if its end was pasted too; a further paste starts a new line
+	echoes   bool         // false if the other end shows the input, as an editor's shell window does
+	original unix.Termios // the mode before Open
 	restore  func() error
 	history  history
 	recent   []string // the lines in liner's history
@@ -51,7 +54,7 @@ func Open(historyPath string, complete func(line string, pos int) (head string, 
 		return nil, err
 	}
 	restoreMode, err := changeMode(func(m *unix.Termios) {
-		e.echoes = m.Lflag&unix.ECHO != 0
+		e.original, e.echoes = *m, m.Lflag&unix.ECHO != 0
 		unbuffered(m)
 	})
 	if err != nil {
@@ -93,6 +96,7 @@ func (e *Editor) startLiner() {
 // It returns shell.ErrInterrupted for Ctrl-C.
 func (e *Editor) ReadLine(prompt string) (line string, err error) {
 	offered := ""
+	e.ended = ""
 	if n := len(e.waiting); n > 0 {
 		fmt.Fprintf(os.Stderr, "(pasted, %d left: Enter runs this line, Ctrl-C discards all)\n", n)
 		offered, e.waiting = toSymbols(e.waiting[0]), e.waiting[1:]
@@ -180,9 +184,29 @@ func (e *Editor) onTab(line string, pos int) (head string, list []string, tail s
 
 // insertion returns the part of a paste to insert after head, and queues the further lines.
 func (e *Editor) insertion(head, paste string) string {
+	if head == e.ended {
+		paste = "\n" + paste
+	}
 	first, rest := splitPaste(fromSymbols(head), paste)
-	e.waiting = append(e.waiting, rest...)
+	if e.waiting = append(e.waiting, rest...); first != paste && first != strings.TrimLeft(paste, "\r\n") {
+		e.ended = head + toSymbols(first)
+	}
 	return toSymbols(first)
+}
+
+// Suspend gives the terminal its original mode, for a program that reads it, until resume is called.
+func (e *Editor) Suspend() (resume func()) {
+	mark := func(sequence string) {
+		if e.state != nil {
+			fmt.Print(sequence)
+		}
+	}
+	mark(markNoPastes)
+	restore, _ := changeMode(func(m *unix.Termios) { *m = e.original }) // the next ReadLine reports a broken terminal
+	return func() {
+		_ = restore()
+		mark(markPastes)
+	}
 }
 
 // Remember adds a line to the editor's history and to the history file.

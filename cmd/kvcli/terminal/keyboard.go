@@ -14,6 +14,7 @@ type keyboard struct {
 	typed, feed *os.File // pipe to the editor
 	woken, wake *os.File // pipe that interrupts the wait for input
 	decoder     decoder
+	lastRead    time.Time
 
 	mu     sync.Mutex
 	pastes []string // one for each pasteSymbol that liner has not handled yet
@@ -78,9 +79,17 @@ func (k *keyboard) pass() {
 	}
 }
 
+// escapeTimeout is the pause after which an ESC is the Escape key, and does not start a sequence. GNU
+// Readline waits as long.
+const escapeTimeout = 500 * time.Millisecond
+
 func (k *keyboard) read() error {
 	var buffer [4096]byte
 	n, err := k.in.Read(buffer[:])
+	if k.decoder.paused && time.Since(k.lastRead) > escapeTimeout {
+		k.decoder.held = nil
+	}
+	k.lastRead = time.Now()
 	k.decoder.take(buffer[:n])
 	return err
 }

@@ -31,6 +31,7 @@ type key struct{ stroke, paste string }
 // insert the tail of an encoding that it does not know into the line.
 type decoder struct {
 	pasting bool
+	pasted  bool   // the last key was a paste, which may have ended its line
 	paused  bool   // the input paused after a lone ESC
 	held    []byte // an incomplete character, escape sequence or paste
 	keys    []key  // decoded and not yet consumed
@@ -61,7 +62,7 @@ func (d *decoder) decode() bool {
 		if !ended {
 			return false
 		}
-		k, n, d.pasting = pastedKey(string(text)), len(d.held), false
+		k, n, d.pasting = pastedKey(string(text), d.pasted), len(d.held), false
 	case b == escape[0]:
 		if n = sequenceLength(d.held); n == 0 {
 			return false
@@ -77,16 +78,16 @@ func (d *decoder) decode() bool {
 		k.stroke = toSymbols(string(d.held[:n]))
 	}
 	if d.held = d.held[n:]; k != (key{}) {
-		d.keys = append(d.keys, k)
+		d.keys, d.pasted = append(d.keys, k), k.paste != ""
 	}
 	return true
 }
 
-func pastedKey(text string) key {
+func pastedKey(text string, afterPaste bool) key {
 	if !strings.Contains(text, "\n") { // most terminals send each pasted LF as CR
 		text = strings.ReplaceAll(text, "\r", "\n")
 	}
-	if len(text) > directPasteBytesMax || strings.Contains(text, "\n") {
+	if afterPaste || len(text) > directPasteBytesMax || strings.Contains(text, "\n") {
 		return key{paste: text}
 	}
 	return key{stroke: toSymbols(text)}

@@ -18,7 +18,7 @@ func splitPaste(head, text string) (first string, rest []string) {
 	var lines []string
 	for text != "" {
 		n := lineLength(head, text)
-		if n > 0 {
+		if n > 0 || head != "" {
 			lines, head = append(lines, text[:n]), ""
 		}
 		text = text[min(n+1, len(text)):]

@@ -55,8 +55,9 @@ func (e *Editor) readPlain(prompt, offered string) (string, error) {
 			truncate(bytes.LastIndexByte(bytes.TrimRight(line, " "), ' ') + 1)
 		case keyEraseAll:
 			truncate(0)
-		case keyHome, keyEnd, keyLeft, keyRight, keyUp, keyDown, keyWordLeft, keyWordRight, keyDelete, keyDeleteWord, keyNothing:
-			echo("\a")
+		case keyHome, keyEnd, keyLeft, keyRight, keyUp, keyDown, keyWordLeft, keyWordRight, keyDelete, keyDeleteWord:
+			echo("\n(this terminal is too simple or too narrow for that key: use Backspace)\n" + prompt + string(line))
+		case keyNothing:
 		default:
 			insert(toSymbols(fromSymbols(k.stroke)))
 		}

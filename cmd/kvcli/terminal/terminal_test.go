@@ -112,6 +112,7 @@ func FuzzPaste(f *testing.F) {
 func TestSplitPaste(t *testing.T) {
 	for _, c := range [][]string{
 		{"", "\nput k it's\r\n\n# it's \"\nget k\n", "put k it's", `# it's "`, "get k"},
+		{"put k 1", "\nexit", "", "exit"},
 		{"put k '", "\n\"a\nb\n", "\n\"a\nb\n"},
 		{"", "put 'a\nb' \"c\n\\\"\nd\"\nget k", "put 'a\nb' \"c\n\\\"\nd\"", "get k"},
 	} {
