@@ -154,6 +154,7 @@ long history, pass --limit, and then the last version of each page to --before, 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		words, err := c.parse(args[0])
 		if err == nil && *before != "" {
+			warnOfAncient(c, *before)
 			err = flags.startBefore(*before)
 		}
 		if err != nil {
@@ -171,7 +172,8 @@ long history, pass --limit, and then the last version of each page to --before, 
 		}
 		return flags.run(c, cmd, func(ctx context.Context, s store.Browser, touch func()) error {
 			err := printAll(c, s.Versions(ctx, words[0], flags.Range), row, touch)
-			if *before != "" && kv.KindOf(err) == kv.TooOld { // no older version is retained
+			if *before != "" && kv.KindOf(err) == kv.TooOld {
+				c.printNotice("no version before " + *before + " is retained")
 				return nil
 			}
 			return err

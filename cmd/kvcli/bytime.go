@@ -18,9 +18,7 @@ const timeCheckMax = 2 * time.Second
 // that time. The time is either the argument at or the duration ago before now. If at is a version,
 // it warns only of one that precedes all writes.
 func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duration) {
-	if n, err := strconv.ParseUint(at, 10, 64); err == nil && n < dateMin {
-		warnf(c, "%s is read as a version from the year 1970, before any write; it is not a time or a revision", at)
-	}
+	warnOfAncient(c, at)
 	from, err := time.Parse(time.RFC3339Nano, at)
 	to := from
 	if relative, ok := parseAgo(at); ok {
@@ -46,6 +44,12 @@ func (c *invocation) warnOfTime(ctx context.Context, at string, ago time.Duratio
 		c.printNotice("warning: this read by time may miss writes: timed out waiting for the core's leader to confirm cluster time")
 	case kv.KindOf(err) == kv.Unavailable || kv.KindOf(err) == kv.Invalid: // the read will report other errors
 		c.printNotice("warning: this read by time may miss writes: " + kv.AsError(err).Message)
+	}
+}
+
+func warnOfAncient(c *invocation, version string) {
+	if n, err := strconv.ParseUint(version, 10, 64); err == nil && n < dateMin {
+		warnf(c, "%s is read as a version from the year 1970, before any write; it is not a time or a revision", version)
 	}
 }
 

@@ -122,7 +122,7 @@ func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (e
 	if err != nil {
 		return err
 	}
-	c.app.session, c.app.used = s, usedKeyspaces{}
+	c.app.session, c.app.used, c.app.ttlChecks = s, usedKeyspaces{}, 0
 	if readOnly {
 		return c.event(output.Record{{Name: "read_only", Value: true}, {Name: "timestamp", Value: s.Timestamp()}})
 	}

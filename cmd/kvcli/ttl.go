@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -9,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/cmd/kvcli/transfer"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -94,6 +96,10 @@ func (l *lifetimeFlags) compareAndSet(ctx context.Context, c *invocation, d stor
 	return s.CompareAndSetFor(ctx, key, want, value, life)
 }
 
+// ttlChecksMax is the number of writes of a transaction that warnOfRemoval checks. Each check takes
+// round trips, whereas a buffered write takes none, and the delay would invite conflicts.
+const ttlChecksMax = 100
+
 // warnOfRemoval warns if a write made an expiring key permanent. It looks at the replaced version
 // afterwards, so that it can neither delay nor fail the write, and gives up as warnOfTime does.
 func (l *lifetimeFlags) warnOfRemoval(ctx context.Context, c *invocation, key []byte, done store.Commit) {
@@ -108,11 +114,47 @@ func (l *lifetimeFlags) warnOfRemoval(ctx context.Context, c *invocation, key []
 	}
 	before := done.Version - 1
 	if done.Version == store.Buffered {
-		before = 0
+		if c.app.ttlChecks++; c.app.ttlChecks == ttlChecksMax+1 {
+			warnf(c, "further writes of this transaction remove TTLs and leases without a warning: --keep-ttl keeps them, and --no-ttl omits this warning")
+		}
+		if before = 0; c.app.ttlChecks > ttlChecksMax {
+			return
+		}
 	}
 	if life, err := s.LifetimeAt(ctx, key, before); err == nil && !life.Over && (life.End != 0 || life.Lease != 0) {
 		warnf(c, "this write removes the TTL or lease of %s, so it will not expire: --keep-ttl keeps them, and --no-ttl omits this warning", literal.Format(key))
 	}
+}
+
+// countRemovals wraps the items of an import. The function warn reports those that replace an expiring
+// key and have no expiry of their own.
+func countRemovals(ctx context.Context, c *invocation, s store.Store, all items) (_ items, warn func()) {
+	lifetimes, ok := s.(store.Lifetimes)
+	if !ok {
+		return all, func() {}
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeCheckMax)
+	defer cancel()
+	expiring, err := lifetimes.ExpiringKeys(ctx)
+	if err != nil {
+		return all, func() {
+			warnf(c, "an import removes the TTL or lease of each key that it replaces, and the search for such keys failed: %v", err)
+		}
+	}
+	var n atomic.Int64 // the source may still be read when a failed import returns
+	warn = func() {
+		if n.Load() > 0 {
+			warnf(c, "this import removes the TTL or lease of up to %s, which will not expire", plural(n.Load(), "key"))
+		}
+	}
+	return func(yield func(transfer.Item, error) bool) {
+		all(func(item transfer.Item, err error) bool {
+			if item.Skip == "" && item.Expires.IsZero() && expiring(item.Key) {
+				n.Add(1)
+			}
+			return yield(item, err)
+		})
+	}, warn
 }
 
 // withExpirer calls do with the store and the parsed key, outside a transaction.

@@ -197,7 +197,7 @@ func (d *decoder) noteLosses(f fields, dialect string) {
 
 // foreignExpiryFields are the usual names of an expiry in the files of other programs. Their unit
 // and starting point are unknown.
-var foreignExpiryFields = []string{"ttl", "TTL", "expires", "expires_at", "expiry", "expiration"}
+var foreignExpiryFields = []string{"ttl", "TTL", "expires", "expires_at", "expiry", "expiration", "lease"}
 
 // noteExpiry reports those of the named fields that are set, because they are not applied.
 func (d *decoder) noteExpiry(f fields, names ...string) {
