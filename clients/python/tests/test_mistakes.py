@@ -79,6 +79,9 @@ def test_retry_keeps_its_input(db: kvd.Client) -> None:
     db.delete("~")
     with pytest.raises(kvd.InvalidError, match="start over"):
         db.transact(lambda tx: store(tx, captured))
+    db.delete("~")
+    with pytest.warns(RuntimeWarning, match="2 of its items went unused"):
+        db.transact(lambda tx, keys: store(tx, keys if tx.get("~") is None else []), iter("ab"))
 
 
 def test_iterator_arguments_keep_their_behavior(db: kvd.Client) -> None:

@@ -232,6 +232,8 @@ class Client(Reader):
                     "the function must do its work before it returns: it cannot be lazy"
                 )
             check_retry(spent, tx._state.writes() < writes)
+            for argument in (*positional, *named.values()):
+                argument.warn_of_lost_items()
             try:
                 tx.commit()
             except ConflictError:

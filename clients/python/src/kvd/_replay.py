@@ -29,9 +29,12 @@ class _Replayed(Iterator[object]):
 
     def __init__(self, items: Iterator[object], original: object) -> None:
         self._items, self._original = items, original
+        self._taken = 0
 
     def __next__(self) -> object:
-        return next(self._items)
+        item = next(self._items)
+        self._taken += 1
+        return item
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_original"), name)
@@ -45,6 +48,7 @@ class Argument:
         self._used = False
         self._position: int | None = None
         self._items: Iterator[object] | None = None
+        self._attempts: list[_Replayed] = []
         if not _one_shot(value):
             return
         if isinstance(value, io.IOBase):
@@ -62,7 +66,16 @@ class Argument:
         if self._position is not None and self._used:
             self.value.seek(self._position)
         self._used = True
-        return self.value if self._items is None else _Replayed(copy.copy(self._items), self.value)
+        if self._items is None:
+            return self.value
+        self._attempts.append(_Replayed(copy.copy(self._items), self.value))
+        return self._attempts[-1]
+
+    def warn_of_lost_items(self) -> None:
+        """Warn if an earlier attempt took more items, because they cannot be put back."""
+        taken = [attempt._taken for attempt in self._attempts]
+        if taken and (lost := max(taken) - taken[-1]):
+            warn(f"the transaction ran again, and {lost} of its items went unused: use a list")
 
 
 def _parts(value: Any) -> list[object]:
