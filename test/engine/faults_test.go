@@ -78,11 +78,9 @@ func (s *soak) isolate(r *rand.Rand, n *node) {
 		s.readLog(n)
 	}
 	// A pass cannot start once the snapshot is complete, and must still be running then.
-	time.Sleep(time.Duration(float64(s.transfer) * (0.5 + 0.4*r.Float64())))
 	_, _ = n.Defragment(behind, &pb.DefragmentRequest{}) // the pass continues if the call is canceled
 	group.Wait()
 	s.readLog(n)
-	s.transfer = n.transfer
 	if n.snapshots > before {
 		s.saw("snapshot over a replica")
 	} else {
@@ -118,7 +116,7 @@ func (s *soak) pad(r *rand.Rand) {
 // stutter pauses a follower during a write and a compaction, so that it applies both at once, in the
 // middle of its reads. The leader keeps running, because a pause would replace it.
 func (s *soak) stutter(ctx context.Context, r *rand.Rand, n *node) {
-	if a, err := n.Status(ctx, &pb.StatusRequest{}); err == nil && a.Leader != uint64(n.ID) {
+	if s.follows(ctx, n) {
 		s.absent.Store(n)
 		n.Pause(s.t)
 	}
@@ -126,6 +124,14 @@ func (s *soak) stutter(ctx context.Context, r *rand.Rand, n *node) {
 	n.Continue(s.t)
 	s.absent.Store(nil)
 	s.writeAndCompact(ctx, r)
+}
+
+// follows reports whether a node is known not to lead the revisioned keyspace.
+func (s *soak) follows(ctx context.Context, n *node) bool {
+	ctx, cancel := context.WithTimeout(ctx, waitMax)
+	defer cancel()
+	a, err := n.Status(ctx, &pb.StatusRequest{})
+	return err == nil && a.Leader != uint64(n.ID)
 }
 
 // unless ignores the error that shows that an earlier attempt has succeeded.

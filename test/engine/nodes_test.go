@@ -29,9 +29,8 @@ type node struct {
 	pb.MaintenanceClient
 
 	log       *os.File
-	unread    []byte        // the incomplete last line of the log
-	snapshots int           // of the revisioned keyspace, that the node has begun to receive
-	transfer  time.Duration // how long the last of them took
+	unread    []byte // the incomplete last line of the log
+	snapshots int    // of the revisioned keyspace, that the node has begun to receive
 }
 
 // startNodes starts a cluster whose logs are so short that a node soon needs a snapshot.
@@ -44,7 +43,7 @@ func startNodes(t *testing.T, r *rand.Rand) (c *cluster.Cluster, nodes []*node) 
 	c = cluster.New(t, 3, append(chosen,
 		"--log-segment-bytes", "1MiB", "--log-keep-bytes", "1MiB", "--entry-cache-bytes", "1MiB", "--snapshot-bytes-per-second", "off",
 		"--retention", "10m", "--slow-request", "1m")...)
-	reconnect := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: patience}
+	reconnect := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: waitMax}
 	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
 		c.Nodes[i].Flags = []string{"--etcd-listen", address}
 		c.Nodes[i].Launch(t)
@@ -120,13 +119,8 @@ func (s *soak) readLog(n *node) {
 	end := bytes.LastIndexByte(text, '\n') + 1
 	n.unread = text[end:]
 	for line := range strings.Lines(string(text[:end])) {
-		switch {
-		case !strings.Contains(line, fmt.Sprintf(" partition=%d ", s.partition)):
-		case strings.Contains(line, "receiving a snapshot"):
+		if strings.Contains(line, fmt.Sprintf(" partition=%d ", s.partition)) && strings.Contains(line, "receiving a snapshot") {
 			n.snapshots++
-		case strings.Contains(line, "received a snapshot"):
-			_, seconds, _ := strings.Cut(strings.TrimSpace(line), "seconds=")
-			n.transfer, _ = time.ParseDuration(seconds + "s") // only an estimate depends on it
 		}
 	}
 }

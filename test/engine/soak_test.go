@@ -22,8 +22,8 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// patience bounds a wait that normally takes a second, even on an overloaded machine.
-const patience = 3 * cluster.Patience
+// waitMax bounds a wait that normally takes a second, even on an overloaded machine.
+const waitMax = 3 * cluster.Patience
 
 // TestSoak runs one short seed, or fresh seeds for the duration in KVD_SOAK. Each of those takes half
 // of the remaining time, so that a long soak has both old clusters and many settings.
@@ -68,8 +68,7 @@ type soak struct {
 	db        *client.Client
 	partition kv.PartitionID // of the revisioned keyspace
 	padding   int
-	transfer  time.Duration // how long the snapshot of the previous round took
-	writers   chan *writer  // those that are idle
+	writers   chan *writer // those that are idle
 
 	revisions, timestamps *model
 	observed              atomic.Int64 // the newest revision in any response
@@ -106,11 +105,13 @@ func run(t *testing.T, r *rand.Rand, duration time.Duration) {
 		s.timestamps.forget()
 		s.round(fork(r))
 		if time.Now().Before(end) {
+			s.quietRound(fork(r))
 			continue
 		}
 		missing := slices.DeleteFunc(slices.Clone(required), func(kind string) bool { return s.counts[kind] > 0 })
 		if len(missing) == 0 || t.Failed() {
 			s.phase(r, 30, s.writeAndRead, s.writeAndCompact)
+			s.compareReplicas()
 			return
 		}
 		if extra++; extra > extraRoundsMax {
@@ -156,12 +157,31 @@ func (s *soak) round(r *rand.Rand) {
 	s.saw("round")
 }
 
-// phase runs one step a number of times, while other steps repeat beside it. It has no time limit, so
-// that it tries as many interleavings on a slow machine.
+// quietRound sends snapshots to followers without any other load, which would keep their garbage
+// collection from starting in time.
+func (s *soak) quietRound(r *rand.Rand) {
+	for _, n := range s.nodes {
+		if s.follows(s.ctx, n) {
+			for _, other := range s.nodes {
+				s.collect(other)
+			}
+			s.litter(r, n)
+			s.isolate(r, n)
+			s.compareReplicas()
+		}
+	}
+}
+
+// phase runs one step a number of times, while other steps repeat beside it. It counts steps and not
+// time, so that it tries as many interleavings on a slow machine.
 func (s *soak) phase(r *rand.Rand, times int, main step, beside ...step) {
 	defer s.repeat(r, false, beside...)()
 	for r := fork(r); times > 0 && s.ctx.Err() == nil; times-- {
-		main(s.ctx, r)
+		ctx, cancel := context.WithTimeout(s.ctx, 2*waitMax)
+		if main(ctx, r); ctx.Err() != nil {
+			s.abort("a step has not finished after %v", 2*waitMax)
+		}
+		cancel()
 	}
 }
 
@@ -192,10 +212,14 @@ func (s *soak) compareReplicas() {
 		s.awaitReplica(n, newest)
 		s.retry("reading a replica", func(ctx context.Context) error {
 			a, err := n.Range(ctx, q)
-			if err == nil {
-				s.checkRange(ctx, q, a, a.Header, newest, "whole replica")
+			if err != nil {
+				return err
 			}
-			return err
+			if a.Header.Revision != newest { // a replica that is being moved passes the read on
+				return kv.Errorf(kv.Unavailable, "node %d responds with revision %d, not %d", n.ID, a.Header.Revision, newest)
+			}
+			s.checkRange(ctx, q, a, a.Header, newest, "whole replica")
+			return nil
 		})
 		s.readLog(n)
 	}

@@ -49,7 +49,7 @@ func (s *soak) write(r *rand.Rand, e edit, ranges ...*pb.RangeRequest) (revision
 		q.Success = append(q.Success, rangeOp(x))
 	}
 	a, revision := s.commit(r.Int(), w, q)
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, waitMax)
 	defer cancel()
 	if !s.revisions.await(ctx, revision-1) || !s.revisions.apply(revision, e) {
 		s.abort("a write got revision %d, which repeats a revision or follows one that no write got", revision)
@@ -96,7 +96,7 @@ func (s *soak) commit(choice int, w *writer, q *pb.TxnRequest) (a *pb.TxnRespons
 // retry repeats a call until it succeeds. The timeout starts short, because the node may be paused,
 // and doubles, because the machine may be slow.
 func (s *soak) retry(what string, call func(context.Context) error) {
-	for timeout, end := time.Second, time.Now().Add(patience); s.ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
+	for timeout, end := time.Second, time.Now().Add(waitMax); s.ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		ctx, cancel := context.WithTimeout(s.ctx, timeout)
 		begun := time.Now()
 		err := call(ctx)
