@@ -28,7 +28,7 @@ type overlap struct {
 
 // readNewest reads the newest versions of keys without giving the view a timestamp. ok is false if
 // the keys must be read at a timestamp instead.
-func (v *view) readNewest(ctx context.Context, keys []kv.Key, claim kv.Age) (found []router.Found, ok bool, err *kv.Error) {
+func (v *view) readNewest(ctx context.Context, ks kv.Keyspace, keys []kv.Key, claim kv.Age) (found []router.Found, ok bool, err *kv.Error) {
 	if !v.mayReadNewest(keys, claim) {
 		return nil, false, nil
 	}
@@ -39,6 +39,7 @@ func (v *view) readNewest(ctx context.Context, keys []kv.Key, claim kv.Age) (fou
 	} else {
 		found, held, err = v.router.ReadNewest(ctx, keys, v.meter)
 	}
+	held.Since = max(held.Since, ks.Recreated) // a missing key says nothing about the keyspace's predecessor
 	return found, err == nil && v.join(keys, held, fixed), err
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -37,6 +38,9 @@ func (c *Client) Get(ctx context.Context, key []byte, opts ...ReadOption) (_ Pai
 }
 
 func (c *Client) get(ctx context.Context, ks kv.Keyspace, key []byte, from router.From) (Pair, bool, *kv.Error) {
+	if err := ks.CheckReadAt(from.At); err != nil {
+		return Pair{}, false, err
+	}
 	call := c.router.NewCall()
 	defer call.Release()
 	call.Keys[0] = ks.FullKey(key)
@@ -179,7 +183,7 @@ func (c *Client) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, fro
 	var err *kv.Error
 	if from == (router.From{}) {
 		found, err = c.router.ReadNow(ctx, full)
-	} else {
+	} else if err = ks.CheckReadAt(from.At); err == nil {
 		found, _, err = c.router.ReadMany(ctx, full, from)
 	}
 	if err != nil {
@@ -276,5 +280,5 @@ func (c *Client) scanQuery(ctx context.Context, r Range, opts []ScanOption) (rou
 	ks, err := c.ownKeyspace(ctx)
 	return router.ScanQuery{
 		Keyspace: ks, Start: r.Start, End: r.End, From: from, Reverse: s.reverse, KeysOnly: s.keysOnly, Limit: s.limit, Alone: true,
-	}, err
+	}, cmp.Or(err, ks.CheckReadAt(from.At))
 }

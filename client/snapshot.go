@@ -111,8 +111,12 @@ func (c *Client) snapshotFor(ctx context.Context, s *scanSettings) (*Snapshot, *
 		return nil, err
 	}
 	if from.Stale.NotBefore != 0 {
+		ks, err := c.ownKeyspace(ctx)
+		if err != nil {
+			return nil, err
+		}
 		observed, _ := c.router.Observed()
-		from.At = max(from.Stale.NotBefore, observed)
+		from.At = max(from.Stale.NotBefore, observed, ks.Recreated)
 	}
 	s.bound = anyBound{}
 	return c.snapshot(ctx, []SnapshotOption{WithSnapshotBound(FixedBound{at: from.At})})

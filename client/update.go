@@ -181,7 +181,7 @@ func (a *attempt) keyspaceRecreated(ctx context.Context, err error) bool {
 		return false
 	}
 	for _, ks := range a.view.known() {
-		if a.client.In(ks.Name).recreated(ctx, ks, kv.AsError(err)) {
+		if ks.CheckReadAt(a.view.timestamp()) != nil || a.client.In(ks.Name).recreated(ctx, ks, kv.AsError(err)) {
 			return true
 		}
 	}

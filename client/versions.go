@@ -63,7 +63,7 @@ func (h *history) run(ctx context.Context, c *Client, key []byte) *kv.Error {
 		return err
 	}
 	full := q.Keyspace.FullKey(key)
-	err = s.view.read(ctx, func(at Timestamp) (_ Timestamp, err *kv.Error) {
+	err = s.view.readIn(ctx, q.Keyspace, func(at Timestamp) (_ Timestamp, err *kv.Error) {
 		_, at, err = s.view.getOne(ctx, full, s.view.from(at))
 		return at, err
 	})

@@ -18,8 +18,8 @@ type view struct {
 	pin     pin
 	drawing chan struct{} // semaphore held by the read that determines the timestamp
 	lazy    bool          // choose the timestamp as late as possible (WithLazySnapshots)
-	// opened has the keyspaces that were cached when the view was opened. A successor of one of them
-	// would seem to be empty at the view's timestamp.
+	// opened has the keyspaces that were cached when the view was opened. Before
+	// kv.VersionRecreated, a successor of one of them would seem to be empty at the view's timestamp.
 	opened map[string]kv.Keyspace
 
 	mu      sync.Mutex
@@ -137,6 +137,16 @@ func (v *view) known() []kv.Keyspace {
 	return all
 }
 
+// readIn is like read, but fails if the timestamp precedes the keyspace.
+func (v *view) readIn(ctx context.Context, ks kv.Keyspace, do func(at Timestamp) (Timestamp, *kv.Error)) *kv.Error {
+	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
+		if err := ks.CheckReadAt(at); err != nil {
+			return 0, err
+		}
+		return do(at)
+	})
+}
+
 // read calls do with the view's timestamp. If the view has no timestamp and has read nothing, do
 // gets 0 and returns a newly allocated timestamp. Concurrent reads wait until the timestamp is
 // determined.
@@ -178,7 +188,7 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 		full[i] = ks.FullKey(k)
 	}
 	all := make([]seen, len(keys))
-	found, ok, err := v.readNewest(ctx, full, claim)
+	found, ok, err := v.readNewest(ctx, ks, full, claim)
 	if ok {
 		for i := range found {
 			all[i] = seenOf(found[i])
@@ -186,7 +196,7 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 		return all, nil
 	}
 	if err == nil {
-		err = v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) { return v.getAt(ctx, at, full, claim, all) })
+		err = v.readIn(ctx, ks, func(at Timestamp) (Timestamp, *kv.Error) { return v.getAt(ctx, at, full, claim, all) })
 	}
 	return all, err
 }
@@ -269,7 +279,7 @@ type rows struct {
 func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) {
 	r := &rows{}
 	q.Meter = v.meter
-	err := v.read(ctx, func(at Timestamp) (_ Timestamp, err *kv.Error) {
+	err := v.readIn(ctx, q.Keyspace, func(at Timestamp) (_ Timestamp, err *kv.Error) {
 		q.From = v.from(at)
 		r.scan = v.router.Scan(ctx, q)
 		r.next, r.more, err = r.scan.Next()

@@ -218,7 +218,7 @@ func (w *watch) resumed() (Timestamp, *kv.Error) {
 		return 0, kv.Errorf(kv.Invalid, "a watch can start with an initial scan, after a timestamp, or from a resume token: choose one")
 	}
 	if len(o.resume) == 0 {
-		return o.after, nil
+		return o.after, w.keyspace.CheckReadAt(o.after)
 	}
 	cluster, keyspace, after := parseResume(o.resume)
 	if after == 0 {

@@ -12,6 +12,7 @@ import (
 type adminRequests struct {
 	env        *leaderEnv
 	state      *state
+	oracle     *oracle
 	partitions *partitionTable
 	members    *members
 	versions   *versions
@@ -172,7 +173,11 @@ func (ar *adminRequests) await(w *pendingRequest) *pendingRequest {
 }
 
 func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
-	c, err := ar.planKeyspace(r)
+	var c command
+	planned, err := ar.planKeyspace(r)
+	if err == nil {
+		c, err = ar.dateIfReused(planned)
+	}
 	if err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return

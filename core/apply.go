@@ -116,7 +116,9 @@ func notInitialized() *kv.Error {
 	return kv.Errorf(kv.Unavailable, "the cluster is not initialized yet")
 }
 
-func (c *createKeyspace) apply(s *state) result {
+func (c *createKeyspace) apply(s *state) result { return c.create(s, 0) }
+
+func (c *createKeyspace) create(s *state, recreated kv.Timestamp) result {
 	if s.cluster == nil {
 		return result{err: notInitialized()}
 	}
@@ -128,7 +130,7 @@ func (c *createKeyspace) apply(s *state) result {
 	}
 	ids := s.ids
 	k := keyspaceRecord{Phase: phaseCreating}
-	k.Keyspace = kv.Keyspace{ID: ids.Keyspace.For(c.Scheme), Name: c.Name, Scheme: c.Scheme, Partitions: len(c.Placement), Retention: c.Retention}
+	k.Keyspace = kv.Keyspace{ID: ids.Keyspace.For(c.Scheme), Name: c.Name, Scheme: c.Scheme, Partitions: len(c.Placement), Retention: c.Retention, Recreated: recreated}
 	first := ids.Partition
 	ids.Keyspace++
 	ids.Partition += kv.PartitionID(len(c.Placement))

@@ -45,6 +45,7 @@ const (
 
 	kindRecordComparison kind = 29 // since version 10
 	kindMarkComparison   kind = 30
+	kindRecreateKeyspace kind = 31
 )
 
 // command is a replicated change to the applied state.
@@ -152,6 +153,8 @@ func newCommand(k kind) command {
 		return &recordComparison{}
 	case kindMarkComparison:
 		return &markComparison{}
+	case kindRecreateKeyspace:
+		return &recreateKeyspace{}
 	}
 	return nil
 }

@@ -93,17 +93,58 @@ func (s *state) revokeFormer(c *changeUser) {
 	}
 }
 
+// formerNamed returns the last dropped keyspace that had a name.
+func (s *state) formerNamed(name string) (formerKeyspace, bool) {
+	for _, seq := range sortedKeys(s.former) {
+		if f := s.former[seq]; f.Name == name {
+			return f, true
+		}
+	}
+	return formerKeyspace{}, false
+}
+
 // formerPolicy responds to PolicyRequest.Former.
 func (s *state) formerPolicy(name string) *kv.AdminResponse {
 	a := &kv.PolicyAnswer{Policy: &kv.Policy{Serial: uint64(s.revision)}}
-	for _, seq := range sortedKeys(s.former) {
-		if f := s.former[seq]; f.Name == name {
-			a.Policy.Keyspaces, a.Policy.Users = []kv.Keyspace{f.Keyspace}, f.users
-			a.Policy.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: f.ID, Auth: f.etcd}}
-			if f.quota != 0 {
-				a.Quotas = []kv.Quota{{Keyspace: f.ID, BytesMax: f.quota}}
-			}
+	if f, ok := s.formerNamed(name); ok {
+		a.Policy.Keyspaces, a.Policy.Users = []kv.Keyspace{f.Keyspace}, f.users
+		a.Policy.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: f.ID, Auth: f.etcd}}
+		if f.quota != 0 {
+			a.Quotas = []kv.Quota{{Keyspace: f.ID, BytesMax: f.quota}}
 		}
 	}
 	return &kv.AdminResponse{Policy: a}
+}
+
+// recreateKeyspace creates a keyspace under the name of a dropped one (rule Q9).
+type recreateKeyspace struct {
+	createKeyspace
+	At kv.Timestamp
+}
+
+func (*recreateKeyspace) kind() kind { return kindRecreateKeyspace }
+
+func (c *recreateKeyspace) appendBody(b []byte) []byte {
+	return binary.BigEndian.AppendUint64(c.createKeyspace.appendBody(b), uint64(c.At))
+}
+
+func (c *recreateKeyspace) decodeBody(d *kv.Decoder) {
+	c.createKeyspace.decodeBody(d)
+	c.At = kv.Timestamp(d.Uint64())
+}
+
+func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
+
+// dateIfReused adds a timestamp to the creation of a keyspace whose name was used before. A
+// revisioned keyspace needs none, because it is not read at timestamps.
+func (ar *adminRequests) dateIfReused(c *createKeyspace) (command, *kv.Error) {
+	if _, reused := ar.state.formerNamed(c.Name); !reused || c.Scheme == kv.SchemeRevisioned || ar.state.version < kv.VersionRecreated {
+		return c, nil
+	}
+	// With a slow disk, the clock can stay ahead of the limit for timestamps.
+	at, ok := ar.oracle.draw(1, min(ar.oracle.now(), ar.oracle.limit-2))
+	if !ok {
+		return nil, kv.Errorf(kv.Unavailable, "the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
+	}
+	return &recreateKeyspace{createKeyspace: *c, At: at}, nil
 }

@@ -63,3 +63,18 @@ func TestFormerKeyspacesAreBounded(t *testing.T) {
 		t.Errorf("%d records, want the newest %d", len(s.former), formerMax)
 	}
 }
+
+func TestReusedNameGetsATimestamp(t *testing.T) {
+	f := newest(t, 3, Options{})
+	recreated := func() kv.Timestamp { return f.m.Topology("shop").Keyspaces[0].Recreated }
+	if f.create("shop", 1); recreated() != 0 {
+		t.Errorf("the first keyspace of its name has the timestamp %v", recreated())
+	}
+	f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}}))
+	before := f.m.lead.oracle.last
+	f.create("shop", 1)
+	after := f.m.lead.oracle.last
+	if f.m = loaded(t, f.opts, f, f.keys); recreated() <= before || recreated() > after {
+		t.Errorf("the timestamp is %v, want one after %v and up to %v", recreated(), before, after)
+	}
+}

@@ -97,7 +97,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
-		policies: &l.policies, operators: &l.operators,
+		policies: &l.policies, operators: &l.operators, oracle: l.oracle,
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
 	}

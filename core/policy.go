@@ -112,7 +112,7 @@ func (pol *policies) commandApplied(c command) {
 		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setCompaction:
 		pol.events.add(kv.Event{Kind: "compaction", Text: c.describe(pol.state)})
-	case *createKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
+	case *createKeyspace, *recreateKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return
 	}

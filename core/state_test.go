@@ -79,6 +79,9 @@ func randomCommand(rng *rand.Rand, s *state) command {
 				c.SplitAt = append(c.SplitAt, []byte{byte('a' + i*rng.IntN(5))}) // may be out of order
 			}
 		}
+		if _, reused := s.formerNamed(c.Name); reused {
+			return &recreateKeyspace{createKeyspace: *c, At: 5}
+		}
 		return c
 	case 3:
 		return &dropKeyspace{Keyspace: keyspace}
@@ -311,6 +314,7 @@ func sampleCommands() []command {
 		},
 		&changeMember{action: kv.MemberAdd, node: 300, learnersMax: 2, record: memberRecord{stage: stageLearner, name: "n", peerURLs: []string{"u"}}},
 		&markComparison{ID: comparisonBits},
+		&recreateKeyspace{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeHash, Placement: [][]kv.NodeID{{1}}}, At: 1 << 50},
 		&recordComparison{Partition: 2, Generation: 1, At: 1 << 50, Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "why"}},
 	}
 }

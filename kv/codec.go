@@ -132,14 +132,22 @@ func (d *Descriptor) Validate() error {
 // AppendKeyspace appends the encoding of a keyspace:
 //
 //	[format 1][id][name][scheme byte][partitions][retention in nanoseconds]
+//
+// If Recreated is set, the scheme byte has the bit schemeRecreated, and the timestamp follows it.
 func AppendKeyspace(b []byte, k Keyspace) []byte {
 	b = append(b, keyspaceFormat)
 	b = binary.AppendUvarint(b, uint64(k.ID))
 	b = AppendString(b, k.Name)
-	b = append(b, byte(k.Scheme))
+	if k.Recreated == 0 {
+		b = append(b, byte(k.Scheme))
+	} else {
+		b = binary.BigEndian.AppendUint64(append(b, byte(k.Scheme|schemeRecreated)), uint64(k.Recreated))
+	}
 	b = binary.AppendUvarint(b, uint64(k.Partitions))
 	return AppendRetention(b, k.Retention)
 }
+
+const schemeRecreated = 0x80
 
 // AppendRetention appends a retention, which must not be negative, in nanoseconds.
 func AppendRetention(b []byte, d time.Duration) []byte { return binary.AppendUvarint(b, uint64(d)) }
@@ -322,6 +330,11 @@ func (d *Decoder) Descriptor() *Descriptor {
 func (d *Decoder) Keyspace() Keyspace {
 	d.Format(keyspaceFormat)
 	k := Keyspace{ID: KeyspaceID(d.Uvarint(1<<32 - 1)), Name: d.String(KeyspaceNameBytesMax), Scheme: Scheme(d.Byte())}
+	if k.Scheme&schemeRecreated != 0 {
+		if k.Scheme, k.Recreated = k.Scheme&^schemeRecreated, Timestamp(d.Uint64()); k.Recreated == 0 {
+			d.Fail("the timestamp of the creation is 0")
+		}
+	}
 	k.Partitions = int(d.Uvarint(1 << 31))
 	k.Retention = d.Retention()
 	if !d.in.Failed() && (k.Scheme < SchemeRange || k.Scheme > SchemeRevisioned) {

@@ -52,6 +52,18 @@ type Keyspace struct {
 	// Retention is the minimum time for which an overwritten version stays readable. 0 means the
 	// nodes' configured default.
 	Retention time.Duration
+	// Recreated is a timestamp that was allocated for the creation, if a dropped keyspace had the
+	// same name. Otherwise it is 0. All versions in the keyspace are newer.
+	Recreated Timestamp
+}
+
+// CheckReadAt returns a NotFound error if the name may have belonged to another keyspace at the given
+// timestamp, in which case this one would wrongly seem to be empty (rule Q9). 0 means the present.
+func (k Keyspace) CheckReadAt(at Timestamp) *Error {
+	if at == 0 || at >= k.Recreated {
+		return nil
+	}
+	return Errorf(NotFound, "keyspace %q was dropped, and created again at %v, so its state at %v is gone: start again at a later timestamp", k.Name, k.Recreated, at)
 }
 
 // Own reports whether k is one of kvd's internal keyspaces, which listings for users can omit.

@@ -93,6 +93,9 @@ const VersionBounds = 9
 // VersionComparisons is the first version in which replicas are compared in the background.
 const VersionComparisons = 10
 
+// VersionRecreated is the first version in which the core sets Keyspace.Recreated.
+const VersionRecreated = 10
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -64,7 +64,7 @@ func (g *grpcTransport) Send(batch []byte) error {
 
 // Get reads one key.
 func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetResponse, error) {
-	ks, err := svc.pinnedKeyspace(ctx, m, m.GetKey())
+	ks, err := svc.keyspaceToRead(ctx, m, m.GetKey())
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -129,6 +129,18 @@ func (svc *kvService) pinnedKeyspace(ctx context.Context, m pinnedMessage, keys 
 	return api.KeyspaceWithID(ctx, svc.server.router, ks.Name, kv.KeyspaceID(m.GetKeyspaceId()))
 }
 
+// readMessage is the request of a read.
+type readMessage interface {
+	pinnedMessage
+	readOptions
+}
+
+// keyspaceToRead is like pinnedKeyspace, but also fails if the read's timestamp precedes the keyspace.
+func (svc *kvService) keyspaceToRead(ctx context.Context, m readMessage, keys ...[]byte) (kv.Keyspace, *kv.Error) {
+	ks, err := svc.pinnedKeyspace(ctx, m, keys...)
+	return ks, cmp.Or(err, ks.CheckReadAt(from(m).At))
+}
+
 func checkUserKey(k []byte) *kv.Error {
 	switch {
 	case len(k) == 0:
@@ -148,7 +160,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	if len(m.GetKeys()) == 0 {
 		return nil, wire.Status(kv.Errorf(kv.Invalid, "the request must contain at least one key"))
 	}
-	ks, err := svc.pinnedKeyspace(ctx, m, m.GetKeys()...)
+	ks, err := svc.keyspaceToRead(ctx, m, m.GetKeys()...)
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -178,7 +190,7 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 // Scan streams or counts the keys in a range.
 func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 	ctx := out.Context()
-	ks, err := svc.pinnedKeyspace(ctx, m)
+	ks, err := svc.keyspaceToRead(ctx, m)
 	if err != nil {
 		return wire.Status(err)
 	}

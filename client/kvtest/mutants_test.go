@@ -12,10 +12,11 @@ import (
 // TestTestsShowMutants covers the planted bugs of package client, which the simulator does not run.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
-		invariant.OwnerUnchecked:    formerOwnerCannotCommit,
-		invariant.OpenScanUnchecked: yieldedRowsAreValidated,
-		invariant.ScanKeepsBuffer:   yieldedRowsAreValidated,
-		invariant.OutcomeByName:     outcomeStaysWithItsKeyspace,
-		invariant.TwoExpiries:       oneCommitGivesOneExpiry,
+		invariant.OwnerUnchecked:     formerOwnerCannotCommit,
+		invariant.OpenScanUnchecked:  yieldedRowsAreValidated,
+		invariant.ScanKeepsBuffer:    yieldedRowsAreValidated,
+		invariant.OutcomeByName:      outcomeStaysWithItsKeyspace,
+		invariant.ReadBeforeKeyspace: noReadPrecedesItsKeyspace,
+		invariant.TwoExpiries:        oneCommitGivesOneExpiry,
 	})
 }

@@ -100,18 +100,51 @@ func TestHandlesStayWithTheirKeyspace(t *testing.T) {
 // An attempt without writes is not validated, so it must not combine an old state of one keyspace with
 // the successor of another, which is empty at that timestamp.
 func TestUpdateReadsNoSuccessorAtOldTimestamp(t *testing.T) {
-	c, ctx := kvtest.NewServer(t).Client(), t.Context()
-	jobs := c.In("jobs")
-	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
+	nodes, ctx := kvtest.NewServer(t), t.Context()
+	jobs := nodes.Client().In("jobs")
+	succeed(t, jobs.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
 	putKeys(t, jobs, "k")
-	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
-		succeed(t, errorOf(drain(tx.Scan(ctx, client.All()))))
-		if tx.Attempt() == 1 {
-			putKeys(t, c, "rebuilding")
-			recreate(t, jobs)
-			putKeys(t, jobs, "k")
-		}
-		return errorOf(tx.In("jobs").Get(ctx, []byte("k")))
-	})
+	for _, c := range []*client.Client{jobs.In("default"), nodes.Client()} { // only the first has cached the keyspace
+		_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+			succeed(t, errorOf(drain(tx.Scan(ctx, client.All()))))
+			if tx.Attempt() == 1 {
+				putKeys(t, c, "rebuilding")
+				recreate(t, jobs)
+				putKeys(t, jobs, "k")
+			}
+			return errorOf(tx.In("jobs").Get(ctx, []byte("k")))
+		})
+		succeed(t, err)
+	}
+}
+
+func TestNoReadPrecedesItsKeyspace(t *testing.T) { noReadPrecedesItsKeyspace(t) }
+
+func noReadPrecedesItsKeyspace(t testing.TB) {
+	nodes, ctx, key := kvtest.NewServer(t), t.Context(), []byte("k")
+	jobs, fixed, lazy := nodes.Client().In("jobs"), nodes.Client(), nodes.Client(client.WithLazySnapshots())
+	succeed(t, jobs.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
+	old, err := jobs.Put(ctx, key, nil)
 	succeed(t, err)
+	putKeys(t, fixed, "k")
+	for _, c := range []*client.Client{fixed, lazy} {
+		wantError(t, "a view without a timestamp", c.View(ctx, func(ctx context.Context, s *client.Snapshot) error {
+			succeed(t, errorOf(s.Get(ctx, key)))
+			putKeys(t, jobs.In("default"), "k")
+			recreate(t, jobs)
+			return errorOf(s.In("jobs").Get(ctx, key))
+		}), client.ErrNoKeyspace)
+	}
+	then := client.WithBound(client.At(old.Timestamp))
+	for what, err := range map[string]error{
+		"Get":     errorOf(jobs.Get(ctx, key, then)),
+		"GetMany": errorOf(jobs.GetMany(ctx, [][]byte{key, []byte("x")}, then)),
+		"Scan":    errorOf(drain(jobs.Scan(ctx, client.All(), then))),
+		"Count":   errorOf(jobs.Count(ctx, client.All(), then)),
+		"List":    errorOf(drain(jobs.List(ctx, nil, []byte("/"), then))),
+		"History": errorOf(drain(jobs.History(ctx, key, then))),
+	} {
+		wantError(t, what, err, client.ErrNoKeyspace)
+	}
+	succeed(t, errorOf(drain(jobs.List(ctx, nil, []byte("/"), client.WithBound(client.AtMostStale(time.Hour))))))
 }

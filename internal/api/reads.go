@@ -189,6 +189,9 @@ func (h handlers) Count(ctx context.Context, m *apipb.CountRequest) (*apipb.Coun
 		if err != nil {
 			return err
 		}
+		if bad := ks.CheckReadAt(kv.Timestamp(m.At)); bad != nil {
+			return bad
+		}
 		// Client.Count makes the same call, but does not return the timestamp.
 		n, at, bad := h.router.Count(ctx, router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End, From: router.From{At: kv.Timestamp(m.At)}})
 		if bad != nil {

@@ -3092,6 +3092,7 @@ type Keyspace struct {
 	Partitions     uint32                 `protobuf:"varint,4,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	RetentionNanos int64                  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	NamedScheme    Scheme                 `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // the same as scheme; older releases do not set it
+	Recreated      uint64                 `protobuf:"varint,7,opt,name=recreated,proto3" json:"recreated,omitempty"`                                           // the timestamp of the creation if a dropped keyspace had the same name, otherwise 0
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3166,6 +3167,13 @@ func (x *Keyspace) GetNamedScheme() Scheme {
 		return x.NamedScheme
 	}
 	return Scheme_SCHEME_UNSPECIFIED
+}
+
+func (x *Keyspace) GetRecreated() uint64 {
+	if x != nil {
+		return x.Recreated
+	}
+	return 0
 }
 
 // A partition with its last known leader and size.
@@ -7258,7 +7266,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
 	"\tTimeRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xc2\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe0\x01\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -7267,7 +7275,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"partitions\x18\x04 \x01(\rR\n" +
 	"partitions\x12'\n" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
-	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\"\xfc\x01\n" +
+	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\x12\x1c\n" +
+	"\trecreated\x18\a \x01(\x04R\trecreated\"\xfc\x01\n" +
 	"\rPartitionInfo\x120\n" +
 	"\tpartition\x18\x01 \x01(\v2\x12.kvd.v1.DescriptorR\tpartition\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +

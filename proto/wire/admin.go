@@ -40,7 +40,10 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 
 func keyspaceMessages(all []kv.Keyspace) (ms []*kvpb.Keyspace) {
 	for _, k := range all {
-		ms = append(ms, &kvpb.Keyspace{Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions), RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme)})
+		ms = append(ms, &kvpb.Keyspace{
+			Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions),
+			RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme), Recreated: uint64(k.Recreated),
+		})
 	}
 	return ms
 }
@@ -49,7 +52,7 @@ func keyspacesOf(ms []*kvpb.Keyspace) (all []kv.Keyspace) {
 	for _, k := range ms {
 		all = append(all, kv.Keyspace{
 			ID: kv.KeyspaceID(k.GetId()), Name: k.GetName(), Scheme: kv.Scheme(k.GetScheme()), Partitions: int(k.GetPartitions()),
-			Retention: time.Duration(k.GetRetentionNanos()),
+			Retention: time.Duration(k.GetRetentionNanos()), Recreated: kv.Timestamp(k.GetRecreated()),
 		})
 	}
 	return all

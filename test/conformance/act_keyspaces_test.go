@@ -76,6 +76,18 @@ func (p *program) recreate() {
 	p.positions = slices.DeleteFunc(p.positions, stale)
 	p.meet(viaGo, p.spaces[i])
 	p.meet(viaCLI, p.spaces[i])
+	p.readBefore(old)
+}
+
+// readBefore reads and watches the name of a dropped keyspace at one of its timestamps, at which the
+// new keyspace would seem to be empty.
+func (p *program) readBefore(old *space) {
+	c := permitted(old, false, func() call { return p.someRead(old, pick(p, "get", "scan", "count", "list")) })
+	c.At = p.someStamp(old)
+	p.do(p.via(everyInterface...), c, p.gone()...)
+	w := p.newWatcher(position{space: old, prefix: counters[0]})
+	w.next.At = c.At
+	p.checkWatchFails(w, p.spaceOf(c))
 }
 
 // meet makes the first calls to a new keyspace with a client that may know its predecessor. The manual
@@ -91,7 +103,7 @@ func (p *program) meet(via string, s *space) {
 
 // outlive ends a session that was open while a keyspace was replaced.
 func (p *program) outlive(t *session, old *space) {
-	if t.hasRead(old) || t.home == old {
+	if t.hasRead(old) || t.home == old || t.readOnly && len(t.cursors) > 0 {
 		if t.readOnly || p.oneIn(2) {
 			p.check(t.via, old, permitted(old, false, func() call { return p.someRead(old, pick(p, "get", "scan")) }), t)
 		}
