@@ -19,6 +19,7 @@ type adminRequests struct {
 	policies   *policies
 	operators  *operators
 	roster     roster
+	closings   closings
 
 	waiting    map[RequestID]*pendingRequest
 	proposals  map[uint64]*pendingRequest // by proposal number, until the command is applied
@@ -36,6 +37,7 @@ type pendingRequest struct {
 
 	keyspace string                      // CreateKeyspace: name of the keyspace
 	leaders  map[kv.PartitionID]struct{} // CreateKeyspace: partitions without a leader yet
+	dropped  string                      // DropKeyspace: name of the keyspace
 	operator *operator                   // ChangeReplicas, Split: the running operator
 	splitAt  kv.Key                      // Split: the split key
 	delay    string                      // Split: timeout message that describes the progress
@@ -146,6 +148,11 @@ func (ar *adminRequests) cancel(id RequestID) {
 		return
 	case w.holds:
 		why = "the core's leader has not yet confirmed that it can write to its log"
+	case w.number == 0 && w.dropped != "":
+		why = "it is committed, but not all of its partitions have stopped serving yet"
+	case w.number == 0 && w.keyspace != "" && w.leaders == nil:
+		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: the dropped keyspace of that name has not stopped serving yet; try again", w.label))
+		return
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
 	}
@@ -173,17 +180,19 @@ func (ar *adminRequests) await(w *pendingRequest) *pendingRequest {
 }
 
 func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
-	var c command
-	planned, err := ar.planKeyspace(r)
-	if err == nil {
-		c, err = ar.dateIfReused(planned)
-	}
-	if err != nil {
-		ar.env.sink.Reply(id, nil, err)
-		return
-	}
 	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
-	ar.proposeFor(w, c)
+	ar.closings.await(w, r.Name, func() {
+		var c command
+		planned, err := ar.planKeyspace(r)
+		if err == nil {
+			c, err = ar.dateIfReused(planned)
+		}
+		if err != nil {
+			ar.reply(w, nil, err)
+			return
+		}
+		ar.proposeFor(w, c)
+	})
 }
 
 // planKeyspace validates a request and returns a command that assigns the new partitions to nodes.
@@ -243,6 +252,8 @@ func (ar *adminRequests) commandApplied(number uint64, res result) {
 			w.leaders[p] = struct{}{}
 			ar.awaitingLeader[p] = w
 		}
+	case w.dropped != "":
+		ar.closings.await(w, w.dropped, func() { ar.reply(w, &kv.AdminResponse{}, nil) })
 	case w.policy:
 		a := ar.policies.response(0)
 		a.Topology = &kv.Topology{Nodes: ar.state.nodeList()} // the nodes to notify of the new policy

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -129,6 +130,7 @@ type drops struct {
 // leader asks all partitions again.
 type sealing struct {
 	since   kv.Instant // start time, on the clock leaderEnv.listened
+	sealed  map[kv.PartitionID]bool
 	drained map[kv.PartitionID]bool
 	unsent  []kv.PartitionID // partitions not yet sent an order in this round
 }
@@ -158,7 +160,7 @@ func (ar *adminRequests) beginDrop(id RequestID, name string) {
 	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() {
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
-	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name)}), c)
+	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name), dropped: name}), c)
 }
 
 func (ar *adminRequests) forceDrop(id RequestID, name string) {
@@ -180,17 +182,23 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 // partitions of a dropped keyspace that still have transactions. Once none has, it proposes to
 // delete the replicas (rule Q3).
 func (dr *drops) driveSealing(k keyspaceRecord) {
-	x := dr.sealing[k.ID]
-	if x == nil {
-		x = &sealing{since: dr.env.listened, drained: map[kv.PartitionID]bool{}}
-		dr.sealing[k.ID] = x
-	}
+	x := dr.sealingOf(k.ID)
 	if len(x.unsent) > 0 {
 		return
 	}
-	if x.unsent = dr.undrained(k, x); len(x.unsent) == 0 {
+	if x.unsent = dr.undrained(k, x); len(x.unsent) == 0 && dr.env.listened-x.since >= sealingMin {
 		dr.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
 	}
+}
+
+// sealingMin lets a script force a drop right after starting it, which fails once the drop has ended.
+const sealingMin = kv.Instant(time.Second)
+
+func (dr *drops) sealingOf(id kv.KeyspaceID) *sealing {
+	if dr.sealing[id] == nil {
+		dr.sealing[id] = &sealing{since: dr.env.listened, sealed: map[kv.PartitionID]bool{}, drained: map[kv.PartitionID]bool{}}
+	}
+	return dr.sealing[id]
 }
 
 func (dr *drops) undrained(k keyspaceRecord, x *sealing) []kv.PartitionID {

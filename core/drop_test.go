@@ -61,6 +61,26 @@ func TestDropWaitsUntilAllPartitionsHaveDrained(t *testing.T) {
 	}
 }
 
+func TestNameIsReusedOnlyAfterTheSealOrItsTimeout(t *testing.T) {
+	f := newest(t, 3, Options{})
+	held := f.parts[f.create("shop", 2).Partitions[1].Descriptor.Partition]
+	held.unresolved, held.unsealable = true, true
+	drop := f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}})
+	f.run(time.Second)
+	create := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "shop", Scheme: kv.SchemeRange}})
+	f.run(time.Second)
+	_, created := f.m.Keyspace("shop")
+	if waiting, _ := f.m.Waiting(); created || waiting != 2 {
+		t.Errorf("before the seal, %d of 2 requests wait, and the new keyspace exists: %v", waiting, created)
+	}
+	f.must(drop)
+	f.must(create)
+	began := f.now
+	if f.dropHeldUp("other"); f.now-began >= closeWaitMax {
+		t.Error("a drop has waited for the transactions of a sealed partition")
+	}
+}
+
 func TestForcedDropSparesTheNewKeyspaceOfItsName(t *testing.T) {
 	f := newest(t, 3, Options{})
 	k, _ := f.dropHeldUp("shop")

@@ -69,11 +69,12 @@ type fakeNode struct {
 }
 
 type fakePart struct {
-	desc   *kv.Descriptor
-	leader kv.NodeID
-	term   kv.Term
-	bytes  int64
-	skew   kv.Skew // why it finds no key for a split
+	unsealable bool // with unresolved: its seal does not commit either
+	desc       *kv.Descriptor
+	leader     kv.NodeID
+	term       kv.Term
+	bytes      int64
+	skew       kv.Skew // why it finds no key for a split
 
 	unresolved bool // it does not drain
 }
@@ -285,6 +286,8 @@ func (f *fakeCluster) obey(id kv.NodeID, n *fakeNode, o Order) {
 	case o.Seal != nil:
 		if p := f.parts[o.Seal.Partition]; p != nil && p.leader == id && p.desc.Generation == o.Seal.Generation && !p.unresolved {
 			f.m.TransactionReport(id, &TransactionReport{Drained: o.Seal.Partition})
+		} else if p != nil && p.leader == id && p.unresolved && !p.unsealable {
+			f.m.OrderDone(id, OrderDone{Partition: o.Seal.Partition, Dropped: true})
 		}
 	case o.ChangeReplicas != nil:
 		f.change(id, o.ChangeReplicas)

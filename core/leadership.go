@@ -101,6 +101,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
 	}
+	l.admin.closings = closings{drops: &l.drops, admin: &l.admin}
 	l.admin.roster = roster{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
 		plans: &l.plans, admin: &l.admin,

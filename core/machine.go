@@ -124,6 +124,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.advance(now)
 	m.lead.orders.sendLeft = ordersPerTickMax
 	m.keepTime()
+	m.lead.admin.closings.tick()
 	m.lead.orders.send()
 	m.lead.operators.tick()
 	m.lead.splits.tick()

@@ -150,6 +150,11 @@ func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
 			ord.operators.orderFailed(op, done.Err)
 		}
 		return
+	case done.Replica == 0 && done.Dropped:
+		if x := ord.drops.sealing[d.Keyspace]; x != nil {
+			x.sealed[d.Partition] = true
+		}
+		return
 	case done.Replica == 0: // the leader reports progress on a replica change
 		if op := ps.operator; op != nil && op.sent.to == from {
 			op.progressAt = ord.env.now

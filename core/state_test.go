@@ -314,8 +314,8 @@ func sampleCommands() []command {
 		},
 		&changeMember{action: kv.MemberAdd, node: 300, learnersMax: 2, record: memberRecord{stage: stageLearner, name: "n", peerURLs: []string{"u"}}},
 		&markComparison{ID: comparisonBits},
-		&recreateKeyspace{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeHash, Placement: [][]kv.NodeID{{1}}}, At: 1 << 50},
 		&recordComparison{Partition: 2, Generation: 1, At: 1 << 50, Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "why"}},
+		&recreateKeyspace{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeHash, Placement: [][]kv.NodeID{{1}}}, At: 1 << 50},
 	}
 }
 
@@ -358,6 +358,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x1c\x1a\x01\xac\x02\x02\x01\x01n\x01\x01u",
 		"\x1e\x1b\x80\x80\x80\x80\x80\x80\xc0\xff\xff\x01",
 		"\x1d\x1c\x02\x01\x80\x80\x80\x80\x80\x80\x80\x02\x04\x01\x02\x03why",
+		"\x1f\x1d\x01a\x02\x00\x01\x01\x01\x00\x00\x04\x00\x00\x00\x00\x00\x00",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

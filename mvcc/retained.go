@@ -33,10 +33,11 @@ type Retained struct {
 	Replica    kv.ReplicaID
 	GC         kv.Timestamp   // GC threshold; versions overwritten before it may be deleted (rule D6)
 	Descriptor *kv.Descriptor // must not be modified
+	Sealed     bool
 }
 
 func retainedOf(s *ReplicaState) Retained {
-	return Retained{Replica: s.Replica, GC: s.GC, Descriptor: new(s.Descriptor)}
+	return Retained{Replica: s.Replica, GC: s.GC, Descriptor: new(s.Descriptor), Sealed: s.Sealed}
 }
 
 // replicaChanges holds the new metadata of replicas. That of a deleted replica is zero.

@@ -59,9 +59,11 @@ type timestamped interface {
 	Drain(from kv.Key)
 	Shut() (left string)
 	Reopen(upper *kv.Descriptor)
-	// Seal closes a partition of a dropped keyspace to new work. Unresolved summarizes the
-	// long-unresolved transactions, and Settle finishes those that wait for deleted keyspaces.
+	// Seal closes a partition of a dropped keyspace to new work, and Sealed tells that this is
+	// durable. Unresolved summarizes the long-unresolved transactions, and Settle finishes those
+	// that wait for deleted keyspaces.
 	Seal(generation kv.Generation) (drained bool)
+	Sealed() bool
 	Unresolved() kv.Unresolved
 	Settle(s *kv.Settlement)
 	Restoring() bool

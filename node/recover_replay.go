@@ -57,7 +57,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		if r.parent != nil {
 			r.End, r.Voters = r.parent.End, r.parent.Voters
 		}
-		if r.Damage == errOutvoted().Message { // the difference may be in either half
+		if r.Damage == kv.AsError(errOutvoted()).Message { // the difference may be in either half
 			for _, upper := range r.fromSplit {
 				upper.Damage = r.Damage
 			}

@@ -9,10 +9,14 @@ import (
 )
 
 // seal tells the leader of a dropped keyspace's partition to reject new work, and responds to the
-// core if the partition's transactions have finished.
+// core once that is durable, or once the partition's transactions have finished too.
 func (k *coreOrders) seal(from kv.NodeID, o *core.SealOrder) {
-	if r := k.loop.replicas[o.Partition]; r != nil && r.timestamped != nil && r.timestamped.Seal(o.Generation) {
+	switch r := k.loop.replicas[o.Partition]; {
+	case r == nil || r.timestamped == nil:
+	case r.timestamped.Seal(o.Generation):
 		k.loop.send(from, Message{Transactions: &core.TransactionReport{Drained: o.Partition}})
+	case r.timestamped.Sealed():
+		k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: o.Partition, Dropped: true}})
 	}
 }
 

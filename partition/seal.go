@@ -3,6 +3,7 @@ package partition
 import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
+	"github.com/kvd-db/kvd/partition/limits"
 )
 
 // sealPhase is the progress of sealing a partition, which closes it to new work because its
@@ -34,6 +35,9 @@ func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 	return l.gate.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
 }
 
+// Sealed reports whether this replica leads the partition, and knows that its seal is committed.
+func (p *Partition) Sealed() bool { return p.lead != nil && p.lead.gate.seal == sealDurable }
+
 // sealEntry is the command that seals a partition.
 type sealEntry struct{ gate *gate }
 
@@ -50,10 +54,4 @@ func (e sealEntry) Committed() bool {
 
 func (sealEntry) Applied() {}
 
-// sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
-// partition map, and its key stops a coordinator from looking for the partition on other nodes.
-func (s *services) sealed() *kv.Error {
-	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed", s.id)
-	e.Partition, e.Key = s.id, s.desc.Span.Start
-	return e
-}
+func (s *services) sealed() *kv.Error { return limits.Sealed(s.desc) }

@@ -21,6 +21,7 @@ type dropping struct {
 	kept    []kv.Keyspace
 	doomed  []*doomed
 	writes  []*crossWrite
+	reads   int
 	slow    map[kv.TxID]ns // until when the requests that would resolve a transaction are lost
 	pending int            // transactions and drops in flight
 }
@@ -66,6 +67,8 @@ func dropMutants() []MutantCase {
 	waiting, forced := []string{"drops"}, []string{"drops-forced"}
 	return []MutantCase{
 		{Mutant: invariant.SealVolatile, Scenarios: waiting, Seeds: 30},
+		{Mutant: invariant.FollowerUnsealed, Scenarios: waiting, Seeds: 10},
+		{Mutant: invariant.DropUnawaited, Scenarios: waiting, Seeds: 30},
 		{Mutant: invariant.DrainedEarly, Scenarios: waiting, Seeds: 30},
 		{Mutant: invariant.SealingIsGone, Scenarios: waiting, Seeds: 5},
 		{Mutant: invariant.GoneAwaited, Scenarios: forced, Seeds: 5},
@@ -128,7 +131,14 @@ func (x *dropping) drop(d *doomed) {
 			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, Key: []byte("c")}})
 		}
 		w.after(w.upTo(10*ms), func() {
-			w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(answer) {
+			asked := w.now
+			if forced { // a second administrator does not wait for the seals
+				w.after(w.between(2*ms, 20*ms), func() { w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}) })
+			}
+			w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: d.Name}}, final, func(a answer) {
+				if a.err == nil && !d.undrained && w.now-asked < 2*s { // the core has not given up waiting
+					x.checkClosed(d)
+				}
 				w.hist.counts["keyspace dropped"]++
 				d.dropped = true
 				if !forced {
@@ -138,6 +148,35 @@ func (x *dropping) drop(d *doomed) {
 				w.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}, final, func(answer) { x.next() })
 			})
 		})
+	})
+}
+
+// checkClosed checks that no replica of a keyspace serves a state from after its drop was acknowledged
+// (rules Q2 and Q10). The reads come from clients with the old map.
+func (x *dropping) checkClosed(d *doomed) {
+	w := x.w
+	read := func(in kv.Keyspace, at kv.Timestamp, served func(kv.Timestamp)) {
+		key := in.FullKey([]byte{byte('a' + w.rng.IntN(3))})
+		q := &kv.Read{Keys: []kv.Key{key}, Timestamp: at, Stamped: at == 0, Stale: kv.Stale{Follower: at != 0}}
+		x.reads++
+		c := newClient(w, 1_000_000+x.reads, w.rng.Uint64())
+		c.s.Map.Learn("", d.topology)
+		c.do(session.Op{Key: key, Here: w.anyMachine(false).id, Request: kv.Request{Read: q}}, &clientCall{done: func(a *kv.Response, err *kv.Error) {
+			if err == nil {
+				served(a.Timestamp)
+			}
+		}}, c.timeout(0))
+	}
+	wrong := func(at kv.Timestamp) {
+		w.violate("dropped is closed", "", "keyspace %s was read at %v, after its drop was acknowledged", d.Name, at)
+	}
+	for range 3 {
+		read(d.Keyspace, 0, wrong)
+	}
+	read(x.kept[0], 0, func(later kv.Timestamp) {
+		for range 6 {
+			w.after(w.upTo(1500*ms), func() { read(d.Keyspace, later, wrong) })
+		}
 	})
 }
 

@@ -290,3 +290,11 @@ func KeyError(k kv.Kind, key kv.Key, format string, args ...any) *kv.Error {
 	e.Key = key
 	return e
 }
+
+// Sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
+// partition map, and its key stops a coordinator from looking for the partition on other nodes.
+func Sealed(d *kv.Descriptor) *kv.Error {
+	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed", d.Partition)
+	e.Partition, e.Key = d.Partition, d.Span.Start
+	return e
+}

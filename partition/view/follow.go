@@ -98,9 +98,12 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 func (t *Task) checkFollower(kept *mvcc.Retained) error {
 	applied := limits.Limits{Partition: t.Partition, Descriptor: kept.Descriptor, GC: kept.GC}
 	var err *kv.Error
-	if t.Read != nil {
+	switch {
+	case kept.Sealed: // the name may belong to another keyspace at the read's timestamp (rule Q2)
+		err = limits.Sealed(kept.Descriptor)
+	case t.Read != nil:
 		err = applied.CheckRead(t.Read)
-	} else {
+	default:
 		err = applied.CheckScan(t.Scan)
 	}
 	if err != nil {
