@@ -13,12 +13,23 @@ type session struct {
 	home     *space // the keyspace in which a snapshot was opened, if the interface has one
 	at       uint64 // the state that it reads; 0 until the first read
 	writes   []call
+	retried  []call // the writes of the previous attempt
 	cursors  []*cursor
 	read     footprint
 	changed  footprint // by others, since the first read
 }
 
+// mayClaim reports whether the transaction may have claimed the key of another one's write, which then
+// has to yield. The Go client claims what the last attempt wrote, and the contended keys that it reads.
+func (t *session) mayClaim(s *space, w call) bool {
+	return native(t.via) && t.at != 0 && slices.ContainsFunc(s.keys, func(key data) bool {
+		read := func(k *cursor) bool { return k.space == s && !k.read.ranged() && k.read.covers(key) }
+		return w.covers(key) && (len(s.writesTo(key, t.retried)) > 0 || slices.ContainsFunc(t.cursors, read))
+	})
+}
+
 func (t *session) restart() {
+	t.retried = t.writes
 	t.at, t.writes, t.cursors, t.read, t.changed = 0, nil, nil, footprint{}, footprint{}
 }
 
@@ -178,6 +189,9 @@ func (p *program) verdicts(t *session) (kinds []string) {
 	for _, w := range t.writes {
 		s := p.spaceOf(w)
 		kinds = append(kinds, s.refusals(w, true)...)
+		if slices.ContainsFunc(p.sessions[:], func(other *session) bool { return other != nil && other != t && other.mayClaim(s, w) }) {
+			possible = append(possible, "conflict")
+		}
 		if !s.cell(w.Key, newest).meets(w) {
 			kinds = append(kinds, "expectation_failed")
 		} else if t.at != 0 && !s.cell(w.Key, t.at).meets(w) {
