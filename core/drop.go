@@ -150,8 +150,9 @@ func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 
 func (ar *adminRequests) beginDrop(id RequestID, name string) {
 	k, ok := ar.state.keyspaceNamed(name)
-	if !ok {
-		ar.env.sink.Reply(id, nil, noKeyspace(name))
+	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name), dropped: name})
+	if !ok { // a client that retries takes this error for the success of its first attempt
+		ar.closings.await(w, name, func() { ar.reply(w, nil, noKeyspace(name)) })
 		return
 	}
 	var c command = &sealKeyspace{dropKeyspace{Keyspace: k.ID}}
@@ -160,7 +161,7 @@ func (ar *adminRequests) beginDrop(id RequestID, name string) {
 	if ar.state.version < kv.VersionSeals || k.ID.Revisioned() {
 		c = &dropKeyspace{Keyspace: k.ID}
 	}
-	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("drop keyspace %q", name), dropped: name}), c)
+	ar.proposeFor(w, c)
 }
 
 func (ar *adminRequests) forceDrop(id RequestID, name string) {

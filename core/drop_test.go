@@ -67,13 +67,15 @@ func TestNameIsReusedOnlyAfterTheSealOrItsTimeout(t *testing.T) {
 	held.unresolved, held.unsealable = true, true
 	drop := f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}})
 	f.run(time.Second)
+	retry := f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}})
 	create := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "shop", Scheme: kv.SchemeRange}})
 	f.run(time.Second)
 	_, created := f.m.Keyspace("shop")
-	if waiting, _ := f.m.Waiting(); created || waiting != 2 {
-		t.Errorf("before the seal, %d of 2 requests wait, and the new keyspace exists: %v", waiting, created)
+	if waiting, _ := f.m.Waiting(); created || waiting != 3 {
+		t.Errorf("before the seal, %d of 3 requests wait, and the new keyspace exists: %v", waiting, created)
 	}
 	f.must(drop)
+	f.wantError(retry, kv.NotFound, "does not exist")
 	f.must(create)
 	began := f.now
 	if f.dropHeldUp("other"); f.now-began >= closeWaitMax {

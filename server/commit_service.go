@@ -73,7 +73,7 @@ func (svc *kvService) commitOne(ctx context.Context, keyspace string, name *kvpb
 func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.CommitResponse, error) {
 	c := &kv.Commit{Start: kv.Timestamp(m.GetReadTimestamp())}
 	var spans totals
-	ks, err := svc.body(ctx, m, &spans, &c.Reads, &c.Spans, &c.Writes)
+	ks, err := svc.body(ctx, m, c.Start, &spans, &c.Reads, &c.Spans, &c.Writes)
 	if err == nil {
 		err = ageOf(m.GetAge(), &c.Age)
 	}
@@ -83,7 +83,7 @@ func (svc *kvService) Commit(ctx context.Context, m *kvpb.CommitRequest) (*kvpb.
 			break
 		}
 		p := kv.Part{Partition: kv.PartitionID(pm.GetPartition()), Generation: kv.Generation(pm.GetGeneration())}
-		ks, err = svc.body(ctx, pm, &spans, &p.Reads, &p.Spans, &p.Writes)
+		ks, err = svc.body(ctx, pm, c.Start, &spans, &p.Reads, &p.Spans, &p.Writes)
 		c.Parts, spaces = append(c.Parts, p), append(spaces, ks)
 	}
 	if err != nil {
@@ -111,8 +111,11 @@ type bodyMessage interface {
 	GetWrites() []*kvpb.Write
 }
 
-func (svc *kvService) body(ctx context.Context, m bodyMessage, total *totals, reads *[]kv.ReadMark, spans *[]kv.Span, writes *[]kv.Write) (kv.Keyspace, *kv.Error) {
+func (svc *kvService) body(ctx context.Context, m bodyMessage, start kv.Timestamp, total *totals, reads *[]kv.ReadMark, spans *[]kv.Span, writes *[]kv.Write) (kv.Keyspace, *kv.Error) {
 	ks, err := svc.pinnedKeyspace(ctx, m, m.GetReads()...)
+	if err == nil && len(m.GetReads())+len(m.GetRanges()) > 0 {
+		err = ks.CheckReadAt(start)
+	}
 	if err != nil {
 		return ks, err
 	}

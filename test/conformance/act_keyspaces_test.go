@@ -3,6 +3,7 @@ package conformance
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 )
@@ -44,7 +45,10 @@ func (p *program) recreate() {
 	old := p.spaces[i]
 	p.audit(old)
 	p.log = append(p.log, "     drop "+old.name)
-	p.must(p.admin.Admin().DropKeyspace(p.ctx, old.name))
+	began := time.Now()
+	if p.must(p.admin.Admin().DropKeyspace(p.ctx, old.name)); time.Since(began) >= 3*time.Second {
+		p.doubtf("the drop may have stopped waiting for its partitions")
+	}
 	if old.dropped = true; p.oneIn(2) {
 		p.do(p.via(everyInterface...), call{Op: "put", Keyspace: old.name, Key: "a"}, p.gone()...)
 	}

@@ -109,7 +109,7 @@ func TestChainOfIncrements(t *testing.T) {
 	for _, name := range []string{"default", "kept", "again"} {
 		to.has(name, w.content(name))
 		got, want := to.keyspace(name), w.keyspace(name)
-		if got.ID = want.ID; got != want {
+		if got.ID, got.Recreated = want.ID, want.Recreated; got != want {
 			t.Errorf("%+v, want %+v", got, want)
 		}
 	}

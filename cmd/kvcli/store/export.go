@@ -85,8 +85,11 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 	for p, err := range c.entries(ctx, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
-		case kv.NotFound: // no key has ever had an expiry
-			return nil, nil
+		case kv.NotFound:
+			if index, _ := c.Router().Keyspace(ctx, kv.KeyspaceExpiry); index.CheckReadAt(s.Timestamp()) == nil {
+				return nil, nil // no key has ever had an expiry
+			}
+			fallthrough
 		case kv.TooOld:
 			return nil, kv.Errorf(kv.TooOld, "key expiry times are not retained that far back: read a newer state, or add --without-expiry")
 		default:
