@@ -1,7 +1,9 @@
 package core
 
 import (
+	"cmp"
 	"encoding/binary"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -10,7 +12,16 @@ import (
 // still noticed after a leader change or a restart.
 const keyBackup = "meta/backup"
 
-// recordBackup is the command that stores a backup report, unless a newer point is stored.
+// keyFollowers holds the newest point of each continuous backup, so that no other backup hides that
+// one has stopped.
+const keyFollowers = "meta/followers"
+
+// followersMax limits the destinations in keyFollowers. Beyond it, the second oldest is dropped,
+// because the oldest determines the alert.
+const followersMax = 16
+
+// recordBackup is the command that stores a backup report, unless a newer point is stored. A report
+// without a point removes the follower of its destination.
 type recordBackup kv.BackupReport
 
 func (*recordBackup) kind() kind { return kindRecordBackup }
@@ -28,10 +39,73 @@ func (c *recordBackup) decodeBody(d *kv.Decoder) {
 }
 
 func (c *recordBackup) apply(s *state) result {
-	if s.cluster != nil && c.Restorable > s.backup.Restorable {
+	if s.cluster == nil {
+		return result{}
+	}
+	if s.version >= kv.VersionFollowers {
+		c.updateFollowers(s)
+	}
+	if c.Restorable > s.backup.Restorable {
 		s.putBackup(*c)
 	}
 	return result{}
+}
+
+func (c *recordBackup) sameDestination(other recordBackup) bool {
+	return c.Destination == other.Destination
+}
+
+// followersIn returns a copy of the followers. Before kv.VersionFollowers, only the newest report
+// was stored.
+func followersIn(s *state) []recordBackup {
+	if len(s.followers) == 0 && s.backup.Continuous {
+		return []recordBackup{s.backup}
+	}
+	return slices.Clone(s.followers)
+}
+
+func (c *recordBackup) updateFollowers(s *state) {
+	all := followersIn(s)
+	switch i := slices.IndexFunc(all, c.sameDestination); {
+	case !c.Continuous:
+	case c.Restorable == 0:
+		if all = slices.DeleteFunc(all, c.sameDestination); s.backup.Continuous && c.sameDestination(s.backup) {
+			s.putBackup(recordBackup{Destination: c.Destination, Restorable: s.backup.Restorable})
+		}
+	case i >= 0:
+		all[i].Restorable = max(all[i].Restorable, c.Restorable)
+	case len(all) == followersMax:
+		all[1] = *c
+	default:
+		all = append(all, *c)
+	}
+	slices.SortStableFunc(all, func(a, b recordBackup) int { return cmp.Compare(a.Restorable, b.Restorable) })
+	switch {
+	case slices.Equal(all, s.followers):
+	case len(all) == 0:
+		s.followers = nil
+		s.del(keyFollowers)
+	default:
+		s.followers = all
+		s.put(keyFollowers, encodeFollowers(all))
+	}
+}
+
+func encodeFollowers(all []recordBackup) []byte {
+	b := appendNumber(nil, uint64(len(all)))
+	for i := range all {
+		b = all[i].appendBody(b)
+	}
+	return b
+}
+
+func decodeFollowers(d *kv.Decoder) []recordBackup {
+	d.Format(valueFormat)
+	all := make([]recordBackup, d.Uvarint(followersMax))
+	for i := range all {
+		all[i].decodeBody(d)
+	}
+	return all
 }
 
 func (s *state) putBackup(c recordBackup) {
@@ -44,6 +118,8 @@ func (ar *adminRequests) reportBackup(id RequestID, r *kv.BackupReport) {
 	switch {
 	case len(r.Destination) > kv.BackupDestinationBytesMax:
 		err = kv.LimitError("the length of a backup's destination", kv.BackupDestinationBytesMax, int64(len(r.Destination)), "use a shorter path")
+	case r.Restorable == 0 && r.Continuous:
+		err = ar.versions.require("requests to forget a continuous backup", kv.VersionFollowers)
 	case r.Restorable == 0 || r.Restorable > ar.state.bound: // a point in the future would hide all later failures
 		err = kv.Errorf(kv.Invalid, "this cluster has not allocated the timestamp %d, so it cannot be a restorable point; report a backup of this cluster", r.Restorable)
 	}
@@ -54,11 +130,15 @@ func (ar *adminRequests) reportBackup(id RequestID, r *kv.BackupReport) {
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "report a backup"}), (*recordBackup)(r))
 }
 
-// backupStatus returns nil if no backup has been reported.
-func (m *Machine) backupStatus() *kv.BackupStatus {
-	b := kv.BackupReport(m.state.backup)
-	if b.Restorable == 0 {
-		return nil
+// backupStatus adds the reported backups to a status.
+func (m *Machine) backupStatus(s *kv.Status) {
+	withAge := func(b recordBackup) kv.BackupStatus {
+		return kv.BackupStatus{BackupReport: kv.BackupReport(b), Age: duration(max(m.clusterMillis()-b.Restorable.UnixMillis(), 0))}
 	}
-	return &kv.BackupStatus{BackupReport: b, Age: duration(max(m.clusterMillis()-b.Restorable.UnixMillis(), 0))}
+	if m.state.backup.Restorable != 0 {
+		s.Backup = new(withAge(m.state.backup))
+	}
+	for _, b := range followersIn(m.state) {
+		s.ContinuousBackups = append(s.ContinuousBackups, withAge(b))
+	}
 }

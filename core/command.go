@@ -46,6 +46,7 @@ const (
 	kindRecordComparison kind = 29 // since version 10
 	kindMarkComparison   kind = 30
 	kindRecreateKeyspace kind = 31
+	kindBeginTimeline    kind = 32
 )
 
 // command is a replicated change to the applied state.
@@ -109,6 +110,8 @@ func newCommand(k kind) command {
 		return &putDescriptor{}
 	case kindExtendBound:
 		return &extendBound{}
+	case kindBeginTimeline:
+		return &beginTimeline{}
 	case kindSetVoters:
 		return &setVoters{}
 	case kindForgetNode:

@@ -137,6 +137,10 @@ func (s *state) load(key string, value []byte) error {
 	case keyBackup:
 		d.Format(valueFormat)
 		s.backup.decodeBody(d)
+	case keyFollowers:
+		s.followers = decodeFollowers(d)
+	case keyTimelines:
+		s.timelines = decodeTimelines(d)
 	case keyAlarms:
 		d.Format(valueFormat)
 		s.compared.raised, s.compared.raisedAt = d.Uvarint(maxUint64), kv.Timestamp(d.Uvarint(maxUint64))

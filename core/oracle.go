@@ -27,6 +27,8 @@ type oracle struct {
 	clock         int64 // cluster time in ms since the epoch
 	clockAt       kv.Instant
 
+	hasTimeline bool // this leader has proposed its timeline
+
 	asked kv.Timestamp // highest bound proposed so far
 	// timed is the proposed bound whose commit latency is being measured, or 0.
 	timed     kv.Timestamp
@@ -195,6 +197,6 @@ func (m *Machine) serve() {
 		m.sink.Grant(w.from, Grant{Seq: w.draw.Seq, First: first, Count: w.draw.Count, Loop: w.draw.Loop})
 	}
 	if bound, ok := o.extension(); ok {
-		m.lead.env.propose(&extendBound{Bound: bound})
+		m.proposeBound(bound)
 	}
 }

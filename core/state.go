@@ -34,8 +34,10 @@ type state struct {
 
 // journal holds the records that inform operators, and on which no decision depends.
 type journal struct {
-	events []kv.Event // most recent events, sorted by Seq
-	backup recordBackup
+	events    []kv.Event // most recent events, sorted by Seq
+	backup    recordBackup
+	followers []recordBackup // the newest continuous report of each destination, oldest first
+	timelines []kv.Timeline  // oldest first, without their ends
 }
 
 // descriptors holds the records of all partitions, and indexes on them.

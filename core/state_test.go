@@ -36,6 +36,9 @@ func randomCommand(rng *rand.Rand, s *state) command {
 			Permission: kv.EtcdPermission{Key: []byte("k")},
 		}
 	case 29:
+		if rng.IntN(3) == 0 {
+			return &beginTimeline{ID: rng.Uint64()}
+		}
 		return &recordBackup{Destination: "d", Restorable: kv.Timestamp(rng.IntN(9)), Continuous: rng.IntN(2) == 0}
 	case 28:
 		return &setCompaction{Keyspace: keyspace, Keep: kv.AutoCompaction{Revisions: rng.Int64N(3)}}
@@ -185,6 +188,12 @@ func dump(s *state) map[string]string {
 	if s.backup.Restorable != 0 {
 		keys[keyBackup] = string(s.backup.appendBody([]byte{valueFormat}))
 	}
+	if len(s.followers) > 0 {
+		keys[keyFollowers] = string(encodeFollowers(s.followers))
+	}
+	if len(s.timelines) > 0 {
+		keys[keyTimelines] = string(encodeTimelines(s.timelines))
+	}
 	dumpComparisons(&s.compared, keys)
 	if s.time.exists {
 		keys[keyTime] = string(appendTimeRecord(nil, &s.time))
@@ -316,6 +325,7 @@ func sampleCommands() []command {
 		&markComparison{ID: comparisonBits},
 		&recordComparison{Partition: 2, Generation: 1, At: 1 << 50, Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "why"}},
 		&recreateKeyspace{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeHash, Placement: [][]kv.NodeID{{1}}}, At: 1 << 50},
+		&beginTimeline{ID: 300},
 	}
 }
 
@@ -359,6 +369,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x1e\x1b\x80\x80\x80\x80\x80\x80\xc0\xff\xff\x01",
 		"\x1d\x1c\x02\x01\x80\x80\x80\x80\x80\x80\x80\x02\x04\x01\x02\x03why",
 		"\x1f\x1d\x01a\x02\x00\x01\x01\x01\x00\x00\x04\x00\x00\x00\x00\x00\x00",
+		"\x20\x1e\xac\x02",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {
@@ -415,6 +426,8 @@ func FuzzLoad(f *testing.F) {
 	f.Add(keyIDs, appendIDs(nil, idsRecord{Node: 2, Keyspace: 2, Partition: 3}))
 	f.Add(idKey(prefixSplit, uint64(2)), appendNumber(nil, 3))
 	f.Add(idKey(prefixEvent, uint64(1)), appendEvent([]byte{valueFormat}, kv.Event{Kind: "split", Text: "why"}))
+	f.Add(keyTimelines, encodeTimelines([]kv.Timeline{{ID: 7, From: 5}}))
+	f.Add(keyFollowers, encodeFollowers([]recordBackup{{Destination: "d", Restorable: 5, Continuous: true}}))
 	f.Add(keyBound, appendNumber(nil, 5))
 	f.Add(idKey(prefixAlarm, uint64(2)), appendAlarm([]byte{valueFormat}, alarm{outvoted: []kv.ReplicaID{2}, text: "why"}))
 	f.Add(nodeKey(1), kv.AppendNodeInfo(nil, founders(1)[0]))

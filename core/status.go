@@ -55,7 +55,7 @@ func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partition
 
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
-		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime()}}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime(), Timelines: timelinesIn(m.state)}}, nil)
 		return
 	}
 	t := m.Topology(q.Keyspace)
@@ -75,7 +75,7 @@ func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 func (m *Machine) status() *kv.Status {
 	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.lead.versions.upgradeStatus()}
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
-	s.Backup = m.backupStatus()
+	m.backupStatus(s)
 	problems := &problemList{status: s}
 	m.state.compared.alarmStatus(m.state, problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {

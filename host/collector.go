@@ -146,7 +146,10 @@ func (c collector) cluster(r *running, out scrape) {
 		out.gauge("kvd_cluster_time_offset_seconds", "How far cluster time is ahead of the majority of the wall clocks; negative if it is behind. Reported only by the core's leader.", t.Offset.Seconds())
 	}
 	if b := a.Status.Backup; b != nil {
-		out.gauge("kvd_backup_age_seconds", "Age of the newest point to which a backup can restore the cluster. Reported only by the core's leader, after the first backup.", b.Age.Seconds())
+		if all := a.Status.ContinuousBackups; len(all) > 0 {
+			b = &all[0]
+		}
+		out.gauge("kvd_backup_age_seconds", "Age of the newest point of the continuous backup that is furthest behind or, if there is none, of any backup. Reported only by the core's leader, after the first backup.", b.Age.Seconds())
 		continuous := 0.0
 		if b.Continuous {
 			continuous = 1

@@ -101,6 +101,10 @@ func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRe
 		if b := s.Backup; b != nil {
 			s.Backup = &kv.BackupStatus{BackupReport: b.BackupReport, Age: b.Age + s.Age}
 		}
+		s.ContinuousBackups = slices.Clone(s.ContinuousBackups)
+		for i := range s.ContinuousBackups {
+			s.ContinuousBackups[i].Age += s.Age
+		}
 		s.Unhealthy = append([]string{"this status is stale: it does not come from the core's leader"}, s.Unhealthy...)
 		return &kv.AdminResponse{Status: &s}, nil
 	case q.Topology != nil && q.Topology.Local:

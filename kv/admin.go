@@ -153,6 +153,8 @@ type Topology struct {
 	Stale bool
 	Age   time.Duration
 	Time  *ClusterTime // nil unless it was requested and the core's leader knows it
+	// Timelines is sent with Time, oldest first. It is empty before VersionTimelines.
+	Timelines []Timeline
 }
 
 // PartitionInfo is a partition's descriptor with its last known leader and size.
@@ -232,6 +234,8 @@ type Status struct {
 	Losses   []Losses
 	Time     *ClusterTime  // nil if the core's leader runs an older release
 	Backup   *BackupStatus // nil if no backup has been reported
+	// ContinuousBackups has the newest point of each continuous backup, oldest first.
+	ContinuousBackups []BackupStatus
 }
 
 // NodeReport describes one node in a Status.

@@ -69,6 +69,12 @@ const VersionUpkeep = 9
 // VersionBackupReports is the first version in which the core records the newest restorable point.
 const VersionBackupReports = 9
 
+// VersionFollowers is the first version in which the core records each continuous backup separately.
+const VersionFollowers = 10
+
+// VersionTimelines is the first version in which the core records timelines.
+const VersionTimelines = 10
+
 // VersionStableDigest is the first version in which nodes understand RevisionDigest.Stable.
 const VersionStableDigest = 9
 

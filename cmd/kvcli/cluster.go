@@ -61,6 +61,10 @@ func statusRecord(st *kv.Status) output.Record {
 	if b := st.Backup; b != nil {
 		backupAge, backupDestination = &b.Age, b.Destination
 	}
+	var continuous []output.Record
+	for _, b := range st.ContinuousBackups {
+		continuous = append(continuous, output.Record{{Name: "destination", Value: b.Destination}, {Name: "age", Value: b.Age}})
+	}
 	return append(output.Record{
 		{Name: "cluster_id", Value: strconv.FormatUint(st.ClusterID, 10)}, // a string, as it may overflow a JSON number
 		{Name: "healthy", Value: len(st.Unhealthy) == 0 && !st.Stale},
@@ -87,6 +91,7 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "stops_on_loss_of", Value: fatal},
 		{Name: "backup_age", Value: backupAge}, // of the newest restorable point
 		{Name: "backup_destination", Value: backupDestination},
+		{Name: "continuous_backups", Value: continuous},
 	}, staleFields(st.Stale, st.Age)...)
 }
 

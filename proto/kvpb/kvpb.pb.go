@@ -2802,6 +2802,7 @@ type TopologyResponse struct {
 	Stale         bool                   `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`                             // the response does not come from the core's leader
 	AgeNanos      int64                  `protobuf:"varint,8,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`       // if stale, the time since the leader last confirmed it; 0 if unknown
 	Time          *ClusterTime           `protobuf:"bytes,9,opt,name=time,proto3" json:"time,omitempty"`                                // set if requested
+	Timelines     []*Timeline            `protobuf:"bytes,10,rep,name=timelines,proto3" json:"timelines,omitempty"`                     // sent with time, oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2899,6 +2900,74 @@ func (x *TopologyResponse) GetTime() *ClusterTime {
 	return nil
 }
 
+func (x *TopologyResponse) GetTimelines() []*Timeline {
+	if x != nil {
+		return x.Timelines
+	}
+	return nil
+}
+
+// The timestamps that one leader of the core may have allocated.
+type Timeline struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint64                 `protobuf:"fixed64,1,opt,name=id,proto3" json:"id,omitempty"`
+	Start         uint64                 `protobuf:"fixed64,2,opt,name=start,proto3" json:"start,omitempty"`
+	End           uint64                 `protobuf:"fixed64,3,opt,name=end,proto3" json:"end,omitempty"` // exclusive
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Timeline) Reset() {
+	*x = Timeline{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Timeline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Timeline) ProtoMessage() {}
+
+func (x *Timeline) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
+func (*Timeline) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *Timeline) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *Timeline) GetStart() uint64 {
+	if x != nil {
+		return x.Start
+	}
+	return 0
+}
+
+func (x *Timeline) GetEnd() uint64 {
+	if x != nil {
+		return x.End
+	}
+	return 0
+}
+
 // The clock from which timestamps are allocated; see docs/design/time.md.
 type ClusterTime struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2914,7 +2983,7 @@ type ClusterTime struct {
 
 func (x *ClusterTime) Reset() {
 	*x = ClusterTime{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +2995,7 @@ func (x *ClusterTime) String() string {
 func (*ClusterTime) ProtoMessage() {}
 
 func (x *ClusterTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3008,7 @@ func (x *ClusterTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTime.ProtoReflect.Descriptor instead.
 func (*ClusterTime) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ClusterTime) GetNow() uint64 {
@@ -2988,7 +3057,7 @@ type TimeStep struct {
 
 func (x *TimeStep) Reset() {
 	*x = TimeStep{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3000,7 +3069,7 @@ func (x *TimeStep) String() string {
 func (*TimeStep) ProtoMessage() {}
 
 func (x *TimeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3013,7 +3082,7 @@ func (x *TimeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeStep.ProtoReflect.Descriptor instead.
 func (*TimeStep) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TimeStep) GetBound() uint64 {
@@ -3041,7 +3110,7 @@ type TimeRange struct {
 
 func (x *TimeRange) Reset() {
 	*x = TimeRange{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3053,7 +3122,7 @@ func (x *TimeRange) String() string {
 func (*TimeRange) ProtoMessage() {}
 
 func (x *TimeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3066,7 +3135,7 @@ func (x *TimeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeRange.ProtoReflect.Descriptor instead.
 func (*TimeRange) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TimeRange) GetFrom() uint64 {
@@ -3099,7 +3168,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3180,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3193,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Keyspace) GetId() uint32 {
@@ -3193,7 +3262,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3205,7 +3274,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3218,7 +3287,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PartitionInfo) GetPartition() *Descriptor {
@@ -3294,7 +3363,7 @@ type PartitionDetail struct {
 
 func (x *PartitionDetail) Reset() {
 	*x = PartitionDetail{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3306,7 +3375,7 @@ func (x *PartitionDetail) String() string {
 func (*PartitionDetail) ProtoMessage() {}
 
 func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3319,7 +3388,7 @@ func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
 func (*PartitionDetail) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PartitionDetail) GetRequests() int64 {
@@ -3379,7 +3448,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3391,7 +3460,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3404,7 +3473,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -3461,7 +3530,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3473,7 +3542,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3486,7 +3555,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -3521,7 +3590,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3533,7 +3602,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3546,7 +3615,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -3579,7 +3648,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3591,7 +3660,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3604,7 +3673,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StatusRequest) GetLocal() bool {
@@ -3624,22 +3693,23 @@ type StatusResponse struct {
 	Held       uint64                 `protobuf:"varint,6,opt,name=held,proto3" json:"held,omitempty"`          // the oldest timestamp that open snapshots protect from garbage collection
 	// Unless it is renewed, that protection lasts until a timestamp above this one may be allocated.
 	// It is 0 if nothing is held.
-	HeldUntil     uint64          `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	Version       uint32          `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // the cluster version
-	Upgrade       string          `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`  // the condition that the next version is waiting for; empty if none is pending
-	Stale         bool            `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`    // stale and age_nanos are as in TopologyResponse
-	AgeNanos      int64           `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
-	Problems      []*ProblemCount `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
-	Losses        []*Losses       `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
-	Time          *ClusterTime    `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
-	Backup        *BackupStatus   `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"` // absent if no backup has been reported
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HeldUntil         uint64          `protobuf:"varint,7,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
+	Version           uint32          `protobuf:"varint,8,opt,name=version,proto3" json:"version,omitempty"` // the cluster version
+	Upgrade           string          `protobuf:"bytes,9,opt,name=upgrade,proto3" json:"upgrade,omitempty"`  // the condition that the next version is waiting for; empty if none is pending
+	Stale             bool            `protobuf:"varint,10,opt,name=stale,proto3" json:"stale,omitempty"`    // stale and age_nanos are as in TopologyResponse
+	AgeNanos          int64           `protobuf:"varint,11,opt,name=age_nanos,json=ageNanos,proto3" json:"age_nanos,omitempty"`
+	Problems          []*ProblemCount `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Losses            []*Losses       `protobuf:"bytes,13,rep,name=losses,proto3" json:"losses,omitempty"`
+	Time              *ClusterTime    `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
+	Backup            *BackupStatus   `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`                                                // absent if no backup has been reported
+	ContinuousBackups []*BackupStatus `protobuf:"bytes,16,rep,name=continuous_backups,json=continuousBackups,proto3" json:"continuous_backups,omitempty"` // one for each destination, oldest point first
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3651,7 +3721,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3664,7 +3734,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -3772,11 +3842,18 @@ func (x *StatusResponse) GetBackup() *BackupStatus {
 	return nil
 }
 
+func (x *StatusResponse) GetContinuousBackups() []*BackupStatus {
+	if x != nil {
+		return x.ContinuousBackups
+	}
+	return nil
+}
+
 // The newest point to which a destination can restore the cluster.
 type BackupReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Destination   string                 `protobuf:"bytes,1,opt,name=destination,proto3" json:"destination,omitempty"` // the directory or URL, without credentials
-	Restorable    uint64                 `protobuf:"varint,2,opt,name=restorable,proto3" json:"restorable,omitempty"`  // a timestamp
+	Restorable    uint64                 `protobuf:"varint,2,opt,name=restorable,proto3" json:"restorable,omitempty"`  // a timestamp; 0 makes the cluster forget a continuous backup
 	Continuous    bool                   `protobuf:"varint,3,opt,name=continuous,proto3" json:"continuous,omitempty"`  // the sender follows the cluster, and reports again within seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3784,7 +3861,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3796,7 +3873,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3809,7 +3886,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BackupReport) GetDestination() string {
@@ -3841,7 +3918,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3853,7 +3930,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3866,7 +3943,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 type LifetimeRequest struct {
@@ -3880,7 +3957,7 @@ type LifetimeRequest struct {
 
 func (x *LifetimeRequest) Reset() {
 	*x = LifetimeRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3892,7 +3969,7 @@ func (x *LifetimeRequest) String() string {
 func (*LifetimeRequest) ProtoMessage() {}
 
 func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3905,7 +3982,7 @@ func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeRequest.ProtoReflect.Descriptor instead.
 func (*LifetimeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LifetimeRequest) GetFullKey() []byte {
@@ -3941,7 +4018,7 @@ type LifetimeResponse struct {
 
 func (x *LifetimeResponse) Reset() {
 	*x = LifetimeResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3953,7 +4030,7 @@ func (x *LifetimeResponse) String() string {
 func (*LifetimeResponse) ProtoMessage() {}
 
 func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3966,7 +4043,7 @@ func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeResponse.ProtoReflect.Descriptor instead.
 func (*LifetimeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LifetimeResponse) GetEnd() uint64 {
@@ -4007,7 +4084,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4019,7 +4096,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4032,7 +4109,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BackupStatus) GetReport() *BackupReport {
@@ -4060,7 +4137,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4072,7 +4149,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4085,7 +4162,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -4115,7 +4192,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4204,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4217,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Losses) GetTier() string {
@@ -4184,7 +4261,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4196,7 +4273,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4209,7 +4286,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -4302,7 +4379,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4314,7 +4391,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4327,7 +4404,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -4367,7 +4444,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4379,7 +4456,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4392,7 +4469,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -4417,7 +4494,7 @@ type NodeStatusResponse struct {
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4506,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4519,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -4514,7 +4591,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4603,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4616,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -4629,7 +4706,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4641,7 +4718,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4654,7 +4731,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -4691,7 +4768,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4703,7 +4780,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4716,7 +4793,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -4806,7 +4883,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4818,7 +4895,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4831,7 +4908,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -4856,7 +4933,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4868,7 +4945,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4881,7 +4958,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 type CheckRequest struct {
@@ -4893,7 +4970,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4905,7 +4982,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4918,7 +4995,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -4940,7 +5017,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4952,7 +5029,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4965,7 +5042,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -5010,7 +5087,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5022,7 +5099,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5035,7 +5112,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -5084,7 +5161,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5096,7 +5173,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5109,7 +5186,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -5141,7 +5218,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5153,7 +5230,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5166,7 +5243,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -5183,7 +5260,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5272,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5285,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -5245,7 +5322,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5257,7 +5334,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5270,7 +5347,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -5328,7 +5405,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5340,7 +5417,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5353,7 +5430,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -5425,7 +5502,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5437,7 +5514,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5450,7 +5527,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -5543,7 +5620,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5555,7 +5632,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5568,7 +5645,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -5609,7 +5686,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5698,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5711,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -5661,7 +5738,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5750,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5763,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -5711,7 +5788,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5723,7 +5800,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5736,7 +5813,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 type MembersRequest struct {
@@ -5747,7 +5824,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5759,7 +5836,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5772,7 +5849,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 type ChangeMemberRequest struct {
@@ -5788,7 +5865,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5800,7 +5877,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5813,7 +5890,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ChangeMemberRequest) GetAction() uint32 {
@@ -5862,7 +5939,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5874,7 +5951,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5887,7 +5964,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *MembersResponse) GetMembers() []*EtcdMember {
@@ -5926,7 +6003,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5938,7 +6015,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5951,7 +6028,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *EtcdMember) GetId() uint64 {
@@ -6011,7 +6088,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6023,7 +6100,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6036,7 +6113,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 type OperatorsResponse struct {
@@ -6048,7 +6125,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6060,7 +6137,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6073,7 +6150,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -6099,7 +6176,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6111,7 +6188,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6124,7 +6201,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -6188,7 +6265,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6200,7 +6277,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6213,7 +6290,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -6239,7 +6316,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6328,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6341,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -6289,7 +6366,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6301,7 +6378,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6314,7 +6391,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -6374,7 +6451,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6386,7 +6463,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6399,7 +6476,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -6440,7 +6517,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6452,7 +6529,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6465,7 +6542,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -6526,7 +6603,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6538,7 +6615,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6551,7 +6628,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -6571,7 +6648,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6583,7 +6660,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6596,7 +6673,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -6626,7 +6703,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6638,7 +6715,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6651,7 +6728,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -6687,7 +6764,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6699,7 +6776,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6712,7 +6789,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -6754,7 +6831,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6766,7 +6843,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6779,7 +6856,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -6842,7 +6919,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6854,7 +6931,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6867,7 +6944,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *User) GetName() string {
@@ -6903,7 +6980,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6915,7 +6992,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6928,7 +7005,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -6965,7 +7042,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6977,7 +7054,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6990,7 +7067,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -7238,7 +7315,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\bR\x06detail\x12\x12\n" +
-	"\x04time\x18\x04 \x01(\bR\x04time\"\xd3\x02\n" +
+	"\x04time\x18\x04 \x01(\bR\x04time\"\x83\x03\n" +
 	"\x10TopologyResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12.\n" +
@@ -7252,7 +7329,13 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"coreLeader\x12\x14\n" +
 	"\x05stale\x18\a \x01(\bR\x05stale\x12\x1b\n" +
 	"\tage_nanos\x18\b \x01(\x03R\bageNanos\x12'\n" +
-	"\x04time\x18\t \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\"\xb9\x01\n" +
+	"\x04time\x18\t \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12.\n" +
+	"\ttimelines\x18\n" +
+	" \x03(\v2\x10.kvd.v1.TimelineR\ttimelines\"B\n" +
+	"\bTimeline\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\x06R\x05start\x12\x10\n" +
+	"\x03end\x18\x03 \x01(\x06R\x03end\"\xb9\x01\n" +
 	"\vClusterTime\x12\x10\n" +
 	"\x03now\x18\x01 \x01(\x04R\x03now\x12!\n" +
 	"\foffset_nanos\x18\x02 \x01(\x03R\voffsetNanos\x12\x1a\n" +
@@ -7310,7 +7393,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\x9c\x04\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xe1\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -7332,7 +7415,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bproblems\x18\f \x03(\v2\x14.kvd.v1.ProblemCountR\bproblems\x12&\n" +
 	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\x12'\n" +
 	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12,\n" +
-	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\"p\n" +
+	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\x12C\n" +
+	"\x12continuous_backups\x18\x10 \x03(\v2\x14.kvd.v1.BackupStatusR\x11continuousBackups\"p\n" +
 	"\fBackupReport\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1e\n" +
 	"\n" +
@@ -7674,7 +7758,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
 	(Scheme)(0),                      // 1: kvd.v1.Scheme
@@ -7715,66 +7799,67 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*HoldResponse)(nil),             // 36: kvd.v1.HoldResponse
 	(*TopologyRequest)(nil),          // 37: kvd.v1.TopologyRequest
 	(*TopologyResponse)(nil),         // 38: kvd.v1.TopologyResponse
-	(*ClusterTime)(nil),              // 39: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 40: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 41: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 42: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 43: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 44: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 45: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 46: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 47: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 48: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 49: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 50: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 51: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 52: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 53: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 54: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 55: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 56: kvd.v1.Losses
-	(*NodeReport)(nil),               // 57: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 58: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 59: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 60: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),              // 61: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 62: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 63: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 64: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 65: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 66: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 67: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 68: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 69: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 70: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 71: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 72: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 73: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 74: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 75: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 76: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 77: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 78: kvd.v1.SetDutyResponse
-	(*MembersRequest)(nil),           // 79: kvd.v1.MembersRequest
-	(*ChangeMemberRequest)(nil),      // 80: kvd.v1.ChangeMemberRequest
-	(*MembersResponse)(nil),          // 81: kvd.v1.MembersResponse
-	(*EtcdMember)(nil),               // 82: kvd.v1.EtcdMember
-	(*OperatorsRequest)(nil),         // 83: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 84: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 85: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 86: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 87: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 88: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 89: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 90: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 91: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 92: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 93: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 94: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 95: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 96: kvd.v1.User
-	(*Grant)(nil),                    // 97: kvd.v1.Grant
-	(*Quota)(nil),                    // 98: kvd.v1.Quota
+	(*Timeline)(nil),                 // 39: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 40: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 41: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 42: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 43: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 44: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 45: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 46: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 47: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 48: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 49: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 50: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 51: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 52: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 53: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 54: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 55: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 56: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 57: kvd.v1.Losses
+	(*NodeReport)(nil),               // 58: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 59: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 60: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 61: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 62: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 63: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 64: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 65: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 66: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 67: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 68: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 69: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 70: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 71: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 72: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 73: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 74: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 75: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 76: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 77: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 78: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 79: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 80: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 81: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 82: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 83: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 84: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 85: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 86: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 87: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 88: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 89: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 90: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 91: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 92: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 93: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 94: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 95: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 96: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 97: kvd.v1.User
+	(*Grant)(nil),                    // 98: kvd.v1.Grant
+	(*Quota)(nil),                    // 99: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -7800,117 +7885,119 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	0,  // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
 	27, // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
 	1,  // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
-	42, // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	43, // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	45, // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	39, // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
-	40, // 27: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
-	41, // 28: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
-	1,  // 29: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
-	28, // 30: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	44, // 31: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	45, // 32: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	57, // 33: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	58, // 34: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	55, // 35: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	56, // 36: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	39, // 37: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	54, // 38: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	50, // 39: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	45, // 40: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	45, // 41: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	63, // 42: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	62, // 43: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	61, // 44: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	68, // 45: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	74, // 46: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	73, // 47: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	75, // 48: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	82, // 49: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	85, // 50: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	88, // 51: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	96, // 52: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	42, // 53: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	98, // 54: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	94, // 55: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	97, // 56: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,  // 57: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,  // 58: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10, // 59: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13, // 60: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14, // 61: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15, // 62: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16, // 63: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21, // 64: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23, // 65: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24, // 66: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,  // 67: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29, // 68: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31, // 69: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33, // 70: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	37, // 71: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	46, // 72: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	48, // 73: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	59, // 74: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	64, // 75: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	66, // 76: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	69, // 77: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	71, // 78: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	35, // 79: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	76, // 80: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	77, // 81: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	52, // 82: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	50, // 83: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	79, // 84: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	80, // 85: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	83, // 86: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	86, // 87: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	89, // 88: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	90, // 89: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	92, // 90: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	93, // 91: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	91, // 92: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	7,  // 93: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,  // 94: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11, // 95: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22, // 96: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22, // 97: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22, // 98: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22, // 99: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22, // 100: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12, // 101: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25, // 102: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,  // 103: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30, // 104: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32, // 105: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34, // 106: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	38, // 107: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	47, // 108: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	49, // 109: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	60, // 110: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	65, // 111: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	67, // 112: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	70, // 113: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	72, // 114: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	36, // 115: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38, // 116: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	78, // 117: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	53, // 118: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	51, // 119: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	81, // 120: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	81, // 121: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	84, // 122: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	87, // 123: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	95, // 124: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	95, // 125: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	95, // 126: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	95, // 127: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	95, // 128: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	93, // [93:129] is the sub-list for method output_type
-	57, // [57:93] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	43, // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	44, // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	46, // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	40, // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	39, // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
+	41, // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	42, // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	1,  // 30: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
+	28, // 31: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	45, // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	46, // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	58, // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	59, // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	56, // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	57, // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	40, // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	55, // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	55, // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
+	51, // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	46, // 42: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	46, // 43: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	64, // 44: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	63, // 45: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	62, // 46: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	69, // 47: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	75, // 48: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	74, // 49: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	76, // 50: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	83, // 51: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	86, // 52: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	89, // 53: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	97, // 54: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	43, // 55: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	99, // 56: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	95, // 57: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	98, // 58: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,  // 59: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,  // 60: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10, // 61: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13, // 62: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14, // 63: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15, // 64: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16, // 65: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21, // 66: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23, // 67: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24, // 68: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,  // 69: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29, // 70: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31, // 71: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33, // 72: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	37, // 73: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	47, // 74: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	49, // 75: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	60, // 76: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	65, // 77: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	67, // 78: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	70, // 79: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	72, // 80: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	35, // 81: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	77, // 82: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	78, // 83: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	53, // 84: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	51, // 85: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	80, // 86: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	81, // 87: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	84, // 88: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	87, // 89: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	90, // 90: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	91, // 91: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	93, // 92: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	94, // 93: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	92, // 94: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	7,  // 95: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,  // 96: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11, // 97: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22, // 98: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22, // 99: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22, // 100: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22, // 101: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22, // 102: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12, // 103: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25, // 104: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,  // 105: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30, // 106: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32, // 107: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34, // 108: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	38, // 109: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	48, // 110: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	50, // 111: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	61, // 112: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	66, // 113: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	68, // 114: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	71, // 115: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	73, // 116: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	36, // 117: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38, // 118: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	79, // 119: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	54, // 120: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	52, // 121: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	82, // 122: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	82, // 123: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	85, // 124: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	88, // 125: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	96, // 126: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	96, // 127: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	96, // 128: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	96, // 129: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	96, // 130: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	95, // [95:131] is the sub-list for method output_type
+	59, // [59:95] is the sub-list for method input_type
+	59, // [59:59] is the sub-list for extension type_name
+	59, // [59:59] is the sub-list for extension extendee
+	0,  // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -7934,7 +8021,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   96,
+			NumMessages:   97,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

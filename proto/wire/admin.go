@@ -12,6 +12,9 @@ func TopologyMessage(t *kv.Topology) *kvpb.TopologyResponse {
 	m := &kvpb.TopologyResponse{ClusterId: t.ClusterID, Nodes: nodeMessages(t.Nodes), Heard: uint64(t.Heard), CoreLeader: uint64(t.CoreLeader)}
 	m.Keyspaces, m.Stale, m.AgeNanos = keyspaceMessages(t.Keyspaces), t.Stale, int64(t.Age)
 	m.Time = clusterTimeMessage(t.Time)
+	for _, x := range t.Timelines {
+		m.Timelines = append(m.Timelines, &kvpb.Timeline{Id: x.ID, Start: uint64(x.From), End: uint64(x.To)})
+	}
 	for _, p := range t.Partitions {
 		m.Partitions = append(m.Partitions, &kvpb.PartitionInfo{
 			Partition: descriptorMessage(p.Descriptor), Leader: uint64(p.Leader), Term: uint64(p.Term),
@@ -29,6 +32,9 @@ func TopologyOf(m *kvpb.TopologyResponse) *kv.Topology {
 		Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
 	}
 	t.Keyspaces, t.Time = keyspacesOf(m.GetKeyspaces()), clusterTimeOf(m.GetTime())
+	for _, x := range m.GetTimelines() {
+		t.Timelines = append(t.Timelines, kv.Timeline{ID: x.GetId(), From: kv.Timestamp(x.GetStart()), To: kv.Timestamp(x.GetEnd())})
+	}
 	for _, p := range m.GetPartitions() {
 		t.Partitions = append(t.Partitions, kv.PartitionInfo{
 			Descriptor: descriptorOf(p.GetPartition()), Leader: kv.NodeID(p.GetLeader()), Term: kv.Term(p.GetTerm()),
@@ -107,6 +113,9 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
 		},
 	}
+	for _, b := range s.ContinuousBackups {
+		m.ContinuousBackups = append(m.ContinuousBackups, backupStatusMessage(&b))
+	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, &kvpb.NodeReport{
 			Info: nodeMessage(n.Info), Liveness: uint32(n.Liveness), LastHeardNanos: int64(n.LastHeard),
@@ -133,6 +142,9 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},
+	}
+	for _, b := range m.GetContinuousBackups() {
+		s.ContinuousBackups = append(s.ContinuousBackups, *backupStatusOf(b))
 	}
 	for _, n := range m.GetNodes() {
 		s.Nodes = append(s.Nodes, kv.NodeReport{

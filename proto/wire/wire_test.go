@@ -325,6 +325,7 @@ func cleanTime(t *kv.ClusterTime) {
 func TestAdminMessages(t *testing.T) {
 	same(t, TopologyMessage, TopologyOf, func(a *kv.Topology) {
 		a.Keyspaces, a.Partitions, a.Nodes = clean(a.Keyspaces), clean(a.Partitions), clean(a.Nodes)
+		a.Timelines = clean(a.Timelines)
 		cleanTime(a.Time)
 		for i := range a.Keyspaces {
 			a.Keyspaces[i].Partitions &= 0xffff
@@ -338,6 +339,7 @@ func TestAdminMessages(t *testing.T) {
 	same(t, JoinMessage, JoinOf, func(a *kv.JoinAnswer) { a.Nodes = clean(a.Nodes) })
 	same(t, StatusMessage, StatusOf, func(a *kv.Status) {
 		a.Nodes, a.Problems, a.Losses = clean(a.Nodes), clean(a.Problems), clean(a.Losses)
+		a.ContinuousBackups = clean(a.ContinuousBackups)
 		cleanTime(a.Time)
 	})
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
