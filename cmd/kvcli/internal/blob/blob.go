@@ -7,6 +7,7 @@ package blob
 import (
 	"context"
 	"io"
+	"net/http"
 	"path"
 	"path/filepath"
 	"slices"
@@ -21,6 +22,11 @@ type Options struct {
 	Endpoint string        // URL of the server; empty means the environment's, or else Amazon's
 	Timeout  time.Duration // how long a connection may transfer nothing
 	RetryFor time.Duration // how long transient errors are retried
+	// Addressing puts the bucket's name in the "path" or in the host name ("virtual"). Empty or
+	// "auto" selects by the endpoint.
+	Addressing string
+
+	transport http.RoundTripper // replaces the network in tests
 }
 
 // Entry is an object or a subdirectory.
@@ -119,7 +125,7 @@ func (d Dir) Exists(ctx context.Context, name string) (bool, error) {
 func (d Dir) List(ctx context.Context) ([]Entry, error) {
 	all, err := d.backend.list(ctx, d.prefix)
 	slices.SortFunc(all, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
-	return all, err
+	return slices.Compact(all), err
 }
 
 // Remove deletes an object if it exists. If name ends with a slash, it deletes a subdirectory with

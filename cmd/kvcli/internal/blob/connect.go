@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"regexp"
 	"strings"
 	"time"
 
@@ -29,34 +30,57 @@ func openBucket(name string, o Options) (*bucket, error) {
 	if err := s3utils.CheckValidBucketName(name); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "%q is not a bucket name (%v): specify s3://bucket/prefix", name, err)
 	}
-	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), amazon)
-	u, err := url.Parse(endpoint)
+	endpoint := cmp.Or(o.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"))
+	u, err := url.Parse(cmp.Or(endpoint, amazon))
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
 		return nil, kv.Errorf(kv.Invalid, "the S3 endpoint is not valid: specify https://HOST[:PORT] or http://HOST[:PORT]")
 	}
-	transport, err := newTransport(u.Scheme == "https", cmp.Or(o.Timeout, kv.RequestTimeoutDefault))
-	if err != nil {
-		return nil, err
+	lookup, ok := addressing[cmp.Or(o.Addressing, "auto")]
+	if !ok {
+		return nil, kv.Errorf(kv.Invalid, "--s3-addressing %q: must be auto, path or virtual", o.Addressing)
 	}
-	client, err := minio.NewCore(u.Host, &minio.Options{
-		Creds: credentials.NewChainCredentials(providers(s3utils.IsAmazonEndpoint(*u))), Secure: u.Scheme == "https",
-		Region: cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")), Transport: transport, MaxRetries: requestTries,
-	})
-	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "the S3 endpoint %s is not valid: %v", endpoint, err)
+	if o.transport == nil {
+		if o.transport, err = newTransport(u.Scheme == "https", cmp.Or(o.Timeout, kv.RequestTimeoutDefault)); err != nil {
+			return nil, err
+		}
 	}
-	return &bucket{client: client, name: name, retryFor: o.RetryFor}, nil
+	// The library derives Amazon's host name from the region, so a region in the endpoint prevails.
+	region := cmp.Or(regionName.FindString(s3utils.GetRegionFromURL(*u)), os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"))
+	b := &bucket{name: name, retryFor: o.RetryFor, keys: &keychain{onAmazon: s3utils.IsAmazonEndpoint(*u)}, findsRegion: region == ""}
+	creds := credentials.New(b.keys)
+	b.connect = func(region string) error {
+		client, err := minio.NewCore(u.Host, &minio.Options{
+			Creds: creds, Secure: u.Scheme == "https", Region: region, BucketLookup: lookup, Transport: o.transport, MaxRetries: requestTries,
+		})
+		if err != nil {
+			return kv.Errorf(kv.Invalid, "the S3 endpoint %s is not valid: %v", u, err)
+		}
+		// By default, the library replaces even an explicit endpoint with a dual-stack one.
+		client.SetS3EnableDualstack(endpoint == "" || strings.Contains(u.Host, "dualstack"))
+		b.client.Store(client)
+		return nil
+	}
+	return b, b.connect(region)
 }
 
-// providers returns the sources of credentials, in order. The instance metadata service is asked
-// only for Amazon's own endpoints, so that another server never sees the machine's role.
-func providers(onAmazon bool) []credentials.Provider {
-	all := []credentials.Provider{&credentials.EnvAWS{}, &credentials.FileAWSCredentials{}}
-	role := cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"))
-	if role != "" || onAmazon && !strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true") {
-		all = append(all, &credentials.IAM{})
+var (
+	addressing = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+	regionName = regexp.MustCompile(`^[a-z-]+-\d+$`)
+)
+
+// relocate changes the region if a request has failed because GetBucketLocation is forbidden or not
+// implemented. It reports whether the request should be repeated.
+func (b *bucket) relocate(ctx context.Context, failure error) bool {
+	e := minio.ToErrorResponse(failure)
+	if !b.findsRegion || e.StatusCode == 0 || e.StatusCode == http.StatusNotFound || b.permanent("", failure) == nil {
+		return false
 	}
-	return all
+	current, err := b.client.Load().GetBucketLocation(ctx, b.name) // cached if it has succeeded
+	if err != nil && b.permanent("", err) == nil {
+		return false
+	}
+	region := cmp.Or(e.Region, current, "us-east-1")
+	return region != current && b.connect(region) == nil
 }
 
 func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
@@ -65,12 +89,13 @@ func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
 		return nil, err
 	}
 	t.ResponseHeaderTimeout = 0
+	shared := &patience{timeout: timeout}
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return impatient{c, timeout}, nil
+		return &impatient{Conn: c, patience: shared}, nil
 	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); secure && file != "" {
 		t.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -82,21 +107,4 @@ func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
 		t.TLSClientConfig.RootCAs = publicRoots(system)
 	}
 	return t, nil
-}
-
-// impatient is a connection that fails when nothing is transferred for a while. Unlike a timeout
-// for the whole request, this suits every object size and bandwidth.
-type impatient struct {
-	net.Conn
-	timeout time.Duration
-}
-
-func (c impatient) Read(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // Read reports a closed connection
-	return c.Conn.Read(b)
-}
-
-func (c impatient) Write(b []byte) (int, error) {
-	_ = c.SetDeadline(time.Now().Add(c.timeout)) // this also extends the read that awaits the response
-	return c.Conn.Write(b)
 }

@@ -2,6 +2,7 @@ package blob
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"crypto/tls"
@@ -13,6 +14,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -23,9 +25,15 @@ import (
 // bucket is an S3 bucket. Each object is written with a single PUT, so no multipart upload can be
 // left behind.
 type bucket struct {
-	client   *minio.Core
+	client   atomic.Pointer[minio.Core]
+	connect  func(region string) error // replaces the client
+	keys     *keychain
 	name     string
 	retryFor time.Duration
+
+	findsRegion   bool        // the user has specified no region
+	unconditional bool        // the server has no conditional writes, and Claim has excluded other writers
+	listsV1       atomic.Bool // the server does not implement ListObjectsV2
 }
 
 func (b *bucket) path(name string) string {
@@ -38,6 +46,9 @@ func (b *bucket) retry(ctx context.Context, name string, step func() error) erro
 	began := time.Now()
 	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
 		err := step()
+		if b.relocate(ctx, err) {
+			err = step()
+		}
 		// This also matters without an error: the library ends a canceled listing as if it were
 		// complete.
 		if ctx.Err() != nil {
@@ -50,7 +61,10 @@ func (b *bucket) retry(ctx context.Context, name string, step func() error) erro
 			return final
 		}
 		if time.Since(began) >= b.retryFor {
-			return fmt.Errorf("%s: the S3 server is not available (%v): check %s, or raise --retry-for", b.path(name), err, b.client.EndpointURL())
+			if errors.Is(err, errCredentials) {
+				return kv.Errorf(kv.Denied, "%v", err)
+			}
+			return fmt.Errorf("%s: the S3 server is not available (%v): check %s, or raise --retry-for", b.path(name), err, b.client.Load().EndpointURL())
 		}
 		select {
 		case <-time.After(pause/2 + rand.N(pause/2)):
@@ -65,20 +79,33 @@ func (b *bucket) permanent(name string, err error) error {
 	if errors.As(err, &certificate) || errors.Is(err, http.ErrSchemeMismatch) {
 		return kv.Errorf(kv.Invalid, "%s: %v: check the S3 endpoint and AWS_CA_BUNDLE", b.path(name), err)
 	}
-	switch e := minio.ToErrorResponse(err); {
+	e := minio.ToErrorResponse(err)
+	refusal := func(kind kv.Kind, remedy any) error {
+		return kv.Errorf(kind, "%s: %s (%s): %v", b.path(name), e.Message, e.Code, remedy)
+	}
+	switch {
+	case kv.KindOf(err) == kv.Denied: // from the keychain
+		return err
 	case e.Code == minio.NoSuchKey:
 		return &fs.PathError{Op: "read", Path: b.path(name), Err: fs.ErrNotExist}
 	case e.Code == minio.NoSuchBucket:
-		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first", b.name, b.client.EndpointURL())
+		return kv.Errorf(kv.NotFound, "bucket %q does not exist at %s: create it first", b.name, b.client.Load().EndpointURL())
 	case e.StatusCode == http.StatusPreconditionFailed:
 		return &fs.PathError{Op: "create", Path: b.path(name), Err: fs.ErrExist}
-	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized:
-		return kv.Errorf(kv.Denied, "%s: %s (%s): check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the bucket's policy", b.path(name), e.Message, e.Code)
+	case e.Code == "RequestTimeTooSkewed":
+		return refusal(kv.Denied, "correct this machine's clock")
+	case e.Code == "InvalidObjectState":
+		return refusal(kv.Denied, "bring the object back from its archive storage class")
+	case strings.HasPrefix(e.Code, "KMS.") && e.StatusCode < 500 && e.Code != "KMS.ThrottlingException":
+		return refusal(kv.Denied, "check the KMS key with which the bucket is encrypted")
+	case e.StatusCode == http.StatusForbidden, e.StatusCode == http.StatusUnauthorized,
+		e.Code == "ExpiredToken", e.Code == "InvalidToken", e.Code == "InvalidTokenId", e.Code == "TokenRefreshRequired":
+		return refusal(kv.Denied, b.keys.advice.Load())
 	case e.StatusCode == http.StatusConflict: // another conditional write of the object is in flight
 	case e.StatusCode == http.StatusTooManyRequests, e.StatusCode == http.StatusRequestTimeout:
 	case e.Code == "RequestTimeout", e.Code == "IncompleteBody", e.Code == "BadDigest": // the upload was disturbed
 	case e.StatusCode >= 300 && e.StatusCode < 500, e.StatusCode == http.StatusNotImplemented:
-		return kv.Errorf(kv.Invalid, "%s: %s (%s): check the S3 endpoint and AWS_REGION", b.path(name), e.Message, e.Code)
+		return refusal(kv.Invalid, "check the S3 endpoint, AWS_REGION and --s3-addressing")
 	}
 	return nil
 }
@@ -87,11 +114,15 @@ func (b *bucket) write(ctx context.Context, name string, data []byte, replace bo
 	// The signature covers the MD5 header, with which the server verifies the body. Buckets with
 	// Object Lock require such a checksum.
 	sum, o := md5.Sum(data), minio.PutObjectOptions{DisableContentSha256: true}
-	if !replace {
+	if !replace && b.unconditional {
+		if found, err := b.exists(ctx, name); found || err != nil {
+			return cmp.Or(err, fs.ErrExist)
+		}
+	} else if !replace {
 		o.SetMatchETagExcept("*")
 	}
 	err := b.retry(ctx, name, func() error {
-		_, err := b.client.PutObject(ctx, b.name, name, bytes.NewReader(data), int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
+		_, err := b.client.Load().PutObject(ctx, b.name, name, bytes.NewReader(data), int64(len(data)), base64.StdEncoding.EncodeToString(sum[:]), "", o)
 		return err
 	})
 	if !errors.Is(err, fs.ErrExist) {
@@ -131,7 +162,7 @@ func (d *download) request() error {
 	if d.offset > 0 {
 		o.Set("Range", fmt.Sprintf("bytes=%d-", d.offset))
 	}
-	body, info, _, err := d.client.GetObject(d.ctx, d.name, d.object, o)
+	body, info, header, err := d.client.Load().GetObject(d.ctx, d.name, d.object, o)
 	switch {
 	case err != nil:
 		return err
@@ -140,6 +171,11 @@ func (d *download) request() error {
 	case info.ETag != d.etag:
 		_ = body.Close()
 		return errReplaced
+	case header.Get("Content-Range") == "": // the server ignores ranges
+		if _, err := io.CopyN(io.Discard, body, d.offset); err != nil {
+			_ = body.Close()
+			return err
+		}
 	}
 	d.body = body
 	return nil
@@ -181,7 +217,7 @@ func (d *download) Close() (err error) {
 
 func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 	err := b.retry(ctx, name, func() error {
-		_, err := b.client.StatObject(ctx, b.name, name, minio.StatObjectOptions{})
+		_, err := b.client.Load().StatObject(ctx, b.name, name, minio.StatObjectOptions{})
 		return err
 	})
 	return err == nil, unlessMissing(err)
@@ -189,24 +225,33 @@ func (b *bucket) exists(ctx context.Context, name string) (bool, error) {
 
 func (b *bucket) list(ctx context.Context, dir string) (all []Entry, err error) {
 	o := minio.ListObjectsOptions{Prefix: strings.TrimPrefix(dir+"/", "/"), FetchOwner: new(false)}
-	err = b.retry(ctx, dir, func() error {
-		all = all[:0]
-		for x := range b.client.ListObjectsIter(ctx, b.name, o) {
-			if x.Err != nil {
+	read := func() error {
+		all, o.UseV1 = all[:0], b.listsV1.Load()
+		for x := range b.client.Load().ListObjectsIter(ctx, b.name, o) {
+			switch name, _, nested := strings.Cut(strings.TrimPrefix(x.Key, o.Prefix), "/"); {
+			case x.Err != nil:
 				return x.Err
-			}
-			// Web consoles create an empty object with the name of the directory.
-			if name := strings.TrimPrefix(x.Key, o.Prefix); name != "" {
+			case name == "": // web consoles create an empty object with the name of the directory
+			case nested: // a server that ignores the delimiter lists every object in a subdirectory
+				all = append(all, Entry{Name: name + "/"})
+			default:
 				all = append(all, Entry{name, x.Size})
 			}
 		}
 		return nil
+	}
+	err = b.retry(ctx, dir, func() error {
+		if err := read(); o.UseV1 || minio.ToErrorResponse(err).Code != minio.NotImplemented {
+			return err
+		}
+		b.listsV1.Store(true)
+		return read()
 	})
 	return all, err
 }
 
 func (b *bucket) remove(ctx context.Context, name string) error {
 	return unlessMissing(b.retry(ctx, name, func() error {
-		return b.client.RemoveObject(ctx, b.name, name, minio.RemoveObjectOptions{})
+		return b.client.Load().RemoveObject(ctx, b.name, name, minio.RemoveObjectOptions{})
 	}))
 }

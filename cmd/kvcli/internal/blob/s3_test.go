@@ -1,0 +1,224 @@
+package blob
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/iotest"
+	"testing/synctest"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// fakeS3 replaces the network, also for the requests for credentials. It ignores ranges and
+// delimiters.
+type fakeS3 struct {
+	objects map[string]string
+	refuse  func(*http.Request) (status int, code string) // 0 lets the request pass
+	last    *http.Request
+	breaks  bool // the next download ends after two bytes
+}
+
+func newFake(t *testing.T, settings ...string) *fakeS3 {
+	for _, s := range os.Environ() {
+		if name, _, _ := strings.Cut(s, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+		}
+	}
+	t.Setenv("HOME", t.TempDir())
+	for _, s := range append([]string{"ENDPOINT_URL=http://s3.test", "EC2_METADATA_DISABLED=true", "ACCESS_KEY_ID=id", "SECRET_ACCESS_KEY=secret", "REGION=us-east-1"}, settings...) {
+		name, value, _ := strings.Cut(s, "=")
+		t.Setenv("AWS_"+name, value)
+	}
+	return &fakeS3{objects: map[string]string{}, refuse: func(*http.Request) (int, string) { return 0, "" }}
+}
+
+func (s *fakeS3) open(t *testing.T, addressing string) Dir {
+	d, err := Open("s3://bucket", Options{Addressing: addressing, transport: s})
+	want(t, err, 0, "")
+	return d
+}
+
+func (s *fakeS3) RoundTrip(q *http.Request) (*http.Response, error) {
+	out, name := httptest.NewRecorder(), strings.TrimPrefix(q.URL.Path, "/bucket/")
+	out.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+	stored, exists := s.objects[name]
+	switch status, code := s.refuse(q); {
+	case status != 0:
+		if status == http.StatusMovedPermanently {
+			out.Header().Set("X-Amz-Bucket-Region", "eu-west-1")
+		}
+		out.WriteHeader(status)
+		fmt.Fprintf(out, "<Error><Code>%s</Code></Error>", code)
+	case q.Method == http.MethodPut && exists && q.Header.Get("If-None-Match") != "":
+		out.WriteHeader(http.StatusPreconditionFailed)
+	case q.Method == http.MethodPut:
+		b, _ := io.ReadAll(q.Body)
+		s.objects[name] = string(b)
+	case q.Method == http.MethodDelete:
+		delete(s.objects, name)
+		out.WriteHeader(http.StatusNoContent)
+	case q.URL.RawQuery != "":
+		fmt.Fprint(out, "<ListBucketResult>")
+		for name, data := range s.objects {
+			fmt.Fprintf(out, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", name, len(data))
+		}
+		fmt.Fprint(out, "</ListBucketResult>")
+	case exists:
+		fmt.Fprint(out, stored)
+	default:
+		out.WriteHeader(http.StatusNotFound)
+	}
+	a := out.Result()
+	if s.last, a.Request = q, q; s.breaks {
+		s.breaks, a.Body = false, io.NopCloser(io.MultiReader(io.LimitReader(a.Body, 2), iotest.ErrReader(io.ErrUnexpectedEOF)))
+	}
+	return a, nil
+}
+
+func want(t *testing.T, err error, kind kv.Kind, words string) {
+	t.Helper()
+	if kv.KindOf(err) != kind || !strings.Contains(fmt.Sprint(err), words) {
+		t.Fatalf("%v, want %v with %q", err, kind, words)
+	}
+}
+
+func TestOnlyOneWriterWithoutConditions(t *testing.T) {
+	for _, mode := range []string{"honor", "ignore", "reject"} {
+		s := newFake(t)
+		s.refuse = func(q *http.Request) (int, string) {
+			if mode == "ignore" {
+				q.Header.Del("If-None-Match")
+			} else if mode == "reject" && q.Header.Get("If-None-Match") != "" {
+				return http.StatusNotImplemented, "NotImplemented"
+			}
+			return 0, ""
+		}
+		first := s.open(t, "")
+		_, err := first.Claim(t.Context(), false, t.Logf)
+		want(t, errors.Join(err, first.Create(t.Context(), "a", []byte("1"))), 0, "")
+		if err := first.Create(t.Context(), "a", []byte("2")); !errors.Is(err, fs.ErrExist) || s.objects["a"] != "1" {
+			t.Fatalf("%s: the second creation: %v", mode, err)
+		}
+		release, err := s.open(t, "").Claim(t.Context(), false, t.Logf)
+		if mode != "honor" {
+			want(t, err, kv.Exists, "conditional writes")
+			release, err = s.open(t, "").Claim(t.Context(), true, t.Logf)
+		}
+		want(t, err, 0, "")
+		if release(); len(s.objects) != 1 {
+			t.Errorf("%s: probes are left: %v", mode, s.objects)
+		}
+	}
+}
+
+func TestMissingFeatures(t *testing.T) {
+	s := newFake(t, "REGION=")
+	s.objects = map[string]string{"a": "whole", "d/1": "1", "d/2": "22"}
+	s.refuse = func(q *http.Request) (int, string) {
+		if q.URL.Query().Has("location") || q.URL.Query().Has("list-type") {
+			return http.StatusNotImplemented, "NotImplemented"
+		}
+		return 0, ""
+	}
+	d := s.open(t, "")
+	if all, err := d.List(t.Context()); err != nil || !slices.Equal(all, []Entry{{"a", 5}, {"d/", 0}}) {
+		t.Errorf("the listing is %v, %v", all, err)
+	}
+	s.breaks, d.backend.(*bucket).retryFor = true, time.Minute
+	if b, err := d.Read(t.Context(), "a"); err != nil || string(b) != "whole" {
+		t.Errorf("a resumed download gives %q, %v", b, err)
+	}
+	s.refuse = func(*http.Request) (int, string) { clear(s.objects); return 0, "" }
+	_, err := d.Claim(t.Context(), false, t.Logf)
+	want(t, err, kv.Invalid, "read-after-write")
+}
+
+func TestRequestsGoToTheEndpoint(t *testing.T) {
+	for _, c := range []struct{ endpoint, region, addressing, url string }{
+		{"https://s3.eu-west-1.amazonaws.com", "us-east-2", "", "bucket.s3.eu-west-1.amazonaws.com/a"},
+		{"https://s3.dualstack.eu-west-1.amazonaws.com", "", "path", "s3.dualstack.eu-west-1.amazonaws.com/bucket/a"},
+		{"", "", "", "bucket.s3.dualstack.eu-west-1.amazonaws.com/a"},
+		{"https://s3.test", "", "virtual", "bucket.s3.test/a"},
+	} {
+		s := newFake(t, "ENDPOINT_URL="+c.endpoint, "REGION="+c.region)
+		s.refuse = func(q *http.Request) (int, string) {
+			if q.URL.Query().Has("location") {
+				return http.StatusForbidden, "AccessDenied"
+			} else if !strings.Contains(q.Header.Get("Authorization"), "/eu-west-1/") {
+				return http.StatusMovedPermanently, "PermanentRedirect"
+			}
+			return 0, ""
+		}
+		if err := s.open(t, c.addressing).Replace(t.Context(), "a", []byte("1")); err != nil || s.last.URL.String() != "https://"+c.url {
+			t.Errorf("%+v: %s, %v", c, s.last.URL, err)
+		}
+	}
+}
+
+func TestCredentialErrorsAreNamed(t *testing.T) {
+	file := func(text string) string {
+		path := filepath.Join(t.TempDir(), "credentials")
+		want(t, os.WriteFile(path, []byte("[default]\n"+text), 0o600), 0, "")
+		return "SHARED_CREDENTIALS_FILE=" + path
+	}
+	for setting, words := range map[string]string{
+		"PROFILE=":                              "no credentials were found",
+		"SHARED_CREDENTIALS_FILE=" + os.DevNull: "no credentials were found",
+		"ACCESS_KEY_ID=id":                      "incomplete",
+		"PROFILE=typo":                          `from the AWS profile "typo"`,
+		"WEB_IDENTITY_TOKEN_FILE=no-token":      "no-token",
+		"CONTAINER_CREDENTIALS_FULL_URI=http://127.0.0.1/role": "check AWS_CONTAINER_CREDENTIALS_FULL_URI",
+		file("aws_access_key_id=id"):                           "partial",
+		file("aws_secret_access_key hidden"):                   "malformed (key-value delimiter not found):",
+		file("aws_access_key_id=id\naws_secret_access_key=s"):  "(InvalidToken): check the credentials from the AWS profile",
+	} {
+		s := newFake(t, "ACCESS_KEY_ID=", "SECRET_ACCESS_KEY=", setting)
+		s.refuse = func(*http.Request) (int, string) { return http.StatusBadRequest, "InvalidToken" }
+		_, err := s.open(t, "").List(t.Context())
+		want(t, err, kv.Denied, words)
+	}
+}
+
+// The test runs in simulated time.
+func TestOnlySilenceTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &patience{timeout: time.Second}
+		upload := func(kilobytes int, each, thinks time.Duration) error {
+			near, far := net.Pipe()
+			done := make(chan struct{})
+			defer func() { _ = near.Close(); <-done }()
+			go func() {
+				defer close(done)
+				for range kilobytes {
+					time.Sleep(each)
+					_, _ = io.CopyN(io.Discard, far, 1000)
+				}
+				time.Sleep(thinks)
+				_, _ = far.Write([]byte{1})
+			}()
+			c := &impatient{Conn: near, patience: p}
+			_, err := c.Write(make([]byte, 1000*kilobytes))
+			if err == nil {
+				_, err = c.Read([]byte{0})
+			}
+			return err
+		}
+		want(t, upload(100, 900*time.Millisecond, 0), 0, "")
+		for range 3 { // behind a proxy that takes the whole upload at once
+			want(t, upload(100, 0, 7*time.Second), kv.Internal, "timeout")
+		}
+		want(t, upload(100, 0, 7*time.Second), 0, "")
+		want(t, upload(1, 0, 2*time.Second), kv.Internal, "timeout")
+	})
+}
