@@ -25,7 +25,7 @@ func newBackup(c *invocation) *cobra.Command {
 	var follow bool
 	var keep time.Duration
 	cmd := &cobra.Command{
-		Use:   "backup [list | keygen] DEST",
+		Use:   "backup [list | keygen | forget] DEST",
 		Short: "Save a snapshot of the cluster, or all its changes, to a directory or S3",
 		Long: `backup saves all keyspaces, their settings and the users, or only the keyspace given by --keyspace, while
 the cluster keeps serving. DEST is a new or empty directory, or s3://bucket/prefix. To resume an interrupted
@@ -33,9 +33,10 @@ backup, run the same command again.
 
   backup --follow DEST   keeps running and saves every change, so that any point in time can be restored
   backup list DEST       shows the intervals that can be restored; it needs no cluster
+  backup forget DEST     ends the alerts for a continuous backup that was stopped for good; it deletes no data
   backup keygen FILE     writes a new private key to FILE, and prints the public key for --encrypt-to`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 2 && (args[0] == "list" || args[0] == "keygen") {
+			if len(args) == 2 && (args[0] == "list" || args[0] == "keygen" || args[0] == "forget") {
 				return nil
 			}
 			if len(args) == 1 && (args[0] == "list" || args[0] == "keygen") {
@@ -50,6 +51,7 @@ backup, run the same command again.
 	cmd.Flags().BoolVar(&follow, "follow", false, "take a full backup, and then save every change until interrupted")
 	cmd.Flags().DurationVar(&keep, "keep", 0, "with --follow, keep every point of this period restorable, such as 7d or 36h, and delete older data (default: delete nothing)")
 	cmd.Flags().StringArrayVar(&b.options.EncryptTo, "encrypt-to", nil, "`KEY` encrypt to this age public key (env KVD_BACKUP_ENCRYPT_TO); may be repeated")
+	cmd.Flags().BoolVar(&b.options.SoleWriter, "sole-writer", false, "assert that no other backup is writing to DEST; an S3 server without conditional writes needs this after a backup was killed")
 	once := b.runs(cmd, func(ctx context.Context, dir string) (_ backup.Summary, err error) {
 		if at != "" {
 			if what.At, err = parseTimestamp(at); err != nil {
@@ -71,6 +73,8 @@ backup, run the same command again.
 		switch {
 		case len(args) == 2 && args[0] == "keygen":
 			return b.keygen(b.text(args[1]))
+		case len(args) == 2 && args[0] == "forget":
+			return b.forget(cmd, b.text(args[1]))
 		case len(args) == 2:
 			return b.listIntervals(cmd, b.text(args[1]))
 		case cmd.Flags().Changed("keep") && keep <= 0:
@@ -144,19 +148,27 @@ advance regardless of --revisions.`,
 		for i := range bases {
 			bases[i] = c.text(bases[i])
 		}
-		chain, err := backup.OpenAt(ctx, dir, b.only, until, bases, b.options)
-		if err != nil {
-			return backup.Summary{}, err
-		}
-		if check {
-			return chain.Summary, nil
-		}
-		r, err := b.router(ctx)
-		if err != nil {
-			return backup.Summary{}, err
-		}
-		return chain.Restore(ctx, r, as, b.options)
+		return b.restore(ctx, backup.Command{Dir: dir, Keyspace: b.only, As: as, Bases: bases, At: until, AtText: at}, check)
 	})
+}
+
+func (b *backupCommand) restore(ctx context.Context, q backup.Command, check bool) (backup.Summary, error) {
+	if check {
+		chain, err := backup.OpenAt(ctx, q.Dir, q.Keyspace, q.At, q.Bases, b.options)
+		if err != nil {
+			return backup.Summary{}, err
+		}
+		return chain.Summary, nil
+	}
+	chain, err := q.Open(ctx, b.router, b.options)
+	if err != nil {
+		return backup.Summary{}, err
+	}
+	r, err := b.router(ctx)
+	if err != nil {
+		return backup.Summary{}, err
+	}
+	return chain.Restore(ctx, r, q.As, b.options)
 }
 
 const revisionsUsage = "the revision at which a revisioned keyspace continues: jump (far ahead, keeping its history), " +
@@ -183,6 +195,7 @@ func (b *backupCommand) runs(cmd *cobra.Command, run func(ctx context.Context, d
 	cmd.Flags().IntVar(&b.options.Workers, "workers", backup.WorkersDefault, "number of key ranges to process concurrently")
 	cmd.Flags().DurationVar(&b.options.RetryFor, "retry-for", time.Minute, "how long to retry a request while the cluster or the S3 server does not respond")
 	cmd.Flags().StringVar(&b.options.Endpoint, "s3-endpoint", "", "`URL` of the S3 server, if it is not Amazon's (env AWS_ENDPOINT_URL)")
+	cmd.Flags().StringVar(&b.options.Addressing, "s3-addressing", "auto", "`STYLE` of S3 URLs: path, virtual (the bucket is part of the host name), or auto")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		dir := b.text(args[0])
 		if err := b.begin(cmd, dir); err != nil {

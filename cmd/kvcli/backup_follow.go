@@ -25,13 +25,25 @@ func (b *backupCommand) follow(cmd *cobra.Command, dest string, keep time.Durati
 		return err
 	}
 	r, err := b.router(cmd.Context())
-	if err == nil {
-		err = backup.Follow(cmd.Context(), r, dest, backup.Schedule{Keep: keep}, b.options)
+	if err != nil {
+		return err
 	}
-	if cmd.Context().Err() != nil {
-		return nil
+	err = backup.Follow(cmd.Context(), r, dest, backup.Schedule{Keep: keep}, b.options)
+	if err != nil && cmd.Context().Err() != nil { // kvcli would only say that it was interrupted
+		b.warn(kv.AsError(err).Message)
 	}
 	return err
+}
+
+func (b *backupCommand) forget(cmd *cobra.Command, dest string) error {
+	if err := b.begin(cmd, dest); err != nil {
+		return err
+	}
+	r, err := b.router(cmd.Context())
+	if err != nil {
+		return err
+	}
+	return backup.Forget(cmd.Context(), r, dest, b.options)
 }
 
 func (b *backupCommand) listIntervals(cmd *cobra.Command, dest string) error {

@@ -6,7 +6,8 @@ metadata:
   labels:
     app.kubernetes.io/name: kvd-backup
 spec:
-  # Two followers may overlap during a rollout, which does no harm.
+  # Two followers may overlap during a rollout, which does no harm. On a server without conditional
+  # writes, the new one exits and is restarted until the old one has stopped.
   replicas: 1
   selector:
     matchLabels:

@@ -30,7 +30,7 @@ type capture struct {
 	outage  outage
 	clock   func() (*kv.ClusterTime, error)
 
-	mu  sync.Mutex // guards out and Revisions
+	mu  sync.Mutex // guards out, Revisions and Witnesses
 	out *writer
 }
 
@@ -62,7 +62,10 @@ func (c *capture) read(ctx context.Context, before *segment, force bool) error {
 			c.Newest = max(c.Newest, k.ID)
 			tasks = append(tasks, c.rangeTasks(k, k.ID > before.Newest)...)
 		case state.State.Importing:
+			listed.Skipped = append(listed.Skipped, k.Name)
 			continue
+		case state.Revision < before.Revisions[k.ID]:
+			return errOtherHistory(before.To)
 		default:
 			c.Revisions[k.ID] = state.Revision
 			tasks = append(tasks, func(ctx context.Context) error { return c.readRevisions(ctx, k, before.Revisions[k.ID], state) })
@@ -166,6 +169,7 @@ func (c *capture) readChanges(ctx context.Context, k *keyspace, span kv.Span, af
 func (c *capture) addChange(ctx context.Context, k *keyspace, x *kv.Changed) error {
 	r := record{KeyValue: kv.KeyValue{Key: x.Key, Value: x.Value}, deleted: x.Deleted, written: x.Version}
 	if k != c.catalog.Index {
+		c.observe(x.Key, x.Version, 0)
 		return c.add(ctx, r)
 	}
 	if x.Deleted { // the entry was moved, or its key was deleted or overwritten
@@ -251,6 +255,9 @@ func (l *revisionLog) copy(ctx context.Context, start, end kv.Timestamp) error {
 			}
 		}
 		x.Key, x.written, x.expires = kv.MakeKey(l.keyspace.ID, x.Key), start, l.ttls[x.Lease].Milliseconds()
+		if x.ModRevision > q.compacted {
+			l.observe(x.Key, end, x.ModRevision)
+		}
 		return l.add(ctx, *x)
 	})
 	switch {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ type Chain struct {
 	sources     []source
 	scratchKeys keyring
 	fromLog     bool
+	command     string  // identifies the Command and its point; empty if there is none
 	Summary     Summary // totals of the files that a restore reads
 }
 
@@ -41,30 +43,40 @@ func Open(ctx context.Context, dir, only string, bases []string, o Options) (*Ch
 
 // OpenAt is like Open, but selects the state at a timestamp that dir covers. 0 means the newest.
 func OpenAt(ctx context.Context, dir, only string, at kv.Timestamp, bases []string, o Options) (*Chain, error) {
-	r := &opener{run: newRun(o), Chain: &Chain{only: only}}
+	r := newRun(o)
 	from, err := r.open(dir)
 	if err != nil {
 		return nil, err
 	}
-	if r.scratchKeys, err = r.keys.ephemeral(); err != nil {
+	return r.openAt(ctx, from, only, at, bases, func() kv.Timestamp { return 0 })
+}
+
+// openAt opens a backup. For a log, resumed may return a point that overrides at.
+func (r *run) openAt(ctx context.Context, from blob.Dir, only string, at kv.Timestamp, bases []string, resumed func() kv.Timestamp) (_ *Chain, err error) {
+	p := &opener{run: r, Chain: &Chain{only: only}}
+	if p.scratchKeys, err = r.keys.ephemeral(); err != nil {
 		return nil, err
 	}
-	r.lifetimes = r.newSorter(r.scratchKeys, mergeLifetimes)
+	p.reset()
 	chains, err := chainsIn(ctx, from)
-	if len(chains) > 0 {
-		err = r.openLog(ctx, from, chains, at)
+	if len(chains) > 0 && err == nil {
+		err = p.openLog(ctx, from, chains, cmp.Or(resumed(), at))
 	} else if err == nil || errors.Is(err, fs.ErrPermission) || kv.KindOf(err) == kv.Denied {
-		err = r.openBackup(ctx, from, at, bases) // the files may be readable even if listing fails
+		// A single backup may be readable even if listing fails.
+		if opened := p.openBackup(ctx, from, at, bases); err == nil || p.newest != nil || kv.KindOf(opened) != kv.NotFound {
+			err = opened
+		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	lifetimes, err := r.lifetimes.byKeyspace(ctx, newScratch(r.scratchKeys))
-	for i := range r.sources {
-		r.sources[i].lifetimes = lifetimes[r.sources[i].from.top().ID]
+	lifetimes, err := p.lifetimes.byKeyspace(ctx, newScratch(p.scratchKeys))
+	for i := range p.sources {
+		p.sources[i].lifetimes = lifetimes[p.sources[i].from.top().ID]
 	}
-	r.Summary.Timestamp, r.Summary.Keyspaces = r.newest.Timestamp, len(r.sources)
-	return r.Chain, err
+	p.Summary.Timestamp, p.Summary.Keyspaces = p.newest.Timestamp, len(p.sources)
+	p.reportOmissions()
+	return p.Chain, err
 }
 
 // opener holds the state of one call of OpenAt.
@@ -72,6 +84,27 @@ type opener struct {
 	*run
 	*Chain
 	lifetimes *sorter
+}
+
+// reset discards what an earlier attempt has read.
+func (r *opener) reset() {
+	r.sources, r.Summary, r.lifetimes = nil, Summary{}, r.newSorter(r.scratchKeys, mergeLifetimes)
+}
+
+// reportOmissions names what the cluster had, but the backup lacks.
+func (r *opener) reportOmissions() {
+	m := r.newest
+	if m.WithoutExpiry {
+		r.notef("the backup was taken with --without-expiry, so the restored keys never expire")
+	}
+	if r.only == "" && len(m.Skipped) > 0 {
+		r.notef("the backup lacks the keyspaces %q, which were being imported or dropped", m.Skipped)
+	}
+	if r.only == "" && m.Only != "" {
+		r.notef("the backup was taken with --keyspace, and has only keyspace %q", m.Only)
+	} else if r.only == "" && len(m.Users) == 0 {
+		r.notef("the backup has no users, grants or quotas")
+	}
 }
 
 func (r *opener) selects(k *keyspace) bool { return r.only == "" || k.Name == r.only }
@@ -162,6 +195,7 @@ func (r *run) findBase(ctx context.Context, m *manifest, bases []string) (*manif
 		places = append(places, p)
 	}
 	var whyNot []string
+	var denied error
 	for _, p := range slices.Compact(places) {
 		var b *manifest
 		dir, err := r.open(p)
@@ -169,6 +203,8 @@ func (r *run) findBase(ctx context.Context, m *manifest, bases []string) (*manif
 			b, err = r.readManifest(ctx, dir, manifestName)
 		}
 		switch {
+		case kv.KindOf(err) == kv.Denied:
+			denied = err
 		case err != nil:
 			whyNot = append(whyNot, kv.AsError(err).Message)
 		case b.ID != m.Base.ID:
@@ -176,6 +212,9 @@ func (r *run) findBase(ctx context.Context, m *manifest, bases []string) (*manif
 		default:
 			return b.unsealed()
 		}
+	}
+	if denied != nil {
+		return nil, kv.Errorf(kv.Denied, "cannot read the base of %s: %s; if it was moved, specify --base DIR", m.dir, kv.AsError(denied).Message)
 	}
 	return nil, kv.Errorf(kv.NotFound, "%s is an incremental backup whose base is missing (%s): specify its location with --base DIR", m.dir, joinLimited(whyNot))
 }

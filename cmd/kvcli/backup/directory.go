@@ -49,11 +49,11 @@ var (
 	ownName = regexp.MustCompile(`^(plan\.json|manifest\.json|[0-9a-f]{8}-\d{6,}-\d{6,}\.kvb)((\.\d+)?\.tmp)?$`)
 )
 
-// checkEmpty returns an error if dir contains anything other than lost+found and the allowed names.
+// checkEmpty returns an error if dir contains anything other than lost+found, probes and the allowed names.
 func checkEmpty(ctx context.Context, dir blob.Dir, allowed *regexp.Regexp) error {
 	entries, err := dir.List(ctx)
 	for _, e := range entries {
-		if e.Name != lostAndFound && !allowed.MatchString(e.Name) {
+		if e.Name != lostAndFound && !blob.IsProbe(e.Name) && !allowed.MatchString(e.Name) {
 			return kv.Errorf(kv.Exists, "%s is not empty (it contains %q): specify a new or empty directory", dir, strings.TrimSuffix(e.Name, "/"))
 		}
 	}
@@ -84,7 +84,7 @@ func (m *manifest) strays(ctx context.Context) (names []string, err error) {
 	}
 	entries, err := m.dir.List(ctx)
 	for _, e := range entries {
-		if !known[e.Name] {
+		if !known[e.Name] && !blob.IsProbe(e.Name) {
 			names = append(names, e.Name)
 		}
 	}

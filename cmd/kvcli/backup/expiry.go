@@ -99,7 +99,12 @@ func (r *restorer) dropExpired(ctx context.Context, records []record) ([]record,
 			}
 			alive[x.Lease] = len(a.Leases) == 1 && a.Leases[0].TTL != 0
 		}
-		if alive[x.Lease] && (x.expires == 0 || x.expires > now) {
+		switch {
+		case x.expires != 0 && x.expires <= now:
+			r.expired.Add(1)
+		case !alive[x.Lease]:
+			r.unleased.Add(1)
+		default:
 			left = append(left, *x)
 		}
 	}

@@ -219,6 +219,9 @@ func FuzzSegments(f *testing.F) {
 	f.Add(body)
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, in := range [][]byte{b, append(wrap(b), "abc"...)} {
+			if saved := (&logChain{dir: dirAt(t, "unused")}).salvage("", in, 1); len(saved) > 0 && (saved[0].First > 1 || saved[0].Last < 1) {
+				t.Fatalf("salvaged %+v instead of segment 1", saved[0])
+			}
 			all, err := decodeSegments("", in)
 			if err == nil {
 				_, err = decodeSegments("", all[0].append(nil))

@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"math/rand/v2"
-	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -43,11 +40,12 @@ type follower struct {
 	cluster
 	Schedule
 	dest     blob.Dir
-	appended time.Time // when this process last wrote a segment
-	watched  time.Time // when this process last listed the log on standby
-	asking   time.Time // since when the follower has waited for a timestamp; zero if it does not wait
-	outage   outage    // not yet in the log
-	broken   int64     // the newest chain that cannot be continued
+	appended time.Time   // when this process last wrote a segment
+	watched  time.Time   // when this process last listed the log on standby
+	asking   time.Time   // since when the follower has waited for a timestamp; zero if it does not wait
+	outage   outage      // not yet in the log
+	broken   int64       // the newest chain that cannot be continued
+	stopping atomic.Bool // the follower has been told to stop, and is storing the last writes
 	hold     *router.Hold
 	progress atomic.Pointer[progress] // nil until a session has advanced, and on standby
 }
@@ -64,7 +62,10 @@ var errOvertaken = errors.New("another follower has continued the log")
 
 var errClosed error = kv.Errorf(kv.Closed, "the connection to the cluster was closed")
 
-// Follow appends every committed change of a cluster to dest until ctx ends, and then returns nil.
+// Follow appends every committed change of a cluster to dest until ctx ends. It then returns nil as
+// soon as every write that was acknowledged by that time can be restored, or an error if this takes
+// longer than twice o.Timeout.
+//
 // It takes full backups as needed, and deletes what the schedule no longer keeps. It continues where
 // an earlier follower stopped, and stands by while another one is at work. It retries every failure
 // that may pass, and reports it through o.Note.
@@ -75,43 +76,84 @@ func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Op
 	if f.dest, err = f.open(dest); err != nil {
 		return err
 	}
-	running, stop := context.WithCancel(ctx)
-	var signals sync.WaitGroup
-	signals.Go(func() { f.signal(running) })
-	defer func() { stop(); signals.Wait(); f.hold.Release() }()
-	for err = f.checkDestination(ctx); err == nil && ctx.Err() == nil; {
+	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	var background sync.WaitGroup
+	background.Go(func() { f.signal(running) })
+	background.Go(func() {
+		select {
+		case <-ctx.Done():
+			stop(f.finish(running))
+		case <-running.Done():
+		}
+	})
+	stop(f.sessions(running))
+	background.Wait()
+	f.hold.Release()
+	if err := context.Cause(running); !errors.Is(err, errStopped) {
+		return err
+	}
+	return nil
+}
+
+// sessions follows the cluster until ctx ends or a failure is permanent.
+func (f *follower) sessions(ctx context.Context) error {
+	if chains, err := chainsIn(ctx, f.dest); err != nil {
+		return err
+	} else if len(chains) == 0 {
+		if err := checkEmpty(ctx, f.dest, chainName); err != nil {
+			return err
+		}
+	}
+	release, err := f.dest.Claim(ctx, f.SoleWriter, f.notef)
+	if err != nil {
+		return err
+	}
+	defer release()
+	for err == nil && ctx.Err() == nil {
 		x := &tail{follower: f}
 		err = f.recover(ctx, x, x.run(ctx))
-	}
-	if ctx.Err() != nil {
-		return nil
 	}
 	return err
 }
 
-var followerName = regexp.MustCompile(`^(chain-\d+/|probe-.*)$`)
+var errStopped = errors.New("the follower has stored the last writes")
 
-// checkDestination rejects a directory with other contents, and warns of a server that does not
-// create objects conditionally.
-func (f *follower) checkDestination(ctx context.Context) error {
-	if chains, err := chainsIn(ctx, f.dest); err != nil {
-		return err
-	} else if len(chains) == 0 {
-		if err := checkEmpty(ctx, f.dest, followerName); err != nil {
-			return err
+// finish returns errStopped once the present can be restored, whichever follower has stored it
+// (rule N11). With the default timeout, it gives up before Kubernetes kills a pod, after 30 s.
+func (f *follower) finish(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*f.Timeout)
+	defer cancel()
+	f.stopping.Store(true)
+	now, err := f.present(ctx)
+	for covered := false; err == nil; {
+		if covered, err = f.covers(ctx, now); covered {
+			return errStopped
+		} else if err == nil && !f.router.Wait(ctx, f.tick/4) {
+			err = errors.New("the log has not reached the present, or its first full backup is not complete")
 		}
 	}
-	name := fmt.Sprintf("probe-%016x", rand.Uint64())
-	if err := f.dest.Create(ctx, name, []byte("1")); err != nil {
-		return err
+	return kv.Errorf(kv.Timeout, "stopping, although the last writes may be missing in %s (%s): start the follower again to store them", f.dest, kv.AsError(err).Message)
+}
+
+// covers reports whether a point after a timestamp can be restored, and if so tells the cluster.
+func (f *follower) covers(ctx context.Context, at kv.Timestamp) (bool, error) {
+	chains, err := chainsIn(ctx, f.dest)
+	if err != nil || len(chains) == 0 {
+		return false, err
 	}
-	if err := f.dest.Create(ctx, name, []byte("2")); err == nil {
-		f.notef("warning: the server of %s ignores If-None-Match: never run two followers on it", f.dest)
+	all, err := f.intervals(ctx, chains[len(chains)-1:])
+	if err != nil || len(all) == 0 || all[len(all)-1].To <= at {
+		return false, err
 	}
-	if err := f.dest.Remove(ctx, name); err != nil {
-		f.notef("warning: the log cannot be packed or pruned: %s", kv.AsError(err).Message)
+	tip, err := chains[len(chains)-1].tip(ctx)
+	if err != nil || tip == nil {
+		return false, err
 	}
-	return nil
+	if _, err := f.locate(ctx, 0, tip.moment()); err != nil {
+		return false, err
+	}
+	f.report(ctx, kv.BackupReport{Destination: absolute(f.dest), Restorable: all[len(all)-1].To, Continuous: true})
+	return true, nil
 }
 
 // recover handles the error that ended a session, and returns it if it is permanent.
@@ -152,8 +194,14 @@ func (f *follower) standBy(ctx context.Context, c *logChain) {
 		}
 		f.watched = time.Now()
 		now := position{c.number, c.log[len(c.log)-1].last}
-		if now == last || !f.router.Wait(ctx, takeoverTicks*f.tick) {
+		if now == last {
 			return
+		}
+		// A standby that is stopping waits only until the other follower's next segment is overdue.
+		for i := 0; i < takeoverTicks && (i <= quietTicks || !f.stopping.Load()); i++ {
+			if !f.router.Wait(ctx, f.tick) {
+				return
+			}
 		}
 		last = now
 	}

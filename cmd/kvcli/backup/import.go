@@ -62,14 +62,15 @@ func (r *restorer) importHistory(ctx context.Context, t *target) error {
 		return err
 	}
 	m := &importer{restorer: r, to: t, page: kv.Import{ID: t.from.top().backup.ID, First: true}}
-	if err := t.from.eachChange(ctx, func(x *record) error { return m.add(ctx, x) }); err != nil {
+	compacted := r.compaction(t)
+	if err := r.eachKept(ctx, t.from, compacted, func(x *record) error { return m.add(ctx, x) }); err != nil {
 		return err
 	}
 	if err := m.sendLeases(ctx); err != nil {
 		return err
 	}
-	m.page.Newest, m.page.Compacted = t.from.top().History.Revision, t.from[0].History.Compacted
-	m.page.Gaps = t.from.gaps()
+	m.page.Newest, m.page.Compacted = t.from.top().History.Revision, compacted
+	m.page.Gaps = t.from.gaps().Between(compacted, m.page.Newest)
 	if err := r.endImport(ctx, t.Name, &m.page, r.revisionsOf(t)); err != nil {
 		return err
 	}
@@ -161,11 +162,6 @@ func (r *restorer) verifyHistory(ctx context.Context, t *target) error {
 	jumped := a.Compacted > q.upTo || a.State.Gaps.Skip(q.upTo+1) > q.upTo+1
 	if reached < q.upTo || got.sum != want || !jumped && r.revisionsOf(t) != RevisionsExact {
 		return kv.Errorf(kv.Exists, "the history of keyspace %q differs from the backup: another client is writing to it; stop that client, drop the keyspace, and restore again", t.Name)
-	}
-	if t.compacted > q.compacted { // without this, a long log could exceed the quota
-		if _, err := r.revised(ctx, t.Keyspace, &kv.Revised{Compact: &kv.Compact{Revision: t.compacted}}); err != nil && kv.KindOf(err) != kv.TooOld {
-			return err
-		}
 	}
 	return r.record(ctx, t.ID, stateVerified)
 }

@@ -190,6 +190,28 @@ func (c *logChain) read(ctx context.Context, x logObject) ([]*segment, error) {
 	return all, err
 }
 
+// readIntact is like read. If a pack is damaged, it looks for a segment in the objects that the
+// pack has replaced, and then in the intact parts of the pack.
+func (c *logChain) readIntact(ctx context.Context, x logObject, number int64) ([]*segment, error) {
+	all, err := c.read(ctx, x)
+	for i := 0; i < len(all) && err == nil && x.first != x.last; i++ {
+		err = c.inspect(all[i])
+	}
+	if kv.KindOf(err) != kv.Corruption || x.first == x.last {
+		return all, err
+	}
+	for _, other := range append(slices.Clip(c.spare), x) {
+		if number < other.first || number > other.last || partialName.MatchString(other.Name) {
+			continue
+		}
+		b, _ := c.dir.Sub(logName).Read(ctx, other.Name) // the first error is reported
+		if found := c.salvage(c.dir.Sub(logName).Path(other.Name), b, number); len(found) > 0 {
+			return found, nil
+		}
+	}
+	return nil, err
+}
+
 // segmentsFrom returns the segments from a number to the end of the object that contains it, or nil
 // if the log ends earlier.
 func (c *logChain) segmentsFrom(ctx context.Context, number int64) ([]*segment, error) {
@@ -201,7 +223,7 @@ func (c *logChain) segmentsFrom(ctx context.Context, number int64) ([]*segment, 
 		if c.log[i].first > number {
 			return nil, damaged(c.dir.Sub(logName).Path(logObjectName(number, c.log[i].first-1)), "is missing")
 		}
-		all, err := c.read(ctx, c.log[i])
+		all, err := c.readIntact(ctx, c.log[i], number)
 		if !errors.Is(err, fs.ErrNotExist) || try == listTries {
 			return slices.DeleteFunc(all, func(s *segment) bool { return s.Last < number }), err
 		}

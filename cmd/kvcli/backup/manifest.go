@@ -27,10 +27,13 @@ type manifest struct {
 	ID            uint64       `json:"id,string"`
 	Cluster       uint64       `json:"cluster,string"`
 	Timestamp     kv.Timestamp `json:"timestamp,string"`
+	Timeline      uint64       `json:"timeline,string,omitempty"` // of Timestamp
 	Base          *base        `json:"base,omitempty"`
 	Only          string       `json:"only,omitempty"` // the keyspace selected with --keyspace
 	WithoutExpiry bool         `json:"without_expiry,omitempty"`
 	Keyspaces     []*keyspace  `json:"keyspaces"`
+	// Skipped names the keyspaces that were being imported, or were dropped during the backup.
+	Skipped []string `json:"skipped,omitempty"`
 	// Index holds the entries of the expiry index. In format 1, the records hold them instead.
 	Index *keyspace `json:"expiry,omitempty"`
 	Users []user    `json:"users,omitempty"`
@@ -42,6 +45,7 @@ type manifest struct {
 	dir    blob.Dir
 	keys   keyring
 	format int
+	verify func(context.Context) error // if set, it must succeed before a data file is stored
 }
 
 // base identifies the backup that an incremental backup builds on.

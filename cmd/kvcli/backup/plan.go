@@ -103,6 +103,11 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 	if err := t.link(m); err != nil {
 		return nil, err
 	}
+	taken, err := t.locate(ctx, m.Timestamp, t.continues, m.moment())
+	if err != nil {
+		return nil, err
+	}
+	m.Timeline = taken.timeline
 	if t.topology, err = t.cluster.topology(ctx, ""); err != nil { // refetch to see all keyspaces created before the timestamp
 		return nil, err
 	}
@@ -114,7 +119,10 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 				return nil, err
 			}
 			if k.History == nil {
+				m.Skipped = append(m.Skipped, k.Name)
 				continue
+			} else if uint64(k.History.Revision) < k.After {
+				return nil, errOtherHistory(t.base.Timestamp)
 			}
 		}
 		m.Keyspaces = append(m.Keyspaces, k)

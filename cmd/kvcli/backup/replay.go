@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/internal/blob"
@@ -12,36 +13,72 @@ import (
 )
 
 // openLog selects a full backup and the log that continues it up to a timestamp, and verifies both.
-// It turns the log into an incremental backup in a temporary file.
+// It turns the log into an incremental backup in a temporary file. If it finds damage, it tries the
+// other full backups, but never another point.
 func (r *opener) openLog(ctx context.Context, dest blob.Dir, chains []*logChain, at kv.Timestamp) error {
+	r.fromLog = true
+	var first error
 	for _, c := range slices.Backward(chains) {
-		if err := c.listFulls(ctx); err != nil {
-			return err
+		until, anchors, err := r.pathsIn(ctx, c, at)
+		if err != nil {
+			return r.withIntervals(ctx, cmp.Or(first, err), chains)
+		} else if at == 0 && len(anchors) == 0 {
+			r.notef("skipping %s: it has no complete full backup, or no log after it", c.dir)
 		}
-		if _, ok := c.fullAt(at); at != 0 && !ok {
-			continue
-		}
-		until := at
-		if at != 0 {
-			if err := c.listLog(ctx); err != nil {
-				return err
+		for _, anchor := range anchors {
+			at = until
+			r.reset()
+			p := &replay{opener: r, chain: c, at: at, anchor: anchor, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
+			e := kv.AsError(p.run(ctx))
+			switch {
+			case e == nil && first != nil:
+				damage, _, _ := strings.Cut(kv.AsError(first).Message, "; nothing was written")
+				r.notef("warning: %s; using %s instead, which restores the same point", damage, p.full.dir)
+				return nil
+			case e == nil:
+				return nil
+			case e.Kind != kv.Corruption && e.What != notCovered:
+				return e
 			}
-		} else if tip, err := c.tip(ctx); err != nil {
-			return r.withIntervals(ctx, err, chains)
-		} else if tip != nil {
-			until = tip.To
+			if first = cmp.Or(first, error(e)); p.broken {
+				break
+			}
 		}
-		if f, ok := c.fullAt(until); ok {
-			r.fromLog = true
-			p := &replay{opener: r, chain: c, at: until, anchor: f.segment, selected: map[kv.KeyspaceID]bool{}, logged: map[kv.KeyspaceID]*loggedKeyspace{}}
-			return r.withIntervals(ctx, p.run(ctx), chains)
-		}
-		r.notef("skipping %s: its first full backup is not complete", c.dir)
 	}
 	if at == 0 {
 		return kv.Errorf(kv.NotFound, "%s has no restorable point yet: wait until kvcli backup --follow has completed its first full backup", dest)
 	}
-	return r.withIntervals(ctx, errNotCovered(at), chains)
+	return r.withIntervals(ctx, cmp.Or(first, errNotCovered(at)), chains)
+}
+
+// pathsIn returns the point to restore, and the segments of the full backups that may lead to it,
+// best first. Backups that have lost their marker come last.
+func (r *opener) pathsIn(ctx context.Context, c *logChain, at kv.Timestamp) (_ kv.Timestamp, anchors []int64, _ error) {
+	if err := c.listFulls(ctx); err != nil {
+		return 0, nil, err
+	}
+	tip, err := c.tip(ctx)
+	switch {
+	case at != 0 && kv.KindOf(err) == kv.Corruption: // the point may not need the last object
+	case tip == nil || tip.To < at:
+		return at, nil, err
+	case at == 0:
+		at = tip.To
+	}
+	for _, f := range slices.Backward(c.fulls) {
+		if f.ready <= at {
+			anchors = append(anchors, f.segment)
+		}
+	}
+	for _, n := range slices.Backward(c.begun) {
+		if slices.ContainsFunc(c.fulls, func(f fullBackup) bool { return f.segment == n }) {
+			continue
+		}
+		if m, err := r.readManifest(ctx, c.dir.Sub(fullDir(n)), manifestName); err == nil && m.Timestamp <= at {
+			anchors = append(anchors, n)
+		}
+	}
+	return at, anchors, nil
 }
 
 func errNotCovered(at kv.Timestamp) error {
@@ -82,6 +119,7 @@ type replay struct {
 	to       scratch
 	lost     kv.Timestamp // the last point of the keyspace that was asked for, if it was dropped
 	outage   outage       // the last one that began before the restored point
+	broken   bool         // the log has failed, so an older full backup cannot help
 }
 
 // loggedKeyspace describes what the log adds to a keyspace.
@@ -131,7 +169,7 @@ func (p *replay) readLog(ctx context.Context) error {
 	var last *segment
 	for next := p.anchor; ; next = last.Last + 1 {
 		segments, err := p.chain.segmentsFrom(ctx, next)
-		if err != nil {
+		if p.broken = len(segments) == 0; err != nil {
 			return err
 		} else if len(segments) == 0 {
 			return errNotCovered(p.at)
@@ -241,6 +279,7 @@ func (p *replay) assemble(ctx context.Context) error {
 	}
 	m := p.to.manifest
 	m.Cluster, m.Timestamp, m.Keyspaces, m.Index, m.Users = p.catalog.Cluster, p.at, p.catalog.Keyspaces, p.catalog.Index, p.catalog.Users
+	m.Skipped = p.catalog.Skipped
 	for _, k := range m.Keyspaces {
 		l := p.keyspace(k.ID)
 		if k.History != nil {

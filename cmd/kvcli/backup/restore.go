@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -18,6 +19,8 @@ type restorer struct {
 	scratchKeys keyring
 	leases      kv.Keyspace                 // zero if the cluster has no lease keyspace
 	index       func() (kv.Keyspace, error) // returns the expiry index, creating it on first use
+	// These count the keys that are left out, because their TTL or their lease has ended.
+	expired, unleased atomic.Int64
 }
 
 // Restore writes the keyspaces into a cluster and reads them back, or resumes an unfinished
@@ -40,13 +43,13 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		}
 		return Summary{Timestamp: c.Summary.Timestamp, Keyspaces: len(r.targets)}, r.restoreRights(ctx, c)
 	}
-	if at := c.Summary.Timestamp; c.fromLog { // a second run may find a longer log, or mean another time by -10m
-		r.notef("restoring the state at %s; if this is interrupted, resume it with --at %d", timeOf(at), uint64(at))
+	if at := c.Summary.Timestamp; c.fromLog {
+		r.notef("restoring the state at %s (--at %d)", timeOf(at), uint64(at))
 	}
-	if err := r.prepare(ctx); err != nil {
+	if err := r.prepare(ctx, c.command); err != nil {
 		return Summary{}, err
 	}
-	if err := r.fill(ctx, c); err != nil {
+	if err := r.fillOverQuota(ctx, c); err != nil {
 		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)
@@ -98,8 +101,21 @@ func (r *restorer) fill(ctx context.Context, c *Chain) error {
 	}
 	r.phase("verified", verified.Bytes+r.progress.Bytes)
 	r.advance(verified.Keys, verified.Bytes)
+	r.expired.Store(0) // the verification sees each missing key exactly once
+	r.unleased.Store(0)
 	if err := parallel(ctx, r.Workers, pieces, r.verify); err != nil {
 		return err
+	}
+	if n := r.expired.Load(); n > 0 {
+		r.notef("keys left out because their TTL has expired: %d", n)
+	}
+	if n := r.unleased.Load(); n > 0 {
+		r.notef("keys left out because this cluster does not have their lease: %d", n)
+	}
+	for _, t := range histories {
+		if c.fromLog {
+			r.notef("leases without keys are not in the log, so keyspace %q has none of them", t.Name)
+		}
 	}
 	return r.restoreRights(ctx, c) // last, so that neither clients nor quotas disturb the restore
 }

@@ -111,7 +111,7 @@ func (r *restorer) planTarget(t *target, former rights, own bool) error {
 	} else if live := rightsIn(r.policy, saved.Name); live.known {
 		latest = live
 	}
-	t.rights.quota = cmp.Or(current.quota, t.rights.quota)
+	t.rights.quota = cmp.Or(current.quota, r.journal.quotas[t.ID], t.rights.quota)
 	switch {
 	case r.Users != UsersKept && !saved.Etcd.Empty():
 		t.rights.etcd = saved.Etcd

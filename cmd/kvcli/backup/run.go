@@ -31,6 +31,12 @@ type Options struct {
 	// Endpoint is the URL of the server for s3:// locations. If it is empty, the environment
 	// selects the server.
 	Endpoint string
+	// Addressing is "path" or "virtual" for the place of a bucket's name in a URL. Empty or "auto"
+	// selects it by the server.
+	Addressing string
+	// SoleWriter asserts that no other backup is writing to the destination. A server without
+	// conditional writes needs it after a backup was killed.
+	SoleWriter bool
 	// EncryptTo holds age public keys. Any one of their private keys can read the backup.
 	EncryptTo []string
 	// Identities holds the contents of age identity files, which decrypt a backup.
@@ -59,10 +65,11 @@ type Summary struct {
 // run holds the state that the workers of an operation share.
 type run struct {
 	Options
-	keys     keyring // set by open
-	mu       sync.Mutex
-	progress Progress
-	began    time.Time
+	keys      keyring       // set by open
+	clusterID atomic.Uint64 // of the cluster at which the run began
+	mu        sync.Mutex
+	progress  Progress
+	began     time.Time
 }
 
 func newRun(o Options) *run {
@@ -76,7 +83,7 @@ func (r *run) open(location string) (_ blob.Dir, err error) {
 	if r.keys, err = parseKeys(r.EncryptTo, r.Identities); err != nil {
 		return blob.Dir{}, err
 	}
-	return blob.Open(location, blob.Options{Endpoint: r.Endpoint, Timeout: r.Timeout, RetryFor: r.RetryFor})
+	return blob.Open(location, blob.Options{Endpoint: r.Endpoint, Addressing: r.Addressing, Timeout: r.Timeout, RetryFor: r.RetryFor})
 }
 
 // phase starts a new progress phase. No worker may be running.

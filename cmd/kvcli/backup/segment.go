@@ -20,6 +20,7 @@ type segment struct {
 	Last       int64        `json:"last"`
 	From       kv.Timestamp `json:"from,string"`
 	To         kv.Timestamp `json:"to,string"`
+	Timeline   uint64       `json:"timeline,string,omitempty"` // of To
 	Recipients string       `json:"recipients,omitempty"`
 	Serial     uint64       `json:"serial"` // of the policy from which the newest catalog was made
 	// Newest is the highest ID of a keyspace with timestamps that the log follows. Revisions has the
@@ -28,6 +29,8 @@ type segment struct {
 	Revisions map[kv.KeyspaceID]kv.Revision `json:"revisions,omitempty"`
 	ID        uint64                        `json:"id,string,omitempty"` // random; names the data files
 	Files     []file                        `json:"files,omitempty"`
+	// Witnesses are from the newest segment that has changes.
+	Witnesses map[kv.KeyspaceID]witness `json:"witnesses,omitempty"`
 
 	inline []byte // the contents of the last file
 	path   string // of the object that it was read from
@@ -82,24 +85,50 @@ func (s *segment) follows(before *segment) bool {
 // decodeSegments decodes a log object, which holds one segment or several consecutive ones.
 func decodeSegments(path string, b []byte) (all []*segment, _ error) {
 	for len(b) > 0 || len(all) == 0 {
-		s := &segment{path: path}
-		line, rest, ok := bytes.Cut(b, []byte("\n"))
-		if _, err := unwrap(path, line, s); err != nil {
+		s, rest, err := decodeSegment(path, b)
+		if err != nil {
 			return nil, err
-		}
-		var size int64
-		if len(s.Files) > 0 {
-			size = s.Files[len(s.Files)-1].Bytes
-		}
-		switch {
-		case !ok || size < 0 || size > int64(len(rest)):
-			return nil, damaged(path, "is truncated")
-		case s.First > s.Last || s.From > s.To || len(all) > 0 && !s.follows(all[len(all)-1]):
+		} else if len(all) > 0 && !s.follows(all[len(all)-1]) {
 			return nil, damaged(path, "is damaged: its segments are not consecutive")
 		}
-		s.inline, b, all = rest[:size], rest[size:], append(all, s)
+		b, all = rest, append(all, s)
 	}
 	return all, nil
+}
+
+func decodeSegment(path string, b []byte) (s *segment, rest []byte, _ error) {
+	s = &segment{path: path}
+	line, rest, ok := bytes.Cut(b, []byte("\n"))
+	if _, err := unwrap(path, line, s); err != nil {
+		return nil, nil, err
+	}
+	var size int64
+	if len(s.Files) > 0 {
+		size = s.Files[len(s.Files)-1].Bytes
+	}
+	switch {
+	case !ok || size < 0 || size > int64(len(rest)):
+		return nil, nil, damaged(path, "is truncated")
+	case s.First > s.Last || s.From > s.To:
+		return nil, nil, damaged(path, "is damaged: a segment ends before it begins")
+	}
+	s.inline = rest[:size]
+	return s, rest[size:], nil
+}
+
+// salvage returns the intact segments of a damaged object that continue from a number. It cannot
+// pass a damaged description, because only that tells the next one from a user's value.
+func (c *logChain) salvage(path string, b []byte, number int64) (all []*segment) {
+	for {
+		s, rest, err := decodeSegment(path, b)
+		switch b = rest; {
+		case err == nil && s.Last < number:
+		case err != nil || s.Chain != c.number || s.First > number || c.inspect(s) != nil:
+			return all
+		default:
+			all, number = append(all, s), s.Last+1
+		}
+	}
 }
 
 // layer returns the data files of a segment.

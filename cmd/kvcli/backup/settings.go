@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/hold"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -92,7 +93,28 @@ func (c cluster) report(ctx context.Context, r kv.BackupReport) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	r.Destination = strings.ToValidUTF8(r.Destination[:min(len(r.Destination), kv.BackupDestinationBytesMax)], "?")
-	_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
+	if _, err := c.locate(ctx, 0, moment{cluster: c.clusterID.Load()}); err == nil {
+		_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
+	}
+}
+
+// Forget makes a cluster stop monitoring the continuous backup to dest. It deletes no data.
+func Forget(ctx context.Context, r *router.Router, dest string, o Options) error {
+	c := cluster{newRun(o), r}
+	a, err := c.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{}})
+	if err != nil {
+		return err
+	}
+	dir, invalid := c.open(dest)
+	var known []string
+	for _, b := range a.Status.ContinuousBackups {
+		if b.Destination == dest || invalid == nil && b.Destination == absolute(dir) {
+			_, err := c.admin(ctx, &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &kv.BackupReport{Destination: b.Destination, Continuous: true}}})
+			return err
+		}
+		known = append(known, b.Destination)
+	}
+	return kv.Errorf(kv.NotFound, "the cluster monitors no continuous backup to %s: specify one of %q", dest, known)
 }
 
 // restoreCompaction applies the backup's automatic compaction setting to a keyspace that has none.

@@ -16,15 +16,16 @@ import (
 // tail is one session of a follower: it appends segments to one chain until something fails.
 type tail struct {
 	*follower
-	chain   *logChain
-	last    *segment     // the end of the log; its number is -1 in a new chain
-	scanned kv.Timestamp // nothing has changed between last.To and this timestamp
-	stride  kv.Timestamp // the longest interval of the next segment
-	written time.Time
-	catalog *manifest
-	serial  uint64    // of the policy from which the catalog was made
-	listed  time.Time // when the catalog was made
-	upkeep  *upkeep
+	chain    *logChain
+	last     *segment     // the end of the log; its number is -1 in a new chain
+	scanned  kv.Timestamp // nothing has changed between last.To and this timestamp
+	timeline uint64       // of scanned
+	stride   kv.Timestamp // the longest interval of the next segment
+	written  time.Time
+	catalog  *manifest
+	serial   uint64    // of the policy from which the catalog was made
+	listed   time.Time // when the catalog was made
+	upkeep   *upkeep
 }
 
 // strideMin keeps the segments small with which a follower catches up.
@@ -76,8 +77,16 @@ func (x *tail) attach(ctx context.Context) error {
 	for i, c := range slices.Backward(chains) {
 		newest := i == len(chains)-1
 		tip, err := c.tip(ctx)
-		if err == nil && tip == nil {
-			err = c.listFulls(ctx)
+		intact := tip != nil
+		if kv.KindOf(err) == kv.Corruption {
+			x.notef("%s; a new chain begins with a full backup", kv.AsError(err).Message)
+			err = nil
+		}
+		if err == nil && !intact {
+			tip, err = x.lastIntact(ctx, c)
+		}
+		if err == nil && tip != nil && tip.Cluster == topology.ClusterID {
+			err = x.checkHistory(ctx, tip, topology)
 		}
 		if newest && len(c.log)+len(c.begun)+len(c.fulls) == 0 { // its first segment was never written
 			x.chain = c
@@ -85,9 +94,6 @@ func (x *tail) attach(ctx context.Context) error {
 			x.chain = chainAt(x.dest, c.number+1)
 		}
 		switch {
-		case kv.KindOf(err) == kv.Corruption:
-			x.notef("%s; a new chain begins with a full backup", kv.AsError(err).Message)
-			continue
 		case err != nil:
 			return err
 		case tip == nil:
@@ -100,7 +106,7 @@ func (x *tail) attach(ctx context.Context) error {
 			return kv.Errorf(kv.Exists, "another follower writes to %s with other keys: give all followers the same --encrypt-to", x.dest)
 		case tip.Recipients != x.keys.fingerprint:
 			x.notef("the keys have changed, so a new chain begins with a full backup")
-		case newest && c.number > x.broken:
+		case newest && intact && c.number > x.broken:
 			x.notef("continuing chain %d in %s at %v", c.number, x.dest, tip.To)
 			x.chain, x.last, x.scanned = c, tip, tip.To
 			x.protect()
@@ -109,6 +115,20 @@ func (x *tail) attach(ctx context.Context) error {
 	}
 	x.upkeep = &upkeep{follower: x.follower, chain: chainAt(x.dest, x.chain.number), anchors: make(chan int64, 1)}
 	return nil
+}
+
+// checkHistory fails unless the cluster continues a log. A new chain must do so too, because it
+// leads to the pruning of the older ones.
+func (x *tail) checkHistory(ctx context.Context, tip *segment, topology *kv.Topology) error {
+	if _, err := x.locate(ctx, 0, tip.moment()); err != nil {
+		return err
+	}
+	var all []*keyspace
+	for _, d := range topology.Keyspaces {
+		all = append(all, describe(d, &kv.Topology{}))
+	}
+	x.last.To, x.last.Timeline, x.last.Witnesses = tip.To, tip.Timeline, tip.Witnesses
+	return x.checkWitnesses(ctx, tip, all)
 }
 
 // protect keeps the changes that are not in the log from being garbage collected.
@@ -172,7 +192,7 @@ func (x *tail) updateCatalog(ctx context.Context) error {
 	if err != nil {
 		return err
 	} else if topology.ClusterID != x.last.Cluster {
-		return kv.Errorf(kv.Exists, "the cluster has been replaced by another one: specify a new destination")
+		return errOtherCluster(x.last.Cluster, topology.ClusterID)
 	}
 	m := &manifest{Cluster: topology.ClusterID}
 	for _, d := range a.Policy.Keyspaces {
@@ -207,14 +227,30 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 	if next == 0 {
 		s.From, s.To, x.scanned = now, now, now-1
 	}
+	end, err := x.locate(ctx, s.To, x.last.moment())
+	if err != nil {
+		return false, err
+	}
+	if next > 0 && end.timeline != x.timeline { // the empty intervals may have been read from a copy
+		x.scanned = x.last.To
+	}
+	x.timeline = end.timeline
+	s.Timeline, s.Witnesses = end.timeline, map[kv.KeyspaceID]witness{}
 	c := &capture{cluster: x.cluster, segment: s, after: x.scanned, now: now, catalog: x.catalog, outage: x.outage}
 	c.clock = sync.OnceValues(func() (*kv.ClusterTime, error) { return x.clusterTime(ctx) })
 	c.out = &writer{layer: x.chain.layer(s, x.keys), limit: x.fileBytes, unordered: true, file: file{Range: int(next)}}
 	if err := c.read(ctx, x.last, anchor || next == 0); err != nil {
 		return false, err
 	}
+	// The follower may have reconnected during any of the reads.
+	if _, err := x.locate(ctx, 0, end); err != nil {
+		return false, err
+	}
+	if len(s.Witnesses) == 0 {
+		s.Witnesses = x.last.Witnesses
+	}
 	quiet := c.out.file.Keys == 0
-	if !quiet || time.Since(x.written) >= (2*quietTicks-1)*x.tick/2 {
+	if !quiet || x.stopping.Load() || time.Since(x.written) >= (2*quietTicks-1)*x.tick/2 {
 		if err := x.append(ctx, s, c.out); err != nil {
 			return false, err
 		}
@@ -237,6 +273,9 @@ func (x *tail) advance(ctx context.Context) (behind bool, _ error) {
 
 // append creates the object of a segment. Only one follower can create it (rule N2).
 func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
+	if err := x.checkWitnesses(ctx, x.last, x.catalog.Keyspaces); err != nil {
+		return err
+	}
 	if out.file.Keys == 0 {
 		s.ID = 0
 	} else {
@@ -265,6 +304,7 @@ func (x *tail) append(ctx context.Context, s *segment, out *writer) error {
 	}
 	s.inline = nil
 	x.last, x.scanned, x.written, x.appended = s, s.To, time.Now(), time.Now()
+	x.upkeep.end.Store(new(s.moment()))
 	x.protect()
 	return nil
 }

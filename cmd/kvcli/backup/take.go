@@ -22,9 +22,10 @@ type What struct {
 type taker struct {
 	cluster
 	What
-	base     *manifest // nil for a full backup
-	topology *kv.Topology
-	clock    *kv.ClusterTime
+	base      *manifest // nil for a full backup
+	continues moment    // of the base or the log; zero if there is neither
+	topology  *kv.Topology
+	clock     *kv.ClusterTime
 }
 
 // task is the key range of a keyspace that one worker copies.
@@ -53,7 +54,13 @@ func Take(ctx context.Context, r *router.Router, dir string, what What, o Option
 	if t.topology, err = t.cluster.topology(ctx, ""); err != nil {
 		return Summary{}, err
 	}
-	if !blob.IsURL(dir) {
+	if blob.IsURL(dir) {
+		release, err := to.Claim(ctx, o.SoleWriter, t.notef)
+		if err != nil {
+			return Summary{}, err
+		}
+		defer release()
+	} else {
 		locked, err := lockDirectory(dir)
 		if err != nil {
 			return Summary{}, err
@@ -84,12 +91,20 @@ func (t *taker) openBase(ctx context.Context) error {
 	if t.base, err = t.openManifest(ctx, dir); err != nil {
 		return err
 	}
+	t.continues = t.base.moment()
 	return t.base.checkSizes(ctx, "take a full backup, without --since")
 }
 
 // save carries out a plan.
 func (t *taker) save(ctx context.Context, m *manifest) error {
 	defer t.router.Hold(m.Timestamp).Release()
+	m.verify = func(ctx context.Context) error {
+		_, err := t.locate(ctx, 0, t.continues, m.moment())
+		return err
+	}
+	if err := m.verify(ctx); err != nil {
+		return err
+	}
 	if err := t.saveSettings(ctx, m); err != nil {
 		return err
 	}
@@ -180,7 +195,7 @@ func (t *taker) work(ctx context.Context, m *manifest, tasks []*task) error {
 
 func (t *taker) skipDropped(m *manifest, k *keyspace) {
 	if i := slices.Index(m.Keyspaces, k); i >= 0 {
-		m.Keyspaces = slices.Delete(m.Keyspaces, i, i+1)
+		m.Keyspaces, m.Skipped = slices.Delete(m.Keyspaces, i, i+1), append(m.Skipped, k.Name)
 	} else if k == m.Index {
 		m.Index = nil
 	} else {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
+	"strings"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -24,37 +25,69 @@ type target struct {
 // the cluster, the backup can be read-only and any machine can resume the restore.
 type journal struct {
 	kv.Keyspace
-	states map[kv.KeyspaceID]string // stateClaimed or stateVerified, from earlier runs
+	states  map[kv.KeyspaceID]string // stateClaimed or stateVerified, from earlier runs
+	quotas  map[kv.KeyspaceID]int64  // those that an earlier run has suspended
+	command string                   // see Chain.command
 }
 
-// These are the values in a journal. Its keys are keyspace IDs in decimal.
+// These are the states in a journal. Their keys are keyspace IDs in decimal.
 const (
 	stateClaimed  = "claimed"
 	stateVerified = "verified"
 	stateNew      = "new" // under the ID 0: the cluster was new when the restore began
 )
 
+// These are the other keys in a journal.
+const (
+	commandKey  = "command"
+	quotaPrefix = "quota-" // followed by a keyspace ID
+)
+
 var journalName = regexp.MustCompile(`^kvd-restore-[0-9a-f]{16}$`)
 
-func (r *restorer) readJournal(ctx context.Context, t *kv.Topology, name string) error {
-	r.journal = journal{named(t, name), map[kv.KeyspaceID]string{}}
-	if r.journal.Name = name; r.journal.ID == 0 {
-		return nil
+func (c cluster) readJournal(ctx context.Context, t *kv.Topology, name string) (journal, error) {
+	j := journal{Keyspace: named(t, name), states: map[kv.KeyspaceID]string{}, quotas: map[kv.KeyspaceID]int64{}}
+	if j.Name = name; j.ID == 0 {
+		return j, nil
 	}
-	r.notef("resuming an incomplete restore")
-	for row, err := range r.rows(ctx, kv.Scan{Span: r.journal.Span()}) {
+	for row, err := range c.rows(ctx, kv.Scan{Span: j.Span()}) {
 		if err != nil {
-			return err
+			return j, err
 		}
-		if id, err := strconv.ParseUint(string(stripKeyspace(row.Key)), 10, 32); err == nil {
-			r.journal.states[kv.KeyspaceID(id)] = string(row.Value)
+		key, isQuota := strings.CutPrefix(string(stripKeyspace(row.Key)), quotaPrefix)
+		switch id, err := strconv.ParseUint(key, 10, 32); {
+		case key == commandKey:
+			j.command = string(row.Value)
+		case err == nil && isQuota:
+			j.quotas[kv.KeyspaceID(id)], _ = strconv.ParseInt(string(row.Value), 10, 64) // 0 selects the backup's quota
+		case err == nil:
+			j.states[kv.KeyspaceID(id)] = string(row.Value)
 		}
 	}
-	return nil
+	return j, nil
 }
 
 func (r *restorer) record(ctx context.Context, id kv.KeyspaceID, state string) error {
-	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey(fmt.Append(nil, uint32(id))), Value: []byte(state)}})
+	return r.store(ctx, fmt.Sprint(uint32(id)), state)
+}
+
+func (r *restorer) store(ctx context.Context, key, value string) error {
+	return r.commit(ctx, []kv.Write{{Kind: kv.WritePut, Key: r.journal.FullKey([]byte(key)), Value: []byte(value)}})
+}
+
+// createJournal outlasts an interrupt, because the next run could not find a journal without its
+// command.
+func (r *restorer) createJournal(ctx context.Context, command string) (err error) {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	ctx = context.WithoutCancel(ctx)
+	r.journal.Keyspace, err = r.ensure(ctx, &kv.CreateKeyspace{Name: r.journal.Name, Scheme: kv.SchemeRange})
+	if err != nil || command == "" || r.journal.command != "" {
+		return err
+	}
+	r.journal.command = command
+	return r.store(ctx, commandKey, command)
 }
 
 // choose determines the target keyspaces, and fails if any of them cannot be restored into. It
@@ -73,8 +106,10 @@ func (r *restorer) choose(ctx context.Context, c *Chain, as string) error {
 	if r.Revisions != RevisionsJump {
 		what += r.Revisions.String()
 	}
-	if err := r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
+	if r.journal, err = r.readJournal(ctx, topology, fmt.Sprintf("kvd-restore-%016x", xxhash.Sum64String(what))); err != nil {
 		return err
+	} else if r.journal.ID != 0 {
+		r.notef("resuming an incomplete restore")
 	}
 	r.leases = named(topology, kv.KeyspaceLeases)
 	var obstacles []string
@@ -128,13 +163,9 @@ func (r *restorer) obstacle(ctx context.Context, t *target) (string, error) {
 }
 
 // prepare creates the target keyspaces and claims them in the journal.
-func (r *restorer) prepare(ctx context.Context) error {
-	createJournal := func() (err error) {
-		r.journal.Keyspace, err = r.ensure(ctx, &kv.CreateKeyspace{Name: r.journal.Name, Scheme: kv.SchemeRange})
-		return err
-	}
+func (r *restorer) prepare(ctx context.Context, command string) error {
 	if r.isNew { // record this first, because the cluster is no longer new after the next step
-		if err := createJournal(); err != nil {
+		if err := r.createJournal(ctx, command); err != nil {
 			return err
 		}
 		if err := r.record(ctx, 0, stateNew); err != nil {
@@ -144,7 +175,7 @@ func (r *restorer) prepare(ctx context.Context) error {
 	if err := parallel(ctx, r.Workers, r.targets, r.applyDefinition); err != nil {
 		return err
 	}
-	if err := createJournal(); err != nil {
+	if err := r.createJournal(ctx, command); err != nil {
 		return err
 	}
 	return parallel(ctx, r.Workers, r.targets, func(ctx context.Context, t *target) error {

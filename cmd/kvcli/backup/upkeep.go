@@ -28,8 +28,9 @@ type upkeep struct {
 	// wantsAnchor asks the session for a segment with a catalog, whose number it sends to anchors.
 	wantsAnchor atomic.Bool
 	anchors     chan int64
-	ready       atomic.Uint64 // the timestamp from which the end of the log is restorable, or 0
-	abandoned   int64         // full backups up to this segment cannot be resumed
+	ready       atomic.Uint64          // the timestamp from which the end of the log is restorable, or 0
+	end         atomic.Pointer[moment] // of the log
+	abandoned   int64                  // full backups up to this segment cannot be resumed
 }
 
 // run returns the reason for which the session must end.
@@ -135,7 +136,7 @@ func (u *upkeep) takeFull(ctx context.Context, from int64) (err error) {
 	o := u.Options
 	o.Note = func(text string) { u.notef("%s", text) }
 	t := &taker{cluster: cluster{newRun(o), u.router}}
-	t.keys = u.keys
+	t.keys, t.continues = u.keys, *u.end.Load()
 	if t.topology, err = u.topology(ctx, ""); err != nil {
 		return err
 	}
@@ -224,7 +225,7 @@ func (u *upkeep) writePack(ctx context.Context, group []logObject) error {
 			case !s.follows(last):
 				return damaged(s.path, "does not continue %s", last.path)
 			case len(s.Files) == 0 && len(last.Files) == 0:
-				last.Last, last.To = s.Last, s.To
+				last.Last, last.To, last.Timeline = s.Last, s.To, s.Timeline
 			default:
 				all = append(all, s)
 			}
@@ -263,14 +264,41 @@ func (u *upkeep) prune(ctx context.Context, chains []*logChain, end kv.Timestamp
 		if !ok {
 			continue
 		}
-		for _, old := range chains[:i] { // the markers go first, because their names sort first
-			if err := old.dir.Remove(ctx, "./"); err != nil {
+		if len(c.begun) > 0 && c.begun[0] < f.segment || i > 0 {
+			if err := u.checkFull(ctx, c, f); kv.KindOf(err) == kv.Corruption || kv.KindOf(err) == kv.NotFound {
+				u.notef("warning: keeping the data before a full backup that cannot be used: %s", kv.AsError(err).Message)
+				return nil
+			} else if err != nil {
+				return err
+			}
+		}
+		for _, old := range chains[:i] {
+			if err := u.removeChain(ctx, old); err != nil {
 				return err
 			}
 		}
 		return c.removeBefore(ctx, f.segment)
 	}
 	return nil
+}
+
+// checkFull checks that a full backup is of this cluster, and still has all its files.
+func (u *upkeep) checkFull(ctx context.Context, c *logChain, f fullBackup) error {
+	m, err := u.openManifest(ctx, c.dir.Sub(fullDir(f.segment)))
+	if err != nil {
+		return err
+	} else if m.Cluster != u.end.Load().cluster {
+		return damaged(m.dir.String(), "is a backup of another cluster")
+	}
+	return m.checkSizes(ctx, "copy it back, or wait for the next full backup")
+}
+
+// removeChain deletes a chain, unless it is of another cluster.
+func (u *upkeep) removeChain(ctx context.Context, c *logChain) error {
+	if end, err := u.lastIntact(ctx, c); err != nil || end != nil && end.Cluster != u.end.Load().cluster {
+		return err
+	}
+	return c.dir.Remove(ctx, "./") // the markers go first, because their names sort first
 }
 
 // removeBefore deletes the full backups and the log before a segment.

@@ -118,6 +118,9 @@ func (w *writer) close(end []byte, last bool) (label, error) {
 // the manifest of a concurrent run may refer to it (rule N1).
 func (w *writer) store(ctx context.Context, end []byte, last bool) error {
 	l, err := w.close(end, last)
+	if err == nil && w.backup.verify != nil {
+		err = w.backup.verify(ctx)
+	}
 	if err != nil {
 		return err
 	}
