@@ -12,4 +12,7 @@ const (
 	KeptFullPruned         Mutant = "KeptFullPruned"         // pruning deletes the full backup that the oldest kept point needs
 	SegmentLinkUnchecked   Mutant = "SegmentLinkUnchecked"   // a restore accepts a segment of another log
 	RevokedUsersRevived    Mutant = "RevokedUsersRevived"    // a restore into a running cluster takes the users from the backup
+	WitnessIgnored         Mutant = "WitnessIgnored"         // a follower continues although the cluster lacks the log's last change
+	StopUncovered          Mutant = "StopUncovered"          // a follower stops successfully without storing the last writes
+	QuotaUnsuspended       Mutant = "QuotaUnsuspended"       // a restore fails at the quota that its keyspace had
 )

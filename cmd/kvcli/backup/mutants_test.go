@@ -26,5 +26,8 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.KeptFullPruned:         pruningKeepsEveryKeptPoint,
 		invariant.SegmentLinkUnchecked:   damagedLogsAreNamed,
 		invariant.RevokedUsersRevived:    nothingRevokedIsRevived,
+		invariant.WitnessIgnored:         lostWitnessStopsTheFollower,
+		invariant.StopUncovered:          stoppedFollowerHasTheLastWrite,
+		invariant.QuotaUnsuspended:       restoreFitsTheQuota,
 	})
 }

@@ -112,6 +112,13 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		return nil, err
 	}
 	for _, d := range t.chosen() {
+		if err := d.CheckReadAt(m.Timestamp); err != nil && t.Keyspace != "" {
+			return nil, err
+		} else if err != nil {
+			t.notef("warning: skipping keyspace %q, which was dropped and created again after the backup's timestamp", d.Name)
+			m.Skipped = append(m.Skipped, d.Name)
+			continue
+		}
 		k := describe(d, t.topology)
 		k.After = t.after(d.ID)
 		if d.Scheme == kv.SchemeRevisioned {
@@ -131,6 +138,9 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; run kvcli keyspace list to see the keyspaces", t.Keyspace)
 	}
 	if index := named(t.topology, kv.KeyspaceExpiry); index.ID != 0 && !t.WithoutExpiry {
+		if index.CheckReadAt(t.At) != nil {
+			return nil, kv.Errorf(kv.TooOld, "the key expiry times of %v were dropped: back up a later timestamp, or add --without-expiry", t.At)
+		}
 		m.Index = describe(index, t.topology)
 	}
 	return m, nil

@@ -24,6 +24,10 @@ func noting(notes *string) Options {
 // The log is given changes that the cluster does not have, as after a rollback within one timeline.
 func TestLostWitnessStopsTheFollower(t *testing.T) {
 	t.Parallel()
+	lostWitnessStopsTheFollower(t)
+}
+
+func lostWitnessStopsTheFollower(t testing.TB) {
 	w, dest := newWorld(t, 1), t.TempDir()
 	w.create("etcd", client.Revisioned())
 	w.create("hashed", client.ByHash(3))
@@ -52,6 +56,10 @@ func TestLostWitnessStopsTheFollower(t *testing.T) {
 
 func TestStoppedFollowerHasTheLastWrite(t *testing.T) {
 	t.Parallel()
+	stoppedFollowerHasTheLastWrite(t)
+}
+
+func stoppedFollowerHasTheLastWrite(t testing.TB) {
 	w, dest := newWorld(t, 1), t.TempDir()
 	stopped, cancel := context.WithCancel(w.ctx)
 	cancel()
@@ -132,8 +140,23 @@ func TestAnyIntactPathIsUsed(t *testing.T) {
 	w.has("spare", w.content("default"))
 }
 
-func TestRestoreFitsTheQuota(t *testing.T) {
-	w, dest := newWorld(long(t), 1), t.TempDir()
+func TestSuccessorIsNotSavedAsEmpty(t *testing.T) {
+	t.Parallel()
+	w, notes := newWorld(t, 1), ""
+	w.create("shop", client.ByRange())
+	at := w.put("shop", "a", "1")
+	must(t, w.Admin().DropKeyspace(w.ctx, "shop"))
+	w.create("shop", client.ByRange())
+	refused(t, w.try(t.TempDir(), What{Keyspace: "shop", At: at}, small), kv.NotFound, "created again")
+	if must(t, w.try(t.TempDir(), What{At: at}, noting(&notes))); !strings.Contains(notes, `skipping keyspace "shop"`) {
+		t.Errorf("the backup says %q", notes)
+	}
+}
+
+func TestRestoreFitsTheQuota(t *testing.T) { restoreFitsTheQuota(long(t)) }
+
+func restoreFitsTheQuota(t testing.TB) {
+	w, dest := newWorld(t, 1), t.TempDir()
 	w.create("etcd", client.Revisioned())
 	k, x := w.keyspace("etcd"), w.attach(dest, small)
 	limit := func(name string, bytes int64) {
