@@ -25,7 +25,11 @@ func IsProbe(name string) bool { return strings.HasPrefix(name, probePrefix) }
 // probes are those of killed processes.
 func (d Dir) Claim(ctx context.Context, sole bool, warn func(format string, args ...any)) (release func(), _ error) {
 	name := fmt.Sprintf("%s%016x", probePrefix, rand.Uint64())
-	if err := d.Replace(ctx, name, []byte("1")); err != nil {
+	err := d.Replace(ctx, name, []byte("1"))
+	if kv.KindOf(err) == kv.Denied { // a bucket's policy may allow only conditional writes
+		err = d.Create(ctx, name, []byte("1"))
+	}
+	if err != nil {
 		return nil, err
 	}
 	release = func() {
@@ -56,14 +60,16 @@ func (d Dir) probe(ctx context.Context, name string, sole bool) (exclusive bool,
 		return false, err
 	}
 	stored, err := d.Read(ctx, name)
-	if unlessMissing(err) != nil {
+	writeOnly := kv.KindOf(err) == kv.Denied // a new full backup reads none of its objects
+	if unlessMissing(err) != nil && !writeOnly {
 		return false, err
 	}
-	if string(stored) != "1" || !slices.Contains(entries, Entry{name, 1}) {
+	if string(stored) != "1" && !writeOnly || !slices.Contains(entries, Entry{name, 1}) {
 		return false, kv.Errorf(kv.Invalid, "the server of %s does not list or return an object that was just written: backups need read-after-write consistency, so use another server", d)
 	}
 	// The same request has succeeded without the condition, so Invalid refers to the condition.
-	if err := d.Create(ctx, name, []byte("2")); errors.Is(err, fs.ErrExist) {
+	// A bucket that forbids overwriting protects an object as well as the condition does.
+	if err := d.Create(ctx, name, []byte("2")); errors.Is(err, fs.ErrExist) || kv.KindOf(err) == kv.Denied {
 		return false, nil
 	} else if err != nil && kv.KindOf(err) != kv.Invalid {
 		return false, err
@@ -75,7 +81,7 @@ func (d Dir) probe(ctx context.Context, name string, sole bool) (exclusive bool,
 			return false, kv.Errorf(kv.Exists, "the server has no conditional writes (If-None-Match), and %s shows that another backup is writing or was killed: "+
 				"stop the other backup; if none is running, add --sole-writer", d.Path(e.Name))
 		}
-		if err := d.Remove(ctx, e.Name); err != nil {
+		if err := d.Remove(ctx, e.Name); err != nil && kv.KindOf(err) != kv.Denied { // deleting is optional
 			return false, err
 		}
 	}

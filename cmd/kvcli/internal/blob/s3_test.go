@@ -122,6 +122,39 @@ func TestOnlyOneWriterWithoutConditions(t *testing.T) {
 	}
 }
 
+func TestClaimNeedsNoExtraPermission(t *testing.T) {
+	for _, forbidden := range []string{"overwrite", "unconditional", "read", "delete"} {
+		s := newFake(t)
+		s.refuse = func(q *http.Request) (int, string) {
+			if forbidden == "delete" { // on a server without conditional writes
+				q.Header.Del("If-None-Match")
+			}
+			_, exists := s.objects[strings.TrimPrefix(q.URL.Path, "/bucket/")]
+			if map[string]bool{
+				"overwrite":     q.Method == http.MethodPut && exists,
+				"unconditional": q.Method == http.MethodPut && q.Header.Get("If-None-Match") == "",
+				"read":          q.Method == http.MethodGet && exists,
+				"delete":        q.Method == http.MethodDelete,
+			}[forbidden] {
+				return http.StatusForbidden, "AccessDenied"
+			}
+			return 0, ""
+		}
+		for _, value := range []string{"first", "second"} {
+			d := s.open(t, "")
+			release, err := d.Claim(t.Context(), forbidden == "delete", t.Logf)
+			if err != nil {
+				t.Errorf("%s is forbidden: %v", forbidden, err)
+				break
+			}
+			if err := d.Create(t.Context(), "a", []byte(value)); (err == nil) != (value == "first") || s.objects["a"] != "first" {
+				t.Errorf("%s is forbidden: the %s creation stores %q: %v", forbidden, value, s.objects["a"], err)
+			}
+			release()
+		}
+	}
+}
+
 func TestMissingFeatures(t *testing.T) {
 	s := newFake(t, "REGION=")
 	s.objects = map[string]string{"a": "whole", "d/1": "1", "d/2": "22"}
