@@ -67,12 +67,33 @@ func (r *restorer) suspendQuotas(ctx context.Context) (suspended bool, _ error) 
 		if err := r.store(ctx, fmt.Sprint(quotaPrefix, uint32(t.ID)), fmt.Sprint(quota)); err != nil {
 			return false, err
 		}
+		r.journal.quotas[t.ID] = quota
 		if _, err := r.askPolicy(ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: t.Name}}); err != nil {
 			return false, err
 		}
 		suspended = true
 	}
 	return suspended, nil
+}
+
+// reinstateQuotas ends the suspension after a failure or an interrupt. The restore may never be
+// resumed, and the cluster would remember a dropped keyspace as one without a quota.
+func (r *restorer) reinstateQuotas(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), r.Timeout)
+	defer cancel()
+	for _, t := range r.targets {
+		quota := r.journal.quotas[t.ID]
+		if quota == 0 {
+			continue
+		}
+		a, err := r.askPolicy(ctx, kv.PolicyRequest{})
+		if err == nil && rightsIn(a, t.Name).quota == 0 {
+			_, err = r.askPolicy(ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: t.Name, BytesMax: quota}})
+		}
+		if err != nil {
+			r.notef("warning: keyspace %q may have no quota (%s): resume the restore, or run kvcli keyspace set %s --quota %d", t.Name, kv.AsError(err).Message, t.Name, quota)
+		}
+	}
 }
 
 // fillOverQuota is like fill, but suspends the quotas if one of them is in the way.

@@ -194,3 +194,34 @@ func restoreFitsTheQuota(t testing.TB) {
 		}
 	}
 }
+
+func TestInterruptedRestoreKeepsTheQuota(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	c := cluster{newRun(small), w.Admin().Router()}
+	w.put("default", "a", strings.Repeat("v", 10<<10))
+	w.create("copy", client.ByRange())
+	for _, name := range []string{"default", "copy"} {
+		_, err := c.askPolicy(w.ctx, kv.PolicyRequest{Quota: &kv.SetQuota{Keyspace: name, BytesMax: 1 << 10}})
+		must(t, err)
+	}
+	quota := func() int64 {
+		policy, _ := c.optionalPolicy(w.ctx)
+		return rightsIn(policy, "copy").quota
+	}
+	dir, _ := w.take(What{})
+	brief, o := w.interrupted(1)
+	interrupt := o.Progress
+	o.Timeout, o.Progress = time.Minute, func(p Progress) {
+		if quota() == 0 {
+			interrupt(p)
+		}
+	}
+	if err := brief.restore(dir, "default", "copy", o); err == nil || quota() != 1<<10 {
+		t.Fatalf("the restore ends with %v, and leaves the quota %d", err, quota())
+	}
+	must(t, w.restore(dir, "default", "copy", small))
+	if w.has("copy", w.content("default")); quota() != 1<<10 {
+		t.Errorf("the resumed restore leaves the quota %d", quota())
+	}
+}

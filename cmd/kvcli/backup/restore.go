@@ -50,6 +50,7 @@ func (c *Chain) Restore(ctx context.Context, to *router.Router, as string, o Opt
 		return Summary{}, err
 	}
 	if err := r.fillOverQuota(ctx, c); err != nil {
+		r.reinstateQuotas(ctx)
 		r.notef("the restore is not complete: run the same command to resume it; to abandon it, drop its keyspaces and %s", r.journal.Name)
 		if kv.KindOf(err) == kv.Unavailable { // Unavailable would imply that nothing was written
 			err = kv.Errorf(kv.Timeout, "%s", kv.AsError(err).Message)

@@ -26,7 +26,7 @@ type target struct {
 type journal struct {
 	kv.Keyspace
 	states  map[kv.KeyspaceID]string // stateClaimed or stateVerified, from earlier runs
-	quotas  map[kv.KeyspaceID]int64  // those that an earlier run has suspended
+	quotas  map[kv.KeyspaceID]int64  // those that this run or an earlier one has suspended
 	command string                   // see Chain.command
 }
 
