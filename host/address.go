@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -149,7 +150,7 @@ func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*
 	}
 	for _, id := range r.peers.Reached(kv.AsError(err).Leader) {
 		a, err, final = ask(func(ctx context.Context) (*kv.AdminResponse, error) {
-			return h.options.Admin(ctx, h.addresses.book.Find(id), req)
+			return h.options.Admin(identity.Expect(ctx, h), h.addresses.book.Find(id), req)
 		})
 		if final {
 			break

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -20,8 +21,18 @@ import (
 // Guard returns the access guard, which authorizes the callers of this node.
 func (h *Host) Guard() *access.Guard { return h.guard }
 
-// admission returns the gRPC server options that check each call before it is served.
-func (h *Host) admission() []grpc.ServerOption {
+// ClusterID returns the ID of this node's cluster, or 0 until it has joined one.
+func (h *Host) ClusterID() uint64 {
+	if h.cluster.Load() == 0 { // the directory is locked while it syncs, so requests must not wait for it
+		if s := h.dir.Current(); s.IsMember() {
+			h.cluster.Store(s.Cluster)
+		}
+	}
+	return h.cluster.Load()
+}
+
+// callChecks returns the gRPC server options that check each call before it is served.
+func callChecks(h *Host) []grpc.ServerOption {
 	h.watchDenials()
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
@@ -32,11 +43,14 @@ var waitingMethods = map[string]bool{
 	apipb.Groups_WatchMembers_FullMethodName: true, apipb.Groups_WatchLeader_FullMethodName: true,
 }
 
-// admitHeaders rejects a call before its body is read if the caller is not authorized, or if the
-// caller is a client whose connection exceeds the connection limit. Other nodes are exempt from
-// that limit. It runs on the goroutine that reads the connection, and blocks only to throttle a burst
-// of waiting calls.
+// admitHeaders rejects a call before its body is read if it is meant for another cluster, if the caller
+// is not authorized, or if the caller is a client whose connection exceeds the connection limit. Other
+// nodes are exempt from that limit. It runs on the goroutine that reads the connection, and blocks only
+// to throttle a burst of waiting calls.
 func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
+	if err := identity.Admit(h, info.Header[identity.Header]); err != nil {
+		return ctx, wire.Status(err)
+	}
 	rights := h.guard.CallerOf(ctx).Rights()
 	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
 		ofNode := rights.Node() && (access.ForNodes(info.FullMethodName) || wire.WasPassedOn(ctx))

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -83,7 +84,7 @@ func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
 	s := portShares(&h.options.Limits)
 	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
 	o := h.clientPortOptions(s)
-	o.SpareMax, o.ALPN = s.spare, []string{certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
+	o.SpareMax, o.ALPN = s.spare, []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
 	return h.open("listen", h.net.listener, protocols, o)
 }
 

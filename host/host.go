@@ -48,6 +48,7 @@ type Host struct {
 
 	running  atomic.Pointer[running] // nil before Start creates the node and after Close
 	draining atomic.Bool
+	cluster  atomic.Uint64 // caches ClusterID
 	failed   chan struct{} // closed at the first fatal error
 	failure  error
 	once     sync.Once
@@ -160,7 +161,7 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 func (h *Host) Start(ctx context.Context) error {
 	h.startTLS()
 	started := h.net.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
-	h.net.server = newServer(h.admission()...)
+	h.net.server = newServer(callChecks(h)...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
 	plain := mux.Protocols{}
 	if h.options.Services != nil {

@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/host/heat"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -86,7 +87,11 @@ func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 }
 
 // DialNode returns a gRPC connection to another node, using this node's certificate if it has one.
-// The caller must close the connection.
+// Its calls fail at a node of another cluster. The caller must close the connection.
 func (h *Host) DialNode(address string) (*grpc.ClientConn, error) {
-	return dialPeer(address, h.options.Network.Dialer().Credentials(address, nil))
+	transport := h.options.Network.Dialer().Credentials(address, nil)
+	if h.ClusterID() == 0 { // the nodes that it waits for have no cluster either
+		return dialPeer(address, transport)
+	}
+	return identity.Within(h, transport).NewClient(address, peerOptions()...)
 }

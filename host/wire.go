@@ -32,8 +32,11 @@ const (
 
 // dialPeer returns a gRPC connection to another node. It connects lazily, at the first call.
 func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address,
-		grpc.WithTransportCredentials(creds),
+	return grpc.NewClient("passthrough:///"+address, append(peerOptions(), grpc.WithTransportCredentials(creds))...)
+}
+
+func peerOptions() []grpc.DialOption {
+	return []grpc.DialOption{
 		grpc.WithInitialWindowSize(streamWindowBytes),
 		grpc.WithInitialConnWindowSize(connWindowBytes),
 		grpc.WithReadBufferSize(socketBufferBytes),
@@ -47,7 +50,7 @@ func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.Cli
 			Backoff:           backoff.Config{BaseDelay: link.ReconnectMin, Multiplier: 2, MaxDelay: link.ReconnectMax},
 			MinConnectTimeout: link.ConnectTimeout,
 		}),
-	)
+	}
 }
 
 // newServer returns the node's gRPC server, which serves both peers and clients.

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/lifetime"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -33,6 +34,9 @@ func (l localBackend) Version() kv.Version {
 	}
 	return kv.VersionOldest
 }
+
+// ClusterID implements identity.Node.
+func (l localBackend) ClusterID() uint64 { return identity.Of(l.Backend) }
 
 // Submit passes the requests that are within the limits to the backend, and fails the others.
 func (l localBackend) Submit(batch []*kv.Submission) {
@@ -76,7 +80,7 @@ func (s *Server) admin(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 	if address == "" {
 		return nil, e
 	}
-	c, err := s.peers.admin(address)
+	c, err := s.peers.admin(s.backend, address)
 	if err != nil {
 		return nil, kv.Errorf(kv.Unavailable, "node %d at %q: %v", e.Leader, address, err)
 	}
@@ -130,7 +134,7 @@ func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.Admi
 // AskAdminWith returns a function like AskAdmin whose connections are encrypted by d.
 func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
 	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-		conn, err := dialAdmin(address, d)
+		conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(), grpc.WithTransportCredentials(d.Credentials(address, nil)))...)
 		if err != nil {
 			return nil, err
 		}
@@ -143,16 +147,18 @@ func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminReques
 	}
 }
 
-// dialAdmin creates a connection for admin calls that quickly detects when a node fails and when it
-// returns.
-func dialAdmin(address string, d *certs.Dialer) (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(d.Credentials(address, nil)), grpc.WithNoProxy(),
+// adminOptions configures a connection for admin calls, so that it quickly detects when a node fails and
+// when it returns.
+func adminOptions() []grpc.DialOption {
+	return []grpc.DialOption{
+		grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, MaxDelay: time.Second},
 			MinConnectTimeout: mux.ClientSilenceMax,
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: router.SilenceMax}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax))) // the status of a node with many partitions is large
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(wire.MessageBytesMax)), // the status of a node with many partitions is large
+	}
 }
 
 // peers caches the connections over which admin calls are forwarded.
@@ -164,13 +170,13 @@ type peers struct {
 
 func newPeers(d *certs.Dialer) *peers { return &peers{dialer: d, conns: map[string]*grpc.ClientConn{}} }
 
-func (p *peers) admin(address string) (kvpb.AdminClient, error) {
+func (p *peers) admin(from router.Backend, address string) (kvpb.AdminClient, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if c := p.conns[address]; c != nil {
 		return kvpb.NewAdminClient(c), nil
 	}
-	c, err := dialAdmin(address, p.dialer)
+	c, err := identity.Within(from, p.dialer.Credentials(address, nil)).NewClient(address, adminOptions()...)
 	if err != nil {
 		return nil, err
 	}

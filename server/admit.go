@@ -2,7 +2,9 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -34,9 +37,28 @@ type streamOrigin struct {
 	first  []byte // the first batch, if it had to be read to authenticate the caller
 }
 
+// greet reports the node's cluster on a new pipe connection. With TLS, the client must have asked for
+// that, because released clients take any frame in the first batch for a refusal.
+func (s *Server) greet(conn net.Conn) *kv.Error {
+	node, greets := s.backend.(identity.Node)
+	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
+		greets = t.ConnectionState().NegotiatedProtocol == identity.Protocol
+	}
+	switch {
+	case node != nil && node.ClusterID() == 0:
+		return identity.ErrNoCluster
+	case greets:
+		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(identity.Of(node))) // if this fails, so does the next read
+	}
+	return nil
+}
+
 // admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
 // first batch must contain a token.
 func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
+	if err := s.greet(conn); err != nil {
+		return e, err
+	}
 	e.peer = certs.PeerOfConn(conn)
 	e.caller = s.guard.Caller(e.peer, "", "")
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
@@ -44,6 +66,9 @@ func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 		var broken error
 		if e.first, broken = wire.ReadFirstBatch(conn); errors.As(broken, &err) {
 			return e, err
+		}
+		if errors.Is(broken, io.EOF) { // not a denial: the client may have wanted another cluster
+			return e, kv.Errorf(kv.Unavailable, "the connection ended before its first batch")
 		}
 		if broken == nil {
 			if e.caller, err = s.callerOfBatch(e, e.first); err != nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/httpapi"
+	"github.com/kvd-db/kvd/internal/identity"
 )
 
 // serveAPI serves the API for other languages, with gRPC and with HTTP.
@@ -27,5 +28,6 @@ func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 		return all
 	}
 	log := o.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
-	s.http = httpapi.New(s.api, httpapi.Options{Guard: s.guard, Names: names, Log: log})
+	node, _ := s.backend.(identity.Node)
+	s.http = httpapi.New(s.api, httpapi.Options{Node: node, Guard: s.guard, Names: names, Log: log})
 }

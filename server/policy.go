@@ -139,7 +139,7 @@ func (s *Server) confirms(ctx context.Context, n kv.NodeInfo, serial uint64) boo
 	if n.ID == s.backend.Info().ID {
 		return s.policies.await(ctx, serial) == nil
 	}
-	c, err := s.peers.admin(n.Address)
+	c, err := s.peers.admin(s.backend, n.Address)
 	if err == nil { // wait for a connection: the node may have just restarted
 		_, err = wire.CallAdmin(wire.PassOn(ctx), c, &kv.AdminRequest{Policy: &kv.PolicyRequest{Enforce: serial}}, grpc.WaitForReady(true))
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,6 +17,9 @@ import (
 type gate struct{ router.Backend }
 
 var _ nodeonly.Gate = gate{} // a router without a gate would allow everything
+
+// ClusterID implements identity.Node.
+func (g gate) ClusterID() uint64 { return identity.Of(g.Backend) }
 
 // recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}

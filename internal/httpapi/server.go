@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"crypto/tls"
+	"fmt"
 	"log"
 	"mime"
 	"net/http"
@@ -19,6 +20,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/hostname"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/origin"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -38,6 +40,7 @@ const (
 
 // Options configures a Server.
 type Options struct {
+	Node  identity.Node // nil if the backend does not know its cluster
 	Guard *access.Guard
 	// Names returns the host names by which the node may be addressed without TLS.
 	Names func() []string
@@ -91,6 +94,11 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(apipb.OpenAPI)) // fails only if the client has disconnected
 		return
 	}
+	if s.asksForCluster(r) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = fmt.Fprintf(w, "{\"cluster_id\":\"%d\"}\n", s.options.Node.ClusterID())
+		return
+	}
 	var allowed []string
 	switch x.route, x.parameters, allowed = findRoute(r); {
 	case x.route != nil:
@@ -107,6 +115,15 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		x.failWith(http.StatusNotFound, kv.Errorf(kv.Invalid,
 			"%.128q is not a path of the API: keys are at /v1/KEYSPACE/keys/KEY, and /v1/openapi.json lists all paths; the console and the metrics are on the admin port", r.URL.Path))
 	}
+}
+
+// clusterHeader is in canonical form, which saves an allocation for each request.
+var clusterHeader = http.CanonicalHeaderKey(identity.Header)
+
+// asksForCluster reports whether r is the one request that needs no authentication. Clients send it to
+// decide whether the node may see their token.
+func (s *Server) asksForCluster(r *http.Request) bool {
+	return r.Method == http.MethodGet && r.URL.Path == "/v1/_cluster" && s.options.Node != nil
 }
 
 // protect sets the headers that keep a browser from running a response, from caching it, and from
@@ -138,6 +155,15 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 	// With TLS, a browser itself refuses a name that is not in the node's certificate.
 	if !certs.PeerOfCall(ctx).Encrypted && !hostname.Known(r.Host, s.options.Names()) {
 		return 0, guard.Refused(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts"))
+	}
+	if node := s.options.Node; node != nil {
+		err := identity.Admit(node, r.Header[clusterHeader])
+		if err == nil && s.asksForCluster(r) && node.ClusterID() == 0 {
+			err = identity.ErrNoCluster
+		}
+		if err != nil || s.asksForCluster(r) {
+			return 0, err
+		}
 	}
 	switch err := guard.Refused(guard.CallerOf(ctx).Rights().Known()); {
 	case err != nil && err.Kind == kv.Denied:
