@@ -38,6 +38,7 @@ type Adder struct {
 
 type adderCall struct {
 	ctx       context.Context
+	client    Client // tied to the cluster that was current when the call began
 	additions []Addition
 	done      chan struct{} // closed once commit and err are set
 	commit    Commit
@@ -60,7 +61,7 @@ func (a *Adder) Add(ctx context.Context, additions ...Addition) (Commit, error) 
 	if err := checkAdditions(additions); err != nil {
 		return Commit{}, typed(err)
 	}
-	call := &adderCall{ctx: ctx, additions: additions, done: make(chan struct{})}
+	call := &adderCall{ctx: ctx, client: *a.client.current(), additions: additions, done: make(chan struct{})}
 	a.mu.Lock()
 	if a.queue = append(a.queue, call); !a.running {
 		a.running = true
@@ -119,7 +120,7 @@ func (a *Adder) take(again []*adderCall, limit int) ([]*adderCall, *netAdditions
 	a.queue = slices.Insert(a.queue, 0, again...)
 	a.dropEnded()
 	net, n := &netAdditions{}, 0
-	for n < min(len(a.queue), limit) && net.combine(a.queue[n].additions) {
+	for n < min(len(a.queue), limit) && a.queue[n].client.shared == a.queue[0].client.shared && net.combine(a.queue[n].additions) {
 		n++
 	}
 	calls := slices.Clone(a.queue[:n])
@@ -178,7 +179,7 @@ func (a *Adder) commit(calls []*adderCall, net *netAdditions) (again []*adderCal
 func (a *Adder) update(calls []*adderCall, net *netAdditions) (Commit, error) {
 	ctx, cancel := anyEnded(calls)
 	defer cancel()
-	return a.client.Update(ctx, func(_ context.Context, tx *Tx) error {
+	return calls[0].client.Update(ctx, func(_ context.Context, tx *Tx) error {
 		for _, x := range net.list {
 			tx.AddIf(x.Key, x.If, x.Delta)
 		}
@@ -217,7 +218,7 @@ func (a *Adder) settle(calls []*adderCall, done Commit, unknown *AmbiguousError)
 			return nil
 		}
 		ctx, cancel := anyEnded(calls)
-		outcome, at, _ := a.client.ask(ctx, ref)
+		outcome, at, _ := calls[0].client.ask(ctx, ref)
 		interrupted := ctx.Err() != nil
 		cancel()
 		var err error = unknown

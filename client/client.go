@@ -13,12 +13,15 @@ import (
 type Client struct {
 	keyspace string
 	pin      pin
+	fixed    *Client // the same handle, tied to the cluster of shared; nil if this one is tied to it
 	*shared
 }
 
-// shared is the state shared by all Clients derived from one call of Open.
+// shared is the state for one cluster, shared by all Clients derived from one call of Open.
 type shared struct {
 	router    *router.Router
+	next      atomic.Pointer[shared] // set once another cluster has been adopted
+	previous  *shared
 	hooks     Hooks
 	lazy      bool // views choose their timestamps late (WithLazySnapshots)
 	unsettled unsettled
@@ -32,12 +35,18 @@ type shared struct {
 // Open connects to a cluster through any of the nodes in target. The target has the form
 // "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system". If it names no keyspace, the
 // client uses "default". The keyspace does not have to exist yet.
+//
+// The client uses only nodes of the cluster that the target's addresses report. If they later lead to
+// another cluster, and no node of the first one responds, the client logs a warning and adopts the new
+// cluster for new calls. Calls in flight, transactions, snapshots and watches then fail with
+// ErrClusterChanged, or ErrAmbiguous for a commit that was sent, and leases and locks are lost.
+// WithClusterID, or the option cluster_id=ID in the target, rules that out.
 func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	t, err := parseTarget(target)
 	if err != nil {
 		return nil, typed(err)
 	}
-	s := settings{tls: t.tls}
+	s := settings{tls: t.tls, cluster: t.cluster}
 	for _, o := range opts {
 		o(&s)
 	}
@@ -46,11 +55,20 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 		return nil, typed(err)
 	}
 	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
+	switch {
+	case s.cluster == nil:
+	case *s.cluster == 0:
+		return nil, typed(kv.Errorf(kv.Invalid, "0 is not a cluster ID: use the cluster_id that kvcli status prints"))
+	case t.cluster != nil && *t.cluster != *s.cluster:
+		return nil, typed(kv.Errorf(kv.Invalid, "the target names cluster %d, but cluster %d is expected: state only one of them", *t.cluster, *s.cluster))
+	default:
+		config.Cluster = *s.cluster
+	}
 	if err := s.token.configure(&config); err != nil {
 		return nil, typed(err)
 	}
 	s.hooks.configure(&config)
-	c := &Client{keyspace: t.keyspace, shared: &shared{router: router.New(config), hooks: s.hooks, lazy: s.lazy, leases: newLeases()}}
+	c := newShared(config, &s, nil).adopting(t.keyspace)
 	if err := c.router.Connect(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
 		c.close()
 		return nil, typed(err)
@@ -61,6 +79,9 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 // In returns a client for another keyspace. It is cheap: both clients share their connections and
 // routing cache, and closing either closes both.
 func (c *Client) In(keyspace string) *Client {
+	if c.fixed != nil {
+		return c.latest().adopting(keyspace)
+	}
 	return &Client{keyspace: keyspace, pin: c.pin, shared: c.shared}
 }
 
@@ -74,13 +95,18 @@ func (c *Client) Close() error {
 }
 
 func (c *Client) close() {
-	// The router's Close never returns an error.
-	c.closed.Store(true)
-	c.closing.Do(func() {
-		c.leases.end()
-		_ = c.router.Close()
-		c.leases.running.Wait()
-	})
+	s := c.shared
+	for s.previous != nil {
+		s = s.previous
+	}
+	for ; s != nil; s = s.next.Load() { // next is final once the router is closed
+		s.closed.Store(true)
+		s.closing.Do(func() {
+			s.leases.end()
+			_ = s.router.Close() // never fails
+			s.leases.running.Wait()
+		})
+	}
 }
 
 // checkKey rejects keys that no node would accept.

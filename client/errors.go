@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -39,6 +40,10 @@ const (
 	ErrDiskFull       = sentinel("kv: disk full")
 	ErrDenied         = sentinel("kv: not allowed")
 	ErrCorruption     = sentinel("kv: damaged data")
+
+	// ErrClusterChanged ends the work that began before the client adopted another cluster (see Open).
+	// The error also matches ErrUnavailable and not ErrClosed, because new calls can succeed.
+	ErrClusterChanged = sentinel("kv: cluster changed")
 )
 
 // Error is the type of all cluster errors that have no more specific type.
@@ -59,6 +64,9 @@ var sentinels = map[kv.Kind]error{
 // Is reports whether target is the sentinel for the error's kind, or the context error that caused
 // it.
 func (e *Error) Is(target error) bool {
+	if e.cause.What == router.ClusterChanged {
+		return target == ErrClusterChanged || target == ErrUnavailable
+	}
 	return target == sentinels[e.cause.Kind] || isLate(e.cause, target)
 }
 

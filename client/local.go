@@ -39,6 +39,7 @@ func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 }
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
+	a = a.current()
 	answers := a.askNodes(ctx, q, false)
 	x := newOutage(answers)
 	denied := slices.IndexFunc(answers, func(n nodeAnswer) bool { return n.denied != nil })
@@ -144,8 +145,5 @@ func (a *Admin) askNode(ctx context.Context, id kv.NodeID, address string, q *kv
 	}
 	n.topology = ask(&kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}}).Topology
 	asking.Wait()
-	if n.topology != nil && n.topology.ClusterID != r.Cluster() { // another cluster uses the address now
-		return nodeAnswer{id: id}
-	}
 	return n
 }

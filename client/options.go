@@ -18,6 +18,7 @@ type settings struct {
 	tls      *tls.Config
 	certs    *string    // certificate directory; replaces tls
 	token    *userToken // optional
+	cluster  *uint64    // the expected cluster ID; optional
 	log      *slog.Logger
 	locality string
 	farFrom  time.Duration // overrides router.Config.FarFrom in tests
@@ -51,6 +52,11 @@ func (s *settings) dialer() (*certs.Dialer, *kv.Error) {
 		log.Warn("cannot reload certificates; keeping the old ones", "err", err, "error", err)
 	}), nil
 }
+
+// WithClusterID makes the client use only the cluster with this ID, which `kvcli status` prints. Open
+// fails with ErrInvalid if all addresses belong to other clusters. Later, the nodes of other clusters
+// count as unavailable.
+func WithClusterID(id uint64) Option { return func(s *settings) { s.cluster = &id } }
 
 // WithLogger sets the client's logger. The default is slog.Default().
 func WithLogger(l *slog.Logger) Option { return func(s *settings) { s.log = l } }

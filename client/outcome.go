@@ -150,6 +150,7 @@ func (s *shared) settle(id TxID, err error) {
 // the Commit or the error. It does not remember IDs that a transaction abandoned along the way. For
 // any other ID, Outcome fails; use OutcomeOf instead.
 func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
+	c = c.senderOf(id)
 	if o := c.settled.find(id); o != Unknown {
 		return o, nil
 	}
@@ -161,14 +162,14 @@ func (c *Client) Outcome(ctx context.Context, id TxID) (Outcome, error) {
 }
 
 // OutcomeOf returns the outcome of the commit that an AmbiguousError's Token identifies. It works
-// on any client, and makes the outcome final. It fails with ErrNoKeyspace if the keyspace that decided
-// the commit has been dropped, even if its name is in use again.
+// on any client of the same cluster, and makes the outcome final. It fails with ErrNoKeyspace if the
+// keyspace that decided the commit has been dropped, even if its name is in use again.
 func (c *Client) OutcomeOf(ctx context.Context, token string) (Outcome, error) {
 	ref, err := parseToken(token)
 	if err != nil {
 		return Unknown, typed(err)
 	}
-	return c.outcomeOf(ctx, ref)
+	return c.senderOf(ref.id).outcomeOf(ctx, ref)
 }
 
 func (c *Client) outcomeOf(ctx context.Context, of commitRef) (Outcome, error) {

@@ -84,17 +84,22 @@ func (s *leases) releaseAsync(within time.Duration, f func(context.Context)) {
 // end stops renewing all leases and waits for the background releases. The router must still be
 // open.
 func (s *leases) end() {
-	s.mu.Lock()
-	s.closed = true
-	for _, t := range s.held {
-		s.remove(t, ErrClosed)
-	}
-	s.mu.Unlock()
-	s.poke()
+	s.loseAll(ErrClosed)
 	late := time.AfterFunc(releaseWaitMax, s.cancelReleases)
 	s.releasing.Wait()
 	late.Stop()
 	s.cancelReleases()
+}
+
+// loseAll ends all leases locally, and accepts no new ones.
+func (s *leases) loseAll(cause error) {
+	s.mu.Lock()
+	s.closed = true
+	for _, t := range s.held {
+		s.remove(t, cause)
+	}
+	s.mu.Unlock()
+	s.poke()
 }
 
 func (s *leases) poke() {

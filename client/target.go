@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -17,6 +18,7 @@ type target struct {
 	seeds    []string
 	keyspace string
 	tls      *tls.Config
+	cluster  *uint64
 }
 
 // parseTarget parses "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system".
@@ -66,9 +68,16 @@ func (t *target) options(query string) *kv.Error {
 		return kv.Errorf(kv.Invalid, "target: invalid options %q: %v", query, err)
 	}
 	for name := range values {
-		if name != "tls" {
-			return kv.Errorf(kv.Invalid, "target: unknown option %q; the only option is tls", name)
+		if name != "tls" && name != "cluster_id" {
+			return kv.Errorf(kv.Invalid, "target: unknown option %q; the options are tls and cluster_id", name)
 		}
+	}
+	if ids, ok := values["cluster_id"]; ok {
+		id, err := identity.Parse(strings.Join(ids, ","))
+		if err != nil {
+			return err
+		}
+		t.cluster = &id
 	}
 	switch v := values.Get("tls"); v {
 	case "", "off":

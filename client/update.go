@@ -27,6 +27,7 @@ const (
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
 // known, the error is an *AmbiguousError.
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
+	c = c.current()
 	r, id := newRun(c, opts, true)
 	ctx = r.start(ctx, id)
 	for {
@@ -63,11 +64,12 @@ func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Cont
 // Begin starts a transaction that the caller must end with Commit or Rollback. Conflicts are not
 // retried. Prefer Update wherever the transaction fits in a function.
 func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
+	c = c.current()
 	switch {
 	case ctx.Err() != nil:
 		return nil, typed(ended(ctx))
 	case c.closed.Load():
-		return nil, typed(kv.Errorf(kv.Closed, "the client is closed"))
+		return nil, typed(c.errClosed())
 	}
 	r, id := newRun(c, opts, false)
 	r.hooked = r.start(ctx, id)
@@ -206,7 +208,7 @@ func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 	case ctx.Err() != nil:
 		return typed(ended(ctx))
 	}
-	return typed(kv.Errorf(kv.Closed, "the client is closed"))
+	return typed(r.client.errClosed())
 }
 
 // jitter returns the delay before the next attempt. The first conflict is retried immediately,

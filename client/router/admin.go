@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -50,7 +51,7 @@ func (r *Router) OrdinaryKeyspace(ctx context.Context, name string) (kv.Keyspace
 func (r *Router) Cluster() uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.session.Map.Cluster()
+	return cmp.Or(r.pin.id(), r.session.Map.Cluster())
 }
 
 // Refresh fetches the map of a keyspace ("" for all), retrying until a node responds or ctx ends.
@@ -79,7 +80,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 		select {
 		case <-f.done:
 		case <-ctx.Done():
-			return contextError(ctx, last)
+			return contextError(ctx, r, last)
 		}
 		if joined && failures == 0 && f.err != nil && f.err.Kind == kv.NotFound {
 			// This call shared a refresh that began earlier. Refresh again, because the keyspace
@@ -90,7 +91,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 			return last
 		}
 		if !r.pause(ctx, failures) {
-			return contextError(ctx, last)
+			return contextError(ctx, r, last)
 		}
 	}
 }
@@ -131,12 +132,12 @@ func (r *Router) Wait(ctx context.Context, d time.Duration) bool {
 
 // contextError returns the error for a call that was canceled or timed out. last is the most recent
 // error, if any.
-func contextError(ctx context.Context, last *kv.Error) *kv.Error {
+func contextError(ctx context.Context, r *Router, last *kv.Error) *kv.Error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return kv.Errorf(kv.Canceled, "the context was canceled")
 	case ctx.Err() == nil:
-		return errClosed()
+		return whyClosed(r)
 	case last != nil && last.Kind == kv.Timeout:
 		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader"}
 	case last != nil:
@@ -154,6 +155,9 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 	maybeDone := false
 	next := address
 	for failures := 0; ; failures++ {
+		if err := Replaced(r); err != nil && !maybeDone {
+			return nil, err
+		}
 		at := next
 		if at == "" {
 			all := r.addresses()
@@ -193,7 +197,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			if maybeDone && q.Split != nil {
 				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
-			return nil, contextError(ctx, err)
+			return nil, contextError(ctx, r, err)
 		}
 	}
 }

@@ -272,7 +272,7 @@ func (c *ClientCall) ended(ctx context.Context) session.Action {
 // cause returns the reason why the call is ending without a response.
 func (c *ClientCall) cause(ctx context.Context) *kv.Error {
 	if c.router.stop.Err() != nil {
-		return errClosed()
+		return whyClosed(c.router)
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return kv.Errorf(kv.Canceled, "the context was canceled")

@@ -11,7 +11,9 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/socket"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -108,14 +110,15 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := l.router.config.Certs.Dial(dialing, l.connectTCP, l.address, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := l.router.config.Certs.Dial(dialing, l.connectTCP, l.address, identity.Protocol, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}
-	socket := conn
+	socket, greets := conn, true
 	t, encrypted := conn.(*certs.Conn)
 	if encrypted {
-		if t.ConnectionState().NegotiatedProtocol != certs.ProtocolKVD {
+		protocol := t.ConnectionState().NegotiatedProtocol
+		if greets = protocol == identity.Protocol; !greets && protocol != certs.ProtocolKVD {
 			_ = conn.Close()
 			return nil, errGRPCOnly
 		}
@@ -123,12 +126,16 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	}
 	connected := time.Now()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
-	p := wire.NewPipe(conn, 0) // no idle timeout; the link's watchdog detects a silent node
-	_ = conn.SetWriteDeadline(time.Now().Add(handshakeTimeout))
-	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil && encrypted {
+	p := wire.NewPipe(conn, 0)                             // no idle timeout; the link's watchdog detects a silent node
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the write fails too
+	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil {
+		err = l.verifyPipe(ctx, conn, greets)
+	}
+	if err == nil && encrypted {
 		err = l.authenticate(conn, p)
-	} else if err == nil {
-		err = p.Await(handshakeTimeout)
+	}
+	if err == nil {
+		err = conn.SetDeadline(time.Time{})
 	}
 	if err == nil {
 		took := kernelRTT(socket)
@@ -141,6 +148,35 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 		l.opened(took)
 	}
 	return p, err
+}
+
+// verifyPipe checks the cluster of a new pipe connection. greets says that the node speaks first. A node
+// before version 10 does not report its cluster there, and is asked on a second connection. If the
+// address has changed hands in between, the first connection has normally ended.
+func (l *link) verifyPipe(ctx context.Context, conn net.Conn, greets bool) (err error) {
+	pin, cluster := &l.router.pin, uint64(0)
+	if greets {
+		var batch []byte
+		if batch, err = wire.ReadFirstBatch(conn); kv.KindOf(err) == kv.Denied { // the length is absurd
+			return errors.New("the server is not a kvd node")
+		} else if err == nil {
+			cluster, err = identity.OfGreeting(batch)
+		}
+	}
+	if err == nil && cluster == 0 && pin.id() != 0 {
+		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+		defer cancel()
+		if cluster, err = pin.dialer(l.address, nil).Ask(ctx, l.address); err != nil {
+			err = wire.FromStatus(err)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	if bad := pin.verify(l.address, cluster); bad != nil {
+		return bad
+	}
+	return nil
 }
 
 // authenticate sends the client's credentials and waits for the node to accept them. No request is
@@ -166,7 +202,7 @@ func (l *link) authenticate(conn net.Conn, p *wire.Pipe) error {
 		return wire.DecodeError(f.Body)
 	}
 	l.router.observe(b.Heard)
-	return conn.SetReadDeadline(time.Time{})
+	return nil
 }
 
 // overGRPC implements stream on top of a gRPC KV.Stream.

@@ -16,6 +16,8 @@
 // memory while it is sent (upload.go).
 //
 // Invariants:
+//   - A router belongs to one cluster, and sends no request on a connection until the node has
+//     reported that cluster (pin.go).
 //   - A call gets exactly one result per attempt: answered, refused, or lost. An attempt that never
 //     left the queue in full is refused, never lost.
 //   - Every wait ends when the context ends or after kv.RequestTimeoutDefault.

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -34,7 +35,7 @@ func etcdPortError(address string) *kv.Error {
 // servesEtcd reports whether the address implements a harmless method of etcd's API. A denial
 // counts, because it shows that the method exists.
 func (l *link) servesEtcd(ctx context.Context) bool {
-	err := l.conn.Invoke(ctx, "/etcdserverpb.Cluster/MemberList", &emptypb.Empty{}, &emptypb.Empty{})
+	err := l.conn.Invoke(identity.Unverified(ctx), "/etcdserverpb.Cluster/MemberList", &emptypb.Empty{}, &emptypb.Empty{})
 	return status.Code(err) != codes.Unimplemented && status.Code(err) != codes.Unavailable && ctx.Err() == nil
 }
 
@@ -55,16 +56,20 @@ func markEncryptedOnly(address string, e *kv.Error) *kv.Error {
 	return e
 }
 
-// mismatches counts the TLS mismatches and etcd ports in one pass over all nodes.
+// mismatches counts the TLS mismatches and etcd ports in one pass over all nodes, and separately the
+// nodes of other clusters.
 type mismatches struct {
-	asked, found int
-	last         *kv.Error
+	asked, found, foreign int
+	last, lastForeign     *kv.Error
 }
 
 func (m *mismatches) note(e *kv.Error) {
 	if m.asked++; e.What == mismatchMark || e.What == etcdPortMark {
 		m.found++
 		m.last = e
+	} else if e.What == identity.Mark {
+		m.foreign++
+		m.lastForeign = e
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -46,7 +47,7 @@ func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
 	}
 	f := &refresh{done: make(chan struct{})}
 	if r.closed {
-		f.err = errClosed()
+		f.err = whyClosed(r)
 		close(f.done)
 		return f, false
 	}
@@ -77,13 +78,16 @@ func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
 // authoritative topology, and the second a node's local view. On return, q.Local tells which pass
 // succeeded.
 func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery, precaution bool) (*kv.Topology, *kv.Error) {
+	if err := r.pin.choose(ctx); err != nil {
+		return nil, err
+	}
 	last := errNoAddresses()
 	for _, local := range []bool{false, true} {
 		q.Local = local
 		t, mismatched, err := r.queryNodes(ctx, *q, precaution)
 		switch {
 		case ctx.Err() != nil:
-			return nil, errClosed()
+			return nil, whyClosed(r)
 		case t != nil:
 			return t, nil
 		case err != nil && endsRound(err, local):
@@ -92,7 +96,10 @@ func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery, precaut
 		if err := mismatched.final(); err != nil && r.config.Local == nil {
 			return nil, err
 		}
-		last = cmp.Or(mismatched.last, err, last)
+		if mismatched.foreign > 0 && mismatched.foreign == mismatched.asked && r.config.OnReplaced == nil && len(r.Nodes()) == 0 {
+			return nil, kv.Errorf(kv.Invalid, "%s", mismatched.lastForeign.Message) // the seeds or the stated ID are wrong
+		}
+		last = cmp.Or(mismatched.last, mismatched.lastForeign, err, last)
 	}
 	return nil, kv.Errorf(kv.Unavailable, "cannot get the partition map from any node: %s", last.Error())
 }
@@ -193,6 +200,16 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 		return nil, l.whyNotConnected()
 	}
 	a, err := wire.CallAdmin(ctx, l.admin, q)
+	// Behind a proxy, the cluster can change while the connection stays open.
+	cluster := identity.OfRefusal(wire.FromStatus(err))
+	if err == nil && a.Topology != nil {
+		cluster = a.Topology.ClusterID
+	}
+	if cluster != 0 {
+		if bad := r.pin.verify(address, cluster); bad != nil {
+			return nil, bad
+		}
+	}
 	if err == nil {
 		return a, nil
 	}

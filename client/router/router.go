@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"log/slog"
@@ -75,6 +76,12 @@ type Config struct {
 	Traced func(ctx context.Context) bool
 	// OnTopology, if set, is called whenever a response changes the map.
 	OnTopology func(change Change)
+	// Cluster is the ID of the only cluster that the router uses. If it is 0, the seeds decide.
+	Cluster uint64
+	// OnReplaced, if set, is called when the seeds lead to another cluster, and no node of the router's
+	// cluster responds. It must not block. The router then fails all calls, and must still be closed.
+	// Without OnReplaced, the router waits for its cluster to return.
+	OnReplaced func(cluster uint64)
 }
 
 // RPC describes one attempt of a request.
@@ -117,6 +124,7 @@ type Router struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup // goroutines of links, refreshes and hold renewals
 	holds   openHolds
+	pin     pin
 
 	changing changing
 	undated  undated
@@ -146,6 +154,8 @@ func New(c Config) *Router {
 	}
 	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[refreshKey]*refresh{}}
 	r.reported = map[string]time.Time{}
+	r.pin.router = r
+	r.pin.cluster.Store(c.Cluster)
 	if r.log == nil {
 		r.log = slog.Default()
 	}
@@ -157,6 +167,13 @@ func New(c Config) *Router {
 
 // Close fails all calls in flight and waits for the router's goroutines to exit.
 func (r *Router) Close() error {
+	shutDown(r)
+	r.running.Wait()
+	return nil
+}
+
+// shutDown is like Close, but does not wait.
+func shutDown(r *Router) {
 	r.mu.Lock()
 	r.closed = true
 	links := r.links
@@ -167,8 +184,6 @@ func (r *Router) Close() error {
 	for _, l := range links {
 		l.close()
 	}
-	r.running.Wait()
-	return nil
 }
 
 // Observed returns the newest timestamp received from any node, and when it arrived.
@@ -224,7 +239,7 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
-		return nil, errClosed()
+		return nil, whyClosed(r)
 	}
 	if l := r.links[to]; l != nil {
 		return l, nil
@@ -240,15 +255,12 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 
 func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed") }
 
+// whyClosed returns the error for a call that ends because the router has.
+func whyClosed(r *Router) *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
+
 func (r *Router) newLink(address string) (*link, error) {
 	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, probing: map[kv.PartitionID]bool{}}
-	options := wire.ClientOptions()
-	if r.config.PerCall != nil {
-		options = append(options, grpc.WithPerRPCCredentials(r.config.PerCall))
-	}
-	conn, err := grpc.NewClient("passthrough:///"+address, append(options,
-		grpc.WithTransportCredentials(r.config.Certs.Credentials(address, l.mismatch.Store)),
-		grpc.WithNoProxy(), // ignore HTTP proxy settings
+	conn, err := r.pin.dialer(address, l.mismatch.Store).NewClient(address, append(wire.ClientOptions(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
 			MinConnectTimeout: handshakeTimeout,

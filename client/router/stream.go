@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -20,7 +21,7 @@ func (l *link) run() {
 	for l.waitForWork() {
 		l.serve()
 	}
-	l.fail(errClosed())
+	l.fail(whyClosed(l.router))
 	// Close fails only if the connection is already closed.
 	_ = l.conn.Close()
 }
@@ -103,6 +104,9 @@ func (l *link) begin(cut func()) (heartbeat *time.Timer) {
 }
 
 func notConnected(address string, err error) *kv.Error {
+	if e := kv.AsError(err); e != nil && e.What == identity.Mark {
+		return e
+	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return kv.Errorf(kv.Unavailable, "no connection to %s within %v", address, connectMax)
 	}

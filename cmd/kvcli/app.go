@@ -39,6 +39,7 @@ const (
 // globals holds the flags that every command accepts.
 type globals struct {
 	target     string
+	clusterID  string
 	certs      string
 	login      login
 	keyspace   string
@@ -75,10 +76,11 @@ type app struct {
 // connection is the current connection to a cluster. Lines share it as long as they specify the
 // same target and user.
 type connection struct {
-	target string
-	certs  string
-	login  login
-	store  store.Store
+	target    string
+	clusterID string
+	certs     string
+	login     login
+	store     store.Store
 }
 
 // open returns the store for the target and keyspace in g, reconnecting if the target or the
@@ -87,7 +89,10 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
 		return nil, usage("no cluster specified: pass --target HOST:PORT,... or set KVD_TARGET")
 	}
-	if a.connection.store == nil || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
+	if a.session != nil && a.connection.clusterID != g.clusterID {
+		return nil, usage("a transaction (%s) is open: commit or rollback before changing --cluster-id", a.session.Name())
+	}
+	if a.connection.store == nil || a.connection.clusterID != g.clusterID || a.connection.target != g.target || a.connection.certs != g.certs || a.connection.login != g.login {
 		if a.session != nil && a.connection.target == g.target {
 			return nil, usage("the open transaction (%s) belongs to another user: commit or rollback before changing the user", a.session.Name())
 		}
@@ -98,14 +103,14 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 			return nil, err
 		}
 		a.close()
-		s, err := a.connect(ctx, g.target, store.Options{Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
+		s, err := a.connect(ctx, g.target, store.Options{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {
 			err = kv.Errorf(kv.Unavailable, "%s (use --target or KVD_TARGET to connect to another cluster)", kv.AsError(err).Message)
 		}
 		if err != nil {
 			return nil, err
 		}
-		a.connection = connection{target: g.target, certs: g.certs, login: g.login, store: s}
+		a.connection = connection{target: g.target, clusterID: g.clusterID, certs: g.certs, login: g.login, store: s}
 	}
 	if g.keyspace == "" {
 		return a.connection.store, nil

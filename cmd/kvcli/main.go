@@ -48,6 +48,7 @@ func main() {
 func defaultsOf(getenv func(string) string) globals {
 	return globals{
 		target: cmp.Or(getenv("KVD_TARGET"), kv.AddressDefault), certs: getenv("KVD_CERTS"), timeout: timeoutDefault,
+		clusterID:  getenv("KVD_CLUSTER_ID"),
 		strictArgs: !slices.Contains([]string{"", "0", "false"}, getenv("KVCLI_STRICT_ARGS")),
 		login:      login{user: getenv("KVD_USER"), token: getenv("KVD_TOKEN"), file: getenv("KVD_TOKEN_FILE")},
 	}

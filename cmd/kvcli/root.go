@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
+	"github.com/kvd-db/kvd/cmd/kvcli/store"
 )
 
 const rootLong = `kvcli is the command-line client for a kvd cluster. It runs a single command, an interactive prompt
@@ -48,6 +49,10 @@ func newRoot(c *invocation) *cobra.Command {
 	}
 	f := root.PersistentFlags()
 	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster (env KVD_TARGET)")
+	f.Func("cluster-id", "`ID` use only the cluster with this ID, which kvcli status prints (env KVD_CLUSTER_ID)", func(id string) error {
+		c.globals.clusterID = id
+		return notEmpty(id)
+	})
 	f.StringVar(&c.globals.certs, "certs", c.globals.certs, "`DIR` directory with the cluster's ca.crt and a user certificate, as created by kvd cert client (env KVD_CERTS)")
 	c.globals.login.addFlags(root)
 	f.StringVar(&c.globals.keyspace, "keyspace", c.globals.keyspace, "keyspace to use (default: the keyspace in --target, or \"default\")")
@@ -129,8 +134,12 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 		return usage("--timeout %v: must be greater than zero", c.globals.timeout)
 	}
 	c.started = true
+	if a := c.app; a.session == nil && !c.completing && store.Replaced(a.connection.store) {
+		fmt.Fprintf(a.err, "kvcli: warning: %s belongs to another cluster now, which the following commands use\n", a.connection.target)
+		a.close()
+	}
 	c.app.setVerbose(c.globals.verbose)
-	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.certs, &c.globals.login.file} {
+	for _, word := range []*string{&c.globals.keyspace, &c.globals.target, &c.globals.clusterID, &c.globals.certs, &c.globals.login.file} {
 		*word = cmp.Or(c.text(*word), *word) // empty quotes must not select the default
 	}
 	return commandLine{c, cmd, args}.check()

@@ -25,7 +25,7 @@ const (
 )
 
 // clientEnvVars lists the KVD_ variables that belong to clients, and that the server ignores.
-var clientEnvVars = []string{"KVD_TARGET", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
+var clientEnvVars = []string{"KVD_TARGET", "KVD_CLUSTER_ID", "KVD_KEYSPACE", "KVD_TIMEOUT", "KVD_USER", "KVD_TOKEN", "KVD_TOKEN_FILE", "KVD_LOCK_TOKEN", "KVD_RESUME"}
 
 // serviceLink matches the variables that Kubernetes creates for a Service, and Docker for a link,
 // whose name starts with kvd. Examples are KVD_SERVICE_HOST=10.0.0.11 and

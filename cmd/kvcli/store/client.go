@@ -7,6 +7,7 @@ import (
 	"log/slog"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -23,9 +24,12 @@ type Options struct {
 	Traced bool
 	// TokenFile, if set, takes the place of Token. It is read again when it changes.
 	TokenFile string
+	// ClusterID, if set, is the ID of the only cluster to use.
+	ClusterID string
 }
 
-// Open connects to a cluster. target has the same syntax as in client.Open.
+// Open connects to a cluster. target has the same syntax as in client.Open. The store stays with
+// that cluster, so that no command continues in another one.
 func Open(ctx context.Context, target string, o Options) (Store, error) {
 	opts := []client.Option{client.WithLogger(o.Log)}
 	if o.Certs != "" {
@@ -36,6 +40,13 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	} else if o.Token != "" {
 		opts = append(opts, client.WithToken(o.User, o.Token))
 	}
+	if o.ClusterID != "" {
+		id, err := identity.Parse(o.ClusterID)
+		if err != nil {
+			return nil, err
+		}
+		opts = append(opts, client.WithClusterID(id))
+	}
 	if o.Traced {
 		opts = append(opts, client.WithHooks(hooks()))
 	}
@@ -43,7 +54,7 @@ func Open(ctx context.Context, target string, o Options) (Store, error) {
 	if err != nil {
 		return nil, translate(nil, err)
 	}
-	return &Client{client: c}, nil
+	return &Client{client: c.PinnedToCluster()}, nil
 }
 
 // In returns a Store for another keyspace that shares this client's connections.

@@ -5,3 +5,9 @@ import "github.com/kvd-db/kvd/client/router"
 // Router returns the client's request router. Backups need it because they span all keyspaces and
 // work at a lower level than Store.
 func (c *Client) Router() *router.Router { return c.client.Admin().Router() }
+
+// Replaced reports whether another cluster has taken the place of the one that s was opened for.
+func Replaced(s Store) bool {
+	c, ok := s.(*Client)
+	return ok && router.Replaced(c.Router()) != nil
+}

@@ -1,0 +1,204 @@
+package kvtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// divert makes an address lead to the first node of a cluster, and closes its connections.
+func divert(p *proxy, to *Cluster) {
+	p.pointTo(to.nodes[0].host.ListenAddress())
+	p.setCut(true)
+	p.setCut(false)
+}
+
+func tunnelTo(c *Cluster) *proxy {
+	p, err := newProxy()
+	c.check(err, "tunnel")
+	c.tb.Cleanup(p.close)
+	divert(p, c)
+	return p
+}
+
+func timeLimit(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func commitKey(ctx context.Context, db *client.Client, key string) error {
+	_, err := db.Update(ctx, func(_ context.Context, tx *client.Tx) error {
+		tx.Put([]byte(key), nil)
+		return nil
+	})
+	return err
+}
+
+func wantKeyCount(t *testing.T, db *client.Client, want int64) {
+	t.Helper()
+	if n, err := db.Count(timeLimit(t, waitMax), client.Range{}); n != want || err != nil {
+		t.Errorf("cluster %d has %d keys (%v), want %d", db.ClusterID(), n, err, want)
+	}
+}
+
+// wantRefusal repeats a call with a growing timeout, until it has got far enough to find another cluster.
+func wantRefusal(t *testing.T, call func(context.Context) error) {
+	t.Helper()
+	for d := 200 * time.Millisecond; ; d *= 2 {
+		if err := call(timeLimit(t, d)); err == nil || d > waitMax {
+			t.Fatalf("the call ended with %v", err)
+		} else if strings.Contains(err.Error(), "belongs to cluster") {
+			return
+		}
+	}
+}
+
+// TestAdvertisedAddressOfAnotherCluster: that cluster gets neither requests nor tokens, although it
+// has the same CA, and the client continues once the address is right again.
+func TestAdvertisedAddressOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	ctx, ours := timeLimit(t, 5*waitMax), NewSecureCluster(t, 1)
+	other := newCluster(&Cluster{tb: t, ca: ours.ca}, []string{""})
+	var denials atomic.Int64 // it would deny the token
+	other.nodes[0].host.Guard().OnDenied = func(*kv.Error) { denials.Add(1) }
+	token, err := ours.Client().Admin().NewToken(ctx, kv.UserAdmin)
+	ours.check(err, "token")
+	for _, options := range [][]client.Option{ours.asAdmin(), {client.WithCerts(ours.Certs("")), client.WithToken("", token)}} {
+		db, err := client.Open(ctx, tunnelTo(ours).address(), options...)
+		ours.check(err, "open")
+		defer db.Close()
+		status := func(ctx context.Context) error { _, err := db.Admin().NodeStatus(ctx, 1); return err }
+		ours.check(errors.Join(commitKey(ctx, db, "before"), status(ctx)), "before")
+		divert(ours.nodes[0].proxy, other)
+		wantRefusal(t, func(ctx context.Context) error { return commitKey(ctx, db, "during") })
+		wantRefusal(t, status)
+		divert(ours.nodes[0].proxy, ours)
+		ours.check(errors.Join(commitKey(ctx, db, "after"), status(ctx)), "after")
+	}
+	wantRefusal(t, func(ctx context.Context) error {
+		if _, err := ours.nodes[0].server.Router().AskNode(ctx, other.Target(), &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil {
+			return err
+		}
+		return nil
+	})
+	if wantKeyCount(t, other.Client(), 0); denials.Load() != 0 {
+		t.Errorf("the other cluster has denied %d requests", denials.Load())
+	}
+}
+
+func TestSeedOfAnotherCluster(t *testing.T) {
+	t.Parallel()
+	ctx, ours, other := timeLimit(t, 5*waitMax), NewServer(t), NewServer(t)
+	id := ours.Client().ClusterID()
+	if _, err := client.Open(ctx, fmt.Sprintf("kvd://%s?cluster_id=%d", other.Target(), id)); !errors.Is(err, client.ErrInvalid) {
+		t.Errorf("with the wrong ID, Open returns %v", err)
+	}
+	for c, want := range map[*Cluster]int{ours: http.StatusOK, other: http.StatusServiceUnavailable} {
+		q, _ := http.NewRequestWithContext(ctx, http.MethodPut, "http://"+c.Target()+"/v1/default/keys/k", strings.NewReader("v"))
+		q.Header.Set("Kvd-Cluster-Id", fmt.Sprint(id))
+		q.Close = true
+		a, err := http.DefaultClient.Do(q)
+		ours.check(err, "HTTP")
+		if a.Body.Close(); a.StatusCode != want {
+			t.Errorf("the status is %d, want %d", a.StatusCode, want)
+		}
+	}
+	for { // a seed that responds late has no say
+		db, err := client.Open(ctx, other.Target()+","+ours.Target())
+		if errors.Is(err, client.ErrInvalid) {
+			break
+		}
+		ours.check(err, "seeds that disagree")
+		db.Close()
+	}
+
+	// The client stays with a cluster that it can still reach.
+	tunnel := tunnelTo(ours)
+	db, err := client.Open(ctx, tunnel.address())
+	ours.check(err, "open")
+	defer db.Close()
+	divert(tunnel, other)
+	for range 30 { // each call picks an address at random
+		_, err := db.Admin().Keyspaces(ctx)
+		ours.check(errors.Join(err, commitKey(ctx, db, "k")), "after the tunnel has moved")
+	}
+	wantKeyCount(t, other.Client(), 0)
+}
+
+// TestAdoption: new calls reach the cluster that has replaced the old one, and nothing else does.
+func TestAdoption(t *testing.T) {
+	t.Parallel()
+	ctx, old, fresh := timeLimit(t, 5*waitMax), NewServer(t), NewServer(t)
+	db, key := old.Client(), []byte("k")
+	stated, pinned := old.Client(client.WithClusterID(db.ClusterID())), db.PinnedToCluster()
+	admin, group, adder, sibling := db.Admin(), db.Group("g"), db.NewAdder(), db.In("default")
+	tx, err := db.Begin(ctx)
+	old.check(err, "begin")
+	tx.Put(key, nil)
+	snapshot, err := db.Snapshot(ctx)
+	old.check(err, "snapshot")
+	defer snapshot.Close()
+	lock, err := group.Lock(ctx, time.Hour)
+	old.check(err, "lock")
+	next, stop := iter.Pull2(db.Watch(ctx, client.Range{}))
+	defer stop()
+	_, err, _ = next()
+	old.check(err, "watch")
+
+	// The cluster is replaced between a commit whose response is lost and its retry.
+	old.FailNextCommit(AfterCommitPoint)
+	writer := old.Client(client.WithHooks(client.Hooks{TxRetry: func(context.Context, client.TxID, int, error, time.Duration) {
+		if old.faults.next.Load() == 0 && old.nodes[0].host != nil {
+			old.Kill(0)
+			divert(old.nodes[0].proxy, fresh)
+		}
+	}}))
+	_, err = writer.Put(ctx, key, nil)
+	doubt, ok := errors.AsType[*client.AmbiguousError](err)
+	if !ok {
+		t.Fatalf("the commit in flight ended with %v", err)
+	}
+
+	ended := map[string]error{}
+	for ended["watch"] == nil {
+		_, ended["watch"], _ = next()
+	}
+	_, ended["outcome"] = writer.Outcome(ctx, doubt.ID)
+	_, ended["outcome of a token"] = writer.OutcomeOf(ctx, doubt.Token)
+	_, ended["transaction"] = tx.Commit(ctx)
+	_, ended["snapshot"] = snapshot.Get(ctx, key)
+	ended["pinned client"] = commitKey(ctx, pinned.In("default"), "pinned")
+	ended["pinned admin"] = pinned.Admin().AddUser(ctx, "u")
+	for what, err := range ended {
+		if !errors.Is(err, client.ErrClusterChanged) || errors.Is(err, client.ErrClosed) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	if err := db.TakeFence(ctx, key, lock); !errors.Is(err, client.ErrLeaseLost) {
+		t.Errorf("the old lock: %v", err)
+	}
+	wantRefusal(t, func(ctx context.Context) error { return commitKey(ctx, stated, "stated") })
+	wantKeyCount(t, fresh.Client(), 0)
+
+	begun := map[string]error{"update": commitKey(ctx, sibling, "k"), "admin": admin.AddUser(ctx, "u")}
+	_, begun["get"] = db.Get(ctx, key)
+	_, begun["adder"] = adder.Add(ctx, client.Addition{Key: []byte("n"), Delta: 1})
+	_, begun["lock"] = group.TryLock(ctx, time.Hour)
+	for what, err := range begun {
+		fresh.check(err, "%s", what)
+	}
+	wantKeyCount(t, fresh.Client(), 2)
+	if pinned.Close(); !errors.Is(commitKey(ctx, db, "k"), client.ErrClosed) {
+		t.Error("Close has left the new cluster's connections open")
+	}
+}

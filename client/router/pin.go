@@ -1,0 +1,147 @@
+package router
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// ClusterChanged is the What field of the Closed error of a router whose cluster has been replaced.
+const ClusterChanged = "cluster changed"
+
+// Replaced returns the error with which all calls fail once another cluster has taken the place of the
+// router's (see Config.OnReplaced), and nil until then.
+func Replaced(r *Router) *kv.Error { return r.pin.replaced.Load() }
+
+// pin ties a router to one cluster for its whole life. Keyspace IDs, timestamps, leases and the
+// outcomes of commits mean something else in any other.
+type pin struct {
+	router   *Router
+	cluster  atomic.Uint64 // set at most once
+	replaced atomic.Pointer[kv.Error]
+	checking atomic.Bool // checkReplaced is running
+}
+
+// id returns the router's cluster ID, or 0 if it has none yet.
+func (p *pin) id() uint64 { return cmp.Or(identity.Of(p.router.config.Local), p.cluster.Load()) }
+
+// verify checks the cluster ID that an address has reported. Only a seed can set the router's ID, or
+// lead to its replacement.
+func (p *pin) verify(address string, cluster uint64) *kv.Error {
+	r := p.router
+	seed := slices.Contains(r.config.Seeds, address)
+	if seed {
+		p.cluster.CompareAndSwap(0, cluster)
+	}
+	err := identity.Compare(address, cluster, p.id())
+	if err != nil && seed && r.config.OnReplaced != nil && !p.checking.Swap(true) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if !r.closed {
+			r.running.Go(p.checkReplaced)
+		}
+	}
+	return err
+}
+
+func (p *pin) dialer(address string, note func(*certs.Mismatch)) identity.Dialer {
+	c := &p.router.config
+	return identity.Dialer{Transport: c.Certs.Credentials(address, note), Token: c.PerCall, Verify: p.verify}
+}
+
+// census lists addresses by the cluster that they have reported.
+type census map[uint64][]string
+
+// survey asks addresses for their cluster, in parallel. After each response, enough may end it early.
+func (p *pin) survey(ctx context.Context, addresses []string, enough func(census) bool) census {
+	ctx, cancel := context.WithTimeout(ctx, SilenceMax)
+	defer cancel()
+	var asking sync.WaitGroup
+	var mu sync.Mutex
+	found := census{}
+	for _, address := range addresses {
+		asking.Go(func() {
+			if id, err := p.dialer(address, nil).Ask(ctx, address); err == nil {
+				mu.Lock()
+				defer mu.Unlock()
+				if found[id] = append(found[id], address); enough(found) {
+					cancel()
+				}
+			}
+		})
+	}
+	asking.Wait()
+	return found
+}
+
+// majority returns the cluster that more than half of n addresses have reported, or 0.
+func (c census) majority(n int) uint64 {
+	for id, addresses := range c {
+		if 2*len(addresses) > n {
+			return id
+		}
+	}
+	return 0
+}
+
+// choose sets the ID of a new router with several seeds, so that one stray address among them cannot
+// decide it. If no seed responds, the first one to do so later decides.
+func (p *pin) choose(ctx context.Context) *kv.Error {
+	seeds := slices.Compact(slices.Sorted(slices.Values(p.router.config.Seeds)))
+	if len(seeds) < 2 || p.id() != 0 {
+		return nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	began, responses := time.Now(), 0
+	found := p.survey(ctx, seeds, func(c census) bool {
+		if responses++; responses == 1 { // a seed that is much slower than the first must not delay the start
+			time.AfterFunc(refreshTryMax/2+2*time.Since(began), cancel)
+		}
+		return c.majority(len(seeds)) != 0
+	})
+	if id := found.majority(responses); id != 0 || responses == 0 {
+		p.cluster.CompareAndSwap(0, id)
+		return nil
+	}
+	var parts []string
+	for _, id := range slices.Sorted(maps.Keys(found)) {
+		parts = append(parts, fmt.Sprintf("%s to cluster %d", strings.Join(found[id], ","), id))
+	}
+	return kv.Errorf(kv.Invalid, "the addresses belong to different clusters (%s): remove the wrong ones, or state the cluster ID", strings.Join(parts, "; "))
+}
+
+// checkReplaced ends the router if no node of its cluster responds, and the seeds that do respond agree
+// on another cluster.
+func (p *pin) checkReplaced() {
+	r, own := p.router, p.id()
+	found := p.survey(r.stop, r.addresses(), func(c census) bool { return c[own] != nil })
+	alive := found[own] != nil
+	for id, addresses := range found {
+		if found[id] = slices.DeleteFunc(addresses, func(a string) bool { return !slices.Contains(r.config.Seeds, a) }); len(found[id]) == 0 {
+			delete(found, id)
+		}
+	}
+	if alive || len(found) != 1 || r.stop.Err() != nil {
+		r.Wait(r.stop, connectMax) // each check costs every node a handshake
+		p.checking.Store(false)
+		return
+	}
+	for id, seeds := range found {
+		r.log.Warn("adopting a new cluster; requests, transactions, watches and leases of the old one fail", "address", seeds[0], "old_cluster", own, "new_cluster", id)
+		p.replaced.Store(&kv.Error{Kind: kv.Closed, What: ClusterChanged, Message: fmt.Sprintf(
+			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again", id, own, seeds[0])})
+		r.config.OnReplaced(id)
+	}
+	shutDown(r)
+}
