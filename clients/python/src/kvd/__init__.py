@@ -9,6 +9,7 @@ from ._client import Client
 from ._coordination import Group, Leadership, Lease, Lock, Membership
 from ._errors import (
     AmbiguousError,
+    ClusterChangedError,
     ConflictError,
     DeniedError,
     ExpectationError,
@@ -30,6 +31,7 @@ __all__ = [
     "AmbiguousError",
     "Changes",
     "Client",
+    "ClusterChangedError",
     "ConflictError",
     "DeniedError",
     "Entry",

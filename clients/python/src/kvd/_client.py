@@ -9,7 +9,7 @@ import os
 import re
 import ssl
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
 from types import EllipsisType
@@ -18,6 +18,7 @@ from typing import Concatenate, ParamSpec, TypeVar
 from ._coordination import TTL_DEFAULT, Group, Lease, Lock, acquire
 from ._credentials import Certificates, Token
 from ._errors import ConflictError, KvdError
+from ._identity import parse_id
 from ._reader import Reader, Snapshot, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._transaction import Transaction, checked_delta, lifetime
@@ -61,6 +62,9 @@ class Client(Reader):
         timeout: How long a call retries while the cluster is unavailable or conflicts recur.
         discover: Whether to fail over to nodes that are not in target. Turn this off if the
             addresses that the nodes advertise cannot be reached.
+        cluster_id: The ID of the only cluster to use, as in kvcli status. Without it, the client
+            uses the cluster at target. If another one replaces it there, the client logs a warning
+            and adopts that for new calls, and whatever began earlier raises ClusterChangedError.
     """
 
     def __init__(
@@ -73,6 +77,7 @@ class Client(Reader):
         token_file: str | os.PathLike[str] | None = None,
         timeout: Duration = 30.0,
         discover: bool = True,
+        cluster_id: int | str | None = None,
     ) -> None:
         seeds = [s.strip() for s in (target.split(",") if isinstance(target, str) else target)]
         if not seeds or not all(re.fullmatch(r"[^/\s]+:\d+", seed) for seed in seeds):
@@ -89,10 +94,19 @@ class Client(Reader):
             if certs is None or isinstance(certs, ssl.SSLContext)
             else Certificates(Path(certs))
         )
-        super().__init__(
-            Transport(seeds, tls, None if secret is None else Token(secret), timeout, discover),
-            keyspace,
-        )
+        stated = None if cluster_id is None else parse_id(cluster_id)
+        login = None if secret is None else Token(secret)
+        super().__init__(Transport(seeds, tls, login, timeout, discover, stated), keyspace)
+
+    @property
+    def _transport(self) -> Transport:
+        """The transport for a new call. A call of several requests must read this only once."""
+        return self._origin.latest()
+
+    def _rows(
+        self, method: str, segments: list[Data], fields: Json, name: str, first: int | None
+    ) -> Iterator[Json]:
+        return Reader(self._transport, self._keyspace)._rows(method, segments, fields, name, first)
 
     def keyspace(self, name: str) -> Client:
         """Return a client for another keyspace. The two share connections and close together."""
@@ -102,7 +116,7 @@ class Client(Reader):
 
     def close(self) -> None:
         """Close the connections. Leases are no longer renewed, and watches raise an error."""
-        self._transport.close()
+        self._origin.close()
 
     def __enter__(self) -> Client:
         return self
@@ -133,8 +147,9 @@ class Client(Reader):
             lease: Delete the key when this lease ends.
             keep_ttl: Keep the time at which the key expires. Then ttl applies only if it has none.
         """
+        transport = self._transport  # before the lease is checked
         write = {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl)
-        return self._write_one(key, write, _condition(if_version, if_value, expect))
+        return self._write_one(transport, key, write, _condition(if_version, if_value, expect))
 
     def delete(
         self,
@@ -145,11 +160,12 @@ class Client(Reader):
         expect: Data | EllipsisType | None = ...,
     ) -> int:
         """Delete a key if it exists, and return the commit timestamp. The options are as in put."""
-        return self._write_one(key, {"delete": True}, _condition(if_version, if_value, expect))
+        condition = _condition(if_version, if_value, expect)
+        return self._write_one(self._transport, key, {"delete": True}, condition)
 
-    def _write_one(self, key: Data, write: Json, condition: Json | None) -> int:
+    def _write_one(self, via: Transport, key: Data, write: Json, condition: Json | None) -> int:
         write |= {"key": to_bytes(key), "expect": condition}
-        response = self._transport.write(path(self._keyspace, "commit"), {"writes": [write]})
+        response = via.write(path(self._keyspace, "commit"), {"writes": [write]})
         return int(response["timestamp"])
 
     def delete_range(self, keys: Data | Range) -> None:
@@ -213,13 +229,15 @@ class Client(Reader):
         call. If the function refers to another iterator, a retry causes a warning, or InvalidError
         if it makes fewer writes.
         """
-        deadline, conflicts = now() + self._transport.timeout, itertools.count()
+        transport = self._transport
+        deadline, conflicts = now() + transport.timeout, itertools.count()
         positional, named = [Argument(a) for a in args], {k: Argument(a) for k, a in kwargs.items()}
         call: Callable[..., T] = function
         spent: list[object] = []
         writes = 0
         while True:
             tx = self.begin()
+            transport.check_cluster()
             result = call(
                 tx, *(a.fresh() for a in positional), **{k: a.fresh() for k, a in named.items()}
             )
@@ -254,14 +272,18 @@ class Client(Reader):
 
         None means that it was not applied and never will be. Ask within an hour of the write.
         """
-        response = self._transport.call("POST", path("_outcome"), idempotency_key=idempotency_key)
+        transport = self._origin  # only the cluster that was sent the write knows
+        while transport.successor is not None and idempotency_key not in transport.doubts:
+            transport = transport.successor
+        response = transport.call("POST", path("_outcome"), idempotency_key=idempotency_key)
         return int(response["timestamp"]) if response["committed"] else None
 
     def snapshot(self, at: int | None = None) -> Snapshot:
         """Return the state at a version or timestamp, or else the current state."""
         if at is None:
-            response = self._transport.call("POST", path(self._keyspace, "read"))
-            snapshot = Snapshot(self._transport, self._keyspace, int(response["read_timestamp"]))
+            transport = self._transport
+            response = transport.call("POST", path(self._keyspace, "read"))
+            snapshot = Snapshot(transport, self._keyspace, int(response["read_timestamp"]))
             pin(snapshot._ids, response)
             return snapshot
         if at <= 0:

@@ -52,11 +52,16 @@ class Lease:
         if self._inherited:  # the mutex may have been locked at the time of the fork
             return 0
         with self._mutex:
-            if now() >= self._deadline:
+            if now() >= self._deadline or self._transport.successor:
                 self._ended.set()
             if renewal is not None:
                 self._deadline = renewal.sent + self.ttl
             return 0 if self._ended.is_set() else max(self._deadline - now(), 0)
+
+    def _check_cluster(self) -> None:
+        """Refuse the use of the lease in an adopted cluster, where its ID may be another's."""
+        if self._transport.successor:
+            raise LeaseLostError(f"lease {self.id} belongs to a cluster that has been replaced")
 
     def _keep_alive(self) -> None:
         request = Request("POST", path("_leases", str(self.id), "renew"), {})
@@ -156,6 +161,7 @@ class Lock:
         self.lease = lease
         self.token = token
         """A fencing token, larger than that of every earlier holder."""
+        self._check_cluster = lease._check_cluster
         self._claim: Json = {"token": token, "lock": name, "lease": lease.id}
         self._lasted: bool | None = None  # set by the release
         lease._verify = self._verify
@@ -222,7 +228,11 @@ class Group:
 
     def __init__(self, transport: Transport, name: str) -> None:
         self.name = name
-        self._transport = transport
+        self._origin = transport
+
+    @property
+    def _transport(self) -> Transport:
+        return self._origin.latest()
 
     def _path(self, *segments: str) -> str:
         return path("_groups", self.name, *segments)
@@ -230,7 +240,7 @@ class Group:
     def join(self, name: str, data: Data = b"", *, ttl: Duration = TTL_DEFAULT) -> Membership:
         """Become a member until you leave or die. A member with the same name is replaced."""
         with _revoked_on_error(Lease(self._transport, ttl)) as lease:
-            member = self._transport.call(
+            member = lease._transport.call(
                 "POST", self._path("members", name), lease=lease.id, data=to_bytes(data)
             )
             return Membership(self, name, lease, int(member["epoch"]))
@@ -298,7 +308,7 @@ class Membership:
 
     def _call(self, method: str, collection: str, **fields: object) -> None:
         target = self.group._path(collection, self.name)
-        self.group._transport.call(method, target, lease=self.lease.id, **fields)
+        self.lease._transport.call(method, target, lease=self.lease.id, **fields)
 
     def __enter__(self) -> Membership:
         return self
@@ -314,6 +324,7 @@ class Leadership:
         self.token = token
         """A fencing token, larger than that of every earlier leader."""
         self._membership = membership
+        self._check_cluster = membership.lease._check_cluster
         self._claim: Json = {
             "token": token,
             "leader_of": membership.group.name,

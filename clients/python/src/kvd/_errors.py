@@ -70,6 +70,10 @@ class UnavailableError(KvdError):
     kind = "unavailable"
 
 
+class ClusterChangedError(UnavailableError):
+    """The client has adopted another cluster since the call, transaction or watch began."""
+
+
 class AmbiguousError(KvdError):
     """The write may or may not have been applied. Client.outcome finds out, for an hour."""
 

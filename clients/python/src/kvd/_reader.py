@@ -29,9 +29,13 @@ class Reader:
     """The reads of one keyspace, at a timestamp or else of the newest state."""
 
     def __init__(self, transport: Transport, keyspace: str, at: int | None = None) -> None:
-        self._transport = transport
+        self._origin = transport
         self._keyspace = keyspace
         self._at = at
+
+    @property
+    def _transport(self) -> Transport:
+        return self._origin
 
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""

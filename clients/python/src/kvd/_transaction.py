@@ -245,6 +245,8 @@ class Transaction:
         if that is no longer held. The node writes the key, so use it for nothing else.
         """
         self._check_open()
+        if not isinstance(owner, int):
+            owner._check_cluster()
         claim = {"token": owner} if isinstance(owner, int) else owner._claim
         self._state.fences.append(claim | {"keyspace": self._keyspace, "key": to_bytes(key)})
 
@@ -283,4 +285,6 @@ def checked_delta(delta: int) -> int:
 
 def lifetime(ttl: Duration | None, lease: Lease | None, keep_ttl: bool) -> Json:
     """Return the fields of a write that say when its key expires."""
+    if lease:
+        lease._check_cluster()
     return {"ttl": duration_text(ttl), "lease": lease and lease.id, "keep_ttl": keep_ttl or None}

@@ -5,10 +5,13 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
+import logging
 import os
 import random
+import re
 import socket
 import ssl
+import threading
 import time
 import uuid
 from collections import deque
@@ -19,23 +22,30 @@ from urllib.parse import quote, urlencode
 from ._credentials import Certificates, Token
 from ._errors import (
     AmbiguousError,
+    ClusterChangedError,
     ConflictError,
     DeniedError,
+    InvalidError,
     KvdError,
     UnavailableError,
     error_of,
 )
+from ._identity import ask_over_grpc, majority
 from ._types import Data, Json, encode, to_bytes
 
 _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
 _IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
+_DOUBTS_MAX = 4096
+_SEED_WAIT = 1.0  # how long a frozen seed may delay the first request
+_GONE_AFTER = 3.0  # the silence after which a node no longer prevents the adoption of a cluster
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
 
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
 # How a node of protocol 9 refuses a field that it lacks. The commit is the same without the field.
 _NO_FENCE_LEASE = '"lease" is not a field of Fence'
+_OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
 
 
 def now() -> float:
@@ -81,6 +91,7 @@ class Connection(http.client.HTTPConnection):
         self.address = address
         self._transport = transport
         self._headers: dict[str, str] = {}  # of the last request
+        self._verified: int | None = None  # the cluster of the transport at the last check
 
     def connect(self) -> None:
         try:
@@ -111,11 +122,14 @@ class Connection(http.client.HTTPConnection):
         """Send a request and read the response's headers. wait limits each step."""
         self.timeout = wait
         with self.guarded():
+            fresh = self.sock is None
+            if fresh or self._verified != self._transport.cluster:
+                self._verify()
             self._headers = self._transport.headers()
             if self.sock is None:
                 self.connect()
-                if len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
-                    self._introduce()
+            if fresh and len(target) + len(body or b"") > _FIRST_REQUEST_BYTES_MAX:
+                self._introduce()
             self.sock.settimeout(wait)
             return self._exchange(method, target, body)
 
@@ -126,13 +140,60 @@ class Connection(http.client.HTTPConnection):
             self.request(method, target, body, self._headers)
         return self.getresponse()
 
-    def _introduce(self) -> None:
-        """Authenticate with a small request. A node reads little from an unknown caller."""
+    def _get(self, target: str) -> tuple[_Reply, bytes]:
+        """Send a request that precedes the caller's, so that its failure leaves no doubt."""
         try:
-            response = self._exchange("GET", path(), None)
-            content = response.read()
+            response = self._exchange("GET", target, None)
+            return response, response.read()
         except (OSError, http.client.HTTPException) as cause:
             raise self._failure(cause, UnavailableError) from cause
+
+    def _verify(self) -> None:
+        transport = self._transport
+        if transport.cluster is None:  # this is a seed, and none has responded yet
+            return
+        self.close()
+        try:
+            cluster = self.identify()
+        except KvdError as error:
+            final = isinstance(error, _MismatchError) or self.address in transport.seeds
+            if final and not isinstance(error, AmbiguousError):
+                raise
+            raise UnavailableError(str(error)) from error
+        transport.verify(self.address, cluster)
+        self._verified = transport.cluster
+
+    def identify(self) -> int:
+        """Return the node's cluster ID, or 0 for a node of protocol 9 behind an HTTP proxy."""
+        self._headers = {}
+        response, content = self._get(path("_cluster"))
+        if response.status == 200:
+            with contextlib.suppress(ValueError, KeyError, TypeError):
+                return int(json.loads(content)["cluster_id"])
+        self._headers = self._transport.headers()
+        if response.status not in (401, 403, 404):
+            raise self.failure_of(response, content)
+        if cluster := self._identify_old(b"default"):  # the map of all keyspaces can be large
+            return cluster
+        response, content = self._get(path("_nodes"))  # tells if the node is starting, or denies
+        if response.status != 200:
+            raise self.failure_of(response, content)
+        return self._identify_old(b"")
+
+    def _identify_old(self, keyspace: bytes) -> int:
+        with contextlib.closing(Connection(self.address, self._transport)) as other:
+            other.timeout = self.timeout
+            other.connect()
+            try:
+                return ask_over_grpc(other.sock, self._headers.get("Authorization"), keyspace)
+            except TimeoutError as cause:
+                raise self._failure(cause, UnavailableError) from cause
+            except OSError:  # a proxy may reset the connection
+                return 0
+
+    def _introduce(self) -> None:
+        """Authenticate with a small request. A node reads little from an unknown caller."""
+        response, content = self._get(path())
         if self.sock is None:  # a refusal closes the connection, but so do some proxies
             error = self.failure_of(response, content)
             if isinstance(error, DeniedError | UnavailableError):
@@ -161,6 +222,8 @@ class Connection(http.client.HTTPConnection):
 
     def error_of(self, message: Json) -> KvdError:
         error = error_of(message)
+        if other := _OTHER_CLUSTER.match(str(error)):  # a proxy has chosen another node
+            self._transport.verify(self.address, int(other[1]))
         if isinstance(error, DeniedError) and self._headers != self._transport.headers():
             return UnavailableError(f"the token was replaced during the request: {error}")
         return error
@@ -188,6 +251,8 @@ class Failures:
             self._mismatches += 1
             return self._mismatches < len(self._transport._addresses)
         self._mismatches = 0
+        if isinstance(error, ClusterChangedError):
+            return False
         return isinstance(error, UnavailableError | AmbiguousError)
 
     def pause(self) -> float:
@@ -203,7 +268,10 @@ def prepare(request: Request) -> tuple[Json, bytes | None]:
 
 
 class Transport:
-    """The connections and credentials of a client. It is safe for threads, and after a fork."""
+    """The connections of a client to one cluster. It is safe for threads, and after a fork.
+
+    An adopted cluster gets a new Transport, so whatever holds this one cannot reach it.
+    """
 
     def __init__(
         self,
@@ -212,12 +280,21 @@ class Transport:
         token: Token | None,
         timeout: float,
         discover: bool,
+        stated: int | None = None,
     ) -> None:
+        self.cluster = stated  # None until a seed has responded; 0 if none could name its cluster
+        self.successor: Transport | None = None
+        self.doubts: deque[str] = deque(maxlen=_DOUBTS_MAX)  # the keys of ambiguous writes
+        self._stated = stated is not None
+        self._untried = set(seeds)  # the seeds that may belong to the stated cluster
+        self._reached = False  # whether a connection has passed verify
+        self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
+        self._checker: threading.Thread | None = None
         self.timeout = timeout
         self.closed = False
         self._tls = tls
         self._token = token
-        self._seeds = self._addresses = list(seeds)
+        self.seeds = self._addresses = list(seeds)
         self.current = random.choice(seeds)
         self._discover_at = 0.0 if discover else float("inf")
         self._idle: deque[Connection] = deque()
@@ -230,7 +307,93 @@ class Transport:
         headers = {"Content-Type": "application/json"}
         if self._token is not None:
             headers["Authorization"] = f"Bearer {self._token.current()}"
+        if self.cluster:
+            headers["Kvd-Cluster-Id"] = str(self.cluster)
         return headers
+
+    def latest(self) -> Transport:
+        """Return the transport for new calls."""
+        transport = self
+        while transport.successor is not None:
+            transport = transport.successor
+        return transport
+
+    def _survey(self, addresses: Sequence[str], wait: float) -> Iterator[tuple[str, int]]:
+        """Yield the addresses that respond, with their clusters."""
+        for address in dict.fromkeys(addresses):
+            connection = Connection(address, self)
+            connection.timeout = wait
+            with contextlib.closing(connection), contextlib.suppress(KvdError):
+                yield address, connection.identify()
+
+    def choose(self, left: float) -> None:
+        """Pin the cluster of most seeds, unless there is one. left is the caller's time."""
+        if self.cluster is not None:
+            return
+        reports: dict[str, int] = {}
+        for seed, cluster in self._survey(self.seeds, min(_SEED_WAIT, left / 2 / len(self.seeds))):
+            reports[seed] = cluster
+            if 2 * list(reports.values()).count(cluster) > len(self.seeds):
+                break
+        if reports:
+            self._pin(majority(reports))
+
+    def responded(self, address: str, wait: float) -> None:
+        """Pin the cluster of a seed that was too late for choose, unless there is one."""
+        if self.cluster is None:
+            for _, cluster in self._survey([address], wait):
+                self._pin(cluster)
+
+    def _pin(self, cluster: int) -> None:
+        if cluster:
+            self._once.setdefault("cluster", cluster)
+        self.cluster = self._once.get("cluster", 0)
+
+    def verify(self, address: str, cluster: int) -> None:
+        """Raise an error unless requests may go to an address that has reported a cluster."""
+        trusted = address in self.seeds and not self._stated
+        if trusted and not self.cluster:
+            self._pin(cluster)
+        if cluster == self.cluster if cluster else trusted:
+            self._reached = True
+            return
+        if trusted and not (self._checker and self._checker.is_alive()):
+            self._checker = checker = threading.Thread(target=self._check_replaced, daemon=True)
+            checker.start()
+        self._untried.discard(address)
+        hopeless = self._stated and not self._reached and not self._untried
+        raise (InvalidError if hopeless else UnavailableError)(
+            f"{address} belongs to cluster {cluster or 'unknown'}, not to cluster "
+            f"{self.cluster or 'unknown'}: check the address, and pass discover=False if the nodes "
+            "are not reachable at the addresses that they advertise"
+        )
+
+    def _check_replaced(self) -> None:
+        """Adopt the cluster on which the seeds agree, unless a node of this one responds."""
+        found: dict[int, str] = {}
+        for address, cluster in self._survey(self._addresses, _GONE_AFTER):
+            if cluster == self.cluster or self.closed:
+                return
+            if address in self.seeds:
+                found[cluster] = address
+        if len(found) != 1 or 0 in found:
+            return
+        ((cluster, address),) = found.items()
+        discover = self._discover_at != float("inf")
+        successor = Transport(self.seeds, self._tls, self._token, self.timeout, discover)
+        successor.cluster, successor.current = cluster, address
+        if self._once.setdefault("successor", id(successor)) == id(successor):
+            logging.getLogger("kvd").warning(
+                "adopting cluster %d at %s; requests, transactions, watches and leases of "
+                "cluster %d fail",
+                cluster,
+                address,
+                self.cluster,
+            )
+            self.successor = successor
+            self._drop_idle()
+            if self.closed:
+                successor.close()
 
     def after(self, address: str) -> str:
         """Return the address to try when another one has failed."""
@@ -241,10 +404,20 @@ class Transport:
     def close(self) -> None:
         self.closed = True
         self._drop_idle()
+        if self.successor is not None:
+            self.successor.close()
 
     def check_open(self) -> None:
         if self.closed:
             raise KvdError("the client is closed")
+        self.check_cluster()
+
+    def check_cluster(self) -> None:
+        if self.successor is not None:
+            raise ClusterChangedError(
+                f"cluster {self.successor.cluster} has replaced cluster {self.cluster}: "
+                "check that this is intended, and start again"
+            )
 
     def _drop_idle(self) -> None:
         with contextlib.suppress(IndexError):
@@ -292,13 +465,17 @@ class Transport:
         limit = wait + max(timeout / 10, 0.5) + len(prepared[1] or b"") / _BYTES_PER_SECOND_MIN
         in_doubt, failures = False, Failures(self)
         error: KvdError = UnavailableError("no time was left to send the request")
-        while not self.closed and (left := deadline - now()) > 0.01:
+        while not (self.closed or self.successor) and (left := deadline - now()) > 0.01:
             address, began = self.current, now()
             try:
+                if self.cluster is None:
+                    self.choose(left)
+                    left = max(deadline - now(), 0.01)
                 response = self._attempt(address, request, prepared, min(limit, left))
             except KvdError as failure:
                 error = failure
             else:
+                self.responded(address, limit)
                 self._discover(address)
                 return replace(response, repeated=failures.count > 0)
             if error.kind == "invalid" and str(error).startswith(_NO_FENCE_LEASE):
@@ -317,6 +494,7 @@ class Transport:
         if key and in_doubt and not self._refused(key, error, deadline):
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
             doubt.idempotency_key = key
+            self.doubts.append(key)
             raise doubt from error
         self.check_open()
         if isinstance(error, UnavailableError | AmbiguousError):
@@ -352,7 +530,7 @@ class Transport:
 
     def _discover(self, address: str) -> None:
         """Occasionally ask a node that has just responded for the addresses of the others."""
-        if now() < self._discover_at:
+        if now() < self._discover_at or not self.cluster:
             return
         self._discover_at = now() + _DISCOVERY_INTERVAL
         request = Request("GET", path("_nodes"), {})
@@ -361,4 +539,4 @@ class Transport:
         except KvdError:
             self._discover_at = now() + 1.0
         else:
-            self._addresses = list(dict.fromkeys(self._seeds + [n["address"] for n in nodes]))
+            self._addresses = list(dict.fromkeys(self.seeds + [n["address"] for n in nodes]))

@@ -56,8 +56,10 @@ class Stream:
             began = now()
             try:
                 limit = max(min(patience, (deadline - began) / 2), 0.5)
+                transport.choose(limit)
                 with contextlib.closing(self._read(address, limit)) as messages:
                     for message in messages:
+                        transport.responded(address, limit)
                         deadline, patience = float("inf"), _SILENCE_MAX
                         failures = Failures(transport)
                         yield message

@@ -1,0 +1,95 @@
+"""Addresses that lead to another cluster."""
+
+import contextlib
+import json
+import random
+import socket
+from pathlib import Path
+
+import pytest
+from cluster import PATIENCE, Cluster, Node
+
+import kvd
+from kvd._identity import ask_over_grpc
+
+
+def id_of(cluster: Cluster) -> int:
+    return int(json.loads(cluster.cli("status", "-o", "json"))["cluster_id"])
+
+
+def test_stray_address(cluster: Cluster, tmp_path: Path) -> None:
+    with Cluster(tmp_path, 1) as other, other.client() as there:
+        with kvd.Client(f"{other.target},{cluster.target}", timeout=PATIENCE) as db:
+            db._transport.current = other.target
+            db.put("stray", "v")
+        with cluster.client() as db:
+            assert db.get("stray") == b"v"
+            db._transport.current = other.target  # as if a node advertised it
+            db.put("stray", "w")
+        stated = kvd.Client(other.target, cluster_id=id_of(cluster), timeout=PATIENCE)
+        with stated, pytest.raises(kvd.InvalidError, match=f"cluster {id_of(other)}, not"):
+            stated.put("stray", "x")
+        assert there.count() == 0
+
+
+def test_adoption(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    with Cluster(tmp_path, 1) as cluster, cluster.client() as db:
+        stated = kvd.Client(cluster.target, cluster_id=f"{id_of(cluster):#x}", timeout=PATIENCE)
+        stated.put("k", "old")
+        tx, snapshot, watch, rows = db.begin(), db.snapshot(), db.watch(), db.scan()
+        lock, group = db.lock("l", ttl=600), db.group("g")
+        tx.put("tx", "v")
+        cluster.nodes[0].freeze()
+        db._transport.timeout = stated._transport.timeout = 0.5
+        with pytest.raises(kvd.AmbiguousError) as doubt:
+            db.put("doubt", "v")
+        db._transport.timeout = PATIENCE
+        cluster.nodes[0].kill()
+        cluster.nodes[0] = Node(tmp_path / "empty", cluster.target, [])
+        cluster.nodes[0].wait_ready()
+
+        for call in (
+            lambda: db.put("in flight", "v"),
+            tx.commit,
+            lambda: snapshot.get("k"),
+            lambda: next(watch),
+            lambda: next(rows),
+            lambda: db.outcome(doubt.value.idempotency_key),
+        ):
+            with pytest.raises(kvd.ClusterChangedError):
+                call()
+        assert f"adopting cluster {id_of(cluster)}" in caplog.text
+        assert not lock.held
+        with pytest.raises(kvd.LeaseLostError, match="replaced"):
+            db.put("leased", "v", lease=lock.lease)
+        with pytest.raises(kvd.LeaseLostError, match="replaced"):
+            db.begin().fence("fence", lock)
+        with stated, pytest.raises(kvd.UnavailableError):
+            stated.put("stated", "v")
+        db.put("new", "v")
+        assert group.members() == []
+        assert [pair.key for pair in db.scan()] == [b"new"]
+
+
+def test_id_over_grpc(cluster: Cluster) -> None:
+    host, port = cluster.nodes[0].address.split(":")
+    with socket.create_connection((host, int(port)), PATIENCE) as sock:
+        assert ask_over_grpc(sock, None, b"") == id_of(cluster)
+
+    response, rng = bytes.fromhex("000008 00 00 00000001 00 00000003 08 ac02"), random.Random(1)
+    for changes in range(500):
+        damaged = bytearray(response)
+        for _ in range(changes % 4):
+            at = rng.randrange(len(damaged))
+            damaged[at : at + 1] = rng.randbytes(rng.randrange(3))
+        ours, theirs = socket.socketpair()
+        with ours, contextlib.closing(theirs):
+            theirs.sendall(damaged)
+            theirs.shutdown(socket.SHUT_WR)
+            assert ask_over_grpc(ours, "Bearer " + "x" * changes, b"") == 300 or damaged != response
+
+
+@pytest.mark.parametrize("bad", ["", 0, -1, 1 << 64, "prod", True])
+def test_malformed_id(cluster: Cluster, bad: int | str) -> None:
+    with pytest.raises(ValueError, match="not a cluster ID"):
+        kvd.Client(cluster.target, cluster_id=bad)
