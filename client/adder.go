@@ -61,7 +61,7 @@ func (a *Adder) Add(ctx context.Context, additions ...Addition) (Commit, error) 
 	if err := checkAdditions(additions); err != nil {
 		return Commit{}, typed(err)
 	}
-	call := &adderCall{ctx: ctx, client: *a.client.current(), additions: additions, done: make(chan struct{})}
+	call := &adderCall{ctx: ctx, client: *a.client.bind(ctx), additions: additions, done: make(chan struct{})}
 	a.mu.Lock()
 	if a.queue = append(a.queue, call); !a.running {
 		a.running = true

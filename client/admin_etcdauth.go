@@ -22,7 +22,7 @@ func (a *Admin) EtcdAuth(ctx context.Context, keyspace string) (*kv.EtcdAuth, er
 // or disables authentication. It ends all sessions, and returns once every reachable node enforces
 // the change. The auth revision never decreases. A nil auth removes all users and roles.
 func (a *Admin) SetEtcdAuth(ctx context.Context, keyspace string, auth *kv.EtcdAuth) error {
-	a = a.current()
+	a = a.bind(ctx)
 	k, err := a.etcdAuth(ctx, keyspace)
 	if err != nil || auth.Empty() && k.Auth.Empty() {
 		return err

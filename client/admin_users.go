@@ -89,7 +89,7 @@ func (a *Admin) changeUser(ctx context.Context, c kv.UserChange) error {
 // confirmed the change. If those nodes are running, they enforce the old grants until they reach
 // the cluster's core.
 func (a *Admin) ChangeUser(ctx context.Context, c kv.UserChange) (now User, behind []kv.NodeID, err error) {
-	a = a.current()
+	a = a.bind(ctx)
 	// The lease keyspace is created on first use, so create it before granting access to it.
 	if c.Action == kv.UserGrant && c.Keyspace == kv.KeyspaceLeases {
 		if _, err := a.client.leaseKeyspace(ctx); err != nil {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -17,8 +18,16 @@ func (c *Client) ClusterID() uint64 { return c.current().router.Cluster() }
 // (see Open), its calls fail with ErrClusterChanged. Use it for work that spans several calls.
 func (c *Client) PinnedToCluster() *Client { return c.current() }
 
-// current returns the handle on which a call runs from start to end. Every exported method that
-// reaches the cluster must begin with it.
+// bind returns the handle on which a call runs from start to end. Every exported method that reaches
+// the cluster must begin with it.
+func (c *Client) bind(ctx context.Context) *Client {
+	if c.fixed != nil {
+		router.AwaitReplacement(ctx, c.latest().router)
+	}
+	return c.current()
+}
+
+// current returns a handle that is tied to the cluster that c uses now.
 func (c *Client) current() *Client {
 	switch {
 	case c.fixed == nil:
@@ -29,14 +38,15 @@ func (c *Client) current() *Client {
 	return &Client{keyspace: c.keyspace, shared: c.latest()}
 }
 
-// current is like Client.current.
-func (a *Admin) current() *Admin { return a.client.current().Admin() }
+// bind is like Client.bind.
+func (a *Admin) bind(ctx context.Context) *Admin { return a.client.bind(ctx).Admin() }
 
-// current is like Client.current.
-func (g *Group) current() *Group {
+// bind is like Client.bind.
+func (g *Group) bind(ctx context.Context) *Group {
 	if !g.adopts {
 		return g
 	}
+	router.AwaitReplacement(ctx, g.shared.latest().router)
 	return &Group{shared: g.shared.latest(), name: g.name}
 }
 

@@ -87,7 +87,7 @@ type Lock struct {
 // the order in which they requested it, and do not have to join the group. The lock is lost if this
 // process dies or cannot reach the cluster for ttl, whose minimum is 2 seconds.
 func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
-	g = g.current()
+	g = g.bind(ctx)
 	if err := g.check(); err != nil {
 		return nil, typed(err)
 	}
@@ -107,7 +107,7 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 // TryLock is like Lock, but returns ErrLocked instead of waiting if the lock is held. It never joins
 // the queue of waiters, so of several concurrent calls for a free lock, exactly one succeeds.
 func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
-	g = g.current()
+	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if err := g.check(); err != nil {

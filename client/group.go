@@ -68,7 +68,7 @@ type Membership struct {
 // Its leadership is released immediately, and its Context is canceled at its next lease renewal
 // (see RevokeLease). Processes that run concurrently must therefore use different names.
 func (g *Group) Join(ctx context.Context, m Member, ttl time.Duration) (*Membership, error) {
-	g = g.current()
+	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	if err := g.checkMember(m.Name); err != nil {
@@ -172,7 +172,7 @@ func (m *Membership) Leave(ctx context.Context) error { return m.lease.Revoke(ct
 // Members returns the current members, sorted by name. A member that has died stays listed until
 // its TTL expires.
 func (g *Group) Members(ctx context.Context) ([]Member, error) {
-	g = g.current()
+	g = g.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	s, err := g.read(ctx)
@@ -186,7 +186,7 @@ func (g *Group) Members(ctx context.Context) ([]Member, error) {
 // succession may be coalesced. It keeps running while the cluster is unreachable. When ctx ends, it
 // yields an error and stops.
 func (g *Group) Watch(ctx context.Context) iter.Seq2[[]Member, error] {
-	g = g.current()
+	g = g.bind(ctx)
 	return func(yield func([]Member, error) bool) {
 		s, err := g.read(ctx)
 		for err == nil {

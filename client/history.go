@@ -44,7 +44,7 @@ func (a *Admin) ImportHistory(ctx context.Context, page *kv.Import) error {
 // revised sends a request to the client's keyspace. After NotFound it retries once, because the
 // keyspace may have been dropped and recreated since it was cached.
 func (a *Admin) revised(ctx context.Context, question func(kv.Keyspace) *kv.Revised) (*kv.RevisedAnswer, *kv.Error) {
-	a = a.current()
+	a = a.bind(ctx)
 	s := a.client.shared
 	for again := false; ; again = true {
 		ks, err := s.router.Keyspace(ctx, a.client.keyspace)

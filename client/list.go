@@ -32,7 +32,7 @@ func StartAfter(key []byte) ScanOption {
 // The options Limit, Reverse, KeysOnly, StartAfter and WithBound apply. An error is yielded as the
 // last element.
 func (c *Client) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
-	c = c.current()
+	c = c.bind(ctx)
 	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
 	return following(ctx, c, opts, func(yield func(Entry, error) bool) {
 		settings := scanSettingsOf(opts)

@@ -39,7 +39,7 @@ func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 }
 
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
-	a = a.current()
+	a = a.bind(ctx)
 	answers := a.askNodes(ctx, q, false)
 	x := newOutage(answers)
 	denied := slices.IndexFunc(answers, func(n nodeAnswer) bool { return n.denied != nil })

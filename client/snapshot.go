@@ -45,6 +45,7 @@ type snapshotState struct {
 // View runs fn with a snapshot, closes the snapshot, and returns fn's error unchanged. The first
 // read fixes the state: later reads see no commit that began after the first read returned.
 func (c *Client) View(ctx context.Context, fn func(ctx context.Context, s *Snapshot) error, opts ...SnapshotOption) (failure error) {
+	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: "view", Keyspace: c.keyspace}, nil)
 	defer call.end(&failure)
 	s, err := c.snapshot(ctx, opts)
@@ -71,6 +72,7 @@ func ViewValue[T any](ctx context.Context, c *Client, fn func(ctx context.Contex
 // Snapshot opens a snapshot and fixes its timestamp immediately. The caller must close it. Until
 // then, the cluster retains the old versions that it needs, for at most a day.
 func (c *Client) Snapshot(ctx context.Context, opts ...SnapshotOption) (*Snapshot, error) {
+	c = c.bind(ctx)
 	s, err := c.snapshot(ctx, opts)
 	if err != nil {
 		return nil, typed(err)

@@ -27,7 +27,7 @@ const (
 // panic also rolls back, and is propagated. If the context ends before the outcome of the commit is
 // known, the error is an *AmbiguousError.
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
-	c = c.current()
+	c = c.bind(ctx)
 	r, id := newRun(c, opts, true)
 	ctx = r.start(ctx, id)
 	for {
@@ -64,7 +64,7 @@ func UpdateValue[T any](ctx context.Context, c *Client, fn func(ctx context.Cont
 // Begin starts a transaction that the caller must end with Commit or Rollback. Conflicts are not
 // retried. Prefer Update wherever the transaction fits in a function.
 func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
-	c = c.current()
+	c = c.bind(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil, typed(ended(ctx))

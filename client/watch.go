@@ -102,7 +102,7 @@ func OnWait(fn func(why error)) WatchOption { return func(s *watchSettings) { s.
 // No event is lost when nodes fail or the consumer is slow. The cluster retains undelivered changes
 // as it does for an open snapshot.
 func (c *Client) Watch(ctx context.Context, r Range, opts ...WatchOption) iter.Seq2[Event, error] {
-	c = c.current()
+	c = c.bind(ctx)
 	r, opts = r.clone(), slices.Clone(opts)
 	return func(yield func(Event, error) bool) {
 		w := &watch{client: c, keys: r, yield: yield}

@@ -43,6 +43,7 @@ func (c *Client) Add(ctx context.Context, key []byte, delta int64, opts ...Write
 
 // write executes a transaction that consists of a single write.
 func (c *Client) write(ctx context.Context, method string, key []byte, w kv.Write, opts []WriteOption) (_ Commit, _ []int64, failure error) {
+	c = c.bind(ctx)
 	ctx, call := c.hooks.begin(ctx, CallInfo{Method: method, Keyspace: c.keyspace}, key)
 	defer call.end(&failure)
 	if err := checkKey(key); err != nil {

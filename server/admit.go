@@ -37,27 +37,11 @@ type streamOrigin struct {
 	first  []byte // the first batch, if it had to be read to authenticate the caller
 }
 
-// greet reports the node's cluster on a new pipe connection. With TLS, the client must have asked for
-// that, because released clients take any frame in the first batch for a refusal.
-func (s *Server) greet(conn net.Conn) *kv.Error {
-	node, greets := s.backend.(identity.Node)
-	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok {
-		greets = t.ConnectionState().NegotiatedProtocol == identity.Protocol
-	}
-	switch {
-	case node != nil && node.ClusterID() == 0:
-		return identity.ErrNoCluster
-	case greets:
-		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(identity.Of(node))) // if this fails, so does the next read
-	}
-	return nil
-}
-
 // admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
 // first batch must contain a token.
 func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
-	if err := s.greet(conn); err != nil {
-		return e, err
+	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok && t.ConnectionState().NegotiatedProtocol == identity.Protocol {
+		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(s.backend)) // if this fails, so does the next read
 	}
 	e.peer = certs.PeerOfConn(conn)
 	e.caller = s.guard.Caller(e.peer, "", "")

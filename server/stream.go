@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -235,6 +236,8 @@ func (s *stream) handleFrame(f wire.Frame) {
 		if o := s.removeWaiting(f.ID); o != nil {
 			s.backend.Cancel(&o.Submission)
 		}
+	case identity.FrameCluster:
+		s.replyWithError(f.ID, identity.Reply(s.backend))
 	default:
 		s.replyWithError(f.ID, kv.Errorf(kv.Invalid, "frame type %d is not valid from a client", f.Type))
 	}

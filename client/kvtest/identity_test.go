@@ -192,6 +192,11 @@ func TestAdoption(t *testing.T) {
 
 	begun := map[string]error{"update": commitKey(ctx, sibling, "k"), "admin": admin.AddUser(ctx, "u")}
 	_, begun["get"] = db.Get(ctx, key)
+	_, begun["put"] = db.Put(ctx, key, nil)
+	begun["view"] = db.View(ctx, func(ctx context.Context, s *client.Snapshot) error { _, err := s.Get(ctx, key); return err })
+	_, begun["snapshot"] = db.Snapshot(ctx)
+	id, err := db.KeyspaceID(ctx)
+	begun["pinned keyspace"] = errors.Join(err, commitKey(ctx, db.Pinned(id), "k"))
 	_, begun["adder"] = adder.Add(ctx, client.Addition{Key: []byte("n"), Delta: 1})
 	_, begun["lock"] = group.TryLock(ctx, time.Hour)
 	for what, err := range begun {

@@ -13,7 +13,6 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/socket"
-	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -114,11 +113,11 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	if err != nil {
 		return nil, err
 	}
-	socket, greets := conn, true
+	socket, replies := conn, true
 	t, encrypted := conn.(*certs.Conn)
 	if encrypted {
 		protocol := t.ConnectionState().NegotiatedProtocol
-		if greets = protocol == identity.Protocol; !greets && protocol != certs.ProtocolKVD {
+		if replies = protocol == identity.Protocol; !replies && protocol != certs.ProtocolKVD {
 			_ = conn.Close()
 			return nil, errGRPCOnly
 		}
@@ -128,8 +127,15 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	p := wire.NewPipe(conn, 0)                             // no idle timeout; the link's watchdog detects a silent node
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, the write fails too
-	if _, err = conn.Write([]byte(wire.PipeMagic)); err == nil {
-		err = l.verifyPipe(ctx, conn, greets)
+	switch _, err = conn.Write([]byte(wire.PipeMagic)); {
+	case err != nil:
+	case encrypted:
+		err = l.verifyPipe(ctx, conn, replies)
+	case l.router.pin.id() == 0: // there is nothing to compare with
+		err = p.Await(handshakeTimeout)
+	default:
+		_ = p.Send(identity.Question()) // if this fails, the read fails too, or finds the node's refusal
+		err = l.verifyPipe(ctx, conn, replies)
 	}
 	if err == nil && encrypted {
 		err = l.authenticate(conn, p)
@@ -150,18 +156,13 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	return p, err
 }
 
-// verifyPipe checks the cluster of a new pipe connection. greets says that the node speaks first. A node
-// before version 10 does not report its cluster there, and is asked on a second connection. If the
-// address has changed hands in between, the first connection has normally ended.
-func (l *link) verifyPipe(ctx context.Context, conn net.Conn, greets bool) (err error) {
+// verifyPipe checks the cluster of a new pipe connection. replies says that the node will reply to
+// identity.Question. A node before version 10 names no cluster, and is asked on a second connection. If
+// the address has changed hands in between, the first connection has normally ended.
+func (l *link) verifyPipe(ctx context.Context, conn net.Conn, replies bool) (err error) {
 	pin, cluster := &l.router.pin, uint64(0)
-	if greets {
-		var batch []byte
-		if batch, err = wire.ReadFirstBatch(conn); kv.KindOf(err) == kv.Denied { // the length is absurd
-			return errors.New("the server is not a kvd node")
-		} else if err == nil {
-			cluster, err = identity.OfGreeting(batch)
-		}
+	if replies {
+		cluster, err = identity.ReadReply(conn)
 	}
 	if err == nil && cluster == 0 && pin.id() != 0 {
 		ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)

@@ -11,7 +11,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/connectivity"
+
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -29,7 +32,9 @@ type pin struct {
 	router   *Router
 	cluster  atomic.Uint64 // set at most once
 	replaced atomic.Pointer[kv.Error]
-	checking atomic.Bool // checkReplaced is running
+	streams  atomic.Int32  // those that are open or being opened
+	failed   atomic.Int64  // when one last failed to open, in Unix nanoseconds
+	checked  chan struct{} // closed when the current checkReplaced has ended; guarded by router.mu
 }
 
 // id returns the router's cluster ID, or 0 if it has none yet.
@@ -44,12 +49,8 @@ func (p *pin) verify(address string, cluster uint64) *kv.Error {
 		p.cluster.CompareAndSwap(0, cluster)
 	}
 	err := identity.Compare(address, cluster, p.id())
-	if err != nil && seed && r.config.OnReplaced != nil && !p.checking.Swap(true) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if !r.closed {
-			r.running.Go(p.checkReplaced)
-		}
+	if err != nil && seed {
+		p.startCheck()
 	}
 	return err
 }
@@ -121,6 +122,53 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 	return kv.Errorf(kv.Invalid, "the addresses belong to different clusters (%s): remove the wrong ones, or state the cluster ID", strings.Join(parts, "; "))
 }
 
+// AwaitReplacement finds out whether the cluster was replaced while the router was idle and disconnected.
+// A call that begins afterwards was never in flight, and need not fail. A busy router returns at once:
+// its retries find out, and further handshakes would slow down a cluster that is restarting.
+func AwaitReplacement(ctx context.Context, r *Router) {
+	if r.pin.streams.Load() > 0 || time.Since(time.Unix(0, r.pin.failed.Load())) < session.BackoffMax {
+		return
+	}
+	r.mu.Lock()
+	connected := false
+	for _, l := range r.links {
+		connected = connected || l.conn.GetState() == connectivity.Ready && l.verified.Load()
+	}
+	r.mu.Unlock()
+	if connected {
+		return
+	}
+	if checked := r.pin.startCheck(); checked != nil {
+		ctx, cancel := withDeadline(ctx)
+		defer cancel()
+		end, _ := ctx.Deadline()
+		select {
+		case <-checked:
+		case <-ctx.Done():
+		case <-time.After(time.Until(end) / 2): // the rest is for the call
+		}
+	}
+}
+
+// startCheck starts or joins a checkReplaced. It returns nil if the router cannot be replaced.
+func (p *pin) startCheck() (checked <-chan struct{}) {
+	r := p.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if p.checked == nil && !r.closed && r.config.OnReplaced != nil && p.id() != 0 {
+		p.checked = make(chan struct{})
+		r.running.Go(func() {
+			p.checkReplaced()
+			close(p.checked)
+			r.Wait(r.stop, session.BackoffMax) // each check costs every node a handshake
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			p.checked = nil
+		})
+	}
+	return p.checked
+}
+
 // checkReplaced ends the router if no node of its cluster responds, and the seeds that do respond agree
 // on another cluster.
 func (p *pin) checkReplaced() {
@@ -133,8 +181,6 @@ func (p *pin) checkReplaced() {
 		}
 	}
 	if alive || len(found) != 1 || r.stop.Err() != nil {
-		r.Wait(r.stop, connectMax) // each check costs every node a handshake
-		p.checking.Store(false)
 		return
 	}
 	for id, seeds := range found {

@@ -211,6 +211,7 @@ func (r *Router) adminAt(ctx context.Context, address string, q *kv.AdminRequest
 		}
 	}
 	if err == nil {
+		l.verified.Store(true)
 		return a, nil
 	}
 	if q.Topology != nil && status.Code(err) == codes.Unimplemented && l.servesEtcd(ctx) {

@@ -260,7 +260,9 @@ func whyClosed(r *Router) *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
 
 func (r *Router) newLink(address string) (*link, error) {
 	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, probing: map[kv.PartitionID]bool{}}
-	conn, err := r.pin.dialer(address, l.mismatch.Store).NewClient(address, append(wire.ClientOptions(),
+	dialer := r.pin.dialer(address, l.mismatch.Store)
+	dialer.OnConnect = func() { l.verified.Store(false) }
+	conn, err := dialer.NewClient(address, append(wire.ClientOptions(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},
 			MinConnectTimeout: handshakeTimeout,

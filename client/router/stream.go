@@ -50,8 +50,11 @@ type stream interface {
 func (l *link) serve() {
 	ctx, cut := context.WithCancel(l.router.stop)
 	defer cut()
+	l.router.pin.streams.Add(1)
+	defer l.router.pin.streams.Add(-1)
 	stream, err := l.dial(ctx, cut)
 	if err != nil {
+		l.router.pin.failed.Store(time.Now().UnixNano())
 		why := notConnected(l.address, err)
 		l.router.log.Debug("cannot connect to node", "node", l.address, "err", why, "error", why)
 		l.fail(why)

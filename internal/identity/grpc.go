@@ -24,6 +24,8 @@ type Dialer struct {
 	Token     credentials.PerRPCCredentials // optional
 	// Verify accepts or rejects the cluster ID that an address has reported.
 	Verify func(address string, cluster uint64) *kv.Error
+	// OnConnect, if set, is called for each new connection. gRPC also opens them without a call.
+	OnConnect func()
 }
 
 // Within returns a Dialer for the calls of a node to the other nodes of its cluster.
@@ -35,7 +37,7 @@ func Within(backend any, transport credentials.TransportCredentials) Dialer {
 func (d Dialer) NewClient(address string, options ...grpc.DialOption) (_ *grpc.ClientConn, err error) {
 	v := &verifier{Dialer: d, address: address}
 	v.client, err = grpc.NewClient("passthrough:///"+address,
-		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport}), grpc.WithPerRPCCredentials(v))...)
+		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport, d.OnConnect}), grpc.WithPerRPCCredentials(v))...)
 	return v.client, err
 }
 
@@ -72,10 +74,14 @@ type connection struct {
 // tracked gives each connection its own state, as its AuthInfo.
 type tracked struct {
 	credentials.TransportCredentials
+	onConnect func()
 }
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (t tracked) ClientHandshake(ctx context.Context, authority string, plain net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if t.onConnect != nil {
+		t.onConnect()
+	}
 	socket, info, err := t.TransportCredentials.ClientHandshake(ctx, authority, plain)
 	c := &connection{AuthInfo: info, socket: socket}
 	if c.SecurityLevel = credentials.NoSecurity; credentials.CheckSecurityLevel(info, credentials.PrivacyAndIntegrity) == nil {
@@ -162,8 +168,9 @@ func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) 
 			return 0, ErrNoCluster
 		case e.Kind == kv.Denied && hasToken && !p.token:
 			p.token = true
-		case e.Kind != kv.Denied && wire.Answered(err) && q.Keyspace != "": // it may have been dropped
-			q.Keyspace = ""
+		case e.Kind != kv.Denied && wire.Answered(err) && q.Keyspace != "":
+			// The keyspace may have been dropped. Or the node has no map, and must be free to forward the call.
+			q.Keyspace, ctx = "", metadata.NewOutgoingContext(ctx, nil)
 		default:
 			return 0, err
 		}

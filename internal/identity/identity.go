@@ -2,9 +2,8 @@
 // a token is sent on it. An address does not tell: a tunnel, a reused port or a replaced disk puts
 // another cluster behind it.
 //
-// A node reports its cluster ID without authentication: in its first batch on a pipe connection
-// (greeting.go), and in response to a probe on a gRPC connection (grpc.go). The ID guards against
-// mistakes. Only TLS guards against an impostor.
+// A node reports its cluster ID without authentication, on pipe connections (pipe.go) and on gRPC
+// connections (grpc.go). The ID guards against mistakes. Only TLS guards against an impostor.
 package identity
 
 import (

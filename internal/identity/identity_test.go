@@ -1,6 +1,7 @@
 package identity
 
 import (
+	"bytes"
 	"fmt"
 	"testing"
 )
@@ -21,11 +22,12 @@ func TestParse(t *testing.T) {
 }
 
 func FuzzIdentity(f *testing.F) {
-	f.Add(uint64(1<<64-1), Greeting(7))
+	f.Add(uint64(1<<64-1), append([]byte{0, 0, 0, byte(len(Greeting(node(7))))}, Greeting(node(7))...))
 	f.Add(uint64(7), []byte("0x7"))
 	f.Fuzz(func(t *testing.T, id uint64, input []byte) {
-		_, _ = OfGreeting(input)
-		if got, err := OfGreeting(Greeting(id)); got != id || err != nil {
+		_, _ = ReadReply(bytes.NewReader(input))
+		b := Greeting(node(id))
+		if got, err := ReadReply(bytes.NewReader(append([]byte{0, 0, 0, byte(len(b))}, b...))); got != id || (err != nil) != (id == 0) {
 			t.Errorf("the greeting of %d reads as %d, %v", id, got, err)
 		}
 		if got := OfRefusal(Admit(node(id), []string{probeValue})); got != id {

@@ -36,6 +36,8 @@ def test_adoption(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
     with Cluster(tmp_path, 1) as cluster, cluster.client() as db:
         stated = kvd.Client(cluster.target, cluster_id=f"{id_of(cluster):#x}", timeout=PATIENCE)
         stated.put("k", "old")
+        idle = cluster.client()
+        assert idle.get("k") == b"old"
         tx, snapshot, watch, rows = db.begin(), db.snapshot(), db.watch(), db.scan()
         lock, group = db.lock("l", ttl=600), db.group("g")
         tx.put("tx", "v")
@@ -49,7 +51,6 @@ def test_adoption(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
         cluster.nodes[0].wait_ready()
 
         for call in (
-            lambda: db.put("in flight", "v"),
             tx.commit,
             lambda: snapshot.get("k"),
             lambda: next(watch),
@@ -66,7 +67,8 @@ def test_adoption(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
             db.begin().fence("fence", lock)
         with stated, pytest.raises(kvd.UnavailableError):
             stated.put("stated", "v")
-        db.put("new", "v")
+        with idle:
+            idle.put("new", "v")
         assert group.members() == []
         assert [pair.key for pair in db.scan()] == [b"new"]
 

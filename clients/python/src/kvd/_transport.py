@@ -37,6 +37,7 @@ _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an un
 _IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
 _DOUBTS_MAX = 4096
+_IDLE_AFTER = 0.5  # the longest pause between two attempts
 _SEED_WAIT = 1.0  # how long a frozen seed may delay the first request
 _GONE_AFTER = 3.0  # the silence after which a node no longer prevents the adoption of a cluster
 _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attempt
@@ -289,6 +290,7 @@ class Transport:
         self._untried = set(seeds)  # the seeds that may belong to the stated cluster
         self._reached = False  # whether a connection has passed verify
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
+        self._used = now()  # when the last attempt began
         self._checker: threading.Thread | None = None
         self.timeout = timeout
         self.closed = False
@@ -312,11 +314,18 @@ class Transport:
         return headers
 
     def latest(self) -> Transport:
-        """Return the transport for new calls."""
-        transport = self
-        while transport.successor is not None:
-            transport = transport.successor
-        return transport
+        """Return the transport for a new call.
+
+        If the cluster was replaced while the client was idle, that call need not fail.
+        """
+        idle = now() - self._used > _IDLE_AFTER
+        if idle and self.cluster and not (self._stated or self.closed or self.successor):
+            if (connection := self._connection(self.current)).sock is not None:
+                self._idle.append(connection)
+            elif checker := self._start_check():
+                checker.join(min(self.timeout / 2, _GONE_AFTER))
+            self._used = now()
+        return self if self.successor is None else self.successor.latest()
 
     def _survey(self, addresses: Sequence[str], wait: float) -> Iterator[tuple[str, int]]:
         """Yield the addresses that respond, with their clusters."""
@@ -357,9 +366,8 @@ class Transport:
         if cluster == self.cluster if cluster else trusted:
             self._reached = True
             return
-        if trusted and not (self._checker and self._checker.is_alive()):
-            self._checker = checker = threading.Thread(target=self._check_replaced, daemon=True)
-            checker.start()
+        if trusted:
+            self._start_check()
         self._untried.discard(address)
         hopeless = self._stated and not self._reached and not self._untried
         raise (InvalidError if hopeless else UnavailableError)(
@@ -368,10 +376,18 @@ class Transport:
             "are not reachable at the addresses that they advertise"
         )
 
+    def _start_check(self) -> threading.Thread | None:
+        if not (self._checker and self._checker.is_alive()):
+            checker = threading.Thread(target=self._check_replaced, name="kvd-check", daemon=True)
+            with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
+                checker.start()
+                self._checker = checker
+        return self._checker
+
     def _check_replaced(self) -> None:
         """Adopt the cluster on which the seeds agree, unless a node of this one responds."""
         found: dict[int, str] = {}
-        for address, cluster in self._survey(self._addresses, _GONE_AFTER):
+        for address, cluster in self._survey([self.current, *self._addresses], _GONE_AFTER):
             if cluster == self.cluster or self.closed:
                 return
             if address in self.seeds:
@@ -441,6 +457,7 @@ class Transport:
         # The node gives up first, so that its error can say that nothing was written.
         target = f"{request.path}?{urlencode(query | {'timeout': f'{limit * 0.9:.6f}s'})}"
         connection, sent = self._connection(address), now()
+        self._used = sent
         response = connection.begin(target, request.method, body, limit)
         with connection.guarded():
             content = response.read()
