@@ -131,6 +131,21 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 	return t
 }
 
+// isBehind reports whether a replica's map is older than a recorded one. If their times are too close
+// to tell, the partition IDs decide, which only grow. A restarted replica may lack its last entries.
+func isBehind(replica, recorded *kv.Topology) bool {
+	if lead := time.Duration(recorded.Heard.UnixMillis()-replica.Heard.UnixMillis()) * time.Millisecond; lead.Abs() > replicaTimeSlack {
+		return lead > 0
+	}
+	newest := func(t *kv.Topology) (id kv.PartitionID) {
+		for _, p := range t.Partitions {
+			id = max(id, p.Descriptor.Partition)
+		}
+		return id
+	}
+	return newest(replica) < newest(recorded)
+}
+
 // mergeTopology combines the partition map from this node's replica of the core with a stored
 // record. It prefers the replica's map unless that is older than the record, since the replica may
 // have been removed from the core without knowing it. Sizes come from the record, because only the
@@ -146,7 +161,7 @@ func mergeTopology(replica *kv.Topology, r *clusterRecord) *kv.Topology {
 		return replica
 	}
 	t := replica
-	if t == nil || t.Heard.UnixMillis()+replicaTimeSlack.Milliseconds() < r.topology.Heard.UnixMillis() {
+	if t == nil || isBehind(t, r.topology) {
 		old := r.topology
 		t = &kv.Topology{ClusterID: old.ClusterID, Keyspaces: slices.Clone(old.Keyspaces), Partitions: slices.Clone(old.Partitions), Nodes: old.Nodes}
 	}

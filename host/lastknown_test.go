@@ -39,6 +39,7 @@ func TestMergeTopology(t *testing.T) {
 		"outside the core":     {nil, record, 2, 42},
 		"up-to-date replica":   {mapOf(61, 2, 3, 4), record, 3, 42},
 		"replica is behind":    {mapOf(3600, 2), record, 2, 42},
+		"slightly behind":      {mapOf(61, 2), record, 2, 42},
 		"nothing was recorded": {mapOf(60, 2), nil, 1, 0},
 	} {
 		got := mergeTopology(c.replica, c.record)
