@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"sync/atomic"
 
@@ -22,6 +23,8 @@ type shared struct {
 	router    *router.Router
 	next      atomic.Pointer[shared] // set once another cluster has been adopted
 	previous  *shared
+	log       *slog.Logger
+	warning   sync.Once // of a CompareAndSet without a condition
 	hooks     Hooks
 	lazy      bool // views choose their timestamps late (WithLazySnapshots)
 	unsettled unsettled

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"log/slog"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -66,7 +67,7 @@ func (s *shared) latest() *shared {
 
 // newShared returns the state for one cluster.
 func newShared(config router.Config, o *settings, previous *shared) *shared {
-	s := &shared{hooks: o.hooks, lazy: o.lazy, leases: newLeases(), previous: previous}
+	s := &shared{log: cmp.Or(o.log, slog.Default()), hooks: o.hooks, lazy: o.lazy, leases: newLeases(), previous: previous}
 	if o.cluster == nil {
 		config.OnReplaced = func(cluster uint64) {
 			config.Cluster = cluster

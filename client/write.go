@@ -22,8 +22,13 @@ func (c *Client) Delete(ctx context.Context, key []byte, opts ...WriteOption) (C
 }
 
 // CompareAndSet sets a key if it meets the condition want. Otherwise it writes nothing and returns
-// an *ExpectationError, which matches ErrCAS.
+// an *ExpectationError, which matches ErrCAS. The zero Expect is no condition, and logs a warning.
 func (c *Client) CompareAndSet(ctx context.Context, key []byte, want Expect, value []byte, opts ...WriteOption) (Commit, error) {
+	if want.expect.Kind == kv.ExpectNothing && c.log != nil {
+		c.warning.Do(func() {
+			c.log.Warn("CompareAndSet with the zero Expect writes unconditionally: pass Absent() for a new key, or use Put")
+		})
+	}
 	done, _, err := c.write(ctx, "compare_and_set", key, kv.Write{Kind: kv.WritePut, Value: value, Expect: want.expect}, opts)
 	return done, err
 }

@@ -5,7 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"math"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/client"
@@ -160,4 +164,18 @@ func TestRetryCannotLoseAWrite(t *testing.T) {
 		return nil
 	})
 	wantError(t, "a write through the first attempt", err, client.ErrInvalid)
+}
+
+func TestCompareAndSetWarnsOfNoCondition(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "log")
+	log, err := os.Create(path)
+	succeed(t, err)
+	defer log.Close()
+	c := kvtest.NewServer(t).Client(client.WithLogger(slog.New(slog.NewTextHandler(log, nil))))
+	for range 2 {
+		succeed(t, errorOf(c.CompareAndSet(t.Context(), []byte("k"), client.Expect{}, nil)))
+	}
+	if text, err := os.ReadFile(path); strings.Count(string(text), "unconditionally") != 1 {
+		t.Errorf("the log has %q, %v", text, err)
+	}
 }
