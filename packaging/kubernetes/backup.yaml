@@ -7,7 +7,7 @@ metadata:
     app.kubernetes.io/name: kvd-backup
 spec:
   # Two followers may overlap during a rollout, which does no harm. On a server without conditional
-  # writes, the new one exits and is restarted until the old one has stopped.
+  # writes, only one can run, so set the strategy to Recreate.
   replicas: 1
   selector:
     matchLabels:

@@ -111,7 +111,7 @@ func (f *follower) sessions(ctx context.Context) error {
 	defer release()
 	for err == nil && ctx.Err() == nil {
 		x := &tail{follower: f}
-		err = f.recover(ctx, x, x.run(ctx))
+		err = f.recover(ctx, x, f.orReplaced(x.run(ctx)))
 	}
 	return err
 }

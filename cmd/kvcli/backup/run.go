@@ -65,11 +65,10 @@ type Summary struct {
 // run holds the state that the workers of an operation share.
 type run struct {
 	Options
-	keys      keyring       // set by open
-	clusterID atomic.Uint64 // of the cluster at which the run began
-	mu        sync.Mutex
-	progress  Progress
-	began     time.Time
+	keys     keyring // set by open
+	mu       sync.Mutex
+	progress Progress
+	began    time.Time
 }
 
 func newRun(o Options) *run {

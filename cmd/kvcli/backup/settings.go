@@ -93,9 +93,7 @@ func (c cluster) report(ctx context.Context, r kv.BackupReport) {
 	ctx, cancel := context.WithTimeout(ctx, c.Timeout)
 	defer cancel()
 	r.Destination = strings.ToValidUTF8(r.Destination[:min(len(r.Destination), kv.BackupDestinationBytesMax)], "?")
-	if _, err := c.locate(ctx, 0, moment{cluster: c.clusterID.Load()}); err == nil {
-		_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
-	}
+	_, _ = c.router.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &r}})
 }
 
 // Forget makes a cluster stop monitoring the continuous backup to dest. It deletes no data.
