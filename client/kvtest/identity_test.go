@@ -132,6 +132,19 @@ func TestSeedOfAnotherCluster(t *testing.T) {
 		_, err := db.Admin().Keyspaces(ctx)
 		ours.check(errors.Join(err, commitKey(ctx, db, "k")), "after the tunnel has moved")
 	}
+
+	// A seed that was wrong from the start does not take over during an outage.
+	tunnel.setCut(true)
+	db, err = client.Open(ctx, ours.Target()+","+tunnel.address())
+	ours.check(err, "open with a stray seed")
+	defer db.Close()
+	tunnel.setCut(false)
+	ours.Kill(0)
+	for range 2 {
+		if err := commitKey(timeLimit(t, time.Second), db, "k"); err == nil || db.ClusterID() != id {
+			t.Errorf("during an outage, a commit to cluster %d returns %v", db.ClusterID(), err)
+		}
+	}
 	wantKeyCount(t, other.Client(), 0)
 }
 

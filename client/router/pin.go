@@ -32,6 +32,7 @@ type pin struct {
 	router   *Router
 	cluster  atomic.Uint64 // set at most once
 	replaced atomic.Pointer[kv.Error]
+	members  sync.Map      // the addresses that have reported the router's cluster
 	streams  atomic.Int32  // those that are open or being opened
 	failed   atomic.Int64  // when one last failed to open, in Unix nanoseconds
 	checked  chan struct{} // closed when the current checkReplaced has ended; guarded by router.mu
@@ -49,7 +50,9 @@ func (p *pin) verify(address string, cluster uint64) *kv.Error {
 		p.cluster.CompareAndSwap(0, cluster)
 	}
 	err := identity.Compare(address, cluster, p.id())
-	if err != nil && seed {
+	if err == nil {
+		p.members.Store(address, true)
+	} else if seed {
 		p.startCheck()
 	}
 	return err
@@ -107,12 +110,15 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 	began, responses := time.Now(), 0
 	found := p.survey(ctx, seeds, func(c census) bool {
 		if responses++; responses == 1 { // a seed that is much slower than the first must not delay the start
-			time.AfterFunc(refreshTryMax/2+2*time.Since(began), cancel)
+			time.AfterFunc(refreshNextAfter/2+2*time.Since(began), cancel)
 		}
 		return c.majority(len(seeds)) != 0
 	})
 	if id := found.majority(responses); id != 0 || responses == 0 {
 		p.cluster.CompareAndSwap(0, id)
+		for _, address := range found[p.id()] {
+			p.members.Store(address, true)
+		}
 		return nil
 	}
 	var parts []string
@@ -172,9 +178,14 @@ func (p *pin) startCheck() (checked <-chan struct{}) {
 // checkReplaced ends the router if no node of its cluster responds, and the seeds that do respond agree
 // on another cluster.
 func (p *pin) checkReplaced() {
-	r, own := p.router, p.id()
+	r, own, began := p.router, p.id(), time.Now()
 	found := p.survey(r.stop, r.addresses(), func(c census) bool { return c[own] != nil })
 	alive := found[own] != nil
+	r.mu.Lock()
+	for _, l := range r.links { // a busy node may be slow to accept the survey's connection
+		alive = alive || l.heard.Load() > began.Add(SilenceMax/2).UnixNano()
+	}
+	r.mu.Unlock()
 	for id, addresses := range found {
 		if found[id] = slices.DeleteFunc(addresses, func(a string) bool { return !slices.Contains(r.config.Seeds, a) }); len(found[id]) == 0 {
 			delete(found, id)
@@ -184,10 +195,20 @@ func (p *pin) checkReplaced() {
 		return
 	}
 	for id, seeds := range found {
+		// A seed that has always been wrong must not take over while the cluster restarts.
+		if found.majority(len(r.config.Seeds)) == 0 && !slices.ContainsFunc(seeds, p.wasMember) {
+			return
+		}
 		r.log.Warn("adopting a new cluster; requests, transactions, watches and leases of the old one fail", "address", seeds[0], "old_cluster", own, "new_cluster", id)
 		p.replaced.Store(&kv.Error{Kind: kv.Closed, What: ClusterChanged, Message: fmt.Sprintf(
 			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again", id, own, seeds[0])})
 		r.config.OnReplaced(id)
 	}
 	shutDown(r)
+}
+
+// wasMember reports whether an address is known to have belonged to the router's cluster.
+func (p *pin) wasMember(address string) bool {
+	_, reported := p.members.Load(address)
+	return reported || slices.ContainsFunc(p.router.Nodes(), func(n kv.NodeInfo) bool { return n.Address == address })
 }

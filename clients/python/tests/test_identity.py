@@ -13,11 +13,18 @@ import kvd
 from kvd._identity import ask_over_grpc
 
 
+@pytest.fixture(autouse=True)
+def wait_for_slow_nodes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kvd._transport._SEED_WAIT", PATIENCE)
+    monkeypatch.setattr("kvd._transport._GONE_AFTER", PATIENCE)
+
+
 def id_of(cluster: Cluster) -> int:
     return int(json.loads(cluster.cli("status", "-o", "json"))["cluster_id"])
 
 
 def test_stray_address(cluster: Cluster, tmp_path: Path) -> None:
+    (tmp_path / "third").mkdir()
     with Cluster(tmp_path, 1) as other, other.client() as there:
         with kvd.Client(f"{other.target},{cluster.target}", timeout=PATIENCE) as db:
             db._transport.current = other.target
@@ -29,6 +36,12 @@ def test_stray_address(cluster: Cluster, tmp_path: Path) -> None:
         stated = kvd.Client(other.target, cluster_id=id_of(cluster), timeout=PATIENCE)
         with stated, pytest.raises(kvd.InvalidError, match=f"cluster {id_of(other)}, not"):
             stated.put("stray", "x")
+        with Cluster(tmp_path / "third", 1) as third, third.client() as db:
+            db.put("k", "v")
+            db._transport.seeds = db._transport._addresses = [third.target, other.target]
+            third.nodes[0].kill()
+            db._transport._check_replaced()
+            assert db._transport.successor is None
         assert there.count() == 0
 
 

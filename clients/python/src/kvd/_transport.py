@@ -17,6 +17,7 @@ import uuid
 from collections import deque
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from queue import SimpleQueue
 from urllib.parse import quote, urlencode
 
 from ._credentials import Certificates, Token
@@ -288,7 +289,7 @@ class Transport:
         self.doubts: deque[str] = deque(maxlen=_DOUBTS_MAX)  # the keys of ambiguous writes
         self._stated = stated is not None
         self._untried = set(seeds)  # the seeds that may belong to the stated cluster
-        self._reached = False  # whether a connection has passed verify
+        self._members: set[str] = set()  # the addresses known to have belonged to the cluster
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
         self._used = now()  # when the last attempt began
         self._checker: threading.Thread | None = None
@@ -328,24 +329,41 @@ class Transport:
         return self if self.successor is None else self.successor.latest()
 
     def _survey(self, addresses: Sequence[str], wait: float) -> Iterator[tuple[str, int]]:
-        """Yield the addresses that respond, with their clusters."""
-        for address in dict.fromkeys(addresses):
-            connection = Connection(address, self)
-            connection.timeout = wait
-            with contextlib.closing(connection), contextlib.suppress(KvdError):
-                yield address, connection.identify()
+        """Ask addresses in parallel, and yield those that respond, with their clusters."""
+        results: SimpleQueue[tuple[str, int | None]] = SimpleQueue()
+
+        def ask(address: str) -> None:
+            cluster = None
+            try:
+                connection = Connection(address, self)
+                connection.timeout = wait
+                with contextlib.closing(connection), contextlib.suppress(KvdError):
+                    cluster = connection.identify()
+            finally:
+                results.put((address, cluster))
+
+        for address in (distinct := set(addresses)):
+            try:
+                threading.Thread(target=ask, args=(address,), name="kvd-ask", daemon=True).start()
+            except RuntimeError:  # the interpreter is shutting down
+                ask(address)
+        for _ in distinct:
+            address, cluster = results.get()
+            if cluster is not None:
+                yield address, cluster
 
     def choose(self, left: float) -> None:
         """Pin the cluster of most seeds, unless there is one. left is the caller's time."""
         if self.cluster is not None:
             return
         reports: dict[str, int] = {}
-        for seed, cluster in self._survey(self.seeds, min(_SEED_WAIT, left / 2 / len(self.seeds))):
+        for seed, cluster in self._survey(self.seeds, min(_SEED_WAIT, left / 2)):
             reports[seed] = cluster
             if 2 * list(reports.values()).count(cluster) > len(self.seeds):
                 break
         if reports:
             self._pin(majority(reports))
+            self._members.update(seed for seed in reports if reports[seed] == self.cluster)
 
     def responded(self, address: str, wait: float) -> None:
         """Pin the cluster of a seed that was too late for choose, unless there is one."""
@@ -364,12 +382,12 @@ class Transport:
         if trusted and not self.cluster:
             self._pin(cluster)
         if cluster == self.cluster if cluster else trusted:
-            self._reached = True
+            self._members.add(address)
             return
         if trusted:
             self._start_check()
         self._untried.discard(address)
-        hopeless = self._stated and not self._reached and not self._untried
+        hopeless = self._stated and not self._members and not self._untried
         raise (InvalidError if hopeless else UnavailableError)(
             f"{address} belongs to cluster {cluster or 'unknown'}, not to cluster "
             f"{self.cluster or 'unknown'}: check the address, and pass discover=False if the nodes "
@@ -386,15 +404,18 @@ class Transport:
 
     def _check_replaced(self) -> None:
         """Adopt the cluster on which the seeds agree, unless a node of this one responds."""
-        found: dict[int, str] = {}
+        found: dict[int, list[str]] = {}
         for address, cluster in self._survey([self.current, *self._addresses], _GONE_AFTER):
             if cluster == self.cluster or self.closed:
                 return
             if address in self.seeds:
-                found[cluster] = address
+                found.setdefault(cluster, []).append(address)
         if len(found) != 1 or 0 in found:
             return
-        ((cluster, address),) = found.items()
+        ((cluster, seeds),) = found.items()
+        if 2 * len(seeds) <= len(set(self.seeds)) and self._members.isdisjoint(seeds):
+            return  # a seed that has always been wrong must not take over during a restart
+        address = seeds[0]
         discover = self._discover_at != float("inf")
         successor = Transport(self.seeds, self._tls, self._token, self.timeout, discover)
         successor.cluster, successor.current = cluster, address
@@ -480,7 +501,7 @@ class Transport:
         deadline = now() + wait + timeout
         # A frozen node must not use up the timeout, but a slow request must get enough time.
         limit = wait + max(timeout / 10, 0.5) + len(prepared[1] or b"") / _BYTES_PER_SECOND_MIN
-        in_doubt, failures = False, Failures(self)
+        in_doubt, blind, failures = False, False, Failures(self)
         error: KvdError = UnavailableError("no time was left to send the request")
         while not (self.closed or self.successor) and (left := deadline - now()) > 0.01:
             address, began = self.current, now()
@@ -488,7 +509,10 @@ class Transport:
                 if self.cluster is None:
                     self.choose(left)
                     left = max(deadline - now(), 0.01)
-                response = self._attempt(address, request, prepared, min(limit, left))
+                # A write to an unknown cluster is sent only once, as the next may be another one.
+                blind = bool(key) and self.cluster is None
+                allowed = left if blind else min(limit, left)
+                response = self._attempt(address, request, prepared, allowed)
             except KvdError as failure:
                 error = failure
             else:
@@ -500,7 +524,7 @@ class Transport:
                 prepared = prepare(replace(request, fields=request.fields | {"fences": fences}))
                 continue
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
-            if not failures.add(error):
+            if not failures.add(error) or (blind and in_doubt):
                 break
             if now() - began > limit * 0.8:
                 limit += limit - wait
@@ -508,7 +532,7 @@ class Transport:
                 self.current = self.after(address)
                 self._drop_idle()
             time.sleep(failures.pause())
-        if key and in_doubt and not self._refused(key, error, deadline):
+        if key and in_doubt and (blind or not self._refused(key, error, deadline)):
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
             doubt.idempotency_key = key
             self.doubts.append(key)
@@ -557,3 +581,4 @@ class Transport:
             self._discover_at = now() + 1.0
         else:
             self._addresses = list(dict.fromkeys(self.seeds + [n["address"] for n in nodes]))
+            self._members.update(n["address"] for n in nodes)
