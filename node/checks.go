@@ -91,12 +91,18 @@ type attempt struct {
 	incomplete bool       // some replica will not respond to this attempt
 	again      kv.Instant // earliest time of the next attempt
 	pause      kv.Instant // delay between attempts; doubles, because each reads all data
+	// overdue is when a missing checksum counts as lost, or 0. That happens only once, so that a slow
+	// replica can finish.
+	overdue    kv.Instant
+	wasOverdue bool
 }
 
 const (
 	checksMax    = 64                                 // maximum number of concurrent checks
 	attemptPause = kv.Instant(500 * time.Millisecond) // delay before the first retry
 	checkTimeout = kv.Instant(60 * time.Second)
+	// checkSilenceMin is how long a checksum may follow the others, plus four times what they took.
+	checkSilenceMin = kv.Instant(10 * time.Second)
 	// checkDownTimeout replaces checkTimeout if all replicas that have not sent a checksum were
 	// removed or are on unresponsive nodes.
 	checkDownTimeout = kv.Instant(2 * time.Second)
@@ -140,7 +146,7 @@ func (s *checks) begin(r *replica, id RequestID) {
 func (s *checks) ask(c *check) {
 	s.next++
 	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
-	c.index, c.got, c.incomplete = 0, nil, false
+	c.index, c.got, c.incomplete, c.overdue = 0, nil, false, 0
 	c.pause = max(attemptPause, 2*c.pause)
 	c.again = s.loop.now + c.pause
 	c.rep.server.ProposeDigest(c.id)
@@ -202,6 +208,9 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 	}
 	d.Sum.Node = from
 	c.got, c.index = append(c.got, d.Sum), d.Index
+	if !c.wasOverdue {
+		c.overdue = s.loop.now + checkSilenceMin + 4*(s.loop.now-(c.again-c.pause))
+	}
 	if len(c.got) == len(c.desc.Replicas) {
 		s.finish(i)
 	}
@@ -233,6 +242,9 @@ func (s *checks) tick() {
 	for i := 0; i < len(s.open); {
 		c := s.open[i]
 		here, gone := s.missing(c)
+		if c.overdue != 0 && s.loop.now >= c.overdue {
+			c.incomplete, c.wasOverdue = true, true
+		}
 		switch {
 		case !c.rep.leading || c.rep.term != c.term:
 			s.open = slices.Delete(s.open, i, i+1)

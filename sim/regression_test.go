@@ -63,3 +63,13 @@ func TestRegressions(t *testing.T) {
 		})
 	}
 }
+
+// A consistency check must not wait for its timeout if a checksum is lost on a connection that stays open.
+func TestCheckOutlivesALostChecksum(t *testing.T) {
+	skipIfShort(t)
+	c := base("lost-checksums", "")
+	c.Load.Clients, c.Network.Break, c.Network.Drop, c.Process.Engine.Check = 1, 0, 0.05, 50*time.Millisecond
+	if v := mustRun(t, Config{Seed: 1, Scenario: c, Duration: 3 * time.Second}).Violation; v != nil {
+		t.Error(v)
+	}
+}

@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -150,7 +151,8 @@ func (w *World) drained() {
 			break
 		}
 		if w.now >= end {
-			w.violate("requests are answered", "", "%d requests have no answer %d s after the last one was sent, some of them at node %d", n, drainMax/s, who.m.id)
+			w.violate("requests are answered", "", "%d requests have no answer %d s after the last one was sent, such as request %d at node %d",
+				n, drainMax/s, slices.Min(slices.Collect(maps.Keys(who.requests.open))), who.m.id)
 			return
 		}
 		w.run(min(end, w.now+100*ms))
