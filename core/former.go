@@ -94,9 +94,9 @@ func (s *state) revokeFormer(c *changeUser) {
 }
 
 // formerNamed returns the last dropped keyspace that had a name.
-func (s *state) formerNamed(name string) (formerKeyspace, bool) {
-	for _, seq := range sortedKeys(s.former) {
-		if f := s.former[seq]; f.Name == name {
+func (r *policyRecords) formerNamed(name string) (formerKeyspace, bool) {
+	for _, seq := range sortedKeys(r.former) {
+		if f := r.former[seq]; f.Name == name {
 			return f, true
 		}
 	}

@@ -132,8 +132,8 @@ func (c *invocation) newJob(path string, args []string, variable string) *job.Jo
 }
 
 // runJob runs a job, to which the prompt leaves the terminal meanwhile.
-func (c *invocation) runJob(j *job.Job) (job.Result, error) {
-	if prompt, ok := c.app.line.(interface{ Suspend() func() }); ok {
+func (a *app) runJob(j *job.Job) (job.Result, error) {
+	if prompt, ok := a.line.(interface{ Suspend() func() }); ok {
 		defer prompt.Suspend()()
 	}
 	return j.Run()
@@ -153,7 +153,7 @@ func (c *invocation) runHeld(ctx context.Context, j *job.Job, what string, h sto
 	var r job.Result
 	err := ctx.Err()
 	if err == nil {
-		r, err = c.runJob(j)
+		r, err = c.app.runJob(j)
 	}
 	signal.Stop(signals)
 	switch {
