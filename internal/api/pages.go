@@ -94,6 +94,20 @@ func (s *Service) openPage(ctx context.Context, m paged, reverse bool) (p page, 
 	return p, nil
 }
 
+// endPage returns the error for a page whose read has ended with err. A token of a re-created keyspace
+// is invalid, whether the read has succeeded or was rejected for its old timestamp.
+func (s *Service) endPage(ctx context.Context, p *page, m paged, read []*apipb.Keyspace, err error) error {
+	if err == nil {
+		return p.checkKeyspace(read[0])
+	}
+	if kv.KindOf(err) == kv.NotFound && p.keyspace != 0 {
+		if ks, gone := s.keyspace(ctx, m.GetKeyspace()); gone == nil {
+			return cmp.Or(p.checkKeyspace(keyspaceMessages(ks)[0]), err)
+		}
+	}
+	return err
+}
+
 // checkKeyspace verifies that the page was read in the same keyspace as the previous one.
 func (p *page) checkKeyspace(read *apipb.Keyspace) error {
 	id := kv.KeyspaceID(read.Id)
@@ -146,10 +160,7 @@ func (h handlers) Scan(ctx context.Context, m *apipb.ScanRequest) (*apipb.ScanRe
 		})
 		return err
 	})
-	if err == nil {
-		err = p.checkKeyspace(a.Keyspaces[0])
-	}
-	if err != nil {
+	if err = h.endPage(ctx, &p, m, a.Keyspaces, err); err != nil {
 		return nil, err
 	}
 	if p.more {
@@ -180,10 +191,7 @@ func (h handlers) List(ctx context.Context, m *apipb.ListRequest) (*apipb.ListRe
 		})
 		return err
 	})
-	if err == nil {
-		err = p.checkKeyspace(a.Keyspaces[0])
-	}
-	if err != nil {
+	if err = h.endPage(ctx, &p, m, a.Keyspaces, err); err != nil {
 		return nil, err
 	}
 	if p.more {
@@ -217,10 +225,7 @@ func (h handlers) History(ctx context.Context, m *apipb.HistoryRequest) (*apipb.
 		}
 		return h.checkID(ctx, &apipb.HistoryRequest{Keyspace: ks.Name, KeyspaceId: uint32(ks.ID)})
 	})
-	if err == nil {
-		err = p.checkKeyspace(keyspaceMessages(ks)[0])
-	}
-	if err != nil {
+	if err = h.endPage(ctx, &p, m, keyspaceMessages(ks), err); err != nil {
 		return nil, err
 	}
 	if p.more {
