@@ -227,7 +227,7 @@ func (m *Machine) Checksum(from kv.NodeID, sum *Checksum) {
 }
 
 func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
-	if _, ok := cs.state.partition(sum.Partition); ok && sum.ID == 0 {
+	if _, ok := cs.state.partition(sum.Partition); ok && sum.ID == 0 && !cs.suspected[sum.Partition] {
 		cs.forget(sum.Partition)
 		cs.suspected[sum.Partition] = true
 		cs.hasten(sum.Partition)
