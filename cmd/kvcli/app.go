@@ -66,7 +66,7 @@ type app struct {
 	line          editor           // set only while the prompt runs
 	session       *session.Session // the open transaction, or nil
 	used          usedKeyspaces    // by the open transaction
-	ttlChecks     int              // calls of warnOfRemoval in the open transaction
+	plain         plainWrites      // of the open transaction
 	scripts       int              // nesting depth of running scripts
 	usualTarget   string           // the default cluster address, used without --target
 	logLevel      *slog.LevelVar   // of the connection, which outlives the line that opened it

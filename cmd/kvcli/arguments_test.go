@@ -75,6 +75,10 @@ func TestDoubtfulCommands(t *testing.T) {
 			t.Errorf("%s: exit code %d, %q; want %d, %q", c.line, code, talk, c.code, c.talk)
 		}
 	}
+	a.in = strings.NewReader("put x 1 --ttl 1h\nput y 1 --ttl 1h\nbegin\nput x 2\nput y 2\nput y 3 --ttl 1h\ncommit\n")
+	if _, talk, _ := a.run("--keep-going"); !strings.Contains(talk, "lease of x,") || strings.Contains(talk, "lease of y,") {
+		t.Errorf("a transaction that removes the TTL of x says %q", talk)
+	}
 	for _, line := range []string{"get k", "get k f", "scan", "count", "list", "history k", "export", "backup now"} {
 		a.must(t, append(strings.Fields(line), "--at", time.Now().Add(100*time.Millisecond).Format(time.RFC3339Nano))...)
 	}

@@ -122,7 +122,7 @@ func (c *invocation) begin(ctx context.Context, readOnly bool, b store.Bound) (e
 	if err != nil {
 		return err
 	}
-	c.app.session, c.app.used, c.app.ttlChecks = s, usedKeyspaces{}, 0
+	c.app.session, c.app.used, c.app.plain = s, usedKeyspaces{}, plainWrites{}
 	if readOnly {
 		return c.event(output.Record{{Name: "read_only", Value: true}, {Name: "timestamp", Value: s.Timestamp()}})
 	}
@@ -179,6 +179,7 @@ Exit code 6 means that the response was lost; the error message contains the tok
 			if err != nil {
 				return err
 			}
+			c.app.plain.warn(ctx, c, done)
 			return c.one(committed(s, done), "version")
 		}),
 	}

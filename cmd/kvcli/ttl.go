@@ -96,33 +96,37 @@ func (l *lifetimeFlags) compareAndSet(ctx context.Context, c *invocation, d stor
 	return s.CompareAndSetFor(ctx, key, want, value, life)
 }
 
-// ttlChecksMax is the number of writes of a transaction that warnOfRemoval checks. Each check takes
-// round trips, whereas a buffered write takes none, and the delay would invite conflicts.
-const ttlChecksMax = 100
+// plainWrites holds the keys that were written without a lifetime, by keyspace and key.
+type plainWrites map[[2]string]store.Lifetimes
 
 // warnOfRemoval warns if a write made an expiring key permanent. It looks at the replaced version
-// afterwards, so that it can neither delay nor fail the write, and gives up as warnOfTime does.
+// after the commit, so that it can neither delay nor fail the write.
 func (l *lifetimeFlags) warnOfRemoval(ctx context.Context, c *invocation, key []byte, done store.Commit) {
-	if l.none || l.given() {
-		return
+	s, _ := c.store(ctx) // the write has opened it
+	lifetimes, ok := s.(store.Lifetimes)
+	switch name := [2]string{keyspaceOf(c, s), string(key)}; {
+	case l.none || l.given() || !ok:
+		delete(c.app.plain, name)
+	case done.Version == store.Buffered:
+		c.app.plain[name] = lifetimes
+	default:
+		plainWrites{name: lifetimes}.warn(ctx, c, done)
 	}
+}
+
+// warn reports the keys that had a lifetime before a commit. It gives up as warnOfTime does.
+func (w plainWrites) warn(ctx context.Context, c *invocation, done store.Commit) {
 	ctx, cancel := context.WithTimeout(store.WithTrace(ctx, nil), timeCheckMax)
 	defer cancel()
-	s, err := storeAs[store.Lifetimes](ctx, c)
-	if err != nil {
-		return
-	}
-	before := done.Version - 1
-	if done.Version == store.Buffered {
-		if c.app.ttlChecks++; c.app.ttlChecks == ttlChecksMax+1 {
-			warnf(c, "further writes of this transaction remove TTLs and leases without a warning: --keep-ttl keeps them, and --no-ttl omits this warning")
-		}
-		if before = 0; c.app.ttlChecks > ttlChecksMax {
+	const remedy = "--keep-ttl keeps them, and --no-ttl omits this warning"
+	for name, s := range w {
+		switch life, err := s.LifetimeAt(ctx, []byte(name[1]), done.Version-1); {
+		case err == nil && !life.Over && (life.End != 0 || life.Lease != 0):
+			warnf(c, "this write removes the TTL or lease of %s, so it will not expire: %s", literal.Format([]byte(name[1])), remedy)
+		case ctx.Err() != nil && len(w) > 1:
+			warnf(c, "there was no time to check all writes for TTLs and leases that they remove: %s", remedy)
 			return
 		}
-	}
-	if life, err := s.LifetimeAt(ctx, key, before); err == nil && !life.Over && (life.End != 0 || life.Lease != 0) {
-		warnf(c, "this write removes the TTL or lease of %s, so it will not expire: --keep-ttl keeps them, and --no-ttl omits this warning", literal.Format(key))
 	}
 }
 
