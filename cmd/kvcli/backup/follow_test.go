@@ -259,6 +259,10 @@ func droppedKeyspacesAreKept(t testing.TB) {
 	w.eventually("the backup ends", func() bool { return x.step() != 0 && len(done) > 0 })
 	must(t, <-done)
 	refused(t, w.restoreAt(dest, "gone", "", before, small), kv.NotFound, fmt.Sprint("--at ", uint64(last)))
+	var notes string
+	if _, err := OpenAt(w.ctx, dest, "gone", last, nil, noting(&notes)); err != nil || strings.Contains(notes, "lacks keyspace") {
+		t.Fatalf("the restore tries the full backup that was not complete yet: %v %s", err, notes)
+	}
 	must(t, w.restoreAt(dest, "gone", "", last, small))
 	w.has("gone", map[string]string{"last": "words"})
 
