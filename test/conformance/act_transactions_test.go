@@ -144,6 +144,8 @@ func (p *program) readIn(t *session, s *space) {
 		c = permitted(s, false, func() call { return p.someRead(s, op) })
 	} else if (t.via == viaCLI || c.ranged()) && len(s.refusals(c, false)) > 0 {
 		return // such a call may have read some keys before it is refused
+	} else if s.restricted && !stateless(t.via) && c.covers(counters[1]) && len(s.writesTo(counters[1], t.writes)) > 0 {
+		return // the client returns its own write of a forbidden key, and only the commit is denied
 	}
 	c.Peek = !t.readOnly && p.oneIn(6)
 	p.check(t.via, s, c, t)
