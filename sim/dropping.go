@@ -234,6 +234,12 @@ func (x *dropping) moveLeader() {
 	}
 	d := x.recent()
 	all := d.partitions(d.Keyspace, x.kept[x.w.rng.IntN(len(x.kept))])
+	if p, _ := x.w.leader(d.partitions(x.kept[0])[0]); p != nil && x.force > 0 && x.w.chance(0.5) {
+		for _, id := range all { // a parallel commit needs all its leaders on one node
+			x.w.transfer(id, p.m.id)
+		}
+		return
+	}
 	x.w.transfer(all[x.w.rng.IntN(len(all))], x.w.anyMachine(false).id)
 }
 
