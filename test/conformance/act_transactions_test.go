@@ -144,8 +144,10 @@ func (p *program) readIn(t *session, s *space) {
 		c = permitted(s, false, func() call { return p.someRead(s, op) })
 	} else if (t.via == viaCLI || c.ranged()) && len(s.refusals(c, false)) > 0 {
 		return // such a call may have read some keys before it is refused
-	} else if s.restricted && !stateless(t.via) && c.covers(counters[1]) && len(s.writesTo(counters[1], t.writes)) > 0 {
-		return // the client returns its own write of a forbidden key, and only the commit is denied
+	} else if !stateless(t.via) && slices.ContainsFunc(c.Keys, func(key data) bool {
+		return len(s.refusals(call{Key: key}, false)) > 0 && len(s.writesTo(key, t.writes)) > 0
+	}) {
+		return // the client may answer from its own writes, so that no node sees the key
 	}
 	c.Peek = !t.readOnly && p.oneIn(6)
 	p.check(t.via, s, c, t)
