@@ -89,13 +89,13 @@ func newTransport(secure bool, timeout time.Duration) (*http.Transport, error) {
 		return nil, err
 	}
 	t.ResponseHeaderTimeout = 0
-	shared := &patience{timeout: timeout}
+	shared := &silenceLimit{timeout: timeout}
 	t.DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
 		c, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		return &impatient{Conn: c, patience: shared}, nil
+		return &impatient{Conn: c, silenceLimit: shared}, nil
 	}
 	if file := os.Getenv("AWS_CA_BUNDLE"); secure && file != "" {
 		t.TLSClientConfig.RootCAs = x509.NewCertPool()

@@ -226,7 +226,7 @@ func TestCredentialErrorsAreNamed(t *testing.T) {
 // The test runs in simulated time.
 func TestOnlySilenceTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &patience{timeout: time.Second}
+		p := &silenceLimit{timeout: time.Second}
 		upload := func(kilobytes int, each, thinks time.Duration) error {
 			near, far := net.Pipe()
 			done := make(chan struct{})
@@ -240,7 +240,7 @@ func TestOnlySilenceTimesOut(t *testing.T) {
 				time.Sleep(thinks)
 				_, _ = far.Write([]byte{1})
 			}()
-			c := &impatient{Conn: near, patience: p}
+			c := &impatient{Conn: near, silenceLimit: p}
 			_, err := c.Write(make([]byte, 1000*kilobytes))
 			if err == nil {
 				_, err = c.Read([]byte{0})

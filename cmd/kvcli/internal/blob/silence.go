@@ -16,8 +16,8 @@ const (
 	perByteMax = 250 * time.Microsecond
 )
 
-// patience determines how long the connections to a server may be silent.
-type patience struct {
+// silenceLimit determines how long the connections to a server may be silent.
+type silenceLimit struct {
 	timeout time.Duration
 	// slack is the additional time for the response to an upload. A proxy or tunnel may accept a
 	// whole upload at once, and then its progress is invisible. So each timeout doubles the wait.
@@ -28,7 +28,7 @@ type patience struct {
 // for the whole request, this suits every object size and bandwidth.
 type impatient struct {
 	net.Conn
-	*patience
+	*silenceLimit
 
 	mu         sync.Mutex
 	active     time.Time // of the last progress in either direction
