@@ -172,7 +172,7 @@ func recreatedKeyspace(s caller) {
 		}
 		s.cluster.Eventually(s, "the new keyspace", func() error {
 			r := s.only(n).must("GET", "again/keys", "")
-			if got := fmt.Sprint(r.each("pairs", "key")); got != "[a]" { // the old partition serves until it is sealed
+			if got := fmt.Sprint(r.each("pairs", "key")); got != "[a]" { // a drop waits only 3 s for the seal (rule Q10)
 				return fmt.Errorf("the keys are %s", got)
 			}
 			return nil
