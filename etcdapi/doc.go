@@ -18,6 +18,6 @@
 //     from its own state (replica.go).
 //   - Every response has a header whose cluster ID, member ID, revision and term are nonzero.
 //
-// Within kvd only internal/etcdport imports this package. kvd builds without the two, and then does
+// Within kvd only cmd/kvd/internal/etcdport imports this package. kvd builds without the two, and then does
 // not depend on etcd's API.
 package etcdapi

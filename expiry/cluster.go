@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/expiry/sweep"
-	"github.com/kvd-db/kvd/internal/lifetime"
+	"github.com/kvd-db/kvd/internal/ttl/lifetime"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -11,7 +11,7 @@
 //	entries that are due ──► delete k if it still has version v ──► delete the entry
 //
 // The node also maintains the shard's locators, with which the entries of a key are found. See
-// package internal/locator.
+// package internal/ttl/locator.
 //
 // Guarantees:
 //   - A key is deleted only after its TTL has elapsed since its commit. The TTL is measured in

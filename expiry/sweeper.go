@@ -9,8 +9,8 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
-	"github.com/kvd-db/kvd/internal/lifetime"
-	"github.com/kvd-db/kvd/internal/locator"
+	"github.com/kvd-db/kvd/internal/ttl/lifetime"
+	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/identity"
-	"github.com/kvd-db/kvd/internal/lifetime"
+	"github.com/kvd-db/kvd/internal/ttl/lifetime"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"

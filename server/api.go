@@ -5,9 +5,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/host/logging"
-	"github.com/kvd-db/kvd/internal/api"
-	"github.com/kvd-db/kvd/internal/httpapi"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/server/internal/api"
+	"github.com/kvd-db/kvd/server/internal/httpapi"
 )
 
 // serveAPI serves the API for other languages, with gRPC and with HTTP.

@@ -7,11 +7,11 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
-	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
+	"github.com/kvd-db/kvd/server/internal/api"
 )
 
 // kvService implements the gRPC service KV. All methods except Stream route the request to the

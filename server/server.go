@@ -16,11 +16,11 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
-	"github.com/kvd-db/kvd/internal/api"
-	"github.com/kvd-db/kvd/internal/httpapi"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
+	"github.com/kvd-db/kvd/server/internal/api"
+	"github.com/kvd-db/kvd/server/internal/httpapi"
 )
 
 // Limits on each stream, and on the number of streams.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
-	"github.com/kvd-db/kvd/internal/locator"
+	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/sim/check"
 )

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvcli/internal/job"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
-	"github.com/kvd-db/kvd/internal/job"
 	"github.com/kvd-db/kvd/kv"
 )
 

@@ -4,14 +4,14 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/etcdflags"
-	"github.com/kvd-db/kvd/internal/etcdport"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdport"
 	"github.com/kvd-db/kvd/internal/origin"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // Only the files named etcd*.go in this package refer to etcd. They register their own settings and
-// commands, so that kvd builds without them, internal/etcdport and etcdapi.
+// commands, so that kvd builds without them, cmd/kvd/internal/etcdport and etcdapi.
 func init() {
 	settings = append(settings,
 		list("etcd-listen", "HOST:PORT[=KEYSPACE]", "address on which to serve etcd's API, and the revisioned keyspace to serve there (\"etcd\" if omitted), which is created if it does not exist; may be repeated", addEtcdPort),

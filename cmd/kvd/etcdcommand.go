@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdmove"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/internal/etcdflags"
-	"github.com/kvd-db/kvd/internal/etcdmove"
 )
 
 func init() { programs["etcd"] = newEtcd }

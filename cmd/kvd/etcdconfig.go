@@ -11,11 +11,11 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdport"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/durable"
-	"github.com/kvd-db/kvd/internal/etcdflags"
-	"github.com/kvd-db/kvd/internal/etcdport"
 	"github.com/kvd-db/kvd/kv"
 )
 

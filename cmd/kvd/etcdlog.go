@@ -8,7 +8,7 @@ import (
 
 	"gopkg.in/natefinch/lumberjack.v2"
 
-	"github.com/kvd-db/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/kv"
 )
 

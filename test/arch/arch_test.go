@@ -102,7 +102,7 @@ func TestImports(t *testing.T) {
 				t.Errorf("%s imports %s: mvcc is the only importer of Pebble", s.path, path)
 			}
 			in, ours := strings.CutPrefix(path, module)
-			if !ours || s.test || top {
+			if !ours || s.test || !ok {
 				continue
 			}
 			if !slices.Contains(allowed, in) {
@@ -280,12 +280,12 @@ func TestPartitionStandsAlone(t *testing.T) {
 	}
 }
 
-// TestKVDStandsWithoutEtcd: with etcdapi, internal/etcdport and their files in cmd/kvd gone, the rest compiles, tests too, and needs nothing
+// TestKVDStandsWithoutEtcd: with etcdapi, cmd/kvd/internal/etcdport and their files in cmd/kvd gone, the rest compiles, tests too, and needs nothing
 // of etcd's API.
 func TestKVDStandsWithoutEtcd(t *testing.T) {
 	const api = "go.etcd.io/etcd/api/"
 	gone := map[string]string{} // an empty replacement deletes a file
-	for _, pattern := range []string{"etcdapi/*.go", "internal/etcdport/*.go", "cmd/kvd/etcd*.go"} {
+	for _, pattern := range []string{"etcdapi/*.go", "cmd/kvd/internal/etcdport/*.go", "cmd/kvd/etcd*.go"} {
 		files, err := filepath.Glob(root + "/" + pattern)
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", pattern, len(files), err)

@@ -24,7 +24,7 @@ var floors = []struct {
 	{0, "internal/durable", nil, false},
 	{0, "internal/units", nil, false},
 	{0, "internal/hostname", nil, false},
-	{0, "internal/job", nil, false},
+	{0, "cmd/kvcli/internal/job", nil, false},
 	{0, "internal/nodeonly", []string{"kv"}, false},
 	{0, "internal/origin", []string{"kv"}, false},
 	{0, "certs", []string{"internal/durable", "kv"}, false},
@@ -35,7 +35,7 @@ var floors = []struct {
 	{0, "internal/socket", nil, false},
 	{0, "internal/pace", []string{"kv"}, false},
 	{0, "internal/delay", []string{"kv"}, true},
-	{1, "internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
+	{1, "cmd/kvd/internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
 	{0, "internal/testpki", nil, false},
 	{1, "certs/certstest", []string{"certs"}, false},
 	{1, "internal/identity", []string{"kv", "proto/kvpb", "proto/wire"}, false},
@@ -55,7 +55,7 @@ var floors = []struct {
 	{3, "partition", []string{"kv", "invariant", "mvcc", "txn", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view"}, true},
 	{3, "revision", []string{"kv", "kv/codec", "invariant", "mvcc", "txn", "partition/command", "partition/lead", "partition/view"}, true},
 	{3, "expiry/sweep", []string{"kv"}, true},
-	{3, "internal/locator", []string{"kv"}, true},
+	{3, "internal/ttl/locator", []string{"kv"}, true},
 	{3, "recovery", []string{"kv", "invariant", "core"}, true},
 	{4, "node", []string{"internal/overtake", "internal/delay", "kv", "kv/codec", "proto/wire", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view", "recovery", "revision", "txn"}, true},
 	{4, "host/mux", []string{"certs"}, false},
@@ -68,23 +68,23 @@ var floors = []struct {
 	{5, "host/internal/datadir", []string{"internal/durable", "kv", "wal", "node"}, false},
 	{5, "host/internal/link", []string{"internal/pace", "internal/socket", "certs", "kv", "proto/peerpb", "node"}, false},
 	{5, "host", []string{"internal/identity", "internal/activity", "internal/pace", "internal/socket", "internal/overtake", "internal/admission", "internal/memory", "internal/delay", "internal/durable", "internal/hostname", "access", "certs", "host/heat", "host/internal/datadir", "host/internal/link", "host/mux", "host/logging", "kv", "invariant", "proto", "proto/apipb", "proto/kvpb", "proto/peerpb", "proto/wire", "wal", "mvcc", "replication", "core", "partition", "partition/command", "partition/view", "node", "recovery", "revision"}, false},
-	{5, "sim", []string{"internal/interleave", "internal/overtake", "internal/delay", "kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "revision", "client/session", "expiry/sweep", "internal/locator", "sim/check", "sim/check/revised"}, false},
+	{5, "sim", []string{"internal/interleave", "internal/overtake", "internal/delay", "kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "revision", "client/session", "expiry/sweep", "internal/ttl/locator", "sim/check", "sim/check/revised"}, false},
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},
 	{6, "client/router", []string{"internal/identity", "internal/nodeonly", "internal/socket", "internal/memory", "certs", "kv", "invariant", "proto/kvpb", "proto/wire", "client/session"}, false},
 	{6, "client", []string{"internal/identity", "internal/nodeonly", "certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
-	{6, "internal/api", []string{"internal/identity", "internal/nodeonly", "internal/admission", "internal/memory", "access", "certs", "client", "client/router", "kv", "kv/codec", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
-	{6, "internal/httpapi", []string{"internal/identity", "internal/admission", "internal/api", "internal/hostname", "internal/memory", "internal/origin", "internal/units", "access", "certs", "client", "host/mux", "kv", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
-	{6, "server", []string{"internal/identity", "client", "internal/api", "internal/httpapi", "internal/lifetime", "internal/pace", "internal/admission", "internal/memory", "access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},
-	{6, "expiry", []string{"kv", "client/router", "client/session", "expiry/sweep", "internal/lifetime", "internal/locator"}, false},
-	{6, "internal/lifetime", []string{"kv", "client/router", "client/session", "internal/locator"}, false},
+	{6, "server/internal/api", []string{"internal/identity", "internal/nodeonly", "internal/admission", "internal/memory", "access", "certs", "client", "client/router", "kv", "kv/codec", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
+	{6, "server/internal/httpapi", []string{"internal/identity", "internal/admission", "server/internal/api", "internal/hostname", "internal/memory", "internal/origin", "internal/units", "access", "certs", "client", "host/mux", "kv", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
+	{6, "server", []string{"internal/identity", "client", "server/internal/api", "server/internal/httpapi", "internal/ttl/lifetime", "internal/pace", "internal/admission", "internal/memory", "access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},
+	{6, "expiry", []string{"kv", "client/router", "client/session", "expiry/sweep", "internal/ttl/lifetime", "internal/ttl/locator"}, false},
+	{6, "internal/ttl/lifetime", []string{"kv", "client/router", "client/session", "internal/ttl/locator"}, false},
 	{6, "console", []string{"internal/nodeonly", "internal/activity", "client", "client/router", "internal/hostname", "access", "certs", "host/heat", "kv", "proto/consolepb", "proto/kvpb", "proto/wire"}, false},
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only internal/etcdport imports it
-	{6, "internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                    // optional: only cmd/kvd/etcd.go imports it
-	{6, "internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
+	{6, "etcdapi", []string{"internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
+	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                            // optional: only cmd/kvd/etcd.go imports it
+	{6, "cmd/kvd/internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "bench", []string{"kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},
@@ -92,7 +92,7 @@ var floors = []struct {
 	{7, "bench/machine", nil, false},
 	{7, "bench/ycsb", nil, false},
 	{7, "packaging/pack", []string{"internal/doclink"}, false},
-	// Everything below cmd, examples and test is on floor 7 and may import what it assembles.
+	// The other packages below cmd, examples and test are on floor 7, and may import any package.
 }
 
 // Size ratchets: they may only shrink.

@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json")
 // TestOpenAPIIsCurrent generates the OpenAPI file from the routes and api.proto. Package test/httpapi
 // checks the file against a real node.
 func TestOpenAPIIsCurrent(t *testing.T) {
-	source, err := os.ReadFile("../../proto/apipb/api.proto")
+	source, err := os.ReadFile("../../../proto/apipb/api.proto")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,11 +36,11 @@ func TestOpenAPIIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if *update {
-		if err := os.WriteFile("../../proto/apipb/openapi.json", text.Bytes(), 0o644); err != nil {
+		if err := os.WriteFile("../../../proto/apipb/openapi.json", text.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	} else if text.String() != apipb.OpenAPI {
-		t.Error("proto/apipb/openapi.json is out of date: run go test ./internal/httpapi -run TestOpenAPIIsCurrent -update")
+		t.Error("proto/apipb/openapi.json is out of date: run go test ./server/internal/httpapi -run TestOpenAPIIsCurrent -update")
 	}
 }
 

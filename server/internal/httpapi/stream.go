@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvd-db/kvd/internal/api"
+	"github.com/kvd-db/kvd/server/internal/api"
 )
 
 // keepaliveEvery is how long a stream stays silent before it sends a space. JSON parsers skip the

@@ -17,10 +17,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/internal/admission"
-	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/server/internal/api"
 )
 
 // jsonBytesMax limits a JSON body. It allows for the largest transaction in base64.

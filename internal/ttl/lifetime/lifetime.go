@@ -7,7 +7,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/client/session"
-	"github.com/kvd-db/kvd/internal/locator"
+	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 

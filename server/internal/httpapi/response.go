@@ -15,10 +15,10 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/server/internal/api"
 )
 
 // respond sends the response of a unary method.

@@ -18,13 +18,13 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
-	"github.com/kvd-db/kvd/internal/api"
 	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/origin"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/wire"
+	"github.com/kvd-db/kvd/server/internal/api"
 )
 
 const (
