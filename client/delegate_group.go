@@ -68,9 +68,9 @@ func (s *shared) oldest(ctx context.Context, keys func(kv.Keyspace) kv.Keys) (kv
 
 // turnOf returns a contender's position in its queue. The key depends only on the contender, so
 // every node finds it.
-func (d delegate) turnOf(c nodeonly.Contender) *turn {
+func (d delegate) turnOf(c nodeonly.Contender) *lockWaiter {
 	g := d.Group(c.Group)
-	t := &turn{shared: d.shared, prefix: g.locks()}
+	t := &lockWaiter{shared: d.shared, prefix: g.locks()}
 	name := leaseName(c.Lease)
 	if c.Member != "" {
 		t.prefix, name = g.elections(), name+"-"+url.PathEscape(c.Member)
@@ -147,7 +147,7 @@ func (d delegate) Acquire(ctx, waiting context.Context, c nodeonly.Contender, st
 	return 0, typed(err)
 }
 
-func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*turn, *kv.Error) {
+func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*lockWaiter, *kv.Error) {
 	err := d.Group(c.Group).check()
 	if err == nil && c.Member != "" {
 		_, err = d.Group(c.Group).epochOf(ctx, c.Member, c.Lease)
@@ -166,7 +166,7 @@ func (d delegate) enqueue(ctx context.Context, c nodeonly.Contender) (*turn, *kv
 
 // withdraw leaves the queue, but only while an older key is still in it. The contender may have
 // repeated its call at another node, and must not lose a lock that it was granted there.
-func (t *turn) withdraw(ctx context.Context, older *kv.KeyValue) (left bool, _ *kv.Error) {
+func (t *lockWaiter) withdraw(ctx context.Context, older *kv.KeyValue) (left bool, _ *kv.Error) {
 	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(t.key))
 		q := ifCreatedAt(k, t.created, []kv.Operation{{Delete: &kv.RevisionDelete{Keys: kv.Keys{Key: k}}}}, nil)

@@ -16,10 +16,10 @@ func (g *Group) locks() string { return "locks/" + url.PathEscape(g.name) + "/" 
 type Leadership struct {
 	// Token is a fencing token, larger than that of every earlier leader. Pass it to every resource
 	// that the leader modifies (see Tx.Fence).
-	Token uint64
-	turn  *turn
-	ctx   context.Context
-	end   context.CancelCauseFunc
+	Token  uint64
+	waiter *lockWaiter
+	ctx    context.Context
+	end    context.CancelCauseFunc
 }
 
 // Elect blocks until the member is the leader of its group. Members become leader in the order in
@@ -46,7 +46,7 @@ func (g *Group) Elect(ctx context.Context, m *Membership) (*Leadership, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.leadership = &Leadership{Token: uint64(t.created), turn: t}
+	m.leadership = &Leadership{Token: uint64(t.created), waiter: t}
 	m.leadership.ctx, m.leadership.end = m.lease.part()
 	end := m.leadership.end
 	t.hold(m.leadership.ctx, func(cause error) {
@@ -64,12 +64,12 @@ func (l *Leadership) Context() context.Context { return l.ctx }
 // resigned or left the group.
 func (l *Leadership) Resign(ctx context.Context) error {
 	if context.Cause(l.ctx) == context.Canceled {
-		l.turn.finishing.Do(func() {})
+		l.waiter.finishing.Do(func() {})
 	}
-	return l.turn.finish(ctx, l.end, func(ctx context.Context) error {
-		err := l.turn.giveUp(ctx)
+	return l.waiter.finish(ctx, l.end, func(ctx context.Context) error {
+		err := l.waiter.giveUp(ctx)
 		if err != nil {
-			l.turn.release()
+			l.waiter.release()
 		}
 		return typed(err)
 	})
@@ -79,8 +79,8 @@ func (l *Leadership) Resign(ctx context.Context) error {
 type Lock struct {
 	// Token is a fencing token, larger than that of every earlier holder. Pass it to every resource
 	// that the lock guards (see Tx.Fence).
-	Token uint64
-	turn  *turn
+	Token  uint64
+	waiter *lockWaiter
 }
 
 // Lock blocks until this process holds the group's lock or ctx ends. Waiters acquire the lock in
@@ -101,7 +101,7 @@ func (g *Group) Lock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 		return nil, bad
 	}
 	t.hold(lease.ctx, lease.lose)
-	return &Lock{Token: uint64(t.created), turn: t}, nil
+	return &Lock{Token: uint64(t.created), waiter: t}, nil
 }
 
 // TryLock is like Lock, but returns ErrLocked instead of waiting if the lock is held. It never joins
@@ -117,10 +117,10 @@ func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	t := &turn{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease}
+	t := &lockWaiter{shared: g.shared, prefix: g.locks(), key: g.locks() + leaseName(lease.id), lease: lease}
 	if err = t.createFirst(ctx); err == nil && t.created != 0 {
 		t.hold(lease.ctx, lease.lose)
-		return &Lock{Token: uint64(t.created), turn: t}, nil
+		return &Lock{Token: uint64(t.created), waiter: t}, nil
 	}
 	if err != nil {
 		lease.release()
@@ -132,10 +132,10 @@ func (g *Group) TryLock(ctx context.Context, ttl time.Duration) (*Lock, error) {
 
 // Context returns a context that is canceled when another process may hold the lock (see
 // Lease.Context).
-func (l *Lock) Context() context.Context { return l.turn.lease.Context() }
+func (l *Lock) Context() context.Context { return l.waiter.lease.Context() }
 
 // Unlock releases the lock. It returns ErrLeaseLost if the lock had been lost before the first call of
 // Unlock, so that another process may have held it in the meantime.
 func (l *Lock) Unlock(ctx context.Context) error {
-	return l.turn.finish(ctx, l.turn.lease.lose, l.turn.lease.Revoke)
+	return l.waiter.finish(ctx, l.waiter.lease.lose, l.waiter.lease.Revoke)
 }

@@ -23,4 +23,4 @@ func (l *Lease) RenewEvery(interval time.Duration) {
 }
 
 // Lease returns the lease to which the lock is bound.
-func (l *Lock) Lease() *Lease { return l.turn.lease }
+func (l *Lock) Lease() *Lease { return l.waiter.lease }

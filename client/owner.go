@@ -15,26 +15,26 @@ type Owner interface {
 	// called.
 	Check(ctx context.Context) error
 
-	ownTurn() *turn
+	ownTurn() *lockWaiter
 }
 
 // Check queries the cluster and returns ErrLeaseLost if the lock is no longer held (see Owner).
-func (l *Lock) Check(ctx context.Context) error { return typed(l.turn.check(ctx)) }
+func (l *Lock) Check(ctx context.Context) error { return typed(l.waiter.check(ctx)) }
 
 // Check queries the cluster and returns ErrLeaseLost if the leadership has ended (see Owner).
-func (l *Leadership) Check(ctx context.Context) error { return typed(l.turn.check(ctx)) }
+func (l *Leadership) Check(ctx context.Context) error { return typed(l.waiter.check(ctx)) }
 
-func (l *Lock) ownTurn() *turn       { return l.turn }
-func (l *Leadership) ownTurn() *turn { return l.turn }
+func (l *Lock) ownTurn() *lockWaiter       { return l.waiter }
+func (l *Leadership) ownTurn() *lockWaiter { return l.waiter }
 
-func (t *turn) check(ctx context.Context) *kv.Error {
+func (t *lockWaiter) check(ctx context.Context) *kv.Error {
 	if err := t.checkLocally(); err != nil {
 		return err
 	}
 	return t.checkInCluster(ctx)
 }
 
-func (t *turn) checkLocally() *kv.Error {
+func (t *lockWaiter) checkLocally() *kv.Error {
 	if t.held.Err() != nil { // released locally, or the lease may have expired
 		if cause, ok := errors.AsType[*kv.Error](context.Cause(t.held)); ok {
 			return kv.Errorf(kv.NoLease, "%q is no longer held: %s", t.key, cause.Message)
@@ -44,7 +44,7 @@ func (t *turn) checkLocally() *kv.Error {
 	return nil
 }
 
-func (t *turn) checkInCluster(ctx context.Context) *kv.Error {
+func (t *lockWaiter) checkInCluster(ctx context.Context) *kv.Error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	_, a, err := t.predecessor(ctx)
@@ -74,11 +74,11 @@ func (c *Client) TakeFence(ctx context.Context, key []byte, o Owner) error {
 // It is then either rejected, or ordered before the next owner's TakeFence and visible to that
 // owner.
 func (t *Tx) FenceOwner(ctx context.Context, key []byte, o Owner) error {
-	turn := o.ownTurn()
+	waiter := o.ownTurn()
 	t.mu.Lock()
-	t.owners = append(t.owners, turn)
+	t.owners = append(t.owners, waiter)
 	t.mu.Unlock()
-	return t.Fence(ctx, key, uint64(turn.created))
+	return t.Fence(ctx, key, uint64(waiter.created))
 }
 
 // checkOwners verifies that all owners passed to FenceOwner still hold their locks. It runs after

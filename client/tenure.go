@@ -15,7 +15,7 @@ func lostTo(refusal *kv.Error) error { return fmt.Errorf("%w: %w", ErrLeaseLost,
 // hold marks the turn as acquired for as long as held lasts, and calls lose if it ends in the cluster.
 // Renewals do not reveal that, because the lease survives if only the key is deleted, as by a release
 // through the HTTP API, or if the user loses the grant for it.
-func (t *turn) hold(held context.Context, lose func(cause error)) {
+func (t *lockWaiter) hold(held context.Context, lose func(cause error)) {
 	t.held = held
 	ttl := t.lease.TTL()
 	t.shared.leases.start(func() {
@@ -37,7 +37,7 @@ func (t *turn) hold(held context.Context, lose func(cause error)) {
 // finish cancels the holder's context with stop, and calls release. It returns ErrLeaseLost if the turn
 // had ended before the first call of finish. It reads the key to find out, because a deletion that was
 // retried cannot tell who deleted it.
-func (t *turn) finish(ctx context.Context, stop func(cause error), release func(context.Context) error) error {
+func (t *lockWaiter) finish(ctx context.Context, stop func(cause error), release func(context.Context) error) error {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
 	var unverified error

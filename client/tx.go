@@ -48,7 +48,7 @@ type attempt struct {
 	overtaken *kv.Error
 	onCommit  []func(Commit)
 	expiring  expiring
-	owners    []*turn // locks and leaderships to check before the commit (Tx.FenceOwner)
+	owners    []*lockWaiter // locks and leaderships to check before the commit (Tx.FenceOwner)
 }
 
 // space holds a transaction's reads and writes in one keyspace.

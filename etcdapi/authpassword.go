@@ -37,19 +37,19 @@ type passwords struct {
 	slots, waitingMax int
 	secret            [32]byte // keys the digests in known
 
-	mu    sync.Mutex
-	gates map[string]*gate     // by connection, by client address, and "" for the process
-	known map[string]signature // by bcrypt hash, a digest of the password that matched it
+	mu     sync.Mutex
+	queues map[string]*checkQueue // by connection, by client address, and "" for the process
+	known  map[string]signature   // by bcrypt hash, a digest of the password that matched it
 }
 
-// gate admits a limited number of calls, in order of arrival.
-type gate struct {
+// checkQueue admits a limited number of calls, in order of arrival.
+type checkQueue struct {
 	inside chan struct{}
 	calls  int // inside or waiting
 }
 
 func newPasswords(slots, waitingMax int) *passwords {
-	p := &passwords{slots: slots, waitingMax: waitingMax, gates: map[string]*gate{}, known: map[string]signature{}}
+	p := &passwords{slots: slots, waitingMax: waitingMax, queues: map[string]*checkQueue{}, known: map[string]signature{}}
 	rand.Read(p.secret[:])
 	return p
 }
@@ -62,12 +62,12 @@ func (p *passwords) inTurn(ctx context.Context, work func()) error {
 	}
 	host, _, _ := net.SplitHostPort(from)
 	names := [...]string{"connection " + from, "address " + host, ""}
-	gates, ok := p.join(names)
+	queues, ok := p.join(names)
 	defer p.leave(names)
 	if !ok {
 		return rpctypes.ErrGRPCRequestTooManyRequests
 	}
-	for _, g := range gates {
+	for _, g := range queues {
 		select {
 		case g.inside <- struct{}{}:
 			defer func() { <-g.inside }()
@@ -79,30 +79,30 @@ func (p *passwords) inTurn(ctx context.Context, work func()) error {
 	return nil
 }
 
-// join counts a call at the gates of its connection, its address and the process. It returns false
+// join counts a call at the queues of its connection, its address and the process. It returns false
 // if one of them has too many calls. The caller must call leave in either case.
-func (p *passwords) join(names [3]string) (gates [3]*gate, ok bool) {
+func (p *passwords) join(names [3]string) (queues [3]*checkQueue, ok bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	slots, most := [...]int{1, p.slots, p.slots}, [...]int{p.waitingMax / 4, p.waitingMax / 2, p.waitingMax}
 	ok = true
 	for i, name := range names {
-		if p.gates[name] == nil {
-			p.gates[name] = &gate{inside: make(chan struct{}, slots[i])}
+		if p.queues[name] == nil {
+			p.queues[name] = &checkQueue{inside: make(chan struct{}, slots[i])}
 		}
-		gates[i] = p.gates[name]
-		gates[i].calls++
-		ok = ok && gates[i].calls <= most[i]
+		queues[i] = p.queues[name]
+		queues[i].calls++
+		ok = ok && queues[i].calls <= most[i]
 	}
-	return gates, ok
+	return queues, ok
 }
 
 func (p *passwords) leave(names [3]string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, name := range names {
-		if p.gates[name].calls--; p.gates[name].calls == 0 {
-			delete(p.gates, name)
+		if p.queues[name].calls--; p.queues[name].calls == 0 {
+			delete(p.queues, name)
 		}
 	}
 }

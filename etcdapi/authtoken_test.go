@@ -188,8 +188,8 @@ func testPasswordTurns(t *testing.T) {
 	}
 	close(finish)
 	synctest.Wait()
-	if len(order) != 201 || slices.Index(order, "other") != 1 || slices.Index(order, "neighbor") > 5 || len(p.gates) != 0 {
-		t.Errorf("%d checks ran, starting with %v; %d gates are left", len(order), order[:8], len(p.gates))
+	if len(order) != 201 || slices.Index(order, "other") != 1 || slices.Index(order, "neighbor") > 5 || len(p.queues) != 0 {
+		t.Errorf("%d checks ran, starting with %v; %d queues are left", len(order), order[:8], len(p.queues))
 	}
 }
 

@@ -116,7 +116,7 @@ func (d *disk) run() {
 			// Yield so that runnable writers can add to this batch, which raised put throughput by
 			// 10 to 21%. Yielding before sends, replies or loop iterations, or spacing out syncs,
 			// gave no gain. Goroutines go first, since the sync holds their processor for a while.
-			pace.Gather()
+			pace.YieldForBatch()
 			pace.Yield()
 			work = d.work.takeMore(work)
 		}

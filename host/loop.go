@@ -112,7 +112,7 @@ func (l *loop) run() {
 		l.usage.sleep()
 		select {
 		case <-l.inbox.wake:
-			pace.Gather()
+			pace.YieldForBatch()
 		case <-l.ticker.C:
 			l.inbox.wokenByTimer()
 		}

@@ -122,7 +122,7 @@ func (e *Engine) Abandon() error {
 	e.health.ending.Store(true)
 	e.beginClosing()
 	e.pace.end()
-	e.health.gate.end()
+	e.health.barrier.end()
 	for r := range e.readers { // iteration order does not matter
 		r.Close()
 	}

@@ -42,9 +42,9 @@ func (e *Engine) Flush() error {
 	defer e.pace.suspendPacing()()
 	for all := false; !all; {
 		failed := e.health.nextFailure()
-		// Open the gate, which blocks file creation after a failed flush, before this flush starts.
+		// Open the barrier, which blocks file creation after a failed flush, before this flush starts.
 		// Opening it later could undo the closing by a flush that fails immediately.
-		e.health.gate.set(true)
+		e.health.barrier.set(true)
 		var done <-chan struct{}
 		var err error
 		if done, all, err = e.flushing.begin(e); err != nil {

@@ -120,7 +120,7 @@ const (
 func (h *health) retryOnShortage(do func() error) error {
 	for tries := 1; ; tries++ {
 		err := do()
-		if !resourceShortage(err) || tries == shortageTries || h.gate != nil || h.ending.Load() {
+		if !resourceShortage(err) || tries == shortageTries || h.barrier != nil || h.ending.Load() {
 			return err
 		}
 		time.Sleep(shortagePause)
@@ -128,37 +128,37 @@ func (h *health) retryOnShortage(do func() error) error {
 }
 
 // steppedFS lets a deterministic store survive a full disk. Pebble's automatic retries of a failed
-// flush block at a gate, so that every attempt runs within a call of Flush.
+// flush block at a barrier, so that every attempt runs within a call of Flush.
 type steppedFS struct {
 	vfs.FS
-	gate *gate
+	barrier *flushBarrier
 }
 
-// Create blocks until the gate is open. Flushes call it without holding Pebble's locks.
+// Create blocks until the barrier is open. Flushes call it without holding Pebble's locks.
 func (fs steppedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	fs.gate.pass()
+	fs.barrier.pass()
 	return fs.FS.Create(name, category)
 }
 
 // Unwrap returns the underlying filesystem.
 func (fs steppedFS) Unwrap() vfs.FS { return fs.FS }
 
-// gate blocks Pebble's file creation in a deterministic store. A failed flush closes the gate, and
+// flushBarrier blocks Pebble's file creation in a deterministic store. A failed flush closes the barrier, and
 // the next call of Flush opens it.
-type gate struct {
+type flushBarrier struct {
 	mu     sync.Mutex
 	moved  sync.Cond
 	closed bool
-	ended  bool // the gate is permanently open
+	ended  bool // the barrier is permanently open
 }
 
-func newGate() *gate {
-	g := &gate{}
+func newFlushBarrier() *flushBarrier {
+	g := &flushBarrier{}
 	g.moved.L = &g.mu
 	return g
 }
 
-func (g *gate) set(open bool) {
+func (g *flushBarrier) set(open bool) {
 	if g == nil {
 		return
 	}
@@ -168,8 +168,8 @@ func (g *gate) set(open bool) {
 	g.moved.Broadcast()
 }
 
-// end opens the gate permanently.
-func (g *gate) end() {
+// end opens the barrier permanently.
+func (g *flushBarrier) end() {
 	if g == nil {
 		return
 	}
@@ -179,7 +179,7 @@ func (g *gate) end() {
 	g.set(true)
 }
 
-func (g *gate) pass() {
+func (g *flushBarrier) pass() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for g.closed {

@@ -17,7 +17,7 @@ type health struct {
 	damaged atomic.Pointer[kv.Error] // first corruption error; never cleared
 	failed  atomic.Pointer[kv.Error] // last flush or compaction error; cleared by a successful flush
 	flush   atomic.Pointer[kv.Error] // last flush error; cleared by a successful flush
-	gate    *gate                    // nil unless the store is deterministic
+	barrier *flushBarrier            // nil unless the store is deterministic
 	waits   func(forSpace bool)      // Options.Waits; told when a wait for disk space starts and ends
 	ending  atomic.Bool              // the store is closing
 	stuck   chan error               // capacity 1; signals that closing is blocked on a manifest write
@@ -72,7 +72,7 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			if h.firstReport(i.Path) {
 				log.Errorf("storage corruption detected: %v", i)
-			} else if h.gate == nil {
+			} else if h.barrier == nil {
 				time.Sleep(damagePause)
 			}
 			h.report(kv.Errorf(kv.Corruption, "store file %s is damaged (%v): damaged data is never served; replace the replicas on this store", i.Path, i.Details))
@@ -149,7 +149,7 @@ func (h *health) report(err error) {
 
 func (h *health) flushFailed(err error) {
 	h.flush.Store(kv.AsError(err))
-	h.gate.set(false)
+	h.barrier.set(false)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	close(h.failure)
@@ -162,7 +162,7 @@ func (h *health) clearFailure(failed *kv.Error) {
 	if failed != nil {
 		h.failed.CompareAndSwap(failed, nil)
 		if h.flush.CompareAndSwap(failed, nil) {
-			h.gate.set(true)
+			h.barrier.set(true)
 		}
 	}
 }

@@ -205,8 +205,8 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 // makeDeterministic disables the Pebble features through which goroutine scheduling could affect
 // results.
 func (o *Options) makeDeterministic(p *pebble.Options, h *health) {
-	h.gate = newGate()
-	p.FS = steppedFS{checkedFS{o.FS, h}, h.gate}
+	h.barrier = newFlushBarrier()
+	p.FS = steppedFS{checkedFS{o.FS, h}, h.barrier}
 	p.DisableAutomaticCompactions = true
 	p.CompactionConcurrencyRange = func() (int, int) { return 1, 1 }
 	p.DisableTableStats = true

@@ -24,13 +24,13 @@
 //	│ leading.changes    changes.go        adds and removes replicas            │
 //	│ leading.splits     splits.go         splits partitions                    │
 //	│                    keysample.go      picks a split key by load            │
-//	│ draws              draws.go          requests timestamps from the oracle  │
+//	│ draws              timestamps.go     requests timestamps from the oracle  │
 //	│ closed.sender      closedsender.go   publishes closed timestamps          │
 //	│ closed.receiver    closedreceiver.go tracks others' closed timestamps     │
 //	│ applies            applies.go        schedules committed entries          │
 //	│                                                                           │
 //	│ lifecycle          creations.go      creates replicas                     │
-//	│                    births.go         starts replicas created by a split   │
+//	│                    splitreplicas.go  starts replicas created by a split   │
 //	│                    boot.go           reopens replicas after a restart     │
 //	│                    snapshots.go      sends and installs replica snapshots │
 //	│                    damage.go         stops damaged replicas               │

@@ -9,7 +9,7 @@ import (
 )
 
 // loadReports reports this loop's load to the core's leader, which uses it to place leaders where
-// they perform best (placement/gather.go).
+// they perform best (placement/colocate.go).
 type loadReports struct {
 	loop    *loop
 	locator *coreLocator

@@ -18,7 +18,7 @@ import (
 //   - The leader chooses the split key. The keys from there on are the upper half.
 //   - It blocks new writes to the upper half and waits for the writes in progress to finish.
 //   - It blocks reads of the upper half as well and proposes the split entry.
-//   - When the entry is applied, the new replica starts (births.go), and the blocked requests are
+//   - When the entry is applied, the new replica starts (splitreplicas.go), and the blocked requests are
 //     redirected to it.
 type splits struct {
 	loop  *loop

@@ -16,17 +16,17 @@ import (
 type turns struct {
 	loop     *loop
 	requests *requests
-	keys     map[turnKeyID]*turnKey // of the waiting and running commits; never iterated
-	open     map[RequestID]*turn    // commits without a response; never iterated
-	waiting  []*turn                // by age, oldest first
-	running  []*turn                // commits that hold keys
-	changed  bool                   // a waiting commit may be able to start
-	pass     uint64                 // counts the passes over waiting
-	delayed  kv.Instant             // since when proposals are delayed; 0 if they are not
+	keys     map[turnKeyID]*turnKey      // of the waiting and running commits; never iterated
+	open     map[RequestID]*queuedCommit // commits without a response; never iterated
+	waiting  []*queuedCommit             // by age, oldest first
+	running  []*queuedCommit             // commits that hold keys
+	changed  bool                        // a waiting commit may be able to start
+	pass     uint64                      // counts the passes over waiting
+	delayed  kv.Instant                  // since when proposals are delayed; 0 if they are not
 }
 
-// turn is a commit that waits for its keys, or holds them.
-type turn struct {
+// queuedCommit is a commit that waits for its keys, or holds them.
+type queuedCommit struct {
 	id      RequestID
 	req     *kv.Request // nil once the commit has started
 	tx      kv.TxID
@@ -76,7 +76,7 @@ func (t *turns) add(id RequestID, req *kv.Request) bool {
 	if q == nil || len(q.Parts) == 0 || len(t.waiting)+len(t.running) >= turnsMax || !t.orders(req) {
 		return false
 	}
-	x := &turn{id: id, req: req, tx: q.ID, arrived: t.loop.now, own: t.use(nil, req.Partition, q.Writes)}
+	x := &queuedCommit{id: id, req: req, tx: q.ID, arrived: t.loop.now, own: t.use(nil, req.Partition, q.Writes)}
 	for i := range q.Parts {
 		x.others = t.use(x.others, q.Parts[i].Partition, q.Parts[i].Writes)
 	}
@@ -154,7 +154,7 @@ func (t *turns) finish(id RequestID) time.Duration {
 	}
 	delete(t.open, id)
 	if x.req != nil {
-		t.waiting = slices.DeleteFunc(t.waiting, func(w *turn) bool { return w == x })
+		t.waiting = slices.DeleteFunc(t.waiting, func(w *queuedCommit) bool { return w == x })
 		for _, k := range slices.Concat(x.own, x.others) {
 			t.leave(k)
 		}
@@ -197,7 +197,7 @@ func (t *turns) advance() {
 
 // mayStart reports whether the participants' keys are free, and the anchor's keys will be within one
 // round of consensus, which the participants need anyway. The commit must not abort their holders.
-func (t *turns) mayStart(x *turn) bool {
+func (t *turns) mayStart(x *queuedCommit) bool {
 	for _, k := range x.others {
 		if k.reserved == t.pass || k.holders > 0 {
 			return false
@@ -212,7 +212,7 @@ func (t *turns) mayStart(x *turn) bool {
 }
 
 // take moves a waiting commit to the running ones if it may start.
-func (t *turns) take(x *turn) bool {
+func (t *turns) take(x *queuedCommit) bool {
 	if !x.exempt && !t.mayStart(x) {
 		if x.overtaken {
 			for _, k := range slices.Concat(x.own, x.others) {
@@ -235,7 +235,7 @@ func (t *turns) take(x *turn) bool {
 
 // release frees the keys that a running commit no longer blocks, and reports whether none is left. The
 // anchor hands its keys on when it decides, and a participant one round of consensus later (F8).
-func (t *turns) release(x *turn) bool {
+func (t *turns) release(x *queuedCommit) bool {
 	if x.own != nil {
 		if t.blocks(x, x.own[0]) {
 			return false
@@ -259,7 +259,7 @@ func (t *turns) release(x *turn) bool {
 	return len(x.others) == 0
 }
 
-func (t *turns) blocks(x *turn, k *turnKey) bool {
+func (t *turns) blocks(x *queuedCommit, k *turnKey) bool {
 	p := t.leader(k.partition)
 	return p != nil && p.Blocks(x.tx)
 }

@@ -94,7 +94,7 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 // start runs a commit with a new ID. If start rejects the commit, it does not record the ID, so the
 // client can send it again.
 func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
-	if cs.gate.seal != unsealed {
+	if cs.barrier.seal != unsealed {
 		cs.sink.Reply(id, nil, cs.sealed())
 		return
 	}

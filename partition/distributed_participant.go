@@ -109,11 +109,11 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.prepareAgain(p, id)
 		return
 	}
-	if pa.gate.seal != unsealed {
+	if pa.barrier.seal != unsealed {
 		pa.sink.Reply(id, nil, pa.sealed())
 		return
 	}
-	if pa.gate.refuses(req) {
+	if pa.barrier.refuses(req) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return
 	}

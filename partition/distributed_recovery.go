@@ -155,7 +155,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 	}
 	x.in.restoring = false
 	if r.Restored.Sealed {
-		x.in.gate.seal = sealDurable
+		x.in.barrier.seal = sealDurable
 	}
 	x.in.participant.restoreLocks(r.Restored.Locks)
 	for i := range r.Restored.Records {

@@ -23,7 +23,7 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 	switch {
 	case req.Commit != nil:
 		l.commits.admit(id, req)
-	case l.gate.seal != unsealed && (req.Read != nil || req.Scan != nil):
+	case l.barrier.seal != unsealed && (req.Read != nil || req.Scan != nil):
 		l.sink.Reply(id, nil, l.sealed())
 	case req.Read != nil:
 		l.reads.admit(id, req)

@@ -28,18 +28,18 @@ func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 	if l == nil || l.restoring {
 		return false
 	}
-	if l.gate.seal == unsealed && l.gate.phase != gateShut && l.desc.Generation == generation {
-		l.gate.seal = sealProposed
-		l.proposals.Add(sealEntry{&l.gate})
+	if l.barrier.seal == unsealed && l.barrier.phase != barrierShut && l.desc.Generation == generation {
+		l.barrier.seal = sealProposed
+		l.proposals.Add(sealEntry{&l.barrier})
 	}
-	return l.gate.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
+	return l.barrier.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
 }
 
 // Sealed reports whether this replica leads the partition, and knows that its seal is committed.
-func (p *Partition) Sealed() bool { return p.lead != nil && p.lead.gate.seal == sealDurable }
+func (p *Partition) Sealed() bool { return p.lead != nil && p.lead.barrier.seal == sealDurable }
 
 // sealEntry is the command that seals a partition.
-type sealEntry struct{ gate *gate }
+type sealEntry struct{ barrier *splitBarrier }
 
 func (sealEntry) EncodedLen() int { return 1 }
 
@@ -48,7 +48,7 @@ func (sealEntry) Append(dst []byte) []byte { return append(dst, byte(command.Kin
 func (sealEntry) Taken() {}
 
 func (e sealEntry) Committed() bool {
-	e.gate.seal = sealDurable
+	e.barrier.seal = sealDurable
 	return false
 }
 

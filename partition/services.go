@@ -27,7 +27,7 @@ type services struct {
 	proposals   lead.Proposals
 	timestamps  timestamps
 	distributed distributedLayer
-	gate        gate
+	barrier     splitBarrier
 
 	admitted  int  // key and value bytes of running commits and unapplied locks
 	restoring bool // whether the locks are still being loaded from disk
@@ -55,7 +55,7 @@ func (r *retained) applied(gc, horizon kv.Timestamp) {
 }
 
 func (s *services) limits() limits.Limits {
-	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.gate.splitOff}
+	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.barrier.splitOff}
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {

@@ -33,7 +33,7 @@
 //	                                           adds least to the spread over domains
 //	leaders.go  leader on a draining node      move the leader
 //	split.go    partition too large            split it
-//	gather.go   leader on an overloaded node   move it to a node with clearly less load
+//	colocate.go leader on an overloaded node   move it to a node with clearly less load
 //	            leader far from the oracle     move it to the oracle's node or to the clients'
 //	            or from its clients            region, while there is spare CPU
 //	split.go    hot, node still overloaded     split it, if another node has spare CPU

@@ -36,7 +36,7 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			return kv.Errorf(kv.Closed, "the node is closing")
 		case <-s.wake:
 			quiet = false
-			pace.Gather() // let other goroutines queue their replies first, as the router does
+			pace.YieldForBatch() // let other goroutines queue their replies first, as the router does
 			if buf, err = s.flush(buf); err == nil {
 				buf, err = s.sendPart(buf)
 			}

@@ -43,10 +43,10 @@ var (
 // InBulk reports whether a Pacer created by Bulk or Stage has been busy in the last two seconds.
 func InBulk() bool { return int64(time.Since(processStart)) < bulkUntil.Load() }
 
-// Gather yields the processor, so that runnable goroutines can add to the batch that the caller is
+// YieldForBatch yields the processor, so that runnable goroutines can add to the batch that the caller is
 // about to process. It does not yield while a Bulk pacer is active, because the caller would then
 // wait behind copies and garbage collection, which hold a processor for 10 ms or more.
-func Gather() {
+func YieldForBatch() {
 	if !InBulk() {
 		runtime.Gosched()
 	}

@@ -1,12 +1,12 @@
 // Package api implements the services of proto/apipb on the Go client, inside a node. gRPC
 // (grpc.go) and package httpapi call the same handlers. docs/api.md is the manual.
 //
-//	gRPC ─┐                                                            ┌─► this node
-//	      ├─► Method ─► handler ─► client.Client ───► router ─► gate ──┤
-//	HTTP ─┘  (call.go)                                        (gate.go)└─► another node's pipe
+//	gRPC ─┐                                                                ┌─► this node
+//	      ├─► Method ─► handler ─► client.Client ─► router ─► authorizer ──┤
+//	HTTP ─┘  (call.go)                                                     └─► another node's pipe
 //
 // All callers share one client, which other nodes trust as they trust this node. The handlers
-// therefore authorize nothing. The gate checks every request of that client against the caller in
+// therefore authorize nothing. The authorizer checks every request of that client against the caller in
 // the request's context, and reviews every response, as a node does for a pipe connection.
 //
 // Invariants:

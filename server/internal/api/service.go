@@ -63,7 +63,7 @@ func New(o Options) *Service {
 		s.port.Exempt[name] = true
 	}
 	s.draining, s.drain = context.WithCancel(context.Background())
-	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: gate{o.Local}})
+	s.router = router.New(router.Config{Certs: o.Certs, Log: o.Log, Local: authorizer{o.Local}})
 	s.client = nodeonly.NewClient(s.router).(*client.Client)
 	s.delegate = nodeonly.DelegateOf(s.client).(delegate)
 	for _, d := range []*grpc.ServiceDesc{

@@ -8,23 +8,23 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// gate blocks requests for the keys that a split is moving out of the partition
+// splitBarrier blocks requests for the keys that a split is moving out of the partition
 // (docs/design/splits.md). It also rejects new work in a sealed partition.
-type gate struct {
+type splitBarrier struct {
 	seal     sealPhase
-	phase    gatePhase
+	phase    barrierPhase
 	keys     kv.Span
 	splitOff []*kv.Descriptor // most recently split-off partitions, for redirects
 }
 
-type gatePhase uint8
+type barrierPhase uint8
 
 const (
-	gateOpen     gatePhase = iota
-	gateDraining           // no new writes or locks on the moving keys; running ones finish
-	// In gateShut, no request for the keys is served, because the split entry may be committed and
+	barrierOpen     barrierPhase = iota
+	barrierDraining              // no new writes or locks on the moving keys; running ones finish
+	// In barrierShut, no request for the keys is served, because the split entry may be committed and
 	// another leader may own them.
-	gateShut
+	barrierShut
 )
 
 const splitOffMax = 4
@@ -32,7 +32,7 @@ const splitOffMax = 4
 // Drain starts a split at the key from. New writes at or above that key wait until Reopen.
 func (p *Partition) Drain(from kv.Key) {
 	if l := p.lead; l != nil {
-		l.gate.phase, l.gate.keys = gateDraining, kv.Span{Start: from, End: l.desc.Span.End}
+		l.barrier.phase, l.barrier.keys = barrierDraining, kv.Span{Start: from, End: l.desc.Span.End}
 	}
 }
 
@@ -41,15 +41,15 @@ func (p *Partition) Drain(from kv.Key) {
 // Otherwise it expedites the remaining work and describes one unfinished operation.
 func (p *Partition) Shut() (left string) {
 	l := p.lead
-	if l.gate.seal != unsealed {
+	if l.barrier.seal != unsealed {
 		return "the drop of its keyspace"
 	}
-	if left = l.describeInFlight(l.gate.keys); left != "" {
+	if left = l.describeInFlight(l.barrier.keys); left != "" {
 		l.proposals.FlushDeferred()
 		l.sink.Hasten(p)
 		return left
 	}
-	l.gate.phase = gateShut
+	l.barrier.phase = barrierShut
 	l.parkReads()
 	return ""
 }
@@ -61,9 +61,9 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 	if l == nil {
 		return
 	}
-	l.gate.phase = gateOpen
+	l.barrier.phase = barrierOpen
 	if upper != nil {
-		l.gate.splitOff = append([]*kv.Descriptor{upper}, l.gate.splitOff[:min(len(l.gate.splitOff), splitOffMax-1)]...)
+		l.barrier.splitOff = append([]*kv.Descriptor{upper}, l.barrier.splitOff[:min(len(l.barrier.splitOff), splitOffMax-1)]...)
 	}
 	l.unpark()
 	l.run()
@@ -88,9 +88,9 @@ func (l *leader) describeInFlight(s kv.Span) string {
 // new commits and reads that claim keys wait, so that running work can finish.
 func (l *leader) mustPark(q *kv.Request) bool {
 	switch {
-	case l.gate.phase == gateOpen || !touches(q, l.gate.keys):
+	case l.barrier.phase == barrierOpen || !touches(q, l.barrier.keys):
 		return false
-	case l.gate.phase == gateShut:
+	case l.barrier.phase == barrierShut:
 		return true
 	case q.Commit != nil:
 		return l.seen.Look(q.Commit.ID).Status == txn.Unknown
@@ -101,7 +101,9 @@ func (l *leader) mustPark(q *kv.Request) bool {
 // refuses reports whether a new Prepare must be rejected because of the split. Making it wait could
 // deadlock: its transaction holds locks elsewhere, which may block the transactions that the split
 // is waiting for.
-func (g *gate) refuses(q *kv.Request) bool { return g.phase == gateDraining && touches(q, g.keys) }
+func (g *splitBarrier) refuses(q *kv.Request) bool {
+	return g.phase == barrierDraining && touches(q, g.keys)
+}
 
 // parkReads parks the reads of the split-off keys that have not been handed to the engine yet. Such
 // a read could still receive a timestamp above the new partition's first writes, which this leader
@@ -115,7 +117,7 @@ func (l *leader) parkReads() {
 		case *waitingFeed:
 			q = w.req
 		}
-		if q != nil && touches(q, l.gate.keys) {
+		if q != nil && touches(q, l.barrier.keys) {
 			l.requests.Cancel(t.ID)
 			l.park(t.ID, q)
 		}

@@ -28,7 +28,7 @@ func appCall(budget *memory.Budget) (context.Context, *call) {
 
 func admit(ctx context.Context, t *testing.T) *pass {
 	t.Helper()
-	p, err := gate{}.Admit(ctx, &kv.Request{Read: &kv.Read{Keys: []kv.Key{shop.FullKey([]byte("k"))}}}, shop.ID)
+	p, err := authorizer{}.Admit(ctx, &kv.Request{Read: &kv.Read{Keys: []kv.Key{shop.FullKey([]byte("k"))}}}, shop.ID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,14 +88,14 @@ func TestRequestWithoutCallerIsDenied(t *testing.T) {
 		"transaction": {Revised: &kv.Revised{Transaction: &kv.Transaction{}}},
 		"pause":       {Revised: &kv.Revised{State: &kv.StateQuery{Pause: true}}},
 	} {
-		if _, err := (gate{}).Admit(ctx, q, 1); err != errNoCaller {
+		if _, err := (authorizer{}).Admit(ctx, q, 1); err != errNoCaller {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := (gate{}).AdmitAdmin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{}}}); err != errNoCaller {
+	if err := (authorizer{}).AdmitAdmin(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: &kv.LifetimeQuery{}}}); err != errNoCaller {
 		t.Errorf("lifetime: %v", err)
 	}
-	if _, err := (gate{}).Admit(ctx, &kv.Request{Revised: &kv.Revised{Compact: &kv.Compact{}}}, 1); err != nil {
+	if _, err := (authorizer{}).Admit(ctx, &kv.Request{Revised: &kv.Revised{Compact: &kv.Compact{}}}, 1); err != nil {
 		t.Errorf("compaction: %v", err)
 	}
 }

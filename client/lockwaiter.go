@@ -8,10 +8,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// turn is a position in the queue for a lock or leadership. It is a key under the queue's prefix,
+// lockWaiter is a position in the queue for a lock or leadership. It is a key under the queue's prefix,
 // bound to a lease. The oldest key owns the lock. Each waiter watches only its predecessor, so a
 // release wakes a single waiter.
-type turn struct {
+type lockWaiter struct {
 	shared *shared
 	prefix string
 	key    string
@@ -27,7 +27,7 @@ type turn struct {
 
 // takeTurn creates the key prefix+name and waits until it is first in the queue, or until ctx or
 // the lease ends. name must never be reused.
-func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) (*turn, error) {
+func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) (*lockWaiter, error) {
 	if !l.shared.leases.addWaiter() {
 		return nil, ErrClosed
 	}
@@ -35,7 +35,7 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
-	t := &turn{shared: l.shared, prefix: prefix, key: prefix + name, lease: l}
+	t := &lockWaiter{shared: l.shared, prefix: prefix, key: prefix + name, lease: l}
 	created, found, err := t.shared.create(ctx, t.key, value, l.id)
 	if err == nil && found != nil {
 		err = kv.Errorf(kv.Internal, "cannot join the queue of a lock or election: key %q already exists with lease %d", t.key, found.Lease)
@@ -55,7 +55,7 @@ func takeTurn(ctx context.Context, l *Lease, prefix, name string, value []byte) 
 }
 
 // createFirst creates the key only if the queue is empty. t.created stays 0 if it is not.
-func (t *turn) createFirst(ctx context.Context) *kv.Error {
+func (t *lockWaiter) createFirst(ctx context.Context) *kv.Error {
 	a, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		k := ks.FullKey([]byte(t.key))
 		put := kv.Operation{Put: &kv.RevisionPut{Key: k, Lease: t.lease.id}}
@@ -83,7 +83,7 @@ func lost(l *Lease) error {
 }
 
 // wait blocks until no older key is left in the queue.
-func (t *turn) wait(ctx context.Context) *kv.Error {
+func (t *lockWaiter) wait(ctx context.Context) *kv.Error {
 	for {
 		space, a, err := t.predecessor(ctx)
 		if err != nil || len(a.Results[0].Rows) == 0 {
@@ -97,7 +97,7 @@ func (t *turn) wait(ctx context.Context) *kv.Error {
 
 // predecessor reads the next older key in the queue, if any, into the response's only result. It
 // fails if t's own key no longer exists.
-func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.RevisedAnswer, err *kv.Error) {
+func (t *lockWaiter) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.RevisedAnswer, err *kv.Error) {
 	a, err = t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		space = ks
 		before := &kv.Range{
@@ -117,7 +117,7 @@ func (t *turn) predecessor(ctx context.Context) (space kv.Keyspace, a *kv.Revise
 
 // waitFor blocks until key is deleted after the given revision, or until its changes are no longer
 // available.
-func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after kv.Revision) *kv.Error {
+func (t *lockWaiter) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after kv.Revision) *kv.Error {
 	for {
 		a, ok, err := t.shared.changes(ctx, space, kv.Keys{Key: key}, after)
 		if err != nil || !ok {
@@ -134,7 +134,7 @@ func (t *turn) waitFor(ctx context.Context, space kv.Keyspace, key kv.Key, after
 
 // release deletes the key in the background. If that fails, it lets the lease expire, because the key
 // would otherwise block all other waiters for ever.
-func (t *turn) release() {
+func (t *lockWaiter) release() {
 	t.shared.leases.releaseAsync(t.lease.TTL(), func(ctx context.Context) {
 		if err := t.giveUp(ctx); err != nil && t.created != 0 {
 			t.lease.lose(lostTo(err))
@@ -143,7 +143,7 @@ func (t *turn) release() {
 }
 
 // giveUp deletes the key. It is safe even if the key was never created, because its name is unique.
-func (t *turn) giveUp(ctx context.Context) *kv.Error {
+func (t *lockWaiter) giveUp(ctx context.Context) *kv.Error {
 	_, err := t.shared.revise(ctx, 0, func(ks kv.Keyspace) *kv.Revised {
 		gone := &kv.RevisionDelete{Keys: kv.Keys{Key: ks.FullKey([]byte(t.key))}}
 		return &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{{Delete: gone}}}}

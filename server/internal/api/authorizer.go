@@ -10,16 +10,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// gate authorizes each request of the shared client as the caller in the request's context.
+// authorizer authorizes each request of the shared client as the caller in the request's context.
 //
 // It is also that client's local backend. It must not have the backend's Version method. Otherwise
 // the router would give IDs to revisioned writes, which only one router of a node may do.
-type gate struct{ router.Backend }
+type authorizer struct{ router.Backend }
 
-var _ nodeonly.Gate = gate{} // a router without a gate would allow everything
+var _ nodeonly.Gate = authorizer{} // a router without a gate would allow everything
 
 // ClusterID implements identity.Node.
-func (g gate) ClusterID() uint64 { return identity.Of(g.Backend) }
+func (g authorizer) ClusterID() uint64 { return identity.Of(g.Backend) }
 
 // recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}
@@ -27,7 +27,7 @@ type recordKey struct{}
 var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
 
 // Admit implements nodeonly.Gate.
-func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (nodeonly.Pass, *kv.Error) {
+func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (nodeonly.Pass, *kv.Error) {
 	c := callOf(ctx)
 	if c == nil {
 		// The client compacts the lease keyspace in the background, which every user may do.
@@ -57,7 +57,7 @@ func (gate) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (n
 
 // AdmitAdmin implements nodeonly.Gate. It allows what package access allows a user at service Admin,
 // and the creation of the keyspace of idempotency keys.
-func (gate) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
+func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error {
 	c := callOf(ctx)
 	switch {
 	case q.Hold != nil: // renewed in the background, for all open snapshots together
