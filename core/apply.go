@@ -45,10 +45,9 @@ func (c *initCluster) check() *kv.Error {
 	return c.Default.check()
 }
 
-// apply identifies a node by its nonce. An unknown nonce at a known address means that the node's
-// disk was wiped: the node gets a new ID, and the old ID can never return. A registry entry without
-// a nonce belongs to an added member, or to a founder whose nonce was not collected; the first node
-// to join from that address takes the entry.
+// apply identifies a node by its nonce, so an unknown nonce at a known address is a new node. A
+// registry entry without a nonce belongs to an added member, or to a founder whose nonce was not
+// collected; the first node to join from that address takes the entry.
 func (c *join) apply(s *state) result {
 	if s.cluster == nil {
 		return result{err: notInitialized()}
@@ -86,8 +85,8 @@ func (c *join) apply(s *state) result {
 	return c.register(s, sameAddress)
 }
 
-// register adds a new node to the registry. It marks the previous node at the same address, if any,
-// as replaced.
+// register adds a new node to the registry. The previous node at the same address, if any, is
+// displaced. Earlier cluster versions replace it at once.
 func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
 		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "no more nodes can join this cluster")}
@@ -96,15 +95,13 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	id := ids.Node
 	ids.Node++
 	s.putIDs(ids)
-	if sameAddress != nil {
-		sameAddress.Replaced = true
-		s.putNode(*sameAddress)
-		s.putReplaced(sameAddress.ID, s.bound)
-		if s.duties[sameAddress.ID] != kv.DutyActive {
-			s.putDuty(sameAddress.ID, kv.DutyRemoved)
-		}
+	n := kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce}
+	if sameAddress != nil && s.version >= kv.VersionIdentities {
+		displace(s, n)
+	} else if sameAddress != nil {
+		replace(s, *sameAddress)
 	}
-	s.putNode(kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce})
+	s.putNode(n)
 	return result{node: id}
 }
 

@@ -43,10 +43,12 @@ const (
 	kindChangeEtcdAuth kind = 27
 	kindChangeMember   kind = 28
 
-	kindRecordComparison kind = 29 // since version 10
-	kindMarkComparison   kind = 30
-	kindRecreateKeyspace kind = 31
-	kindBeginTimeline    kind = 32
+	kindRecordComparison    kind = 29 // since version 10
+	kindMarkComparison      kind = 30
+	kindRecreateKeyspace    kind = 31
+	kindBeginTimeline       kind = 32
+	kindSettleDisplaced     kind = 33
+	kindRecordContradiction kind = 34
 )
 
 // command is a replicated change to the applied state.
@@ -112,6 +114,10 @@ func newCommand(k kind) command {
 		return &extendBound{}
 	case kindBeginTimeline:
 		return &beginTimeline{}
+	case kindSettleDisplaced:
+		return &settleDisplaced{}
+	case kindRecordContradiction:
+		return &recordContradiction{}
 	case kindSetVoters:
 		return &setVoters{}
 	case kindForgetNode:

@@ -47,12 +47,16 @@ func (c *setDuty) apply(s *state) result {
 		return result{err: kv.Errorf(kv.Invalid, "node %d has left the cluster permanently; start it with an empty data directory to join as a new node", n.ID)}
 	case n.Replaced:
 		s.putDuty(n.ID, kv.DutyRemoved)
+		if c.Duty == kv.DutyRemoved {
+			deleteRecord(s, s.contradictions, prefixContradiction, n.ID)
+		}
 		return result{}
 	case c.Duty == kv.DutyRemoved:
 		if err := s.checkRemovable(n.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
 			return result{err: err}
 		}
 		s.removeNode(n)
+		deleteRecord(s, s.contradictions, prefixContradiction, n.ID)
 	default:
 		s.putDuty(n.ID, c.Duty)
 		s.cancelRemoval(n.ID)
@@ -111,7 +115,7 @@ func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.Re
 		}
 		left := 0
 		for _, r := range d.Replicas {
-			if o, ok := s.node(r.Node); ok && r.Role == kv.RoleVoter && o.ID != n && !o.Replaced && !slices.Contains(damaged(d.Partition), r.ID) {
+			if o, ok := s.node(r.Node); ok && r.Role == kv.RoleVoter && o.ID != n && !o.Replaced && !s.displaced[o.ID] && !slices.Contains(damaged(d.Partition), r.ID) {
 				left++
 			}
 		}

@@ -142,6 +142,10 @@ func (el *eventLog) addNodeChange(c command, res result) {
 		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d joined at %s", res.node, c.Address)})
 	case *changeMember:
 		el.add(c.event(res))
+	case *settleDisplaced:
+		el.add(c.event())
+	case *recordContradiction:
+		el.add(kv.Event{Kind: eventContradiction, Node: c.Node, Text: c.text()})
 	case *retireNode:
 		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was removed after all its replicas had moved", c.Node)})
 	case *setDuty:

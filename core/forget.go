@@ -16,7 +16,7 @@ func (c *forgetNode) decodeBody(d *kv.Decoder)   { c.Node = kv.NodeID(d.Uvarint(
 
 func (c *forgetNode) apply(s *state) result {
 	n, ok := s.node(c.Node)
-	if !ok || !n.Replaced || s.replicas[c.Node] > 0 {
+	if !ok || !n.Replaced || s.replicas[c.Node] > 0 || s.contradictions[c.Node] != "" {
 		return result{}
 	}
 	s.deleteNode(n)
@@ -30,7 +30,7 @@ func (c *forgetNode) apply(s *state) result {
 func (m *members) forgetReplaced() {
 	var old []kv.NodeID
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if n.Replaced {
+		if n.Replaced && m.state.contradictions[n.ID] == "" {
 			ns := m.node(n.ID)
 			since := max(m.state.replaced[n.ID], ns.boundAtLastReport)
 			age := m.state.bound.UnixMillis() - since.UnixMillis()

@@ -42,10 +42,13 @@ const (
 	prefixAlarm      = "alarm/"
 	prefixUser       = "user/" // followed by the user's name
 	idDigits         = 20
+
+	prefixDisplaced     = "displaced/"
+	prefixContradiction = "contradiction/"
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm, prefixDisplaced, prefixContradiction}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -211,6 +214,10 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 	switch prefix {
 	case prefixReplaced:
 		s.replaced[kv.NodeID(id)] = kv.Timestamp(d.Uvarint(maxUint64))
+	case prefixDisplaced:
+		s.displaced[kv.NodeID(id)] = true
+	case prefixContradiction:
+		s.contradictions[kv.NodeID(id)] = d.String(eventTextBytesMax)
 	case prefixSplit:
 		next := kv.PartitionID(d.Uvarint(maxUint64))
 		s.splits.next[kv.PartitionID(id)], s.splits.reserved[next] = next, true

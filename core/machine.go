@@ -136,6 +136,7 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		m.lead.drops.expireReports()
 		m.lead.splits.finish()
 		m.lead.members.retireNodes()
+		m.lead.members.settleDisplacements()
 		m.lead.members.forgetReplaced()
 		m.lead.members.resizeCore()
 		m.lead.versions.maybeRaise()

@@ -55,7 +55,7 @@ func (m *members) node(n kv.NodeID) *nodeState {
 }
 
 // liveness classifies a node by the time since its last report. Unregistered and replaced nodes are
-// dead, and so is an unresponsive etcd member that is being removed.
+// dead, and so is an unresponsive node that is displaced, or is an etcd member being removed.
 func (m *members) liveness(n kv.NodeID) kv.Liveness {
 	info, ok := m.state.node(n)
 	if !ok || info.Replaced {
@@ -63,6 +63,8 @@ func (m *members) liveness(n kv.NodeID) kv.Liveness {
 	}
 	switch silent := m.silence(n); {
 	case silent >= m.env.opts.DeadAfter, silent >= m.env.opts.SuspectAfter && m.state.roster[n].stage == stageRemoving:
+		return kv.NodeDead
+	case m.state.displaced[n] && (silent >= m.env.opts.SuspectAfter || !m.node(n).known()):
 		return kv.NodeDead
 	case silent >= m.env.opts.SuspectAfter:
 		return kv.NodeSuspected
@@ -116,7 +118,8 @@ func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
 func (m *members) logLivenessChanges() {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		switch ns, liveness := m.node(n.ID), m.liveness(n.ID); {
-		case n.Replaced:
+		case n.Replaced || m.state.displaced[n.ID]:
+			ns.logged = 0
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
 			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable", n.ID, m.env.opts.SuspectAfter)})

@@ -102,7 +102,7 @@ func (m *members) view(n kv.NodeInfo) placement.Node {
 	ns, duty := m.node(n.ID), m.state.duties[n.ID]
 	return placement.Node{
 		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID]}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
-		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns),
+		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns) || m.standsIn(n),
 		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: m.estimatedLoad(n.ID, ns),
 	}
 }

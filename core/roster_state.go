@@ -68,7 +68,7 @@ func (s *state) putStage(n kv.NodeID, to stage) {
 // excludes learners, members that are being removed, and added members that have not joined yet.
 func (s *state) counts(n kv.NodeInfo) bool {
 	r, recorded := s.roster[n.ID]
-	return !n.Replaced && (!recorded || n.Nonce != 0 && r.stage != stageLearner && r.stage != stageRemoving)
+	return !n.Replaced && !s.displaced[n.ID] && (!recorded || n.Nonce != 0 && r.stage != stageLearner && r.stage != stageRemoving)
 }
 
 // listed reports whether a node is a member. A member that is being removed stays one for as long

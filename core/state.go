@@ -57,6 +57,9 @@ type departures struct {
 	// votersMin is the lower limit for the target number of voters of a data partition. It is the
 	// target that applied when a node was last removed, or that fitVoters has set.
 	votersMin int
+
+	displaced      map[kv.NodeID]bool   // nodes whose address another has taken, until they return or are replaced
+	contradictions map[kv.NodeID]string // the cause of each node's alarm
 }
 
 // Write is a change to one system key.
@@ -113,12 +116,15 @@ func newState() *state {
 			replicas:   map[kv.NodeID]int{},
 			compared:   comparisonRecords{agreedAt: map[kv.PartitionID]kv.Timestamp{}, alarms: map[kv.PartitionID]alarm{}},
 		},
-		names:         map[string]kv.KeyspaceID{},
-		ids:           idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
-		version:       kv.VersionOldest,
-		splits:        newSplitRecords(),
-		drops:         dropRecords{isLost: map[lostWriteID]bool{}},
-		departures:    departures{duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}, roster: map[kv.NodeID]memberRecord{}},
+		names:   map[string]kv.KeyspaceID{},
+		ids:     idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
+		version: kv.VersionOldest,
+		splits:  newSplitRecords(),
+		drops:   dropRecords{isLost: map[lostWriteID]bool{}},
+		departures: departures{
+			duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}, roster: map[kv.NodeID]memberRecord{},
+			displaced: map[kv.NodeID]bool{}, contradictions: map[kv.NodeID]string{},
+		},
 		policyRecords: newPolicyRecords(),
 	}
 }
@@ -170,6 +176,7 @@ func (s *state) putNode(n kv.NodeInfo) {
 }
 
 func (s *state) putReplaced(n kv.NodeID, at kv.Timestamp) {
+	deleteRecord(s, s.displaced, prefixDisplaced, n)
 	s.replaced[n] = at
 	s.put(replacedKey(n), appendNumber(nil, uint64(at)))
 }
@@ -180,14 +187,8 @@ func (s *state) deleteNode(n kv.NodeInfo) {
 	s.del(nodeKey(n.ID))
 	s.putDuty(n.ID, kv.DutyActive)
 	delete(s.replicas, n.ID)
-	if _, had := s.roster[n.ID]; had {
-		delete(s.roster, n.ID)
-		s.del(idKey(prefixMember, n.ID))
-	}
-	if _, had := s.replaced[n.ID]; had {
-		delete(s.replaced, n.ID)
-		s.del(replacedKey(n.ID))
-	}
+	deleteRecord(s, s.roster, prefixMember, n.ID)
+	deleteRecord(s, s.replaced, prefixReplaced, n.ID)
 }
 
 func (s *state) putKeyspace(k keyspaceRecord) {

@@ -36,8 +36,13 @@ func randomCommand(rng *rand.Rand, s *state) command {
 			Permission: kv.EtcdPermission{Key: []byte("k")},
 		}
 	case 29:
-		if rng.IntN(3) == 0 {
+		switch n := kv.NodeID(1 + rng.IntN(8)); rng.IntN(5) {
+		case 0:
 			return &beginTimeline{ID: rng.Uint64()}
+		case 1:
+			return &settleDisplaced{Node: n, Returned: rng.IntN(2) == 0}
+		case 2:
+			return &recordContradiction{Node: n, Why: "why"}
 		}
 		return &recordBackup{Destination: "d", Restorable: kv.Timestamp(rng.IntN(9)), Continuous: rng.IntN(2) == 0}
 	case 28:
@@ -326,6 +331,8 @@ func sampleCommands() []command {
 		&recordComparison{Partition: 2, Generation: 1, At: 1 << 50, Alarm: alarm{copiesFrom: 4, outvoted: []kv.ReplicaID{2}, text: "why"}},
 		&recreateKeyspace{createKeyspace: createKeyspace{Name: "a", Scheme: kv.SchemeHash, Placement: [][]kv.NodeID{{1}}}, At: 1 << 50},
 		&beginTimeline{ID: 300},
+		&settleDisplaced{Node: 300, Returned: true},
+		&recordContradiction{Node: 2, Why: "why"},
 	}
 }
 
@@ -370,6 +377,8 @@ func TestCommandGolden(t *testing.T) {
 		"\x1d\x1c\x02\x01\x80\x80\x80\x80\x80\x80\x80\x02\x04\x01\x02\x03why",
 		"\x1f\x1d\x01a\x02\x00\x01\x01\x01\x00\x00\x04\x00\x00\x00\x00\x00\x00",
 		"\x20\x1e\xac\x02",
+		"\x21\x1f\xac\x02\x01",
+		"\x22\x20\x02\x03why",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

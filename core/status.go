@@ -77,6 +77,7 @@ func (m *Machine) status() *kv.Status {
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
 	m.backupStatus(s)
 	problems := &problemList{status: s}
+	contradictionStatus(m.state, problems)
 	m.state.compared.alarmStatus(m.state, problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.nodeStatus(s, n, problems)
@@ -123,6 +124,9 @@ func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList)
 	s.Nodes = append(s.Nodes, r)
 	switch {
 	case n.Replaced:
+	case r.Liveness != kv.NodeLive && m.state.displaced[n.ID]:
+		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d is dead, and a node with another data directory has its address %s; until its %d replicas are rebuilt, it can return with its own directory at any address",
+			n.ID, n.Address, m.state.replicas[n.ID]))
 	case r.Liveness != kv.NodeLive:
 		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: no response for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
 	case ns.full():

@@ -81,6 +81,13 @@ type JoinCluster struct {
 	Address  string
 	Locality string
 	Nonce    uint64
+	// Cluster and Node are the IDs that the node expects, or 0 if it has none yet. A node that states
+	// its ID is never registered under another.
+	Cluster uint64
+	Node    NodeID
+	// Contradiction, if set, raises an alarm instead: it explains why the node has stopped with writes
+	// that the cluster may have lost.
+	Contradiction string
 }
 
 // StatusQuery requests the state of the cluster.

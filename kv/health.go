@@ -22,6 +22,7 @@ const (
 	ProblemMemory          = "memory"
 	ProblemConnections     = "connections"
 	ProblemDiverged        = "diverged replicas"
+	ProblemContradicted    = "contradicted history"
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -29,7 +30,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections, ProblemDiverged,
+		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted,
 	}
 }
 

@@ -102,6 +102,10 @@ const VersionComparisons = 10
 // VersionRecreated is the first version in which the core sets Keyspace.Recreated.
 const VersionRecreated = 10
 
+// VersionIdentities is the first version in which a node keeps its ID after another has taken its
+// address, and in which nodes witness each other's logs.
+const VersionIdentities = 10
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

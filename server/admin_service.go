@@ -85,7 +85,10 @@ func (svc *adminService) Topology(ctx context.Context, m *kvpb.TopologyRequest) 
 
 // Join implements kvpb.AdminServer.
 func (svc *adminService) Join(ctx context.Context, m *kvpb.JoinRequest) (*kvpb.JoinResponse, error) {
-	q := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.GetAddress(), Locality: m.GetLocality(), Nonce: m.GetNonce()}}
+	q := &kv.AdminRequest{Join: &kv.JoinCluster{
+		Address: m.GetAddress(), Locality: m.GetLocality(), Nonce: m.GetNonce(),
+		Cluster: m.GetClusterId(), Node: kv.NodeID(m.GetNode()), Contradiction: m.GetContradiction(),
+	}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.JoinAnswer { return r.Join }, wire.JoinMessage))
 }
 

@@ -76,8 +76,9 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		return err
 	}
 	id := n.Info.ID
-	// If the node is already removed, a repeated decommission changes nothing and only waits.
-	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving {
+	// If the node is already removed, a repeated decommission only waits. With --lost and --yes it also
+	// ends the node's alarm.
+	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving || f.lost && f.yes {
 		if f.lost && !f.yes {
 			if err := c.confirm(fmt.Sprintf("node %d at %s", id, n.Info.Address), "ID", fmt.Sprint(id), "removed"); err != nil {
 				return err

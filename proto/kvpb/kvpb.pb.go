@@ -3524,6 +3524,9 @@ type JoinRequest struct {
 	Address       string                 `protobuf:"bytes,1,opt,name=address,proto3" json:"address,omitempty"`
 	Locality      string                 `protobuf:"bytes,2,opt,name=locality,proto3" json:"locality,omitempty"`
 	Nonce         uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	ClusterId     uint64                 `protobuf:"varint,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // the cluster that the node expects; 0 if any
+	Node          uint64                 `protobuf:"varint,5,opt,name=node,proto3" json:"node,omitempty"`                            // the node's ID; 0 if it has none yet
+	Contradiction string                 `protobuf:"bytes,6,opt,name=contradiction,proto3" json:"contradiction,omitempty"`           // if set, why the node has stopped with writes that the cluster may have lost
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3577,6 +3580,27 @@ func (x *JoinRequest) GetNonce() uint64 {
 		return x.Nonce
 	}
 	return 0
+}
+
+func (x *JoinRequest) GetClusterId() uint64 {
+	if x != nil {
+		return x.ClusterId
+	}
+	return 0
+}
+
+func (x *JoinRequest) GetNode() uint64 {
+	if x != nil {
+		return x.Node
+	}
+	return 0
+}
+
+func (x *JoinRequest) GetContradiction() string {
+	if x != nil {
+		return x.Contradiction
+	}
+	return ""
 }
 
 type JoinResponse struct {
@@ -7382,11 +7406,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\blocality\x18\x03 \x01(\tR\blocality\x12\x14\n" +
 	"\x05nonce\x18\x04 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04core\x18\x05 \x01(\bR\x04core\x12\x1a\n" +
-	"\breplaced\x18\x06 \x01(\bR\breplaced\"Y\n" +
+	"\breplaced\x18\x06 \x01(\bR\breplaced\"\xb2\x01\n" +
 	"\vJoinRequest\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12\x1a\n" +
 	"\blocality\x18\x02 \x01(\tR\blocality\x12\x14\n" +
-	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\"i\n" +
+	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x04 \x01(\x04R\tclusterId\x12\x12\n" +
+	"\x04node\x18\x05 \x01(\x04R\x04node\x12$\n" +
+	"\rcontradiction\x18\x06 \x01(\tR\rcontradiction\"i\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x12\n" +

@@ -36,7 +36,10 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail, Time: q.Topology.Time}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.Join != nil:
-		m, err := c.Join(ctx, &kvpb.JoinRequest{Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce}, opts...)
+		m, err := c.Join(ctx, &kvpb.JoinRequest{
+			Address: q.Join.Address, Locality: q.Join.Locality, Nonce: q.Join.Nonce,
+			ClusterId: q.Join.Cluster, Node: uint64(q.Join.Node), Contradiction: q.Join.Contradiction,
+		}, opts...)
 		return &kv.AdminResponse{Join: JoinOf(m)}, err
 	case q.Status != nil && *q.Status == kv.StatusQuery{Local: q.Status.Local}:
 		m, err := c.Status(ctx, &kvpb.StatusRequest{Local: q.Status.Local}, opts...)

@@ -1,0 +1,109 @@
+package core
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// A node is displaced when another one has taken its address while it was unresponsive. Its disk
+// may have been wiped, or may merely not be mounted. It therefore counts as dead, so that repairs
+// start at once, but keeps its ID for as long as a partition lists it (rules L92 and L93).
+
+// displace marks the other nodes that have joined at n's address as displaced.
+func displace(s *state, n kv.NodeInfo) {
+	for _, o := range sharingAddress(s, n) {
+		s.displaced[o.ID] = true
+		s.put(idKey(prefixDisplaced, o.ID), []byte{valueFormat})
+	}
+}
+
+// sharingAddress returns the other nodes that have joined at n's address, and are neither displaced
+// nor replaced.
+func sharingAddress(s *state, n kv.NodeInfo) []kv.NodeInfo {
+	return slices.DeleteFunc(s.nodeList(), func(o kv.NodeInfo) bool {
+		return o.ID == n.ID || o.Address != n.Address || o.Nonce == 0 || o.Replaced || s.displaced[o.ID]
+	})
+}
+
+// deleteRecord deletes a node's entry in records, and its system key.
+func deleteRecord[V any](s *state, records map[kv.NodeID]V, prefix string, n kv.NodeID) {
+	if _, had := records[n]; had {
+		delete(records, n)
+		s.del(idKey(prefix, n))
+	}
+}
+
+// replace retires the ID of a node whose place another one has taken.
+func replace(s *state, n kv.NodeInfo) {
+	n.Replaced = true
+	s.putNode(n)
+	s.putReplaced(n.ID, s.bound)
+	if s.duties[n.ID] != kv.DutyActive {
+		s.putDuty(n.ID, kv.DutyRemoved)
+	}
+}
+
+// settleDisplaced ends a node's displacement. A node that has returned displaces the one that had
+// taken its address. Otherwise the node is replaced, provided that it has no replicas.
+type settleDisplaced struct {
+	Node     kv.NodeID
+	Returned bool
+}
+
+func (*settleDisplaced) kind() kind { return kindSettleDisplaced }
+
+func (c *settleDisplaced) appendBody(b []byte) []byte {
+	if b = binary.AppendUvarint(b, uint64(c.Node)); c.Returned {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func (c *settleDisplaced) decodeBody(d *kv.Decoder) {
+	c.Node, c.Returned = kv.NodeID(d.Uvarint(maxUint64)), d.Uvarint(1) == 1
+}
+
+func (c *settleDisplaced) apply(s *state) result {
+	switch n, _ := s.node(c.Node); {
+	case !s.displaced[n.ID]:
+	case c.Returned:
+		deleteRecord(s, s.displaced, prefixDisplaced, n.ID)
+		displace(s, n)
+	case s.replicas[n.ID] == 0:
+		replace(s, n)
+	}
+	return result{}
+}
+
+func (c *settleDisplaced) event() kv.Event {
+	if c.Returned {
+		return kv.Event{Kind: eventNodeBack, Node: c.Node, Text: fmt.Sprintf("node %d has returned with its data, after another node had taken its address", c.Node)}
+	}
+	return kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was replaced for good, after another node had taken its address and all its replicas were rebuilt", c.Node)}
+}
+
+// settleDisplacements proposes to reinstate the displaced nodes that report again, and to replace
+// those whose data is no longer needed.
+func (m *members) settleDisplacements() {
+	live := func(n kv.NodeInfo) bool { return m.liveness(n.ID) == kv.NodeLive }
+	for _, id := range sortedKeys(m.state.displaced) {
+		// If two nodes are live at one address, one has just stopped or is about to register another.
+		if n, _ := m.state.node(id); live(n) && !slices.ContainsFunc(sharingAddress(m.state, n), live) {
+			m.env.propose(&settleDisplaced{Node: id, Returned: true})
+		} else if !live(n) && m.state.replicas[id] == 0 {
+			m.env.propose(&settleDisplaced{Node: id})
+		}
+	}
+}
+
+// standsIn reports whether n has the address of a displaced node. It may then run on a directory
+// that is about to be discarded, so it receives replicas only for repairs.
+func (m *members) standsIn(n kv.NodeInfo) bool {
+	return slices.ContainsFunc(sortedKeys(m.state.displaced), func(id kv.NodeID) bool {
+		o, _ := m.state.node(id)
+		return o.Address == n.Address
+	})
+}
