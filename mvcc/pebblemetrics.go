@@ -10,9 +10,10 @@ import (
 // a manifest write in progress, which may wait for space indefinitely. In that case metricsReader
 // returns the previous metrics. At most one read is in progress at a time.
 type metricsReader struct {
-	mu   sync.Mutex
-	last *pebble.Metrics // initialized by Open
-	done chan struct{}   // closed when the current read completes; nil if there is none
+	mu    sync.Mutex
+	last  *pebble.Metrics // initialized by Open
+	done  chan struct{}   // closed when the current read completes; nil if there is none
+	ended bool            // Pebble may be closed, so callers get the last metrics
 }
 
 // newest returns the current metrics, or the previous metrics if a flush fails while it waits.
@@ -36,7 +37,11 @@ func (l *metricsReader) begin(db *pebble.DB) (done <-chan struct{}) {
 	defer l.mu.Unlock()
 	if l.done == nil {
 		l.done = make(chan struct{})
-		go l.read(db, l.done)
+		if l.ended {
+			close(l.done)
+		} else {
+			go l.read(db, l.done)
+		}
 	}
 	return l.done
 }
@@ -53,6 +58,7 @@ func (l *metricsReader) read(db *pebble.DB, done chan struct{}) {
 func (l *metricsReader) end() {
 	l.mu.Lock()
 	done := l.done
+	l.ended = true
 	l.mu.Unlock()
 	if done != nil {
 		<-done
