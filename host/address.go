@@ -33,10 +33,12 @@ const (
 
 // checkJoinList queries the identity of each node in --join. It fails if one belongs to another
 // cluster or is a duplicate of this node. Otherwise it records the nodes and their addresses, which
-// may have changed.
+// may have changed, and verifies the histories of all peers that respond.
 func (h *Host) checkJoinList(ctx context.Context) error {
 	s := h.dir.Current()
 	peers := slices.Clone(s.Peers)
+	unlisted := make(chan []*introduction, 1)
+	h.group.Go(func() { unlisted <- h.bootstrap.helloAll(ctx, h.bootstrap.unlistedPeers()) })
 	answers := h.bootstrap.hello(ctx)
 	if err := h.bootstrap.findDuplicate(ctx, answers); err != nil {
 		return err
@@ -52,7 +54,15 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 			peers = append(peers, kv.NodeInfo{ID: id, Address: in.GetAddress(), Locality: in.GetLocality(), Nonce: in.GetNonce()})
 		}
 	}
-	return h.dir.Update(func(s *Store) { s.Peers = peers })
+	others := slices.DeleteFunc(slices.Concat(answers, <-unlisted), func(in *introduction) bool { return !h.bootstrap.isOther(in) })
+	h.continuity.survey(others)
+	return h.dir.Update(func(s *Store) {
+		s.Peers = peers
+		// After an old copy has run in its place, the intact directory would be taken for a duplicate.
+		for _, in := range others {
+			s.Incarnation = max(s.Incarnation, in.GetCallerIncarnation())
+		}
+	})
 }
 
 // findMissingPeers queries the --join addresses, with backoff, whenever a peer has no link. It runs
@@ -122,8 +132,7 @@ func (h *Host) registerAddress(ctx context.Context, r *running) {
 		if before == "" || before == h.address || time.Now().Before(next) {
 			continue
 		}
-		join := &kv.JoinCluster{Address: h.address, Locality: h.options.Locality, Nonce: h.dir.Current().Nonce}
-		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: join}); err != nil {
+		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: h.bootstrap.joinRequest()}); err != nil {
 			if text := err.Error(); text != said && !slices.Contains(retryElsewhere, kv.KindOf(err)) {
 				said = text
 				h.options.Log.Warn("failed to register this node's new address", "address", h.address, "error", text)

@@ -82,7 +82,7 @@ func (h *Host) Info() kv.NodeInfo {
 		info.Address = h.address
 		return info
 	}
-	return kv.NodeInfo{Address: h.address, Locality: h.options.Locality}
+	return kv.NodeInfo{ID: kv.NodeID(h.node.Load()), Address: h.address, Locality: h.options.Locality}
 }
 
 // AddressOf returns the most likely address of another node, or "" if none is known.

@@ -153,14 +153,7 @@ func (b *bootstrapper) distinct(heard []*introduction) (answers []*introduction,
 // hello calls Hello on all --join addresses concurrently. The result has one element per address,
 // which is nil if that address did not respond.
 func (b *bootstrapper) hello(ctx context.Context) []*introduction {
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
-	defer cancel()
-	out := make([]*introduction, len(b.join))
-	var group sync.WaitGroup
-	for i, a := range b.join {
-		group.Go(func() { out[i] = b.helloAt(ctx, a) })
-	}
-	group.Wait()
+	out := b.helloAll(ctx, b.join)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.heard = map[string]uint64{}
@@ -170,6 +163,29 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 		}
 	}
 	return out
+}
+
+func (b *bootstrapper) helloAll(ctx context.Context, addresses []string) []*introduction {
+	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+	defer cancel()
+	out := make([]*introduction, len(addresses))
+	var group sync.WaitGroup
+	for i, a := range addresses {
+		group.Go(func() { out[i] = b.helloAt(ctx, a) })
+	}
+	group.Wait()
+	return out
+}
+
+// unlistedPeers returns the last known addresses of the other nodes that are not in --join.
+func (b *bootstrapper) unlistedPeers() (addresses []string) {
+	s := b.dir.Current()
+	for _, n := range s.Peers {
+		if n.ID != s.Node && !n.Replaced && !slices.Contains(b.join, n.Address) {
+			addresses = append(addresses, n.Address)
+		}
+	}
+	return addresses
 }
 
 // helloAt returns the introduction of the node at an address, or nil if it does not respond.
@@ -310,7 +326,7 @@ func becomeFounder(s *Store, cluster uint64, founders []kv.NodeInfo) {
 // joinThrough asks an existing member to add this node to its cluster.
 func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) error {
 	address := member.GetAddress()
-	a, err := b.register(ctx, address)
+	a, err := b.register(ctx, address, member.GetClusterId())
 	if err != nil {
 		b.logProgress(fmt.Sprintf("failed to join the cluster through %s: %v", address, err))
 		return nil
@@ -326,13 +342,15 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 
 // register sends this node's address to the cluster through a member. The cluster assigns a node ID
 // if it does not know the node yet.
-func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAnswer, error) {
+func (b *bootstrapper) register(ctx context.Context, through string, cluster uint64) (*kv.JoinAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
 	if b.admin == nil {
 		return nil, kv.Errorf(kv.Unavailable, "this node cannot join a cluster because Options.Admin is not set")
 	}
-	a, err := b.admin(ctx, through, &kv.AdminRequest{Join: &kv.JoinCluster{Address: b.address, Locality: b.locality, Nonce: b.dir.Current().Nonce}})
+	join := b.joinRequest()
+	join.Cluster = cluster
+	a, err := b.admin(ctx, through, &kv.AdminRequest{Join: join})
 	if err != nil {
 		return nil, err
 	}
@@ -340,6 +358,11 @@ func (b *bootstrapper) register(ctx context.Context, through string) (*kv.JoinAn
 		return nil, kv.Errorf(kv.Internal, "the node at %s sent an unexpected response to a join request", through)
 	}
 	return a.Join, nil
+}
+
+func (b *bootstrapper) joinRequest() *kv.JoinCluster {
+	s := b.dir.Current()
+	return &kv.JoinCluster{Address: b.address, Locality: b.locality, Nonce: s.Nonce, Cluster: s.Cluster, Node: s.Node}
 }
 
 // logProgress logs what the node is waiting for, at most once per bootstrapLogEvery.

@@ -43,6 +43,9 @@ type Host struct {
 	lastKnown lastKnown
 	checks    checks
 
+	continuity *continuity
+	node       atomic.Uint64 // the node's ID once it has started, also while it restarts
+
 	policy atomic.Pointer[kv.Policy]
 	quotas atomic.Pointer[quotas] // nil if no keyspace has a quota
 
@@ -53,7 +56,7 @@ type Host struct {
 	failure  error
 	once     sync.Once
 	group    sync.WaitGroup
-	stop     context.CancelFunc // stops the background tasks
+	stop     context.CancelFunc // stops the background tasks, and waits until the node no longer restarts
 }
 
 // network holds the host's listeners and servers.
@@ -92,7 +95,7 @@ func Open(o Options) (*Host, error) {
 		dir.Close()
 		return nil, err
 	}
-	h.dir = dir
+	h.dir, h.continuity = dir, newContinuity(dir, o.Log)
 	if err := h.listen(); err != nil {
 		dir.Close()
 		return nil, err
@@ -185,25 +188,27 @@ func (h *Host) Start(ctx context.Context) error {
 	if err := h.checkJoinList(ctx); err != nil {
 		return err
 	}
+	if err := refuseContradicted(ctx, h); err != nil {
+		return err
+	}
 	r, err := h.startNode()
 	if err != nil {
 		return err
 	}
 	h.running.Store(r)
+	h.node.Store(uint64(h.dir.Current().Node))
 	tasksCtx, stop := context.WithCancel(context.Background())
-	h.stop = stop
+	var supervisor sync.WaitGroup
+	h.stop = func() {
+		stop()
+		supervisor.Wait()
+	}
 	h.group.Go(func() {
 		defer started()
 		r.awaitCore(tasksCtx)
 	})
 	h.group.Go(func() { returnMemory(tasksCtx) })
-	h.group.Go(func() { h.reclaimSpace(tasksCtx, r) })
-	h.group.Go(func() { h.watchRoom(tasksCtx, r) })
-	h.group.Go(func() { h.findMissingPeers(tasksCtx, r) })
-	h.group.Go(func() { h.registerAddress(tasksCtx, r) })
-	h.group.Go(func() { h.watchReadiness(tasksCtx, r) })
-	h.group.Go(func() { h.watchProblems(tasksCtx, r) })
-	h.group.Go(func() { h.metrics.requests.trend.Run(tasksCtx, func() int64 { return diskBytes(r) }) })
+	supervisor.Go(func() { supervise(tasksCtx, h, r) })
 	return nil
 }
 

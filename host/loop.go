@@ -67,6 +67,8 @@ type executors struct {
 	registry  func(info kv.NodeInfo, nodes []kv.NodeInfo)
 	versions  func(node.Versions)
 	fail      func(error) // reports a fatal error
+
+	contradict func(why string)
 }
 
 // scratch holds buffers that are reused across iterations.
@@ -315,6 +317,9 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	}
 	if e.Versions != nil {
 		l.executors.versions(*e.Versions)
+	}
+	if e.Contradiction != "" {
+		l.executors.contradict(e.Contradiction)
 	}
 	if e.Unknown != nil {
 		l.executors.fail(e.Unknown)

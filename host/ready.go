@@ -307,7 +307,7 @@ func (c *readinessCheck) awaitsMore(member bool) bool {
 // lost ones, or returns "".
 func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) string {
 	h := c.host
-	replacesNode := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.Replaced && n.Address == h.address })
+	replacesNode := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.ID != h.Info().ID && n.Address == h.address })
 	if h.dir.Current().Incarnation > 1 && !replacesNode {
 		return ""
 	}

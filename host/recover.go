@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -85,12 +86,43 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 	defer stopped.Log.Close()
 	err = mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {
 		stopped.Engine = e
+		outdated, err := s.outdated(stopped)
+		if err != nil {
+			return err
+		}
+		stopped.SetOutdated(outdated)
 		return stopped.Describe(d)
 	})
 	if err != nil {
 		return nil, kv.Errorf(kv.KindOf(err), "cannot describe %s: %s; if it is damaged, recover without it or restore a backup", s.dir.Path(), kv.AsError(err).Message)
 	}
 	return d, nil
+}
+
+// outdated returns the replicas that must not join a Raft group again, because the directory was
+// rolled back or contradicts the cluster. Their data may still be the best that is left.
+func (s *Survivor) outdated(stopped *node.Stopped) (replicas map[kv.PartitionID]kv.ReplicaID, err error) {
+	s.dir.Witness.Use(func(w *witness.State) {
+		if replicas = w.Outdated; w.RolledBack || w.Contradiction != "" {
+			boot := node.Boot{Log: stopped.Groups}
+			boot.Replicas, err = stopped.Engine.Replicas()
+			replicas = boot.Held()
+		}
+	})
+	return replicas, err
+}
+
+// recoverReplicas applies a plan. The new cluster's nodes start without any memory of each other.
+func (s *Survivor) recoverReplicas(stopped *node.Stopped, plan *recovery.Plan) error {
+	outdated, err := s.outdated(stopped)
+	if err != nil {
+		return err
+	}
+	s.dir.Witness.Use(func(w *witness.State) { *w = witness.State{Outdated: outdated} })
+	if err := s.dir.Witness.Save(); err != nil {
+		return err
+	}
+	return stopped.Recover(plan, wallTimestamp())
 }
 
 func wallTimestamp() kv.Timestamp { return kv.MakeTimestamp(time.Now().UnixMilli(), 0) }
@@ -192,7 +224,7 @@ func (s *Survivor) rewrite(plan *recovery.Plan) error {
 		stopped.Engine, err = mvcc.Open(s.engineOptions())
 	}
 	if err == nil {
-		err = cmp.Or(stopped.Recover(plan, wallTimestamp()), stopped.Engine.Abandon())
+		err = cmp.Or(s.recoverReplicas(stopped, plan), stopped.Engine.Abandon())
 	}
 	return cmp.Or(err, stopped.Log.Close())
 }

@@ -95,7 +95,7 @@ func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
 	logRecovered(h.options.Log, recovered)
 	if recovered.Missing > 0 {
 		h.options.Log.Error("the newest part of the log is missing; replicas that may have lost data stay stopped and are rebuilt from other nodes. "+
-			"If it is missing on all nodes, for example after a restore from incomplete copies, stop all nodes, remove this file from each and restart them; the most recent writes are then lost",
+			"If it is missing on all nodes, for example after a restore from incomplete copies, stop all nodes, remove this file and the file \"witness\" from each and restart them; the most recent writes are then lost",
 			"records", recovered.Missing, "file", filepath.Join(dir, wal.EndName))
 	}
 	return log, recovered, nil
@@ -163,7 +163,7 @@ func (h *Host) handshakeSource(s *Store) func() link.Handshake {
 	self := link.Handshake{Protocol: PeerProtocol, Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Support: s.Support, Address: h.address, Instance: datadir.RandomID()}
 	return func() link.Handshake {
 		now, s := self, h.dir.Current()
-		now.Oldest, now.Incarnation = uint32(s.Oldest()), s.Incarnation
+		now.Oldest, now.Incarnation, now.History = uint32(s.Oldest()), s.Incarnation, h.continuity.history()
 		return now
 	}
 }
@@ -185,8 +185,11 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			return nil
 		})
 	}}
+	if err := h.continuity.begin(&boot, log.Stats().Durable); err != nil {
+		return err
+	}
 	id := node.Identity{
-		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.Fresh(), Founders: s.Founders, Peers: s.Peers,
+		Cluster: s.Cluster, Node: s.Node, Incarnation: s.Incarnation, Fresh: h.dir.Fresh() && s.Incarnation == 1, Founders: s.Founders, Peers: s.Peers,
 		Info:  kv.NodeInfo{ID: s.Node, Address: h.address, Locality: h.options.Locality, Nonce: s.Nonce},
 		Loops: h.options.Loops, Versions: s.Versions,
 	}
@@ -255,7 +258,10 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		comparer: comparer,
 	}
 	links := link.Options{
-		Self: self, Addresses: h.addresses.book, Deliver: r.receive, Log: log.Named("peers"),
+		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
+		Deliver: func(from kv.NodeID, messages []node.Message, bytes int) bool {
+			return !h.continuity.halted.Load() && r.receive(from, h.continuity.receive(from, messages), bytes)
+		},
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
 		RoundTrip: h.metrics.observeRoundTrip,
@@ -282,7 +288,9 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 			r.info.Store(&info)
 			r.peers.Connect(nodes)
 			h.saveRegistry(nodes)
+			h.continuity.forgetRemoved(nodes)
 		}
+		l.executors.contradict = h.continuity.contradict
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
@@ -32,7 +34,16 @@ func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bu
 
 // Hello returns this node's identity.
 func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
-	return s.host.bootstrap.serveHello(ctx, req), nil
+	h := s.host
+	reply := h.bootstrap.serveHello(ctx, req)
+	if r, caller := h.running.Load(), kv.NodeID(req.GetFrom().GetNodeId()); r != nil && h.bootstrap.isOther(req.GetFrom()) {
+		branched := false
+		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Own.Append(nil), s.Branched(caller) })
+		if branched {
+			reply.From.CallerIncarnation = r.receiver.Incarnation(caller)
+		}
+	}
+	return reply, nil
 }
 
 // Form makes this node a founding member of a cluster.

@@ -46,6 +46,7 @@ func (x *creations) boot(b Boot) error {
 		b.Log = &wal.Recovered{}
 	}
 	x.logOnly = logOnly{groups: map[kv.PartitionID]*wal.GroupState{}, recordsLost: b.Log.Unaccounted}
+	x.damage.outdated = b.Outdated
 	known := map[kv.PartitionID]bool{}
 	for i := range b.Replicas {
 		s := &b.Replicas[i]
@@ -73,6 +74,8 @@ func (x *creations) boot(b Boot) error {
 			// Write the tombstone to the engine before the log drops it, because reapplying a split
 			// could otherwise revive the replica.
 			x.applies.add(&Apply{kind: applyDestroy, state: stubState(g.Group, x.tombstones.of(g.Group))})
+		case g.View.ReplicaID() <= b.Outdated[g.Group]:
+			x.damage.add(stubState(g.Group, g.View.ReplicaID()), errOutdated())
 		case g.View.HardState().Term > firstTerm || g.Fault != nil:
 			x.logOnly.groups[g.Group] = g
 		}
@@ -93,6 +96,9 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 		return nil
 	case x.damage.outvoted[outvotedKey(p, s.Replica)]:
 		x.damage.add(s, errOutvoted())
+		return nil
+	case s.Replica <= x.damage.outdated[p]:
+		x.damage.add(s, errOutdated())
 		return nil
 	case g == nil && justSplitOff(s) && !(b.Again && x.logOnly.recordsLost):
 		x.initLog(s, b.First)

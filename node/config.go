@@ -35,6 +35,9 @@ type Boot struct {
 	Log      *wal.Recovered
 	Replicas []mvcc.ReplicaState // replica states as flushed by the engine
 	System   func(yield func(key string, value []byte) bool)
+	// Outdated names the replicas that the directory held when it was found to be an old copy. They
+	// and their predecessors are damaged (rule L96).
+	Outdated map[kv.PartitionID]kv.ReplicaID
 }
 
 // Config is the configuration of a node.

@@ -22,6 +22,11 @@ type damage struct {
 	missing     map[kv.PartitionID]missing
 	handovers   []*handover
 	outvoted    map[string]bool // the keys from outvotedKey that are stored, or about to be
+
+	outdated map[kv.PartitionID]kv.ReplicaID // Boot.Outdated
+	// contradicted is set once a leader has contradicted a committed entry. The loop then ignores all
+	// messages, so that nothing replaces its data before the host stops the node (rule L98).
+	contradicted bool
 }
 
 // stopIfDamaged stops the replica of partition p if err reports corruption.
@@ -47,6 +52,10 @@ func (d *damage) stop(g *replication.Group, err error) {
 	d.leaderships.retire(r, d.handOver)
 	// Keep its log records until the replica is destroyed.
 	d.creations.keepLog(p, g.View())
+	if e := kv.AsError(err); e.What == replication.Contradicted {
+		d.contradicted, d.loop.out.Contradiction = true, e.Message
+		return
+	}
 	d.add(&mvcc.ReplicaState{Replica: g.Replica(), Descriptor: *g.Descriptor().Clone()}, err)
 }
 

@@ -69,6 +69,9 @@ type Effects struct {
 	// Unknown is set when the node has found data that only a newer release understands. The host
 	// must shut the node down.
 	Unknown *kv.Error
+	// Contradiction is set when a leader lacks an entry that is committed on this node. The host must
+	// stop the node and keep its data (rule L98).
+	Contradiction string
 	// Core is set when the core's leader has changed. The host passes it to the other loops. Only
 	// loop 0 sets it, and only if there are several loops.
 	Core *CoreLeader

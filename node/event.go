@@ -79,6 +79,7 @@ func (n *Node) Cancel(now kv.Instant, id RequestID, p kv.PartitionID) {
 func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	n.at(now)
 	switch {
+	case n.lifecycle.damage.contradicted:
 	case m.Raft != nil:
 		n.loop.observe(m.Observed)
 		n.lifecycle.damage.lookForMissing(m.Raft)
@@ -216,6 +217,10 @@ func (n *Node) SnapshotSent(now kv.Instant, p kv.PartitionID, to kv.ReplicaID, o
 // SnapshotReceived delivers a complete, verified snapshot for a replica on this node.
 func (n *Node) SnapshotReceived(now kv.Instant, from kv.NodeID, s *Snapshot) {
 	n.at(now)
+	if n.lifecycle.damage.contradicted {
+		n.loop.out.Discards = append(n.loop.out.Discards, s)
+		return
+	}
 	n.lifecycle.snapshots.receive(from, s)
 }
 

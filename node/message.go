@@ -41,6 +41,7 @@ type Message struct {
 	ClockReply     *core.ClockReply
 	Transactions   *core.TransactionReport
 	Checksum       *core.Checksum
+	Progress       *Progress
 }
 
 // Since returns the protocol version that introduced the message. The message is not sent to peers
@@ -48,6 +49,9 @@ type Message struct {
 func (m *Message) Since() kv.Version {
 	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
 		return kv.VersionComparisons
+	}
+	if m.Progress != nil {
+		return kv.VersionIdentities
 	}
 	if m.Health != nil {
 		return kv.VersionHealth
@@ -75,7 +79,7 @@ func (m *Message) Since() kv.Version {
 
 // Urgent reports whether the message must overtake all other messages queued on a connection (L8).
 func (m *Message) Urgent() bool {
-	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil || m.ClockQuery != nil || m.ClockReply != nil
+	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil || m.ClockQuery != nil || m.ClockReply != nil || m.Progress != nil
 }
 
 // Digest is one replica's checksum over its versions at the index of a digest command.

@@ -24,6 +24,8 @@ type Stopped struct {
 	Log    *wal.Log
 	Groups *wal.Recovered
 	Engine *mvcc.Engine
+
+	givenUp *map[kv.PartitionID]kv.ReplicaID // a pointer keeps the released struct comparable
 }
 
 // replay applies the log of one replica offline, without a Raft group.
@@ -49,7 +51,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 	}
 	for i := 0; i < len(all); i++ {
 		r := all[i]
-		if err := r.noteDamage(cmp.Or(r.run(stays(&r.state)), r.checkOutvoted())); err != nil {
+		if err := r.noteDamage(cmp.Or(r.run(stays(&r.state)), r.checkOutvoted(), r.checkOutdated())); err != nil {
 			return nil, err
 		}
 		r.ID, r.Descriptor, r.Term = r.state.Replica, r.state.Descriptor, max(r.Term, r.state.AppliedTerm)
@@ -57,7 +59,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		if r.parent != nil {
 			r.End, r.Voters = r.parent.End, r.parent.Voters
 		}
-		if r.Damage == kv.AsError(errOutvoted()).Message { // the difference may be in either half
+		if r.Damage == kv.AsError(errOutvoted()).Message || r.Damage == kv.AsError(errOutdated()).Message { // the fault may be in either half
 			for _, upper := range r.fromSplit {
 				upper.Damage = r.Damage
 			}

@@ -46,7 +46,8 @@ const (
 	wireClockReply     byte = 26
 	wireTransactions   byte = 27
 	wireUpkeep         byte = 28 // a Retain with additional fields
-	wireChecksum       byte = 29 // since version 10
+	wireChecksum       byte = 29 // this and the following kinds: since version 10
+	wireProgress       byte = 30
 )
 
 const (
@@ -121,6 +122,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return appendTransactionReport(append(b, wireTransactions), m.Transactions)
 	case m.Checksum != nil:
 		return appendChecksum(append(b, wireChecksum), m.Checksum)
+	case m.Progress != nil:
+		return words(append(b, wireProgress), m.Progress.Run, m.Progress.End)
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
 	case m.ClockQuery != nil:
@@ -261,6 +264,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Transactions = decodeTransactionReport(d)
 	case wireChecksum:
 		m.Checksum = decodeChecksum(d)
+	case wireProgress:
+		m.Progress = &Progress{Run: word(d), End: word(d)}
 	case wireHealth:
 		m.Health = decodeHealth(d)
 	case wireClockQuery:

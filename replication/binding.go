@@ -72,6 +72,11 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 		if g.detectLogLoss(m) {
 			return
 		}
+	case raftpb.MsgApp, raftpb.MsgSnap:
+		if err := g.log.contradiction(m); err != nil {
+			g.fail(err)
+			return
+		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		g.noteAppendResponse(m)
 		g.mark(f)

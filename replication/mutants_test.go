@@ -10,12 +10,14 @@ import (
 )
 
 // TestTestsShowMutants covers the bugs that only delay an election by less than the simulator's
-// variation between seeds.
+// variation between seeds, and one that shows only after writes were lost.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, map[invariant.Mutant]func(testing.TB){
 		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
 		invariant.ToTheStopping:    stoppingNodesKeepTheirLeader,
 		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
+
+		invariant.ContradictionIgnored: contradictionStopsTheReplica,
 	})
 }

@@ -107,6 +107,9 @@ type Stats struct {
 	Records       uint64
 	Entries       uint64
 	WrittenBytes  uint64
+	// Durable is the number below which all records are durable. Records are numbered from 1 over the
+	// whole life of the log.
+	Durable uint64
 }
 
 // counters holds the fields of Stats that the writer updates.

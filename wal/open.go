@@ -73,7 +73,7 @@ func Create(o Options) (*Log, *Recovered, error) {
 	}
 	l.base = 1
 	l.end = end{segment: l.files.take(), off: headerBytes, fresh: true, next: 1, synced: 1}
-	l.stats.s.Segment = 1
+	l.stats.s.Segment, l.stats.s.Durable = 1, 1
 	return l, &Recovered{}, l.openReserve(inv.names)
 }
 
@@ -418,6 +418,6 @@ func (l *Log) recovered(r *replay, last *image) *Recovered {
 		l.groups[g] = t
 		l.damageUnlisted = l.damageUnlisted || t.damaged && !c.flagged
 	}
-	l.stats.s.Segment, l.stats.s.Groups = r.lastSegment, len(l.groups)
+	l.stats.s.Segment, l.stats.s.Groups, l.stats.s.Durable = r.lastSegment, len(l.groups), l.end.synced
 	return rec
 }

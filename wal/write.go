@@ -326,6 +326,6 @@ func (l *Log) sync() error {
 		return l.fault.set(fmt.Sprintf("log segment %d", l.end.segment.number), err)
 	}
 	l.end.synced = l.end.next
-	l.stats.add(func(s *Stats) { s.Syncs++ })
+	l.stats.add(func(s *Stats) { s.Syncs, s.Durable = s.Syncs+1, l.end.synced })
 	return l.writeEnd()
 }

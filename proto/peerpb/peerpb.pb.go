@@ -212,14 +212,18 @@ type Introduction struct {
 	Nonce     uint64                 `protobuf:"fixed64,5,opt,name=nonce,proto3" json:"nonce,omitempty"` // a random number chosen when the store was created
 	// How long the node promises not to help elect another leader: the support duration D of
 	// docs/design/liveness.md. It must be the same on all nodes.
-	SupportNanos  int64  `protobuf:"varint,6,opt,name=support_nanos,json=supportNanos,proto3" json:"support_nanos,omitempty"`
-	Format        uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`     // always 2
-	Protocol      uint32 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"` // the oldest peer protocol version that it accepts, which is its cluster's version
-	Locality      string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
-	Speaks        uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
-	Offer         []byte `protobuf:"bytes,11,opt,name=offer,proto3" json:"offer,omitempty"`    // describes the data that the node brings from another system, if any
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SupportNanos int64  `protobuf:"varint,6,opt,name=support_nanos,json=supportNanos,proto3" json:"support_nanos,omitempty"`
+	Format       uint32 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`     // always 2
+	Protocol     uint32 `protobuf:"varint,8,opt,name=protocol,proto3" json:"protocol,omitempty"` // the oldest peer protocol version that it accepts, which is its cluster's version
+	Locality     string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
+	Speaks       uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
+	Offer        []byte `protobuf:"bytes,11,opt,name=offer,proto3" json:"offer,omitempty"`    // describes the data that the node brings from another system, if any
+	// These two fields are set only in a running node's response to another node of its cluster.
+	History []byte `protobuf:"bytes,12,opt,name=history,proto3" json:"history,omitempty"` // the runs of the node's log (docs/design/identity.md)
+	// The caller's newest known incarnation, if several copies of its directory are known to have run.
+	CallerIncarnation uint64 `protobuf:"varint,13,opt,name=caller_incarnation,json=callerIncarnation,proto3" json:"caller_incarnation,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Introduction) Reset() {
@@ -327,6 +331,20 @@ func (x *Introduction) GetOffer() []byte {
 		return x.Offer
 	}
 	return nil
+}
+
+func (x *Introduction) GetHistory() []byte {
+	if x != nil {
+		return x.History
+	}
+	return nil
+}
+
+func (x *Introduction) GetCallerIncarnation() uint64 {
+	if x != nil {
+		return x.CallerIncarnation
+	}
+	return 0
 }
 
 type HelloRequest struct {
@@ -674,7 +692,7 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"9\n" +
 	"\aBulkAck\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\xc8\x02\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\x91\x03\n" +
 	"\fIntroduction\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.kvd.peer.v1.StoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -688,7 +706,9 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\blocality\x18\t \x01(\tR\blocality\x12\x16\n" +
 	"\x06speaks\x18\n" +
 	" \x01(\rR\x06speaks\x12\x14\n" +
-	"\x05offer\x18\v \x01(\fR\x05offer\"=\n" +
+	"\x05offer\x18\v \x01(\fR\x05offer\x12\x18\n" +
+	"\ahistory\x18\f \x01(\fR\ahistory\x12-\n" +
+	"\x12caller_incarnation\x18\r \x01(\x04R\x11callerIncarnation\"=\n" +
 	"\fHelloRequest\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\"m\n" +
 	"\n" +

@@ -53,6 +53,8 @@ func (s *Store) Forming() bool { return s.Cluster != 0 && s.Node == 0 }
 
 // Dir is an open, locked data directory. It is safe for concurrent use.
 type Dir struct {
+	Witness Witness
+
 	path  string
 	lock  *os.File
 	fresh bool // this process created the store
@@ -86,7 +88,7 @@ func Open(o Options) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
-	d := &Dir{path: path, lock: lock}
+	d := &Dir{path: path, lock: lock, Witness: Witness{path: filepath.Join(path, WitnessName)}}
 	if err := d.load(o.Support); err != nil {
 		d.Close()
 		return nil, err
@@ -126,8 +128,10 @@ func (d *Dir) load(support time.Duration) error {
 	if support != 0 && support != s.Support {
 		return kv.Errorf(kv.Invalid, "the data directory %s belongs to a cluster with a support duration of %s, but %s is configured; remove support-duration from the configuration", d.path, s.Support, support)
 	}
-	d.store = s
-	return nil
+	if d.store = s; !s.Formatted { // a witness file can only be left over from another store
+		return nil
+	}
+	return d.Witness.load()
 }
 
 // checkComplete verifies that the log and the engine's files exist. Either directory may be on a

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -16,7 +17,8 @@ const Protocol = kv.VersionNewest
 // the first frame of a link and part of the header of a snapshot transfer.
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
-//	[to node 8][address: length uvarint, bytes][instance 8][fields added by newer versions]
+//	[to node 8][address: length uvarint, bytes][instance 8][history, since protocol 10]
+//	[fields added by newer versions]
 //
 // Both sides state the range of protocol versions that they support, and use the newest common one.
 // Protocol 7 has no range: its handshake holds the store format in place of the oldest version, and
@@ -31,6 +33,7 @@ type Handshake struct {
 	To          kv.NodeID
 	Address     string
 	Instance    uint64 // random per process; 0 in protocol 7
+	History     witness.History
 }
 
 const (
@@ -61,7 +64,10 @@ func (h *Handshake) Append(b []byte) []byte {
 	if fixed {
 		return b
 	}
-	return binary.BigEndian.AppendUint64(b, h.Instance)
+	if b = binary.BigEndian.AppendUint64(b, h.Instance); h.Protocol < kv.VersionIdentities {
+		return b
+	}
+	return h.History.Append(b)
 }
 
 func decodeHandshake(b []byte) (Handshake, error) {
@@ -82,6 +88,9 @@ func decodeHandshake(b []byte) (Handshake, error) {
 		return h, d.Finish()
 	}
 	h.Oldest, h.Instance = uint32(min(oldest, math.MaxUint32)), d.Uint64()
+	if h.Protocol >= kv.VersionIdentities {
+		h.History = witness.DecodeHistory(d)
+	}
 	return h, d.Err() // newer versions may append fields
 }
 

@@ -40,7 +40,12 @@ const (
 	verdictLater   byte = 1 // refused, possibly temporarily
 	verdictRefused byte = 2 // refused until an operator intervenes or the protocol changes
 	verdictFinal   byte = 3 // refused until an operator intervenes
+	// verdictRolledBack stands for ErrRolledBack. Value 4 is verdictDuplicate.
+	verdictRolledBack byte = 5
 )
+
+// ErrRolledBack refuses a sender that has lost log records which the receiver remembers.
+var ErrRolledBack error = kv.Errorf(kv.Denied, "the data directory is an old copy")
 
 const (
 	linkBufferBytes   = 256 << 10
@@ -135,6 +140,8 @@ func (l *link) welcome(self *Handshake) error {
 func (l *link) refuse(protocol uint32, why error) error {
 	verdict := verdictRefused
 	switch k := kv.KindOf(why); {
+	case why == ErrRolledBack:
+		verdict = verdictRolledBack
 	case k == kv.NotFound || k == kv.Unavailable:
 		verdict = verdictLater
 	case protocol > protocolFixed:
@@ -173,6 +180,8 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 		return Handshake{}, err
 	case len(answer) == 0:
 		return Handshake{}, errors.New("the handshake response is empty")
+	case answer[0] == verdictRolledBack:
+		return Handshake{}, ErrRolledBack
 	case answer[0] == verdictDuplicate:
 		return Handshake{}, decodeDuplicate(answer[1:], h.Address)
 	case answer[0] != verdictWelcome:

@@ -23,6 +23,9 @@ type Options struct {
 	// exchanged with that peer. An error rejects the link. It may be nil.
 	Follow func(oldest uint32) error
 
+	// Verify is called for an incoming link that is not a duplicate's, before any of its messages is
+	// delivered. An error rejects the link. It may be nil.
+	Verify func(*Handshake) error
 	// Deliver passes received messages and their encoded size to the node. It returns false if the
 	// node is shutting down. Only Receiver uses it; the fields below are only for Peers.
 	Deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
@@ -44,6 +47,8 @@ type Options struct {
 	// RenewIncarnation durably increments the incarnation that Self reports. It is required if Fail
 	// is set.
 	RenewIncarnation func()
+	// RolledBack reports that a peer has refused this node with ErrRolledBack. It may be nil.
+	RolledBack func(by kv.NodeID)
 }
 
 func (o *Options) setDefaults() {
@@ -55,6 +60,12 @@ func (o *Options) setDefaults() {
 	}
 	if o.RoundTrip == nil {
 		o.RoundTrip = func(kv.NodeID, time.Duration) {}
+	}
+	if o.Verify == nil {
+		o.Verify = func(*Handshake) error { return nil }
+	}
+	if o.RolledBack == nil {
+		o.RolledBack = func(kv.NodeID) {}
 	}
 	if o.Dial == nil {
 		o.Dial = dialTCP

@@ -35,6 +35,7 @@ const (
 type Peers struct {
 	self       func() Handshake // returns a handshake without To
 	lost       func(kv.NodeID)
+	rolledBack func(by kv.NodeID)
 	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
 	dial       func(ctx context.Context, address string) (net.Conn, error)
@@ -67,6 +68,7 @@ type Peer struct {
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
 	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
+	p.rolledBack = o.RolledBack
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
 	}
@@ -301,6 +303,8 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
 	switch {
+	case err == ErrRolledBack:
+		p.rolledBack(x.id)
 	case err != nil:
 	case back.Cluster != h.Cluster || back.Node != x.id:
 		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", x.id, back.Node, back.Cluster)

@@ -16,6 +16,7 @@ type Receiver struct {
 	deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 	learn   func(kv.NodeID, string)
 	follow  func(oldest uint32) error // see Options.Follow
+	verify  func(*Handshake) error
 
 	mu    sync.Mutex
 	peers map[kv.NodeID]*sender
@@ -39,7 +40,7 @@ type sender struct {
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
 func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
-	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, peers: map[kv.NodeID]*sender{}}
+	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, verify: o.Verify, peers: map[kv.NodeID]*sender{}}
 }
 
 // Serve performs the handshake on a connection whose Magic has been read, and then delivers its
@@ -60,6 +61,9 @@ func (r *Receiver) Serve(c net.Conn) error {
 		return l.refuseDuplicate(h.Protocol, duplicate)
 	}
 	defer x.end(serial)
+	if err := r.verify(&h); err != nil {
+		return l.refuse(h.Protocol, err)
+	}
 	back := r.self()
 	if err := h.checkProtocol(&back); err != nil { // an upgrade may have begun since Admit
 		return l.refuse(h.Protocol, err)
@@ -109,6 +113,19 @@ func (r *Receiver) Received() map[kv.NodeID]int64 {
 		all[id] = x.received.Load()
 	}
 	return all
+}
+
+// Incarnation returns the incarnation of the last process that was accepted for a node, or 0.
+func (r *Receiver) Incarnation(id kv.NodeID) uint64 {
+	r.mu.Lock()
+	x := r.peers[id]
+	r.mu.Unlock()
+	if x == nil {
+		return 0
+	}
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.instance.incarnation
 }
 
 // DropOlder invalidates the incoming links whose protocol version is below oldest. They deliver no

@@ -1,0 +1,127 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+// copyData copies the directory of a stopped node, and returns a function that restores the copy.
+func copyData(t *testing.T, n *Node) (restore func()) {
+	dir := t.TempDir()
+	noError(t, os.CopyFS(dir, os.DirFS(n.Data)))
+	return func() {
+		n.Wipe(t)
+		noError(t, os.CopyFS(n.Data, os.DirFS(dir)))
+	}
+}
+
+// eventuallyPrints waits until a kvcli command succeeds or fails with the given text in its output.
+func eventuallyPrints(t *testing.T, c *Cluster, text string, args ...string) {
+	t.Helper()
+	c.Eventually(t, fmt.Sprint(args), func() error {
+		if r := c.CLI(t, args...); !strings.Contains(r.Stdout, text) || text == "" && r.Code != 0 {
+			return errors.New(r.String())
+		}
+		return nil
+	})
+}
+
+func eventuallyLogs(t *testing.T, n *Node, text string) {
+	t.Helper()
+	n.cluster.Eventually(t, text, func() error {
+		if !strings.Contains(n.Log(), text) {
+			return errors.New("not logged")
+		}
+		return nil
+	})
+}
+
+// restartWitnessed restarts a node, and stops it again once its peers know that it has written more.
+// Its third run presents the records of its second one.
+func restartWitnessed(t *testing.T, c *Cluster, n *Node, value string) {
+	for range 2 {
+		n.Restart(t)
+		eventuallyPrints(t, c, "", "put", "k", value)
+		c.Eventually(t, "the node serves", func() error { return n.Serving(t.Context()) })
+		n.Stop(t)
+	}
+}
+
+// TestRolledBackMajority rolls back two of three nodes. They must give up their replicas, and the
+// cluster must work again with one intact directory put back.
+func TestRolledBackMajority(t *testing.T) {
+	t.Parallel()
+	c := Start(t, 3)
+	c.WaitHealthy(t)
+	witness, others := c.Nodes[0], c.Nodes[1:]
+	var rollBack []func()
+	for _, n := range others {
+		n.Stop(t)
+		rollBack = append(rollBack, copyData(t, n))
+		restartWitnessed(t, c, n, "old")
+		n.Restart(t)
+	}
+	witness.Stop(t)
+	eventuallyPrints(t, c, "", "put", "k", "new")
+	others[0].Kill(t)
+	others[1].Kill(t)
+	putBack := copyData(t, others[0])
+	witness.Launch(t)
+	for i, n := range others {
+		rollBack[i]()
+		n.Launch(t)
+		eventuallyLogs(t, n, "as after a rollback to an old copy")
+	}
+	if r := c.CLI(t, "--timeout", "2s", "get", "k"); r.Code == 0 {
+		t.Fatalf("old copies form a majority: %v", r)
+	}
+	others[0].Kill(t)
+	putBack()
+	others[0].Restart(t)
+	eventuallyPrints(t, c, "new", "get", "k")
+	c.WaitHealthy(t)
+	c.Check(t)
+}
+
+// TestForkedCluster lets an old copy form a majority with a node that has not witnessed its loss.
+// The third node must raise the alarm, and its write must be recoverable.
+func TestForkedCluster(t *testing.T) {
+	t.Parallel()
+	c := Start(t, 3)
+	c.WaitHealthy(t)
+	status, err := c.Status(t)
+	noError(t, err)
+	intact, old, behind := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	behind.Stop(t)
+	old.Stop(t)
+	rollBack := copyData(t, old)
+	restartWitnessed(t, c, old, "forgotten")
+	intact.Stop(t)
+	rollBack()
+	old.Launch(t)
+	behind.Restart(t)
+	old.WaitReady(t)
+	eventuallyPrints(t, c, "", "put", "k", "other")
+	c.Eventually(t, "the copy serves", func() error { return old.Serving(t.Context()) })
+
+	const alarm = "acknowledged writes may be lost"
+	refusedStart(t, intact, "stays stopped so that they are kept")
+	refusedStart(t, intact, "stays stopped so that they are kept")
+	putBack := copyData(t, intact)
+	intact.Wipe(t)
+	id := intact.ID
+	c.KillAll(t)
+	c.Restart(t)
+	eventuallyPrints(t, c, alarm, "status")
+	eventuallyPrints(t, c, "", "decommission", fmt.Sprint(id), "--lost", "--yes")
+	c.WaitHealthy(t)
+
+	c.KillAll(t)
+	putBack()
+	kvdRecover(t, c, 0, "", "--data", intact.Data, "--confirm", status.ClusterID)
+	intact.Restart(t)
+	eventuallyPrints(t, c, "forgotten", "get", "k")
+}
