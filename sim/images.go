@@ -17,10 +17,11 @@ type image struct {
 	log         *wal.MemFS
 	engine      *mvcc.MemFS
 	incarnation uint64
+	witnessFile []byte
 }
 
 func (m *machine) image() image {
-	i := image{m.logFS.Clone(), mvcc.CrashClone(m.engineFS), m.incarnation}
+	i := image{m.logFS.Clone(), mvcc.CrashClone(m.engineFS), m.incarnation, m.witnessFile}
 	i.log.Crash(m.w.rng, wal.CrashLose)
 	return i
 }
@@ -34,6 +35,7 @@ func (m *machine) restore(i image, d ns) {
 	w.hist.counts["older image"]++
 	m.crash(d)
 	m.logFS, m.engineFS, m.incarnation = i.log, i.engine, i.incarnation
+	m.witnessFile, m.rolledBack = i.witnessFile, true
 }
 
 // loseSegments takes away the newest segments of a machine's log, and reports whether any is left.

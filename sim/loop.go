@@ -288,6 +288,9 @@ func (l *eventLoop) housekeeping(fx *node.Effects) {
 	if v := fx.Versions; v != nil {
 		p.later(p.w.between(us, 5*ms), func() { p.m.mark(*v) })
 	}
+	if fx.Contradiction != "" {
+		p.w.violate("leaders have all committed entries", "", "node %d: %s", p.m.id, fx.Contradiction)
+	}
 	if fx.Unknown != nil {
 		p.w.fatal(p, "a newer program is needed", fx.Unknown)
 	}

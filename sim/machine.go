@@ -28,6 +28,10 @@ type machine struct {
 	program     program
 	stranger    kv.NodeID // it has no address of this node until a registry names it
 	dead        bool      // it failed for good, as a fault of this run wanted, or has not joined yet
+
+	address     string // set if the machine has taken the address of another
+	witnessFile []byte
+	rolledBack  bool // the disks are an old copy that no witness has refused yet
 }
 
 const (
@@ -52,7 +56,7 @@ func (m *machine) info() kv.NodeInfo {
 	if zones := m.w.cfg.Zones; zones != "" {
 		zone = zones[m.id-1 : m.id]
 	}
-	return kv.NodeInfo{ID: m.id, Address: fmt.Sprintf("node%d:7400", m.id), Nonce: uint64(m.id), Locality: "zone=" + zone}
+	return kv.NodeInfo{ID: m.id, Address: cmp.Or(m.address, fmt.Sprintf("node%d:7400", m.id)), Nonce: uint64(m.id), Locality: "zone=" + zone}
 }
 
 func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= m.w.cfg.Founders }
@@ -78,6 +82,9 @@ func (m *machine) start() {
 	if err != nil {
 		w.unstartable(p, err)
 		return
+	}
+	if w.cfg.witnesses {
+		p.witness = startWitness(p, &boot)
 	}
 	id := node.Identity{Cluster: 1, Node: m.id, Incarnation: m.incarnation, Fresh: fresh, Info: m.info(), Loops: w.loops(), Speaks: m.program.speaks, Versions: m.program.store}
 	for _, o := range w.machines {

@@ -27,6 +27,7 @@ func Mutants() []MutantCase {
 	all = append(all, splitMutants()...)
 	all = append(all, memberMutants()...)
 	all = append(all, dropMutants()...)
+	all = append(all, directoryMutants()...)
 	all = append(all, interleavedMutants()...)
 	all = append(all, comparisonMutants()...)
 	all = append(all, grayMutants()...)

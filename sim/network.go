@@ -147,6 +147,7 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 	if target == nil {
 		return
 	}
+	sender := n.w.machine(l.from).process
 	l.load.messages++
 	l.load.bytes += int64(len(raw))
 	n.w.after(at-n.w.now, func() {
@@ -155,8 +156,9 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 		if l.stream != stream || life < l.life || n.w.now < l.cut || lane > 0 && n.w.now < l.cutBulk {
 			return
 		}
-		l.life = life
-		target.receive(l.from, raw)
+		if l.life = life; target.witness.admits(sender) {
+			target.receive(l.from, raw)
+		}
 	})
 }
 

@@ -40,6 +40,7 @@ type process struct {
 	low       *node.LowWater
 	log       logThread
 	applier   applier
+	witness   *witnessThread
 	readers   readers
 	threads   threads
 	requests  clientRequests
@@ -101,6 +102,10 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 	m, err := node.DecodeMessage(raw)
 	if err != nil {
 		p.w.violate("codec", "", "node %d cannot decode a message of node %d: %v", p.m.id, from, err)
+		return
+	}
+	if m.Progress != nil {
+		p.witness.progressed(from, m.Progress)
 		return
 	}
 	lane := 1

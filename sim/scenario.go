@@ -50,6 +50,8 @@ type Shape struct {
 	Node              func(*node.Config)
 	Upgrade           bool          // some machines start with an older program
 	Duration          time.Duration // of the faults, unless the caller says otherwise
+
+	witnesses bool // nodes witness each other's logs
 }
 
 // LogDiskFaults strike one disk. Intervals are means.

@@ -127,6 +127,7 @@ func scenarios() []*Scenario {
 		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
 		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
 		unreadable(), oneLost(), copying(), returning(), gathering(), zones(), members(),
+		witnessed(), unsuspected(), unmounted(),
 		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
 		{Name: "frame", About: "an answer of an old term that leaves after a new promise was given", Script: Script{Play: playFrame}},
 		{Name: "jointunion", About: "a joint configuration of which one half promises nothing", Script: Script{Play: playJointUnion}},

@@ -96,6 +96,11 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Nodes or replicas of {{ $labels.job }} need attention. See kvcli status."}
+      - alert: KvdHistoryContradicted
+        expr: max by (job, namespace) (kvd_problems{sort="contradicted history"}) > 0
+        for: 0m
+        labels: {severity: critical}
+        annotations: {summary: "{{ $labels.job }} may have lost acknowledged writes that a stopped node still holds. See kvcli status."}
       - alert: KvdReplicasDiverged
         expr: max by (job, namespace) (kvd_problems{sort="diverged replicas"}) > 0
         for: 0m
