@@ -16,7 +16,7 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// The client libraries through which a bad day is measured.
+// The client libraries that -bad-day can use.
 const (
 	clientEtcd = "etcd"
 	clientKvd  = "kvd"
@@ -62,7 +62,7 @@ func runsOf(sit *situation, s settings) (runs []plannedRun) {
 		clients := slices.DeleteFunc(slices.Clone(s.clients), func(c string) bool { return side == "etcd" && c != clientEtcd })
 		perRun := max(1, len(clients))
 		if sit.crowd > 0 {
-			perRun = 1 // two crowds would be twice the situation
+			perRun = 1 // two crowds at once would double the load
 		}
 		for some := range slices.Chunk(clients, perRun) {
 			runs = append(runs, plannedRun{sit, side, some})
@@ -125,7 +125,7 @@ func runBatch(ctx context.Context, s settings, batch []plannedRun, round int, ou
 	began := time.Now()
 	each((*faultRun).start)
 	writeBack()
-	busyBefore, totalBefore, _ := machine.CPUTime() // all zero where the system does not tell
+	busyBefore, totalBefore, _ := machine.CPUTime() // zero if the system does not report it
 	each((*faultRun).perform)
 	busy, total, _ := machine.CPUTime()
 	each((*faultRun).audit)

@@ -12,15 +12,15 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// loadClient makes numbered writes, each to a key of its own and in a way that reveals a second
-// application. Even numbers create the key on the condition that it is absent, as Kubernetes does.
-// Odd numbers are unconditional and leave a count in the key.
+// loadClient performs numbered writes, each to a separate key, in a way that reveals a write that
+// is applied twice. Even numbers create the key on the condition that it is absent, as Kubernetes
+// does. Odd numbers are unconditional and increment a count in the key.
 type loadClient interface {
-	// write reports whether the condition failed, which only a second application can cause.
+	// write reports whether the condition failed, which means that the write was executed twice.
 	write(ctx context.Context, n int) (repeated bool, err error)
-	// read returns how often a write was applied, by a linearizable read.
+	// read returns how many times write n was applied, using a linearizable read.
 	read(ctx context.Context, n int) (times int, err error)
-	// readAll is read for all writes that were applied.
+	// readAll returns that count for every applied write, by write number.
 	readAll(ctx context.Context) (map[int]int, error)
 }
 

@@ -15,13 +15,14 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// slowSyncs makes a disk slow: strace holds a server's fsync and fdatasync calls back.
+// slowSyncs simulates a slow disk by having strace delay a server's fsync and fdatasync calls.
 type slowSyncs struct {
 	delay time.Duration // 0: the disk is healthy
-	every int           // of so many calls of a thread, one is delayed
+	every int           // each thread has one in this many calls delayed
 }
 
-// straceArgs are the arguments that trace the syncs of p into a file beside its log.
+// straceArgs returns the arguments that delay the syncs of p and trace them to a file next to its
+// log.
 func (s slowSyncs) straceArgs(p *process) []string {
 	return []string{
 		"-f", "-o", tracePath(p), "-e", "signal=none", "-e", "trace=fsync,fdatasync",
@@ -31,8 +32,8 @@ func (s slowSyncs) straceArgs(p *process) []string {
 
 func tracePath(p *process) string { return strings.TrimSuffix(p.logPath, ".log") + ".syncs" }
 
-// command runs a server. Under strace, -D keeps the server our own child, and seccomp-bpf lets its
-// other system calls run at full speed.
+// command returns the command that runs the server. Under strace, -D keeps the server a direct
+// child of this program, and seccomp-bpf lets its other system calls run at full speed.
 func (p *process) command() *exec.Cmd {
 	words := append([]string{p.path}, p.args...)
 	if p.syncs.delay > 0 {
@@ -41,7 +42,7 @@ func (p *process) command() *exec.Cmd {
 	return commandAt(p.nice, words...)
 }
 
-// commandAt is a command whose priority is so much lower than ours.
+// commandAt returns a command whose nice value exceeds that of this program by nice.
 func commandAt(nice int, words ...string) *exec.Cmd {
 	if nice > 0 {
 		words = append([]string{"nice", "-n", fmt.Sprint(nice)}, words...)
@@ -49,7 +50,8 @@ func commandAt(nice int, words ...string) *exec.Cmd {
 	return exec.Command(words[0], words[1:]...)
 }
 
-// verify checks that strace did delay a sync: a fault without effect would meet every target.
+// verify checks that strace delayed a sync of each victim, because a fault that has no effect would
+// meet every target.
 func (s slowSyncs) verify(victims []*process) error {
 	mark := "(DELAYED)"
 	if s.every == 1 {
@@ -71,8 +73,8 @@ func (s slowSyncs) verify(victims []*process) error {
 // this program dies.
 type helpers []*child.Process
 
-// attach slows the syncs of running servers, all at once. strace cannot install its filter there, so
-// it also stops them briefly at every other system call.
+// attach slows the syncs of running servers, all at once. strace cannot install its seccomp filter
+// in a running process, so all other system calls also stop briefly.
 func (h *helpers) attach(ctx context.Context, victims []*process, s slowSyncs) error {
 	first := len(*h)
 	logOf := func(p *process) string { return tracePath(p) + ".log" }
@@ -95,7 +97,7 @@ func (h *helpers) attach(ctx context.Context, victims []*process, s slowSyncs) e
 
 const loopsPerCPU = 20
 
-// busyLoop ends by itself after two minutes of CPU time, which at its share is 40 minutes.
+// busyLoop exits after two minutes of CPU time, which takes 40 minutes at its share of a CPU.
 const busyLoop = "ulimit -t 120; while :; do :; done"
 
 // spin starts the busy loops. Each waits until all exist, since starting a process takes long once
@@ -121,7 +123,7 @@ func (h *helpers) spin(nice int) error {
 
 func (h *helpers) stop() {
 	for _, p := range *h {
-		_ = p.Signal(syscall.SIGKILL) // all at once: a starved process takes long to exit
+		_ = p.Signal(syscall.SIGKILL) // signal all first, because a starved process exits slowly
 	}
 	for _, p := range *h {
 		<-p.Ended()

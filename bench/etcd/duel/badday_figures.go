@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// row names a line of the table.
+// row identifies a row of the result table.
 type row struct {
 	situation    *situation
 	side, client string
@@ -21,26 +21,27 @@ func (r row) String() string {
 	return fmt.Sprintf("%s, %s by %s's client", r.situation.name, r.side, r.client)
 }
 
-// observation is what one client saw in one round, or in all rounds. An unknown figure is NaN.
+// observation holds the results of one client, for one round or for all rounds combined. An unknown
+// figure is NaN.
 type observation struct {
 	row
-	failure error // why there are no figures
+	failure error // if set, there are no figures
 
 	writes, failedWrites int
 	reads, failedReads   int
 	twice, lost          int
-	errors               map[string]int // by text
+	errors               map[string]int // counts by error text
 
-	changes             float64   // of leaders, a minute, in the partition with most
-	throughput          float64   // acknowledged writes a second during the faults
-	gaps                []float64 // for each fault, the most seconds without an acknowledged write, ascending
-	slowest             float64   // seconds of the longest write
+	changes             float64   // leader changes per minute, in the worst partition
+	throughput          float64   // acknowledged writes per second during the faults
+	gaps                []float64 // longest write gap of each fault in seconds, ascending
+	slowest             float64   // latency of the slowest write in seconds
 	p99Before, p99After float64   // ms
 	resumed             []float64 // seconds until each client of a crowd could write, ascending
 }
 
-// observe computes the figures from the requests, in the order in which they returned, and from
-// how often each write turned out to be applied.
+// observe computes the figures. requests must be in completion order, and applied holds the number
+// of times that each write was applied.
 func observe(requests []request, applied map[int]int, calm span, faults []span) observation {
 	o := observation{errors: map[string]int{}}
 	var writes []request
@@ -81,8 +82,8 @@ func observe(requests []request, applied map[int]int, calm span, faults []span) 
 	return o
 }
 
-// progressDuring returns the longest gap of each fault, and the acknowledgements a second of all.
-// A gap that is still open when its fault ends counts up to that end.
+// progressDuring returns the longest gap of each fault, and the acknowledgements per second over
+// all faults. A gap that is still open when its fault ends counts up to that end.
 func progressDuring(faults []span, acks []time.Time) (gaps []float64, perSecond float64) {
 	var count, seconds float64
 	for _, f := range faults {
@@ -94,7 +95,7 @@ func progressDuring(faults []span, acks []time.Time) (gaps []float64, perSecond 
 	return gaps, ratio(count, seconds)
 }
 
-// p99Of is the p99 in ms of the requests that began in a span, failed ones included.
+// p99Of returns the p99 latency in ms of the requests that began in s, including failed requests.
 func p99Of(requests []request, s span) float64 {
 	var ms []float64
 	for _, q := range requests {
@@ -106,8 +107,9 @@ func p99Of(requests []request, s span) float64 {
 	return quantile(ms, 0.99)
 }
 
-// changesPerMinute counts each new term as a change of the leader. Both sides use pre-votes, so a
-// term without a leader is rare, and it interrupts the service as well.
+// changesPerMinute returns the highest rate of leader changes of any partition. It counts each new
+// term as a change. Both sides use pre-vote, so a term without a leader is rare, and such a term
+// also interrupts service.
 func changesPerMinute(before, after map[kv.PartitionID]uint64, elapsed time.Duration) float64 {
 	most := 0.0
 	for id, term := range before {
@@ -116,8 +118,8 @@ func changesPerMinute(before, after map[kv.PartitionID]uint64, elapsed time.Dura
 	return most / elapsed.Minutes()
 }
 
-// identifiers are the words of an error that differ between requests: all that start with a digit
-// or are long hexadecimal numbers.
+// identifiers matches the words of an error message that vary between requests: words that start
+// with a digit, and long hexadecimal numbers.
 var identifiers = regexp.MustCompile(`\b([0-9a-f]{8,}|[0-9]([0-9a-zµ.:]*[0-9a-z])?)\b`)
 
 func errorText(err error) string { return oneLine(identifiers.ReplaceAllString(err.Error(), "N")) }

@@ -11,17 +11,17 @@ import (
 const (
 	writesPerSecond = 60
 	writesPerRead   = 3
-	// requestDeadline is the one that Kubernetes' API server gives its requests.
+	// requestDeadline matches the request timeout of the Kubernetes API server.
 	requestDeadline = 34 * time.Second
 )
 
-// request is a finished read or write. The load never repeats one.
+// request records a read or write. The load never retries a request.
 type request struct {
 	span
-	number int // of the write, or of the acknowledged write that was read
+	number int // the write's number; for a read, that of the write it checks
 	read   bool
 	err    error
-	wrong  bool // a write found its own key, or a read did not find its key
+	wrong  bool // a conditional write found its key, or a read did not
 }
 
 // load sends the requests of one client library and records them.
@@ -32,7 +32,7 @@ type load struct {
 
 	mu       sync.Mutex
 	client   loadClient
-	writes   int // begun; the numbers start at 1
+	writes   int // writes started so far; numbers start at 1
 	inFlight map[*request]bool
 	done     []request
 	newest   request // the acknowledged write that began last
@@ -45,8 +45,8 @@ func newLoad(name string, c loadClient) *load {
 	return &load{name: name, client: c, inFlight: map[*request]bool{}}
 }
 
-// start runs so many workers in a closed loop. With none, it sends requests at a fixed rate however
-// many are in flight; the deadline bounds their number.
+// start runs the given number of workers in a closed loop. If workers is 0, it sends requests at a
+// fixed rate, and only the deadline bounds the number in flight.
 func (l *load) start(ctx context.Context, workers int) {
 	running := func() bool { return ctx.Err() == nil && !l.stopped.Load() }
 	for range workers {
@@ -62,7 +62,8 @@ func (l *load) start(ctx context.Context, workers int) {
 		return
 	}
 	l.group.Go(func() {
-		// A ticker drops what a starved driver misses. Catching up in bursts would starve it further.
+		// A ticker drops the ticks that a starved driver misses. Catching up in bursts would starve it
+		// further.
 		tick := time.NewTicker(time.Second / writesPerSecond)
 		defer tick.Stop()
 		for n := 1; running(); n++ {
@@ -82,7 +83,8 @@ func (l *load) use(c loadClient) {
 	l.client = c
 }
 
-// write reports whether the next write was acknowledged. A nil client is the load's own.
+// write sends the next write and reports whether it was acknowledged. If c is nil, it uses the
+// load's client.
 func (l *load) write(ctx context.Context, c loadClient) bool {
 	ctx, cancel := context.WithTimeout(ctx, requestDeadline)
 	defer cancel()
@@ -95,7 +97,7 @@ func (l *load) write(ctx context.Context, c loadClient) bool {
 	return err == nil
 }
 
-// read looks for the newest acknowledged write.
+// read checks that the newest acknowledged write is visible.
 func (l *load) read(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestDeadline)
 	defer cancel()

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// check is one part of a target.
+// check is one condition of a situation's target.
 type check struct {
 	text    string
-	against string // the side that it compares with; "": none
+	against string // the side to compare with, if any
 	// met must be false where a figure is NaN.
 	met func(o, other observation) bool
 }
@@ -76,7 +76,7 @@ var figureHeads = []string{
 	"p99 before, after 5 s, ms", "first, median, last client resumes, s",
 }
 
-// cells are the figures under figureHeads.
+// cells returns the formatted figures in the order of figureHeads.
 func (o observation) cells() []string {
 	if o.failure != nil {
 		return slices.Repeat([]string{"-"}, len(figureHeads))
@@ -108,7 +108,7 @@ func (o observation) cells() []string {
 	}
 }
 
-// String is the line that is printed as soon as a run is over.
+// String returns the line that is printed when a run ends.
 func (o observation) String() string {
 	if o.failure != nil {
 		return fmt.Sprintf("%v: FAILED: %v", o.row, o.failure)

@@ -21,19 +21,19 @@ const recoverMax = 2 * time.Minute
 // faultRun is a plannedRun in progress.
 type faultRun struct {
 	plannedRun
-	settings settings // with a directory of its own
+	settings settings // dir is specific to this run
 	cluster  faultSide
 	loads    []*load // by client
 	events   *log.Logger
 	cleanup  []func()
 
-	calm    span   // before the first fault; zero if the fault is there from the start
+	calm    span   // before the first fault; zero if the run starts with the fault
 	faults  []span // during each fault
 	changes float64
 	failure error
 }
 
-// span is the time from one moment until another.
+// span is a half-open time interval.
 type span struct{ from, to time.Time }
 
 func (s span) contains(t time.Time) bool { return !t.Before(s.from) && t.Before(s.to) }
@@ -68,7 +68,7 @@ func (r *faultRun) start(ctx context.Context) error {
 	r.cluster = started.(faultSide)
 	r.cleanup = append(r.cleanup, func() {
 		for _, p := range started.processes().processes {
-			p.child.Kill() // an orderly stop of all nodes on slow disks takes long
+			p.child.Kill() // a graceful shutdown takes too long on slow disks
 		}
 		started.stop()
 	})
@@ -88,8 +88,9 @@ func (r *faultRun) start(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// awaitBalance waits until the leaders stay where they are. A new cluster of kvd spreads them in its
-// first seconds, which is not the fault's doing. If they never rest, the run goes on and shows that.
+// awaitBalance waits until the leaders stop moving. A new kvd cluster rebalances them in its first
+// seconds, which must not be attributed to the fault. If they keep moving, the run proceeds and
+// reports the changes.
 func (r *faultRun) awaitBalance(ctx context.Context) {
 	const rest, looksMax = 7 * time.Second, 3
 	before, _ := r.cluster.terms(ctx) // unknown terms count as a change
@@ -128,7 +129,7 @@ func (r *faultRun) connect(ctx context.Context, name string, endpoints []string)
 	})
 }
 
-// perform plays the situation.
+// perform runs the situation's script.
 func (r *faultRun) perform(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.finishLoad()
@@ -142,7 +143,7 @@ func (r *faultRun) startLoad(ctx context.Context) {
 	}
 }
 
-// finishLoad sends no more requests and waits for those in flight.
+// finishLoad stops sending requests and waits for those in flight.
 func (r *faultRun) finishLoad() {
 	for _, l := range r.loads {
 		l.stopped.Store(true)
@@ -152,7 +153,7 @@ func (r *faultRun) finishLoad() {
 	}
 }
 
-// length is how long the fault lasts.
+// length returns the duration of the fault.
 func (r *faultRun) length() time.Duration {
 	if r.settings.seconds > 0 {
 		return time.Duration(r.settings.seconds * float64(time.Second))
@@ -160,7 +161,7 @@ func (r *faultRun) length() time.Duration {
 	return r.situation.length
 }
 
-// countChanges runs play and records the leader changes a minute of the partition that had most.
+// countChanges runs play and records the leader changes per minute of the worst partition.
 func (r *faultRun) countChanges(ctx context.Context, play func() error) error {
 	var before, after map[kv.PartitionID]uint64
 	read := func(terms *map[kv.PartitionID]uint64) error {
@@ -184,7 +185,7 @@ func (r *faultRun) countChanges(ctx context.Context, play func() error) error {
 	return nil
 }
 
-// audit reads back all that the clients wrote.
+// audit checks that all servers are running and reads back every key that the clients wrote.
 func (r *faultRun) audit(ctx context.Context) error {
 	errs := []error{r.cluster.processes().checkAlive()}
 	for _, l := range r.loads {
@@ -196,7 +197,7 @@ func (r *faultRun) audit(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// observations has one element for each client.
+// observations returns one observation per client.
 func (r *faultRun) observations() (all []observation) {
 	for i, name := range r.clients {
 		o := observation{}
@@ -221,8 +222,8 @@ func (r *faultRun) close() {
 	removeData(r.settings.dir)
 }
 
-// retry calls try until it succeeds, for recoverMax at most. Right after a fault every kind of
-// error may be transient, so the last one is reported only then.
+// retry calls try until it succeeds or recoverMax has passed, and then returns the last error. It
+// retries all errors, because any error may be transient right after a fault.
 func retry(ctx context.Context, what string, try func(ctx context.Context) error) error {
 	for deadline := time.Now().Add(recoverMax); ; pause(ctx, 5*lookEvery) {
 		opCtx, cancel := context.WithTimeout(ctx, requestDeadline)

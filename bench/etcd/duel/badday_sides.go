@@ -19,7 +19,7 @@ type faultSide interface {
 	gatherLeaders(ctx context.Context) (process int, err error)
 	// terms returns the newest Raft term of each partition.
 	terms(ctx context.Context) (map[kv.PartitionID]uint64, error)
-	// whole is nil once a process has applied all that the others have.
+	// whole returns nil once the process has caught up with the others.
 	whole(ctx context.Context, process int) error
 }
 
@@ -31,7 +31,7 @@ func (s *etcdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error)
 	terms := map[kv.PartitionID]uint64{}
 	var errs []error
 	for _, e := range s.endpoints {
-		opCtx, cancel := context.WithTimeout(ctx, settleOpMax) // a member whose disk hangs may not answer
+		opCtx, cancel := context.WithTimeout(ctx, settleOpMax) // a member with a hung disk may not respond
 		r, err := s.client.Status(opCtx, e)
 		cancel()
 		if err != nil {
@@ -57,8 +57,8 @@ func (s *kvdSide) prepareFaults(ctx context.Context) error {
 	return err
 }
 
-// newestReplicas returns, for each partition, a replica with the newest term that a majority of
-// the nodes knows of. It prefers one that knows the leader.
+// newestReplicas returns, for each partition, the replica with the highest term, preferring a
+// replica that knows the leader. A majority of the nodes must respond.
 func (s *kvdSide) newestReplicas(ctx context.Context) (map[kv.PartitionID]kv.ReplicaStatus, error) {
 	local, err := s.client.Admin().Local(ctx)
 	if err != nil {
@@ -107,8 +107,9 @@ func (s *kvdSide) gatherLeaders(ctx context.Context) (process int, err error) {
 	return process, err
 }
 
-// moveLeaders returns nil if each partition is led by the node that place gives, if it gives one.
-// Otherwise it requests the transfers. core is the leader of the core.
+// moveLeaders returns nil if every partition for which place returns a node is led by that node.
+// Otherwise it requests the leadership transfers and returns an error. The core argument of place
+// is the core's leader.
 func (s *kvdSide) moveLeaders(ctx context.Context, place func(id kv.PartitionID, core kv.NodeID) (kv.NodeID, bool)) error {
 	replicas, err := s.newestReplicas(ctx)
 	if err != nil {

@@ -12,26 +12,26 @@ import (
 	"time"
 )
 
-// situation is one kind of bad day, with the target that kvd must meet in it.
+// situation is a fault scenario of -bad-day, with the target that kvd must meet in it.
 type situation struct {
 	name, title string
-	// batch is shared by neighbours that need little CPU and may run side by side. A situation
-	// without one always has the machine to itself.
+	// batch groups adjacent situations that need little CPU and may run concurrently. A situation
+	// without a batch always runs alone.
 	batch   string
-	length  time.Duration // of the fault, unless -seconds is given
+	length  time.Duration // duration of the fault, unless -seconds is given
 	syncs   slowSyncs
-	workers int // that write in a closed loop; 0: requests are sent at a fixed rate
+	workers int // closed-loop writers; 0 sends requests at a fixed rate
 	crowd   int // TLS clients that reconnect
 	script  func(ctx context.Context, r *faultRun) error
 	target  []check
 }
 
 const (
-	warmUp     = 2 * time.Second  // of load before anything is measured
-	calmLength = 10 * time.Second // of load before a fault: 600 writes for the normal p99
+	warmUp     = 2 * time.Second  // unmeasured load at the start
+	calmLength = 10 * time.Second // load before a fault: 600 writes for the normal p99
 	// recoveryAllowed is how long after the start of a fault the p99 must be back to normal.
 	recoveryAllowed = 5 * time.Second
-	rollingPasses   = 2 // over all nodes
+	rollingPasses   = 2 // restarts of each node
 )
 
 var situations = []*situation{
@@ -92,7 +92,7 @@ func situationNames() (names []string) {
 	return names
 }
 
-// chooseSituations returns those of a list of names, and all for an empty list.
+// chooseSituations returns the named situations, or all situations if names is empty.
 func chooseSituations(names []string) ([]*situation, error) {
 	for _, name := range names {
 		if !slices.Contains(situationNames(), name) {
@@ -104,7 +104,7 @@ func chooseSituations(names []string) ([]*situation, error) {
 	}), nil
 }
 
-// beCalm starts the load on the healthy cluster and measures it there.
+// beCalm starts the load and measures the healthy cluster for the given time after a warm-up.
 func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
 	r.startLoad(ctx)
 	pause(ctx, warmUp)
@@ -114,12 +114,12 @@ func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
 	return ctx.Err()
 }
 
-// endure keeps the load going under a lasting fault, which inject starts. The fault must outlast
-// the last request, or it would rescue those that hang.
+// endure keeps the load running under a sustained fault, which inject starts. The fault must
+// outlast the last request, because ending it earlier would let hung requests succeed.
 func (r *faultRun) endure(ctx context.Context, inject func(*helpers) error) error {
 	return r.countChanges(ctx, func() error {
 		var h helpers
-		defer h.stop() // before the terms are read: a node may not answer under the fault
+		defer h.stop() // before reading the terms, because a faulty node may not respond
 		began := time.Now()
 		r.events.Print("the fault begins")
 		if err := inject(&h); err != nil {
@@ -184,7 +184,7 @@ func starveCPUs(ctx context.Context, r *faultRun) error {
 	return r.endure(ctx, func(loops *helpers) error { return loops.spin(0) })
 }
 
-// stopLeaders kills or freezes the leader again and again, while etcd's client uses the other nodes.
+// stopLeaders repeatedly kills or freezes the leader, while etcd's client uses the other nodes.
 func stopLeaders(ctx context.Context, r *faultRun, signal syscall.Signal) error {
 	var without [nodes]loadClient
 	for i := range without {
@@ -211,7 +211,8 @@ func stopLeaders(ctx context.Context, r *faultRun, signal syscall.Signal) error 
 	})
 }
 
-// avoidLeader returns the leader once etcd's client has no request in flight there.
+// avoidLeader directs etcd's client away from the leader, and returns the leader's index once that
+// client has no request in flight to it.
 func (r *faultRun) avoidLeader(ctx context.Context, without [nodes]loadClient) (int, error) {
 	avoided := -1
 	err := retry(ctx, "waiting for a leader that stays", func(ctx context.Context) error {
@@ -235,8 +236,8 @@ func (r *faultRun) avoidLeader(ctx context.Context, without [nodes]loadClient) (
 	return avoided, err
 }
 
-// stopLeader keeps a node away until writes succeed without it and all requests that were in flight
-// have returned. An earlier return would rescue requests that wait for it.
+// stopLeader keeps a node down until writes succeed without it and all requests that were in flight
+// have returned. Bringing it back earlier would hide requests that are stuck waiting for it.
 func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Signal) error {
 	p := r.cluster.processes().processes[index]
 	r.events.Printf("%s leads and gets signal %d", p.name, signal)
@@ -271,7 +272,7 @@ func (r *faultRun) awaitServed(ctx context.Context, t time.Time) error {
 	return nil
 }
 
-// revive starts a node again after a signal that ends it.
+// revive waits for a signaled node to exit and restarts it.
 func (r *faultRun) revive(ctx context.Context, index int) error {
 	p := r.cluster.processes().processes[index]
 	if _, err := p.child.Wait(recoverMax); err != nil {
@@ -308,8 +309,9 @@ func restartOneByOne(ctx context.Context, r *faultRun) error {
 	})
 }
 
-// crowdNice puts servers and busy loops below this program, which plays hundreds of clients. With
-// the share of one process it would be the bottleneck, and the servers would see no rush.
+// crowdNice gives the servers and busy loops a lower priority than this program, which simulates
+// hundreds of clients. With the CPU share of a single process, it would be the bottleneck, and the
+// servers would see no burst of connections.
 const crowdNice = 10
 
 // restartAll kills all nodes under a crowd of connected clients and starts them on busy CPUs. Each

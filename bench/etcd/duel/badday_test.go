@@ -75,7 +75,8 @@ func TestProgressDuring(t *testing.T) {
 	for _, s := range []float64{1, 12, 13, 14, 21, 22, 40} {
 		acks = append(acks, atSecond(s))
 	}
-	// The gaps lie at the start of a fault, at the end of one, and over all of one.
+	// The gaps are at the start of the first fault, at the end of the second, and throughout the
+	// third.
 	gaps, rate := progressDuring([]span{between(10, 15), between(20, 29), between(30, 36)}, acks)
 	if !slices.Equal(gaps, []float64{2, 6, 7}) || rate != 0.25 {
 		t.Errorf("gaps %v at %v writes a second", gaps, rate)

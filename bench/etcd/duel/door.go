@@ -11,22 +11,24 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// spaceDoor is what etcd's clients find: all of etcd, and of kvd the keyspace that --etcd-listen serves.
+// spaceDoor names the keyspace that etcd clients access. In kvd, it is the keyspace that
+// --etcd-listen serves. In etcd, it stands for the whole store.
 const spaceDoor = "etcd"
 
-// doorSide is a side that etcd's clients can ask.
+// doorSide is a side that serves the etcd API.
 type doorSide interface {
 	side
-	// doors are the addresses for them, one of each server.
+	// doors returns the address of each server's etcd port.
 	doors() []string
-	// doorTLS is how they encrypt; nil: not at all.
+	// doorTLS returns the client TLS configuration for those ports, or nil for plaintext.
 	doorTLS() *tls.Config
 }
 
-// connections are those of etcd's client, by side. A side that is stopped for a while keeps its own.
+// connections holds the etcd clients of each side. They stay open while the side is suspended.
 type connections map[string][]*clientv3.Client
 
-// to gives n of them. As etcd's own benchmark does, each has one server, and the servers take turns.
+// to returns n clients of s, and opens more if necessary. As in etcd's own benchmark, each client
+// connects to a single server, assigned round-robin.
 func (c connections) to(s doorSide, n int) ([]*clientv3.Client, error) {
 	name, doors := s.processes().side, s.doors()
 	for i := len(c[name]); i < n; i++ {
@@ -47,13 +49,14 @@ func (c connections) close() {
 	}
 }
 
-// doorTarget drives many workers over some connections, whoever the server is.
+// doorTarget spreads the requests of many workers over several etcd clients. The server may be etcd
+// or kvd.
 type doorTarget struct {
 	clients []*clientv3.Client
 	next    atomic.Uint64
 }
 
-// one takes the connections in turns.
+// one returns a target for the next client in round-robin order.
 func (t *doorTarget) one() *etcdTarget {
 	return &etcdTarget{client: t.clients[t.next.Add(1)%uint64(len(t.clients))]}
 }
@@ -86,12 +89,13 @@ func (t *doorTarget) CompareAndSet(ctx context.Context, key []byte, version uint
 	return t.one().CompareAndSet(ctx, key, version, value)
 }
 
-// preparer is a target that has to do something before each turn.
+// preparer is a target that needs setup before each turn.
 type preparer interface {
 	prepare(ctx context.Context) error
 }
 
-// prepare forgets the history of the turns before, as a control plane does every few minutes.
+// prepare compacts the history of earlier turns, as a Kubernetes control plane does every few
+// minutes.
 func (t *doorTarget) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, compactionMax)
 	defer cancel()

@@ -9,8 +9,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// guardedTarget puts as the API server of Kubernetes updates an object: it knows the object's revision, puts if that is still
-// the newest, and otherwise is told the object as it is and tries again.
+// guardedTarget updates keys as the Kubernetes API server does. A put is conditional on the key's
+// cached revision. If the condition fails, the response carries the current object, and the put is
+// retried with its revision.
 type guardedTarget struct {
 	*doorTarget
 	known revisionCache
@@ -42,7 +43,7 @@ func (c *revisionCache) set(key []byte, revision int64) {
 	c.byHash[maphash.Bytes(keySeed, key)] = revision
 }
 
-// prepare also learns the revisions of all keys.
+// prepare compacts the history and caches the revisions of all keys.
 func (t *guardedTarget) prepare(ctx context.Context) error {
 	if err := t.doorTarget.prepare(ctx); err != nil {
 		return err

@@ -10,10 +10,10 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// listPage is how many objects Kubernetes asks for at once.
+// listPage is the page size of Kubernetes list requests.
 const listPage = 500
 
-// measureLists lists all objects of the point, again and again.
+// measureLists repeatedly lists all objects of the point.
 func measureLists(ctx context.Context, v *visit) (figures, error) {
 	f := unknown()
 	before, err := serverCPU(v.side.processes())
@@ -34,7 +34,7 @@ func measureLists(ctx context.Context, v *visit) (figures, error) {
 	return f, err
 }
 
-// list reads the first objects in pages, all at the revision of the first page.
+// list reads the given number of objects in pages, all at the revision of the first page.
 func (t *doorTarget) list(ctx context.Context, objects int, page int64) error {
 	end := clientv3.WithRange(string(ycsb.AppendKey(nil, uint64(objects), ycsb.Ordered)))
 	options := []clientv3.OpOption{end, clientv3.WithLimit(page)}

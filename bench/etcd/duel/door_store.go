@@ -16,7 +16,8 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// measureStore looks at what a store of some size costs that is in use: its memory, a start, and a compaction. The latter may take long.
+// measureStore measures the resident memory, restart time and compaction stall of a large store
+// that has served traffic. The compaction may take minutes.
 func measureStore(ctx context.Context, v *visit) (f figures, err error) {
 	f = unknown()
 	if err := v.use(ctx); err != nil {
@@ -32,7 +33,7 @@ func measureStore(ctx context.Context, v *visit) (f figures, err error) {
 	return f, err
 }
 
-// use reads all objects by each server, and puts for a while.
+// use lists all objects through each server, and then runs puts for v.length.
 func (v *visit) use(ctx context.Context) error {
 	for i := range nodes {
 		if err := (&doorTarget{clients: v.target.clients[i : i+1]}).list(ctx, v.objects, listPage); err != nil {
@@ -45,7 +46,7 @@ func (v *visit) use(ctx context.Context) error {
 	return err
 }
 
-// resident is the memory of the largest server, in MiB.
+// resident returns the highest resident memory of any server, in MiB.
 func resident(c *cluster) (most float64, err error) {
 	for _, pid := range c.pids() {
 		n, err := machine.ResidentBytes(pid)
@@ -57,10 +58,11 @@ func resident(c *cluster) (most float64, err error) {
 	return most, nil
 }
 
-// compactionMax bounds a compaction with the defragmentation of all servers. What puts have waited by then counts.
+// compactionMax bounds a compaction plus the defragmentation of all servers. If it expires, the
+// longest put latency so far is reported.
 const compactionMax = 5 * time.Minute
 
-// stall is the longest that a put takes while old versions are removed and their space is given back, in ms.
+// stall returns the longest put latency in ms during a compaction and defragmentation.
 func (v *visit) stall(ctx context.Context) (float64, error) {
 	bounded, cancel := context.WithTimeout(ctx, compactionMax)
 	defer cancel()
@@ -74,11 +76,11 @@ func (v *visit) stall(ctx context.Context) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	pause(ctx, v.length) // what is removed in the background is removed now
+	pause(ctx, v.length) // include any deletion that continues in the background
 	return puts.stop(), nil
 }
 
-// tidy removes old versions, and gives their space back on one server after the other.
+// tidy compacts the history, and then defragments the servers one at a time.
 func (v *visit) tidy(ctx context.Context) error {
 	if err := v.target.prepare(ctx); err != nil {
 		return err
@@ -91,7 +93,7 @@ func (v *visit) tidy(ctx context.Context) error {
 	return nil
 }
 
-// steadyPuts are workers that put all the time.
+// steadyPuts runs workers that put continuously, and tracks the longest latency including retries.
 type steadyPuts struct {
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
@@ -108,7 +110,7 @@ func startPuts(ctx context.Context, v *visit) *steadyPuts {
 				value := bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i)}, v.point.valueBytes)
 				began := time.Now()
 				for v.target.Put(ctx, key, value) != nil && ctx.Err() == nil {
-					pause(ctx, putAgainAfter) // etcd refuses puts that wait for a defragmentation: who has to write waits on
+					pause(ctx, putAgainAfter) // etcd fails puts that a defragmentation blocks, so retry
 				}
 				raise(&p.longest, int64(time.Since(began)))
 			}
@@ -124,15 +126,15 @@ func raise(a *atomic.Int64, to int64) {
 	}
 }
 
-// stop gives the longest put, in ms.
+// stop stops the workers and returns the longest put latency in ms.
 func (p *steadyPuts) stop() float64 {
 	p.cancel()
 	p.group.Wait()
 	return time.Duration(p.longest.Load()).Seconds() * 1e3
 }
 
-// restart stops and starts one server after the other. The others lead on. It gives the median time until a server answers
-// a linearizable read, in seconds.
+// restart restarts the servers one at a time, so the others keep serving. It returns the median
+// time in seconds from a server's start until it serves a linearizable read.
 func (v *visit) restart(ctx context.Context) (float64, error) {
 	var took []float64
 	for i, p := range v.side.processes().processes {

@@ -10,23 +10,23 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// The load of etcd's own benchmark of watches: so many watchers of all that is put, which is not much.
+// The load follows etcd's own watch benchmark: a low rate of puts, each delivered to every watcher.
 const (
 	watchers    = 100
-	watchedPuts = 100 // a second
+	watchedPuts = 100 // per second
 	watched     = "~watched/"
-	watchedMost = 10 * time.Second // for the last events
+	watchedMost = 10 * time.Second // timeout for the last events
 )
 
-// watching is watchers that note how long after the beginning of a put they hear of it.
+// watching records the latency from the start of each put to its event at each watcher.
 type watching struct {
-	began time.Time // from when on values say when they were put
+	began time.Time // origin of the send times stored in the values
 	puts  int
-	late  [watchers][]float64 // ms, by watcher
+	late  [watchers][]float64 // latencies in ms, by watcher
 	errs  chan error
 }
 
-// measureWatch puts at a slow rate, and takes the time until each watcher knows.
+// measureWatch puts at a low rate and measures the time until each watcher receives the event.
 func measureWatch(ctx context.Context, v *visit) (figures, error) {
 	f := unknown()
 	watchCtx, cancel := context.WithCancel(ctx)
@@ -65,7 +65,8 @@ func measureWatch(ctx context.Context, v *visit) (figures, error) {
 	return f, nil
 }
 
-// listen hears of every put once, in their order.
+// listen records the latencies of one watcher, and checks that it receives every put exactly once
+// and in order.
 func (w *watching) listen(events clientv3.WatchChan, number int) error {
 	late := &w.late[number]
 	for r := range events {

@@ -15,12 +15,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// settings are what the flags say.
+// settings holds the configuration of a run, mostly from flags.
 type settings struct {
 	kvd, etcdnode string // binaries
 	postgres      string // binary
-	baseline      string // binary of another build of kvd; "": none
-	dir           string // where the data of all servers lies
+	baseline      string // binary of another kvd build, if any
+	dir           string // parent directory of all servers' data
 	points        string
 	sides         []string
 	rounds        int
@@ -32,29 +32,30 @@ type settings struct {
 	stages        bool   // profile kvd's nodes in each round
 	profile       string // file for the sum of those profiles; may be empty
 	tls           bool
-	doors         bool          // servers of kvd listen for etcd's clients
-	kvdFlags      string        // more of them for kvd start
-	scale         float64       // of the large points
-	delay         time.Duration // of every link, one way; with regions: of those within one
+	doors         bool          // kvd nodes open their etcd port
+	kvdFlags      string        // extra flags for kvd start
+	scale         float64       // size factor for the large points
+	delay         time.Duration // one-way link delay; with regions, the delay within a region
 	ground        *ground
-	syncs         slowSyncs // of all servers, from their start
+	syncs         slowSyncs // applies to all servers from startup
 	modes
 }
 
-// modes are what is done instead of a duel; 0 is not at all.
+// modes selects and configures the alternatives to the default comparison. A mode is off if its
+// field is zero.
 type modes struct {
-	failovers  int // kills
-	partitions int // of a failover
-	idle       int // partitions
+	failovers  int // number of kills
+	partitions int // number of partitions for -failover
+	idle       int // number of idle partitions
 	regions    distances
-	size       float64 // GB of a large store
+	size       float64 // size of the large store in GB
 
 	snapshotCost bool
 
 	badDay   bool
-	rows     []string // of -bad-day, -bounds or -growth; none: all
+	rows     []string // rows of -bad-day, -bounds or -growth; empty means all
 	clients  []string
-	stops    int // kills, and freezes, of the leader
+	stops    int // number of leader kills, and of leader freezes
 	parallel bool
 
 	growth bool
@@ -66,24 +67,24 @@ type modes struct {
 // paired reports whether kvd is compared with itself, in alternating turns.
 func (s settings) paired() bool { return s.snapshotCost || s.baseline != "" && !s.badDay }
 
-// duel is one run: the sides, and what is loaded.
+// duel holds the state of one run: the running sides and the loaded keyspaces.
 type duel struct {
 	settings
 	out    io.Writer
-	order  []side               // as started
-	loaded map[string]time.Time // when the keys of a key space were all there
+	order  []side               // in start order
+	loaded map[string]time.Time // when each keyspace finished loading
 	etcds  connections
 	errors errorCounts
 
 	profiles []*profile.Profile // taken so far, for -profile
 }
 
-// errorCounts are errors by what failed and how.
+// errorCounts counts errors by failed operation and error kind.
 type errorCounts map[errorKey]*errorCount
 
 type errorCount struct {
 	count int64
-	first string // what the first one said
+	first string // message of the first error
 }
 
 func (c errorCounts) add(k errorKey, n int64, said string) {
@@ -93,21 +94,20 @@ func (c errorCounts) add(k errorKey, n int64, said string) {
 	c[k].count += n
 }
 
-// errorKey is what errors are counted by.
 type errorKey struct{ point, contender, operation, kind string }
 
-// outcome is what came of one point.
+// outcome holds the results of one point.
 type outcome struct {
 	point   point
 	rounds  [][]figures // by contender
 	medians []figures   // by contender
 	errors  []int64     // by contender, over all rounds
-	failure error       // why there are no figures
+	failure error       // if set, there are no figures
 }
 
 var errInterrupted = errors.New("interrupted: points that were not finished have no figures")
 
-// side of a name; nil if it does not take part.
+// side returns the named side, or nil if it is not part of the run.
 func (d *duel) side(name string) side {
 	for _, s := range d.order {
 		if s.processes().side == name {
@@ -124,8 +124,8 @@ func (d *duel) stop() {
 	}
 }
 
-// run measures all chosen points. A point that fails does not keep the others from being
-// measured; a dead server does.
+// run measures all chosen points. It continues after a failed point, but stops if a server has
+// died.
 func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	d.loaded, d.errors, d.etcds = map[string]time.Time{}, errorCounts{}, connections{}
 	var all []outcome
@@ -155,7 +155,7 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	return all, errors.Join(errs...)
 }
 
-// measure takes the rounds of a point.
+// measure loads the data of a point and runs all its rounds.
 func (d *duel) measure(ctx context.Context, p point) outcome {
 	o := outcome{point: p, rounds: make([][]figures, len(p.contenders)), errors: make([]int64, len(p.contenders))}
 	fmt.Fprintf(d.out, "\n%s: %s\n", p.name, p.title)
@@ -181,8 +181,9 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 	return o
 }
 
-// alone stops all sides but one. Over late links they all go on, idle: a cluster that was stopped elects new leaders, and
-// how far these are from each other is what is measured there.
+// alone suspends all sides except s. With delayed links or in a paired comparison, the others stay
+// idle instead, because a suspended cluster elects new leaders, and those measurements depend on
+// where the leaders are.
 func (d *duel) alone(s side) {
 	for _, other := range d.order {
 		if other != s && !other.processes().suspended && !d.ground.late() && !d.paired() {
@@ -191,7 +192,7 @@ func (d *duel) alone(s side) {
 	}
 }
 
-// turn lets one side work.
+// turn suspends the other sides, resumes the contender's side and waits until it is ready.
 func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error) {
 	s := d.side(c.side)
 	d.alone(s)
@@ -213,7 +214,7 @@ func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error
 	return s, t, nil
 }
 
-// target is a side as the contender drives it.
+// target returns the target through which contender c accesses side s.
 func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, error) {
 	if c.lazy {
 		return s.(*kvdSide).lazyTarget(ctx, c.space)
@@ -232,7 +233,8 @@ func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, e
 	return t, nil
 }
 
-// stale is the target for reads of a while ago, as soon as all keys were there a while ago.
+// stale returns a target for stale reads. It first waits until the loaded keys are old enough to be
+// visible to them.
 func (d *duel) stale(ctx context.Context, c contender, t bench.Target) (bench.Target, error) {
 	place, ok := t.(stalePlace)
 	if !ok {
@@ -244,11 +246,12 @@ func (d *duel) stale(ctx context.Context, c contender, t bench.Target) (bench.Ta
 	return place.staleBy(c.stale), ctx.Err()
 }
 
-// staleMargin is how much longer than the age of a read the keys must have been there: kvd counts
-// back from the newest timestamp that its client knows.
+// staleMargin is how much older than a read's staleness the keys must be. The margin is needed
+// because kvd measures staleness from the newest timestamp that its client knows.
 const staleMargin = time.Second
 
-// load makes the contender's key space and writes all keys, once in a run. A bank loads its accounts itself.
+// load creates the contender's keyspace and writes all keys, once per run. The bank workload loads
+// its own accounts.
 func (d *duel) load(ctx context.Context, p point, c contender) error {
 	name := c.place()
 	if _, ok := d.loaded[name]; ok {
@@ -280,7 +283,7 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
 	}
 	fmt.Fprintf(d.out, "  loaded %d keys into %s in %.1f s\n", d.keys, name, time.Since(began).Seconds())
-	if d.ground.late() && d.ground.regions == nil { // where there are regions, each move of the client is followed
+	if d.ground.late() && d.ground.regions == nil { // with regions, regionRow calls follow
 		if err := d.follow(ctx, s, c.space); err != nil {
 			return err
 		}
@@ -289,7 +292,7 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 	return nil
 }
 
-// makeSpace tries again while the cluster is still finding its leaders.
+// makeSpace creates a keyspace, with retries because the cluster may still be electing leaders.
 func (d *duel) makeSpace(ctx context.Context, s side, space string) error {
 	const attempts = 5
 	var err error
@@ -305,7 +308,6 @@ func (d *duel) makeSpace(ctx context.Context, s side, space string) error {
 	return err
 }
 
-// warmupOf is a quarter of the measured time, at most three seconds.
 func warmupOf(measured time.Duration) time.Duration { return min(measured/4, 3*time.Second) }
 
 // round measures one contender once, and counts its errors.
@@ -324,7 +326,7 @@ func (d *duel) round(ctx context.Context, p point, c contender, number int) (f f
 	return f, r.Total.Errors, nil
 }
 
-// drive has package bench work on a contender.
+// drive prepares a contender and runs the point's workload on it.
 func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*bench.Result, figures, error) {
 	s, t, err := d.ready(ctx, c)
 	if err != nil {
@@ -353,7 +355,8 @@ func (d *duel) ready(ctx context.Context, c contender) (side, bench.Target, erro
 	return s, t, err
 }
 
-// work runs a workload, and what the contender does beside it.
+// work runs a workload together with the contender's background load of lease renewals, scans or
+// watchers.
 func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o bench.Options) (*bench.Result, figures, error) {
 	seen := newWitness(t)
 	leases, err := startRenewals(ctx, t, c.leases)
@@ -388,7 +391,7 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 	return r, f, err
 }
 
-// options are what package bench is asked for.
+// options returns the options of bench.Run for one round.
 func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 	measured := time.Duration(d.seconds*float64(time.Second)) * time.Duration(max(p.longer, 1))
 	o := bench.Options{

@@ -16,27 +16,27 @@ import (
 // failoverSide is a side whose leader can be killed.
 type failoverSide interface {
 	side
-	// probes makes what is written to and gives one key of each partition.
+	// probes creates the probers' keyspace, and returns its target and one key per partition.
 	probes(ctx context.Context, partitions int) (bench.Target, [][]byte, error)
-	// opMax is how long one write of a prober may take.
+	// opMax returns the timeout of a prober's write.
 	opMax() time.Duration
-	// victim is the process that leads most, and which of the probes' partitions it leads.
+	// victim returns the process that leads the most probed partitions, and which of them it leads.
 	victim(ctx context.Context) (process int, led []bool, err error)
-	// reborn notes what a restarted process says of itself.
+	// reborn records the ready line of a restarted process.
 	reborn(process int, ready string) error
-	// whole is nil once a restarted process holds all that the others hold.
+	// whole returns nil once a restarted process has caught up with the others.
 	whole(ctx context.Context, process int) error
 }
 
-// How long a failover waits.
+// Timeouts and pauses of a failover measurement.
 const (
-	comeBackMax = time.Minute            // for writes to all partitions after a kill
-	afterwards  = 500 * time.Millisecond // looked on after all partitions were written to again
-	betweenKill = 2 * time.Second        // of rest once a restarted node is whole
+	comeBackMax = time.Minute            // timeout for all partitions to accept writes after a kill
+	afterwards  = 500 * time.Millisecond // extra observation once they all accept writes
+	betweenKill = 2 * time.Second        // pause after a restarted node has caught up
 	lookEvery   = 20 * time.Millisecond
 )
 
-// The demands on the write gap, p99 in seconds.
+// The targets for the p99 write gap, in seconds.
 const (
 	gapFloor = 1.2
 	gapGoal  = 0.9
@@ -48,10 +48,10 @@ type failover struct {
 	out     io.Writer
 	probers []*prober
 	led     []time.Duration // gaps of partitions that the killed node led
-	others  []time.Duration // of the other partitions
+	others  []time.Duration // gaps of the other partitions
 }
 
-// runFailover does one side after the other; only one cluster runs at a time.
+// runFailover measures the sides sequentially, so only one cluster runs at a time.
 func runFailover(ctx context.Context, s settings, about string, out io.Writer) error {
 	t := table{head: []string{"side", "kills", "gaps", "p50 s", "p99 s", "max s", "max s where the leader lived", "errors by kind"}}
 	verdict := ""
@@ -79,7 +79,7 @@ func runFailover(ctx context.Context, s settings, about string, out io.Writer) e
 	return writeFile(s.markdown, b.String())
 }
 
-// gapMethod tells a reader of the document how it was measured.
+// gapMethod describes the method in the Markdown report.
 const gapMethod = "One prober a partition (etcd: 30, all on its one group) writes a key of its own, with 100 ms of pause after each acknowledged write. " +
 	"The gap of a partition is the longest time from the kill on without an acknowledged write, as its prober saw it through the usual client. " +
 	"kvd's client repeats a write by itself until its deadline of 10 s; etcd's does not repeat a put whose outcome it does not know, " +
@@ -122,8 +122,8 @@ func failoverOf(ctx context.Context, s settings, name string, out io.Writer) (*f
 	return f, nil
 }
 
-// killOnce kills the node that leads most, waits until all can be written to again, and
-// brings the node back.
+// killOnce kills the node that leads the most partitions, waits until all partitions accept writes
+// again, and restarts the node.
 func (f *failover) killOnce(ctx context.Context, number int) error {
 	if err := f.await(ctx, time.Now(), comeBackMax); err != nil {
 		return fmt.Errorf("before the kill: %w", err)
@@ -156,7 +156,7 @@ func (f *failover) killOnce(ctx context.Context, number int) error {
 	return awaitWhole(ctx, f.side.whole, index)
 }
 
-// awaitWhole waits until a node has caught up, and lets the cluster rest.
+// awaitWhole waits until a node has caught up, and then pauses for betweenKill.
 func awaitWhole(ctx context.Context, whole func(context.Context, int) error, index int) error {
 	if err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return whole(ctx, index) }); err != nil {
 		return err
@@ -187,7 +187,7 @@ func (f *failover) await(ctx context.Context, t time.Time, most time.Duration) e
 	}
 }
 
-// collect takes the gaps of one kill.
+// collect records and prints the write gaps of one kill.
 func (f *failover) collect(number int, name string, kill time.Time, led []bool) {
 	var ledGaps, otherGaps []time.Duration
 	for i, p := range f.probers {

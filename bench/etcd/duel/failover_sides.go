@@ -15,14 +15,14 @@ import (
 // spaceProbes is the keyspace of the probers.
 const spaceProbes = "probes"
 
-// createMax bounds the making of a keyspace with many partitions.
+// createMax is the timeout for creating a keyspace with many partitions.
 const createMax = 5 * time.Minute
 
-// etcdProbers is how many keys of etcd's one group are written to: enough to see the gap, and
-// few enough to leave it at rest otherwise.
+// etcdProbers is the number of probers for etcd's single Raft group. It is high enough to resolve
+// the gap, and low enough to leave the cluster nearly idle.
 const etcdProbers = 30
 
-// bucketKeys are n keys, the i-th of which lies in the hash partition i of n.
+// bucketKeys returns n keys such that key i belongs to hash partition i of n.
 func bucketKeys(n int) [][]byte {
 	keys := make([][]byte, n)
 	for missing, i := n, 0; missing > 0; i++ {
@@ -54,7 +54,7 @@ func (s *kvdSide) victim(ctx context.Context) (process int, led []bool, err erro
 		return 0, nil, err
 	}
 	count := make([]int, len(s.members))
-	leaders := make([]int, len(partitions)) // in key order, which is that of the buckets
+	leaders := make([]int, len(partitions)) // in key order, which is also bucket order
 	for i, p := range partitions {
 		if leaders[i] = s.memberOf(p.Leader); leaders[i] >= 0 {
 			count[leaders[i]]++

@@ -7,10 +7,10 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// metric is one figure of a round.
+// metric identifies one figure of a round.
 type metric int
 
-// The figures, in the order of the tables.
+// The metrics, in column order.
 const (
 	opsPerSecond metric = iota
 	p50MS
@@ -20,23 +20,24 @@ const (
 	deviceBytes
 	deviceFlushes
 	othersPercent
-	besidePerSecond // scans, or renewals of leases
+	besidePerSecond // background scans or lease renewals
 	attemptsPerTx   // 0 without transactions
-	stageMicros     // of the busiest serial stage; only with -stages
-	residentMiB     // this and what follows: of trials alone
+	stageMicros     // CPU time of the busiest serial stage; only with -stages
+	residentMiB     // only trials measure this and the following metrics
 	startSeconds
 	stallMS
 	metricCount
 )
 
-// metricNames are the heads of the tables' columns.
+// metricNames holds the column headings.
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
 	"dev bytes/op", "flushes/op", "others %", "others/s beside", "attempts/tx", "busiest stage µs/op",
 	"resident MiB", "start s", "longest put ms",
 }
 
-// figures are those of one round, or medians over rounds. What could not be read is NaN.
+// figures holds the metrics of one round, or their medians over rounds. An unavailable metric is
+// NaN.
 type figures [metricCount]float64
 
 func figuresOf(r *bench.Result, beside float64) figures {
@@ -55,7 +56,7 @@ func figuresOf(r *bench.Result, beside float64) figures {
 	return f
 }
 
-// medians takes the median of every figure on its own.
+// medians computes the median of each metric independently.
 func medians(rounds []figures) figures {
 	var f figures
 	for m := range metricCount {
@@ -68,7 +69,7 @@ func medians(rounds []figures) figures {
 	return f
 }
 
-// median leaves out what is NaN; the median of nothing is NaN.
+// median ignores NaNs, and returns NaN if no values remain.
 func median(xs []float64) float64 {
 	known := slices.DeleteFunc(slices.Clone(xs), math.IsNaN)
 	slices.Sort(known)
@@ -82,7 +83,7 @@ func median(xs []float64) float64 {
 	return (known[n/2-1] + known[n/2]) / 2
 }
 
-// ratio is NaN where it has no meaning.
+// ratio returns x/base, or NaN if base is 0.
 func ratio(x, base float64) float64 {
 	if base == 0 {
 		return math.NaN()
@@ -90,8 +91,7 @@ func ratio(x, base float64) float64 {
 	return x / base
 }
 
-// quantile is the smallest member of sorted numbers that at least the part q of them do not
-// exceed; NaN of none.
+// quantile returns the q-quantile of sorted by the nearest-rank method, or NaN if sorted is empty.
 func quantile(sorted []float64, q float64) float64 {
 	if len(sorted) == 0 {
 		return math.NaN()

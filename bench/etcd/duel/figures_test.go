@@ -11,7 +11,7 @@ import (
 
 var nan = math.NaN()
 
-// same takes NaN for equal to itself.
+// same reports whether a equals b, treating NaN as equal to itself.
 func same(a, b float64) bool { return a == b || math.IsNaN(a) && math.IsNaN(b) }
 
 func TestMedian(t *testing.T) {
@@ -40,7 +40,7 @@ func TestMedian(t *testing.T) {
 	}
 }
 
-// Each figure has its own median: a round need not have all of them.
+// The medians are computed per metric, and a round may lack some metrics.
 func TestMedians(t *testing.T) {
 	got := medians([]figures{
 		{opsPerSecond: 100, p50MS: 9, deviceBytes: nan},
@@ -83,7 +83,7 @@ func TestQuantile(t *testing.T) {
 	}
 }
 
-// Without an operation nothing per operation is known; without /proc nothing of the machine.
+// Per-operation figures are unknown without operations, and resource figures without /proc.
 func TestFiguresOf(t *testing.T) {
 	r := &bench.Result{Total: bench.Total{Ops: 10, OpsPerSecond: 5, Latency: bench.Latency{P50MS: 1, P99MS: 2}, Effort: bench.Effort{AttemptsPerTx: 9}}, Resources: &bench.Resources{
 		ServerCPUMicrosOp: 3, ClientCPUMicrosOp: 4, DeviceBytesPerOp: 5, DeviceFlushesPerOp: 6, OthersPercent: 7,
@@ -115,8 +115,8 @@ func TestLongestGap(t *testing.T) {
 	}{
 		{nil, 0},
 		{at(700), 700},
-		{at(5, 900, 950), 895},        // an answer that was under way at the kill is no end of the gap
-		{at(-50, -10, 300, 350), 300}, // what was before the kill does not count
+		{at(5, 900, 950), 895},        // a response in flight at the kill does not end the gap
+		{at(-50, -10, 300, 350), 300}, // acknowledgements before the kill are ignored
 		{at(100, 200, 900), 700},
 	} {
 		if got := longestGap(zero, c.acks); got != time.Duration(c.want)*time.Millisecond {

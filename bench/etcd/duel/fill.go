@@ -13,14 +13,15 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// How a large store is filled: by transactions of several puts, so that it takes minutes and not hours.
+// A large store is filled by transactions of many puts, so that loading takes minutes instead of
+// hours.
 const (
 	fillWorkers  = 16
-	fillBytesMax = 512 << 10 // of one transaction
+	fillBytesMax = 512 << 10 // per transaction
 	fillOpsMax   = 100
 )
 
-// fill puts the objects from one number to another. Its keys and values are those of package bench.
+// fill writes the objects numbered [from, to), in the key and value format of package bench.
 func (t *doorTarget) fill(ctx context.Context, from, to, bytes int) error {
 	each := max(1, min(fillOpsMax, fillBytesMax/bytes))
 	ctx, cancel := context.WithCancelCause(ctx)

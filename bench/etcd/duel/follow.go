@@ -8,16 +8,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// How leaders are waited for that go where writes or timestamps come from: until they have stayed for some looks in a row.
+// Leaders move toward the source of writes or timestamps. They count as settled once their
+// placement is the same in followLooksMin consecutive checks.
 const (
-	followLook     = 2 * time.Second // of writes between two looks
+	followLook     = 2 * time.Second // duration of the writes between two checks
 	followLooksMin = 5
 	followMax      = 2 * time.Minute
 )
 
-// awaitLeaders lets kvd's leaders move to where they stay under writes, unless they still are where they
-// were the last time. Over late links that is done once, and a paired comparison places them itself.
-// The puts beside a watcher are too few to move leaders, so they are measured on spread ones.
+// awaitLeaders lets kvd's leaders settle under writes, unless they have not moved since they last
+// settled. It does nothing with delayed links, where they settle once after loading, or in a paired
+// comparison, which places them itself. Points with a watcher write too little to move leaders, so
+// they are measured with spread leaders.
 func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
 	space := c.space
@@ -35,7 +37,7 @@ func (s *kvdSide) placement(ctx context.Context, space string) string {
 	return fmt.Sprint(s.leaders(ctx, space), " ", replicas[kv.SystemPartition].Leader, err)
 }
 
-// follow writes until the leaders stay where they are.
+// follow writes until the leaders stop moving, or followMax has passed.
 func (d *duel) follow(ctx context.Context, s side, space string) error {
 	t, before, same := s.target(space), "", 0
 	for deadline := time.Now().Add(followMax); same < followLooksMin && time.Now().Before(deadline); same++ {

@@ -17,16 +17,15 @@ const (
 	probeAgain = 5 * time.Millisecond
 )
 
-// prober writes one key for ever, one write after the other, and remembers when the writes
-// were acknowledged.
+// prober writes one key in a closed loop and records when each write is acknowledged.
 type prober struct {
 	target bench.Target
 	key    []byte
-	opMax  time.Duration // after it a write is given up, and the next one begins
+	opMax  time.Duration // timeout of each write
 
 	mu     sync.Mutex
 	acks   []time.Time // since mark, ascending
-	begun  time.Time   // of the last acknowledged write
+	begun  time.Time   // start of the last acknowledged write
 	failed map[string]int64
 }
 
@@ -61,29 +60,30 @@ func (p *prober) note(begun, done time.Time, err error) {
 	p.acks, p.begun = append(p.acks, done), begun
 }
 
-// mark forgets what was before.
+// mark discards the acknowledgements recorded so far.
 func (p *prober) mark() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.acks = p.acks[:0]
 }
 
-// servedSince says whether a write that began after t was acknowledged.
+// servedSince reports whether a write that began after t was acknowledged.
 func (p *prober) servedSince(t time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.begun.After(t)
 }
 
-// gap is the longest time without an acknowledged write from the kill on.
+// gap returns the longest interval without an acknowledged write since the kill.
 func (p *prober) gap(kill time.Time) time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return longestGap(kill, p.acks)
 }
 
-// longestGap is the longest time between two neighbours of from and the ascending moments
-// after it. What follows the last one is not known to be a gap.
+// longestGap returns the longest interval between consecutive times in the sequence of from and all
+// later moments. moments must be ascending. The time after the last moment does not count, because
+// it is not known to be a gap.
 func longestGap(from time.Time, moments []time.Time) (longest time.Duration) {
 	last := from
 	for _, m := range moments {
@@ -95,7 +95,7 @@ func longestGap(from time.Time, moments []time.Time) (longest time.Duration) {
 	return longest
 }
 
-// gapSummary is quantiles of gaps, in seconds.
+// gapSummary holds quantiles of write gaps, in seconds.
 type gapSummary struct {
 	count         int
 	p50, p99, max float64

@@ -10,26 +10,27 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// ground is where servers and client run: all on 127.0.0.1, or each server on a host of its own, and the client on one
-// more, with late links between them.
+// ground is the network of a run. Either all processes use 127.0.0.1, or each server and the client
+// run on separate simulated hosts with delayed links.
 type ground struct {
-	lab      *lab.Lab      // nil: there are no hosts
+	lab      *lab.Lab      // nil without simulated hosts
 	delay    time.Duration // one way, within a region
 	regions  distances     // nil: all hosts are in one region
 	nextPort int           // free on all hosts
 	certs    certificates
 }
 
-// clientHost comes after those of the servers.
+// clientHost is the index of the client's host, which follows the servers' hosts.
 const clientHost = nodes
 
-// delayMax is one way: what light needs in fibre to the other side of the earth.
+// delayMax is the largest one-way delay: the time that light takes through fiber to the other side
+// of the earth.
 const delayMax = 100 * time.Millisecond
 
-// firstPort is that of the first server on a host. Nobody else listens there.
+// firstPort is the first port assigned on simulated hosts, where no other program listens.
 const firstPort = 20_000
 
-// newGround makes the hosts if the links are to be late.
+// newGround creates simulated hosts if a delay or regions are given.
 func newGround(delay time.Duration, regions distances) (*ground, error) {
 	g := &ground{delay: delay, regions: regions, nextPort: firstPort}
 	if delay == 0 && regions == nil {
@@ -46,7 +47,7 @@ func newGround(delay time.Duration, regions distances) (*ground, error) {
 	return g, nil
 }
 
-// moveClient sets all links as they are with the client in one of the regions.
+// moveClient sets all link delays so that the client is in the given region.
 func (g *ground) moveClient(region int) error {
 	for from := range nodes + 1 {
 		for to := range nodes + 1 {
@@ -61,7 +62,7 @@ func (g *ground) moveClient(region int) error {
 	return nil
 }
 
-// oneWay is how late the link between two hosts is while the client is in a region.
+// oneWay returns the one-way delay between two hosts while the client is in clientRegion.
 func (g *ground) oneWay(from, to, clientRegion int) time.Duration {
 	regionOf := func(host int) int {
 		if host == clientHost {
@@ -75,17 +76,17 @@ func (g *ground) oneWay(from, to, clientRegion int) time.Duration {
 	return g.delay
 }
 
-// late reports whether there are hosts, with links between them.
+// late reports whether the run uses simulated hosts with delayed links.
 func (g *ground) late() bool { return g.lab != nil }
 
-// close takes the hosts down. The servers have ended by then.
+// close removes the simulated hosts. The servers must have exited.
 func (g *ground) close() {
 	if g.late() {
 		g.lab.Close()
 	}
 }
 
-// host is that of a server; nil without hosts.
+// host returns a server's simulated host, or nil if there are none.
 func (g *ground) host(server int) *lab.Host {
 	if !g.late() {
 		return nil
@@ -93,7 +94,7 @@ func (g *ground) host(server int) *lab.Host {
 	return g.lab.Hosts()[server]
 }
 
-// carriers are the processes that make the links.
+// carriers returns the PIDs of the processes that forward packets between hosts.
 func (g *ground) carriers() []int {
 	if !g.late() {
 		return nil
@@ -101,7 +102,7 @@ func (g *ground) carriers() []int {
 	return []int{g.lab.HubPID()}
 }
 
-// addresses gives n free ones, to the servers in turn.
+// addresses returns n free addresses, assigned to the servers round-robin.
 func (g *ground) addresses(n int) ([]string, error) {
 	if !g.late() {
 		return child.FreeAddresses(n)
@@ -114,7 +115,8 @@ func (g *ground) addresses(n int) ([]string, error) {
 	return all, nil
 }
 
-// profiles is how a reader gets at the profiles of a process, which it serves on 127.0.0.1 alone.
+// profiles returns the URL or command for fetching the profiles of a process, which serves them
+// only on 127.0.0.1.
 func (g *ground) profiles(pid int, admin string) string {
 	url := g.certs.url(admin) + "/debug/pprof/"
 	if g.certs.client != "" {
@@ -126,7 +128,8 @@ func (g *ground) profiles(pid int, admin string) string {
 	return fmt.Sprintf("nsenter --net --target %d curl %s", pid, url)
 }
 
-// enter moves this program to the client's host, and says how late the links are.
+// enter moves this program to the client's host, and returns a description of the configured and
+// measured link delays.
 func (g *ground) enter() (string, error) {
 	if !g.late() {
 		return "", nil

@@ -33,7 +33,7 @@ func TestDistances(t *testing.T) {
 			t.Errorf("%q is %v", bad, d)
 		}
 	}
-	// The client is beside the node of its region, and as far from the others as that one is.
+	// The client is close to its region's node, and has that node's delay to the other nodes.
 	g := &ground{delay: ms / 4, regions: d}
 	for _, c := range []struct {
 		region int
@@ -60,7 +60,8 @@ func TestDistances(t *testing.T) {
 	}
 }
 
-// TestServersHaveHosts: each server runs on its own host, and its number is that of the process itself.
+// TestServersHaveHosts checks that each server runs on its own host, and that the recorded PID is
+// the server's.
 func TestServersHaveHosts(t *testing.T) {
 	g, err := newGround(time.Millisecond, nil)
 	if errors.Is(err, lab.ErrNotAllowed) {
@@ -81,7 +82,7 @@ func TestServersHaveHosts(t *testing.T) {
 		if !strings.HasPrefix(addresses[i], host+":") || !strings.HasPrefix(addresses[nodes+i], host+":") || addresses[i] == addresses[nodes+i] {
 			t.Errorf("server %d on %s has the addresses %s and %s", i+1, host, addresses[i], addresses[nodes+i])
 		}
-		// The kernel lists its own addresses there.
+		// fib_trie lists the local addresses of the namespace.
 		p := script(t, "grep -qF '|-- "+host+"' /proc/net/fib_trie && echo ready $$ >&2; exec sleep 60")
 		p.logPath, p.host = filepath.Join(t.TempDir(), "log"), g.host(i)
 		c.processes = append(c.processes, p)
@@ -97,7 +98,7 @@ func TestServersHaveHosts(t *testing.T) {
 	}
 }
 
-// Without late links there is nothing to make or to enter.
+// Without link delays, no simulated host is created or entered.
 func TestNoHosts(t *testing.T) {
 	g, err := newGround(0, nil)
 	if err != nil {

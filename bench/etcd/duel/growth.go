@@ -237,8 +237,8 @@ func (g *growthCluster) keysOnly(ctx context.Context) ([]float64, error) {
 	})
 }
 
-// catchUp updates random objects, and then watches those updates again and again. A larger number of
-// later updates pushes them out of the memory of any node that was watching meanwhile.
+// catchUp updates random objects, and then repeatedly watches those updates. Large later writes
+// evict them from the memory of any node that was watching meanwhile.
 func (g *growthCluster) catchUp(ctx context.Context) ([]float64, error) {
 	c, value := g.door.one().client, string(make([]byte, g.bytes))
 	before, err := c.Get(ctx, smallKey)

@@ -13,30 +13,30 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The demands on idle partitions: percent of one CPU for a node, and bytes a replica.
+// The targets for idle partitions: percent of one CPU per node, and bytes per replica.
 const (
 	idleCPUFloor, idleCPUGoal     = 3.0, 1.0
 	idleBytesFloor, idleBytesGoal = 20_000.0, 8_000.0
 )
 
-// How an idle cluster is waited for.
+// Parameters of the wait for a cluster to become idle.
 const (
-	asleepShare = 0.99 // of the groups, before the measurement begins
+	asleepShare = 0.99 // fraction of groups that must sleep before the measurement
 	asleepMax   = 2 * time.Minute
 	asleepLook  = 3 * time.Second
-	idleRest    = 15 * time.Second // for what is left to do after a start, and after the last group fell asleep
+	idleRest    = 15 * time.Second // pause for background work, after startup and once groups sleep
 )
 
-// idleFigures are those of one node.
+// idleFigures holds the measurements of one node.
 type idleFigures struct {
 	name          string
-	cpuPercent    float64 // of one CPU
+	cpuPercent    float64 // percent of one CPU
 	residentBytes uint64
-	baseBytes     uint64 // before there were partitions
-	heapBytes     int64  // live after a collection; -1: not known
+	baseBytes     uint64 // resident size before the partitions were created
+	heapBytes     int64  // live heap after garbage collection; -1 if unknown
 	replicas      int
-	leaders       int // of these: groups that this node leads
-	asleep        int // of the leaders; only they know
+	leaders       int // replicas that are leaders
+	asleep        int // sleeping groups, which only leaders report
 }
 
 func (f idleFigures) bytesPerReplica() float64 {
@@ -84,7 +84,7 @@ func (f idleFigures) row() []string {
 	}
 }
 
-// idleVerdicts judges the worst node.
+// idleVerdicts compares the worst node with the targets.
 func idleVerdicts(figures []idleFigures) string {
 	cpu, size := 0.0, 0.0
 	for _, f := range figures {
@@ -129,7 +129,7 @@ func idleOf(ctx context.Context, s settings, name string, out io.Writer) ([]idle
 	return figures, nil
 }
 
-// processUse is what a process has used so far, and holds now.
+// processUse holds the cumulative CPU time and current resident size of a process.
 type processUse struct {
 	cpu           time.Duration
 	residentBytes uint64
@@ -151,7 +151,7 @@ func useOf(c *cluster) ([]processUse, error) {
 	return all, nil
 }
 
-// watchIdle looks at both ends of a time in which nobody asks for anything.
+// watchIdle measures resource use over an interval without requests.
 func watchIdle(ctx context.Context, c *cluster, seconds float64, into []idleFigures) error {
 	before, err := useOf(c)
 	if err != nil {
@@ -172,7 +172,7 @@ func watchIdle(ctx context.Context, c *cluster, seconds float64, into []idleFigu
 	return ctx.Err()
 }
 
-// fallAsleep makes partitions and waits until their groups sleep.
+// fallAsleep creates partitions and waits until their groups sleep, or asleepMax has passed.
 func (s *kvdSide) fallAsleep(ctx context.Context, partitions int, into []idleFigures, out io.Writer) error {
 	began := time.Now()
 	for n, left := 1, partitions; left > 0; n++ {
@@ -200,7 +200,7 @@ func (s *kvdSide) fallAsleep(ctx context.Context, partitions int, into []idleFig
 	}
 }
 
-// countAsleep counts groups where they are led.
+// countAsleep counts all groups and the sleeping groups, each at its leader.
 func (s *kvdSide) countAsleep(ctx context.Context, into []idleFigures) (all, asleep int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()
@@ -224,7 +224,7 @@ func (s *kvdSide) countAsleep(ctx context.Context, into []idleFigures) (all, asl
 	return all, asleep, nil
 }
 
-// liveHeap has a node collect its garbage, and gives what is left.
+// liveHeap triggers a garbage collection on a node and returns its live heap in bytes.
 func liveHeap(ctx context.Context, c certificates, admin string) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, openMax)
 	defer cancel()

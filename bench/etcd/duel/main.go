@@ -131,7 +131,7 @@ func describeGroups() string {
 	return strings.Join(all, "; ")
 }
 
-// given counts the modes.
+// given returns the number of selected modes.
 func (m modes) given() (n int) {
 	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth} {
 		if is {
@@ -191,7 +191,7 @@ func (s settings) validate(rest []string) error {
 	return nil
 }
 
-// run does what the flags say.
+// run parses the flags and runs the selected mode.
 func run(ctx context.Context, args []string, out io.Writer) error {
 	s, err := parse(args)
 	if err != nil {
@@ -250,8 +250,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	return runDuel(ctx, s, about, chosen, out)
 }
 
-// partake leaves those sides that have something to do, and of them PostgreSQL only if it is there; the points
-// are what they can measure.
+// partake reduces s.sides to the sides that the run needs, and drops PostgreSQL if it is not
+// installed. It returns the points that the remaining sides can measure.
 func (s *settings) partake(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
@@ -268,7 +268,7 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 		return nil, nil
 	}
 	if s.paired() {
-		chosen, err := choose(s.points, []string{"etcd", "kvd", "postgres"}) // with all verdicts, which name the figures
+		chosen, err := choose(s.points, []string{"etcd", "kvd", "postgres"}) // keep all verdicts, which select the metrics
 		s.sides = []string{"kvd"}
 		return chosen, err
 	}
@@ -310,7 +310,7 @@ func runDuel(ctx context.Context, s settings, about string, chosen []point, out 
 	return err
 }
 
-// needed are the sides that the points use.
+// needed returns the sides that the points use.
 func (s settings) needed(chosen []point) []string {
 	var names []string
 	for _, name := range s.sides {
@@ -358,7 +358,7 @@ func startSide(ctx context.Context, s settings, name string, out io.Writer) (sta
 	return e, nil
 }
 
-// binaries checks that the servers' binaries are there, and builds etcdnode if none is named.
+// binaries checks that the server binaries exist, and builds etcdnode unless -etcdnode is given.
 func (s *settings) binaries(ctx context.Context) error {
 	var err error
 	if slices.Contains(s.sides, "kvd") {
@@ -387,7 +387,7 @@ func (s *settings) binaries(ctx context.Context) error {
 	return nil
 }
 
-// about says what is measured, and where.
+// about returns the report header: the date, the hardware and the server versions.
 func (s settings) about(ctx context.Context) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; %s; %s\n", time.Now().UTC().Format("2006-01-02 15:04 UTC"), hardware(), runtime.Version())
@@ -422,13 +422,13 @@ func kvdVersion(ctx context.Context, binary string) string {
 	return strings.TrimPrefix(first, "kvd ")
 }
 
-// hardware is one line on where this runs.
+// hardware describes this machine in one line.
 func hardware() string {
 	h := machine.ReadHardware()
 	return fmt.Sprintf("%d CPUs (%s), %d MiB, kernel %s", h.CPUs, h.CPUModel, h.MemoryBytes>>20, h.Kernel)
 }
 
-// moduleVersions are those of modules that a binary was built with.
+// moduleVersions returns the versions of the given modules in a binary's build information.
 func moduleVersions(binary string, paths ...string) string {
 	info, err := buildinfo.ReadFile(binary)
 	if err != nil {

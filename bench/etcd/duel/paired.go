@@ -16,7 +16,7 @@ import (
 )
 
 // Defaults of a paired comparison. The machine's speed changes within seconds, so many short turns
-// say more than a few long ones.
+// are more accurate than a few long turns.
 const (
 	pairedRounds  = 12
 	pairedSeconds = 0.4
@@ -27,14 +27,14 @@ const (
 // pairing compares two variants of one contender in alternating turns.
 type pairing struct {
 	point    point
-	variants [2]contender // the reference, and what is compared with it
+	variants [2]contender // the reference, then the candidate
 	metrics  []metric
-	// ofBuilds says that the variants are two builds on a cluster each. Otherwise they are two
-	// clients of one cluster.
+	// ofBuilds is true if the variants are two builds, each with its own cluster. Otherwise they are
+	// two clients of one cluster.
 	ofBuilds bool
 }
 
-// pairingsOf covers each contender of kvd that a verdict of the point is about.
+// pairingsOf returns the pairings for each kvd contender that has a verdict in p.
 func pairingsOf(p point, s settings) (all []pairing) {
 	for i, c := range p.contenders {
 		var metrics []metric
@@ -77,8 +77,8 @@ func (p pairing) subject() string {
 	return "snapshots"
 }
 
-// schedule returns the number of pairs and the length of a turn. Whatever takes long to set up, or
-// runs beside the load for seconds, gets fewer and longer turns.
+// schedule returns the number of pairs and the length of a turn. Pairings with a slow setup, or
+// with background work that takes seconds, get fewer and longer turns.
 func (p pairing) schedule(s settings) (pairs int, seconds float64) {
 	const longer = 2
 	if c := p.variants[1]; p.point.apart || c.snapshots+c.leases > 0 {
@@ -87,13 +87,13 @@ func (p pairing) schedule(s settings) (pairs int, seconds float64) {
 	return s.rounds, s.seconds
 }
 
-// runPaired does -baseline and -snapshot-cost.
+// runPaired implements -baseline and -snapshot-cost.
 func runPaired(ctx context.Context, s settings, about string, chosen []point, out io.Writer) error {
 	s.doors, s.sides = slices.ContainsFunc(chosen, point.byDoor), []string{"kvd"}
 	if s.baseline != "" {
 		s.sides = []string{sideBaseline, "kvd"}
 	}
-	groups := [][]pairing{nil} // of pairings that share clusters
+	groups := [][]pairing{nil} // the pairings of a group share clusters
 	for _, p := range chosen {
 		if p.apart {
 			groups = append(groups, pairingsOf(p, s))
@@ -120,8 +120,9 @@ func runPaired(ctx context.Context, s settings, about string, chosen []point, ou
 	return errors.Join(append(errs, writeFile(s.markdown, "# Paired comparison\n\n"+about+"\n"+tables))...)
 }
 
-// comparePairings measures pairings on clusters that it starts and removes. They all keep running:
-// a cluster that was stopped needs longer than a turn to elect leaders, and elects other ones.
+// comparePairings measures pairings on clusters that it starts and removes. It suspends no cluster,
+// because a resumed cluster takes longer than a turn to elect leaders, and elects different
+// leaders.
 func comparePairings(ctx context.Context, s settings, pairings []pairing, out io.Writer) (all []pairedResult, err error) {
 	if err := os.Mkdir(s.dir, 0o755); err != nil {
 		return nil, err
@@ -165,7 +166,7 @@ func comparePairings(ctx context.Context, s settings, pairings []pairing, out io
 	return all, errors.Join(errs...)
 }
 
-// turnFunc measures one turn, and returns the operations that it completed and that failed.
+// turnFunc measures one turn, and also returns the numbers of completed and failed operations.
 type turnFunc func(number int) (f figures, ops, failed int64, err error)
 
 // comparePairing takes the turns in the order AB BA AB BA, so that neither variant always follows
@@ -211,13 +212,14 @@ func (d *duel) cpuOf(variants [2]contender) (used [2]time.Duration, err error) {
 	return used, err
 }
 
-// prepareTurns does once what the duel does before every turn, and warms the contender up.
+// prepareTurns warms the contender up. It runs the setup only once, whereas the default comparison
+// repeats it before every turn.
 func (d *duel) prepareTurns(ctx context.Context, p point, c contender) (turnFunc, error) {
 	if err := d.load(ctx, p, c); err != nil {
 		return nil, err
 	}
 	s := d.side(c.side).(*kvdSide)
-	if !d.ground.late() { // over late links, kvd places the leaders by their distances
+	if !d.ground.late() { // with delayed links, kvd places the leaders by latency
 		if err := retry(ctx, "placing the leaders", s.placeLeaders); err != nil {
 			return nil, err
 		}
@@ -248,8 +250,8 @@ func (d *duel) prepareTurns(ctx context.Context, p point, c contender) (turnFunc
 	return func(number int) (figures, int64, int64, error) { return turn(c, number) }, err
 }
 
-// placeLeaders spreads the leaders over the nodes by partition number. Where they are changes the
-// throughput by more than two builds differ, so both clusters need the same places.
+// placeLeaders spreads the leaders over the nodes by partition number. Both clusters need the same
+// placement, because it affects throughput more than the difference between two builds does.
 func (s *kvdSide) placeLeaders(ctx context.Context) error {
 	return s.moveLeaders(ctx, func(id kv.PartitionID, _ kv.NodeID) (kv.NodeID, bool) { return s.members[id%nodes].Node, true })
 }

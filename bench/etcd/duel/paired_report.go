@@ -10,7 +10,7 @@ import (
 // regressionAllowed is how much worse than its baseline a build may be.
 const regressionAllowed = 0.05
 
-// pairedResult is what came of a pairing. Each array has an element for each variant.
+// pairedResult holds the results of a pairing. Each array has an element for each variant.
 type pairedResult struct {
 	pairing
 	turns  [2][]figures
@@ -21,7 +21,7 @@ type pairedResult struct {
 	failure  error
 }
 
-// estimate is the median of ratios, with bounds for it.
+// estimate is a median of ratios with its confidence interval.
 type estimate struct{ median, low, high float64 }
 
 // pairsMin is the fewest ratios whose range is a 95 % confidence interval for their median.
@@ -55,7 +55,8 @@ func (r pairedResult) ratios(m metric) estimate {
 	return estimateOf(all)
 }
 
-// judgeBuild goes by the median, and says so if the interval also allows the opposite verdict.
+// judgeBuild returns the verdict for the median. It marks the verdict as uncertain if there are too
+// few pairs, or if the interval also allows the opposite verdict.
 func judgeBuild(e estimate, pairs int, m metric) string {
 	good := func(x float64) bool { return x <= 1+regressionAllowed }
 	if m == opsPerSecond {
@@ -74,7 +75,7 @@ func judgeBuild(e estimate, pairs int, m metric) string {
 	return text
 }
 
-// rows has a row of the table for each metric.
+// rows returns one table row per metric.
 func (r pairedResult) rows() (rows [][]string) {
 	for _, m := range r.metrics {
 		cells := []string{r.name(), metricNames[m]}

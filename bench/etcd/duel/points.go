@@ -9,68 +9,69 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// point is one line of a table: contenders that are measured in turns.
+// point is a benchmark case: a workload, and the contenders that run it in turns.
 type point struct {
 	name     string
-	group    string // of the table that it belongs to
+	group    string // one of groups
 	title    string
-	workload string // of package bench
+	workload string // name of a workload in package bench
 	workers  int
 	oneKey   bool // all operations on one key
-	// longer is how many times as long as others a round takes, 0 is 1: where contenders share servers,
-	// what one has written is flushed and compacted in the other's turn if turns are short.
+	// longer multiplies the length of a round; 0 means 1. If contenders share servers and turns are
+	// short, the writes of one contender are flushed and compacted during the other's turn.
 	longer     int
-	rate       float64         // operations a second, each timed from its planned start; 0: as many as there can be
-	keys       int             // at most, of those that are loaded; 0: all
-	valueBytes int             // 0: 100
-	trial      trial           // in place of a workload
-	accounts   int             // of the workload bank; 0: 100
-	objects    int             // of valueBytes, that a trial works on
-	apart      bool            // its sides have clusters that are only for this point
-	tx         bench.TxOptions // of the workload tx
+	rate       float64         // open-loop operations per second; 0 means a closed loop
+	keys       int             // limit on the loaded keys to use; 0 means all
+	valueBytes int             // 0 means 100
+	trial      trial           // runs instead of a workload
+	accounts   int             // for the bank workload; 0 means 100
+	objects    int             // number of objects for a trial, each of valueBytes
+	apart      bool            // the point runs on dedicated clusters
+	tx         bench.TxOptions // for the tx workload
 	contenders []contender
 	verdicts   []verdict
 }
 
-// contender is one side in one way of using it. The first of a point is what the ratios of its
-// table refer to.
+// contender is a side together with a way of using it. The first contender of a point is the
+// reference for the ratios in its table.
 type contender struct {
 	label     string
 	side      string
 	space     string
-	pinned    bool          // all to the node that leads
-	scanners  int           // workers that scan scanRows rows meanwhile
-	snapshots int           // workers that read the whole key space at one time meanwhile
+	pinned    bool          // send all requests to the leader
+	scanners  int           // background workers that scan scanRows rows
+	snapshots int           // background workers that scan a snapshot of the whole keyspace
 	across    bool          // transactions are spread over all partitions
-	workload  string        // in place of the point's
-	stale     time.Duration // how old the state is that gets read; 0: the newest
-	// connections is how many etcd's own client makes, whoever the server is; 0: each side has the client that is its own.
+	workload  string        // overrides the point's workload
+	stale     time.Duration // staleness of reads; 0 reads the latest state
+	// connections is the number of etcd client connections, whether the server is etcd or kvd. If it
+	// is 0, each side uses its native client.
 	connections int
-	guarded     bool // puts are made under the condition of a revision
-	watchers    int  // of all keys, beside the workload
+	guarded     bool // puts are conditional on the key's revision
+	watchers    int  // background watchers of all keys
 	unread      bool // transfers do not read the accounts
-	adders      int  // such transfers go through so many client.Adders
+	adders      int  // number of client.Adders for such transfers
 	lazy        bool // kvd's client has WithLazySnapshots
-	leases      int  // that are kept meanwhile, each by a renewal a second
+	leases      int  // background leases, each renewed once per second
 }
 
-// place names the key space on its side.
+// place returns the keyspace name, qualified by the side.
 func (c contender) place() string { return strings.Trim(c.side+"/"+c.space, "/") }
 
-// verdict compares a figure of two contenders of a point with what is demanded.
+// verdict defines the targets for the ratio of a metric between two contenders of a point.
 type verdict struct {
 	text   string
 	metric metric
 	of, to int     // indexes of the contenders
-	floor  float64 // 0: there is none, the ratio is only reported
-	goal   float64 // 0: there is none beyond the floor
-	atMost bool    // a smaller ratio is the better one
+	floor  float64 // if 0, the ratio is only reported
+	goal   float64 // 0 if there is no goal beyond the floor
+	atMost bool    // a smaller ratio is better
 }
 
-// workloadBank is the one of package bench that brings its own records.
+// workloadBank names the bank workload of package bench, which loads its own records.
 const workloadBank = "bank"
 
-// scanRows is the length of the scans beside the puts.
+// scanRows is the number of rows in a background scan.
 const scanRows = 10_000
 
 var (
@@ -79,7 +80,7 @@ var (
 	kvdHash  = contender{label: "kvd", side: "kvd", space: spaceHash8}
 )
 
-// The groups of points. A run that names none measures those of speed, or of cloud if its links are late.
+// The groups of points. The default is speed, or cloud if links are delayed.
 const (
 	groupSpeed        = "speed"
 	groupTransactions = "transactions"
@@ -89,7 +90,7 @@ const (
 
 var groups = []string{groupSpeed, groupTransactions, groupCloud, groupDoor}
 
-// points are all of them, in the order of the tables.
+// points lists all points in report order.
 var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, doorPoints())
 
 var speedPoints = []point{
@@ -164,7 +165,7 @@ func pointNames() []string {
 	return names
 }
 
-// namesOf are the points of a group.
+// namesOf returns the names of the points in a group.
 func namesOf(group string) []string {
 	var names []string
 	for _, p := range points {
@@ -175,8 +176,8 @@ func namesOf(group string) []string {
 	return names
 }
 
-// choose gives the points of a list of names and groups, those of speed for an empty one, and of
-// each the contenders of the sides that take part.
+// choose returns the points selected by a list of point and group names, restricted to the
+// contenders of the given sides. An empty list selects the speed group.
 func choose(list string, sides []string) ([]point, error) {
 	want := splitList(list)
 	if len(want) == 0 {
@@ -199,7 +200,8 @@ func choose(list string, sides []string) ([]point, error) {
 	return chosen, nil
 }
 
-// only leaves the contenders of some sides. Verdicts that compare a missing one are left out.
+// only returns p with just the contenders of the given sides. It drops verdicts that refer to a
+// removed contender.
 func (p point) only(sides []string) point {
 	index := make([]int, len(p.contenders))
 	var kept []contender

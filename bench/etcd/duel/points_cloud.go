@@ -2,11 +2,11 @@ package main
 
 import "github.com/kvd-db/kvd/bench"
 
-// etcdLeader spares a request the way from another member to the one that leads, as kvd's client does. etcd's own client
-// asks all members in turn.
+// etcdLeader sends requests directly to the leader, as kvd's client does, which saves a forwarding
+// hop. By default, etcd's client uses all members round-robin.
 var etcdLeader = contender{label: "etcd, its leader asked", side: "etcd", pinned: true}
 
-// cloudPoints are about round trips: what a client waits for where the links are late, and not the CPUs busy.
+// cloudPoints measure the cost of round trips, where link delay rather than CPU dominates latency.
 var cloudPoints = []point{
 	{
 		group: groupCloud, name: "cloudput1", title: "puts, 1 worker, 100 B, 8 hash partitions", workload: "put", workers: 1,
@@ -44,5 +44,5 @@ var cloudPoints = []point{
 	},
 }
 
-// kvdCross has its transactions over two partitions.
+// kvdCross runs transactions that span two partitions.
 var kvdCross = contender{label: "kvd", side: "kvd", space: spaceHash8, across: true}

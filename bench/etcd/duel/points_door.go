@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// doorPoints compare kvd with etcd by etcd's own client: whoever has written for etcd finds what changes.
+// doorPoints returns the points that drive both etcd and kvd's etcd port with etcd's client. They
+// show the difference that an existing etcd application would see.
 func doorPoints() []point {
 	all := doorPuts("", "100 B", 100, 0, 2)
 	all = append(all,
@@ -40,7 +41,8 @@ func doorPoints() []point {
 		contenders: bothByDoor(watchers, contender{}),
 		verdicts:   []verdict{{text: "from put to event at 100 watchers, p99", metric: p99MS, of: 1, floor: 1, goal: 0.7, atMost: true}},
 	}, leasesPoint())
-	// Long values come last: what they leave behind, keys of 16 KB and work for compactions, would be part of the other points.
+	// Large values come last, because the 16 KB values and compaction debt that they leave behind
+	// would distort the other points.
 	all = slices.Concat(all, doorPuts("16k", "16 KB", 16<<10, 10_000, 2.5), largeDoorPoints())
 	for i := range all {
 		all[i].group = groupDoor
@@ -48,7 +50,8 @@ func doorPoints() []point {
 	return all
 }
 
-// doorPuts are puts of values of one length, by few clients and by many. keys is 0 for all that are loaded.
+// doorPuts returns the put points for one value size, with 64 and 256 clients. If keys is 0, they
+// use all loaded keys.
 func doorPuts(suffix, length string, bytes, keys int, goal float64) (all []point) {
 	for _, workers := range []int{64, 256} {
 		text := fmt.Sprintf("puts/s of %s by etcd's client, %d clients", length, workers)
@@ -62,7 +65,8 @@ func doorPuts(suffix, length string, bytes, keys int, goal float64) (all []point
 	return all
 }
 
-// largeDoorPoints have stores of their own, and need minutes and gigabytes. -scale makes them smaller.
+// largeDoorPoints returns the points that use dedicated clusters and need minutes and gigabytes.
+// -scale makes them smaller.
 func largeDoorPoints() []point {
 	return []point{
 		{
@@ -82,7 +86,7 @@ func largeDoorPoints() []point {
 	}
 }
 
-// leasesPoint is about what is left for writers while the nodes of a large cluster say that they live.
+// leasesPoint measures write throughput while the nodes of a large cluster renew their leases.
 func leasesPoint() point {
 	const leases = 13_000
 	p := point{
@@ -105,7 +109,8 @@ func leasesPoint() point {
 // clientsOfConnection is how many workers share a connection.
 const clientsOfConnection = 8
 
-// bothByDoor is etcd and kvd, asked in the same way by so many clients.
+// bothByDoor returns an etcd and a kvd contender based on c. Both use etcd's client, with
+// connections for the given number of workers.
 func bothByDoor(clients int, c contender) []contender {
 	c.space, c.connections = spaceDoor, max(1, clients/clientsOfConnection)
 	etcd, kvd := c, c
@@ -114,7 +119,7 @@ func bothByDoor(clients int, c contender) []contender {
 	return []contender{etcd, kvd}
 }
 
-// byDoor reports whether kvd is asked by etcd's client.
+// byDoor reports whether the point needs kvd's etcd port.
 func (p point) byDoor() bool {
 	return slices.ContainsFunc(p.contenders, func(c contender) bool { return c.connections > 0 })
 }

@@ -19,8 +19,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The table of points can be measured: workloads and key spaces exist, verdicts compare what
-// is there, and limits are on the right side of each other.
+// Every point is valid: its workloads and keyspaces exist, its verdicts refer to existing
+// contenders, and its goals are at least as strict as its floors.
 func TestPoints(t *testing.T) {
 	for _, p := range points {
 		if p.trial == nil && (!slices.Contains(bench.Workloads(), p.workload) || p.workers < 1) || len(p.verdicts) == 0 {
@@ -141,7 +141,8 @@ func outcomeOf(name string, rounds ...[]figures) outcome {
 	return o
 }
 
-// Transactions across partitions are compared with etcd, and in CPU with kvd's own in one.
+// Cross-partition transactions are compared with etcd for throughput, and with kvd's
+// single-partition transactions for CPU time.
 func TestCrossingPoint(t *testing.T) {
 	o := outcomeOf("tx2cross",
 		[]figures{{opsPerSecond: 1000, serverCPUMicros: 900}},
@@ -245,7 +246,7 @@ func TestParseFlags(t *testing.T) {
 	}
 }
 
-// Only sides that have something to do take part, and PostgreSQL only if it is there.
+// A run includes only the sides that it needs, and PostgreSQL only if it is installed.
 func TestPartake(t *testing.T) {
 	all := []string{"etcd", "kvd", "postgres"}
 	for _, c := range []struct {
@@ -274,7 +275,7 @@ func TestPartake(t *testing.T) {
 	}
 }
 
-// A point of which nothing is demanded but that it is reported says so.
+// A verdict without a floor is shown as "reported".
 func TestReportedPoint(t *testing.T) {
 	p, err := choose("bank100", []string{"kvd", "postgres"})
 	if err != nil || len(p) != 1 {

@@ -7,12 +7,12 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// staleReads is how old the state is that gets at any replica read.
+// staleReads is the staleness of reads that any replica may serve.
 const staleReads = 5 * time.Second
 
-// transactionPoints are those of the second table. etcd's transactions are what its users write: a
-// read, then a put of all keys under the condition that none of them has changed, from the start
-// again if one has. All of etcd is one partition.
+// transactionPoints returns the points of the transactions group. An etcd transaction follows the
+// usual pattern: read the keys, write them on the condition that none has changed, and restart
+// otherwise. etcd counts as a single partition.
 func transactionPoints() []point {
 	all := []point{
 		{
@@ -70,7 +70,7 @@ func transactionPoints() []point {
 		besideSnapshots("ratedbesidescan", fmt.Sprintf("%d puts a second", besideRate), besideRate),
 	}
 	for _, letter := range "abcdef" {
-		// Scans are where keys in order count.
+		// Workload E scans, so it uses range partitions, which keep keys in order.
 		kvd := kvdHash
 		if letter == 'e' {
 			kvd.space = spaceRange8
@@ -111,10 +111,10 @@ func hotAccounts() point {
 	}
 }
 
-// besideRate is a load of writes that leaves a part of two CPUs free.
+// besideRate is a write rate, per second, that does not saturate two CPUs.
 const besideRate = 10_000
 
-// besideSnapshots is about what reads of everything cost the writes beside them.
+// besideSnapshots returns a point that measures how full snapshot scans affect concurrent writes.
 func besideSnapshots(name, what string, rate float64) point {
 	return point{
 		name: name, title: what + ", 100 B, 8 hash partitions, beside snapshots of the whole key space (rounds six times as long)",
@@ -127,7 +127,7 @@ func besideSnapshots(name, what string, rate float64) point {
 	}
 }
 
-// txOptions are the dials of a contender.
+// txOptions returns the transaction options for a contender.
 func (p point) txOptions(c contender) bench.TxOptions {
 	o := p.tx
 	if c.across {

@@ -14,35 +14,36 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// How long a process may take to serve after its start, and to end after SIGTERM.
+// Timeouts for a process to become ready after starting, and to exit after SIGTERM.
 const (
 	startMax = time.Minute
 	stopMax  = 15 * time.Second
 )
 
-// process is one server, and what it needs to be started again.
+// process is a server process, with the configuration needed to restart it.
 type process struct {
 	name    string
 	path    string
 	args    []string
 	logPath string
-	serves  func(line string) bool // tells the line by which it says that it serves; nil: as kvd and etcdnode say it
-	family  bool                   // it works in children, which are suspended and resumed with it
+	serves  func(line string) bool // matches the ready line; nil for kvd and etcdnode
+	family  bool                   // suspend and resume its child processes too
 	as      *syscall.Credential
 	syncs   slowSyncs
 	nice    int
-	host    *lab.Host      // where it runs; nil: where this program does
-	child   *child.Process // the newest run; nil before the first one
+	host    *lab.Host      // nil means the host of this program
+	child   *child.Process // the latest run; nil before the first start
 }
 
-// attributes keep a Ctrl-C of the terminal away from a server: the driver stops them in its own order.
+// attributes puts a server in its own process group, so that Ctrl-C does not reach it and the
+// driver controls the shutdown order.
 func attributes(as *syscall.Credential) *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true, Credential: as}
 }
 
 func (p *process) pid() int { return p.child.PID() }
 
-// start begins the process; waitReady waits until it serves.
+// start starts the process without waiting for it to become ready.
 func (p *process) start() error {
 	cmd := p.command()
 	cmd.SysProcAttr = attributes(p.as)
@@ -60,7 +61,7 @@ func (p *process) start() error {
 	return p.host.Do(start)
 }
 
-// waitReady returns the ready line.
+// waitReady waits until the process is serving and returns its ready line.
 func (p *process) waitReady(ctx context.Context) (string, error) {
 	line, err := p.child.WaitReady(ctx, startMax)
 	switch {
@@ -82,7 +83,7 @@ func lastLine(path string) string {
 	return lines[len(lines)-1]
 }
 
-// cluster is the processes of one side.
+// cluster holds the processes of one side.
 type cluster struct {
 	side      string
 	processes []*process
@@ -97,7 +98,7 @@ func (c *cluster) pids() []int {
 	return pids
 }
 
-// start begins all processes and gives their ready lines.
+// start starts all processes and returns their ready lines.
 func (c *cluster) start(ctx context.Context) ([]string, error) {
 	for _, p := range c.processes {
 		if err := p.start(); err != nil {
@@ -123,10 +124,11 @@ func (c *cluster) signal(s syscall.Signal) {
 	}
 }
 
-// signal tells the process, and its children where they would not learn of it: a parent that is stopped makes no
-// more of them, and one that goes on finds all at work.
+// signal sends s to the process. If p.family is set, SIGSTOP and SIGCONT also go to its children.
+// The parent is stopped first, so that it forks no more children, and resumed last, so that it
+// finds them all running.
 func (p *process) signal(s syscall.Signal) {
-	own := func() { _ = p.child.Signal(s) } // checkAlive tells of one that is gone
+	own := func() { _ = p.child.Signal(s) } // checkAlive reports a process that has exited
 	children := func() {
 		if !p.family || !p.child.Running() {
 			return
@@ -147,19 +149,17 @@ func (p *process) signal(s syscall.Signal) {
 	}
 }
 
-// suspend stops the clocks of all processes.
 func (c *cluster) suspend() {
 	c.signal(syscall.SIGSTOP)
 	c.suspended = true
 }
 
-// resume lets them go on.
 func (c *cluster) resume() {
 	c.signal(syscall.SIGCONT)
 	c.suspended = false
 }
 
-// checkAlive says which process has ended that should not have.
+// checkAlive returns an error that names each process that has exited.
 func (c *cluster) checkAlive() error {
 	var errs []error
 	for _, p := range c.processes {

@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// script is a process that behaves as a server does.
+// script returns a process that runs a shell script in place of a server.
 func script(t *testing.T, text string) *process {
 	t.Helper()
 	return &process{name: t.Name(), path: "/bin/sh", args: []string{"-c", text}, logPath: filepath.Join(t.TempDir(), "log")}
@@ -31,14 +31,13 @@ func startCluster(t *testing.T, text string) *cluster {
 	return c
 }
 
-// stateOf is the letter of a process in /proc; "" if it is not there.
+// stateOf returns the state letter of a process from /proc, or "" if the process does not exist.
 func stateOf(pid int) string {
 	p, _ := machine.ReadProcess(pid)
 	return p.State
 }
 
-// A side that is suspended does nothing, one that is resumed goes on, and stop ends even a
-// suspended one, and one that ignores SIGTERM.
+// A cluster can be suspended and resumed, and stop terminates it even while it is suspended.
 func TestSuspendAndStop(t *testing.T) {
 	if stateOf(os.Getpid()) == "" {
 		t.Skip("no /proc here")
@@ -70,7 +69,7 @@ func TestSuspendAndStop(t *testing.T) {
 	}
 }
 
-// A family is suspended and resumed as one, and ready with a line of its own.
+// A process is suspended and resumed together with its children, and may have a custom ready line.
 func TestFamily(t *testing.T) {
 	if stateOf(os.Getpid()) == "" {
 		t.Skip("no /proc here")
@@ -100,7 +99,7 @@ func TestFamily(t *testing.T) {
 	await(true)
 	c.resume()
 	await(false)
-	_ = syscall.Kill(children[0], syscall.SIGKILL) // its log ends with the last of the family
+	_ = syscall.Kill(children[0], syscall.SIGKILL) // the child holds the log pipe open
 	c.stop()
 }
 
@@ -111,7 +110,7 @@ func TestKill(t *testing.T) {
 	if p.child.Running() {
 		t.Error("killed, and still alive")
 	}
-	// It can be started again, and its log goes on.
+	// A restarted process appends to the same log.
 	if err := p.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -129,12 +128,12 @@ func TestStartFails(t *testing.T) {
 	if _, err := c.start(t.Context()); err == nil || !strings.Contains(err.Error(), "the port is taken") {
 		t.Errorf("%v; want the process' last words", err)
 	}
-	c.stop() // of a process that is gone
+	c.stop() // the process has already exited
 	c = &cluster{side: "test", processes: []*process{script(t, "exec sleep 60"), {name: "none", path: "/does/not/exist", logPath: filepath.Join(t.TempDir(), "log")}}}
 	if _, err := c.start(t.Context()); err == nil {
 		t.Error("a binary that is not there was started")
 	}
-	c.stop() // of one process that runs and one that never did
+	c.stop() // one process is running, and the other never started
 	c = &cluster{side: "test", processes: []*process{script(t, "exec sleep 60")}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()

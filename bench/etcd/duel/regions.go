@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// distances are how late links between regions are, one way. There is one node in each region.
+// distances holds the one-way delays between regions. Each region has one node.
 type distances []time.Duration
 
-// distancePairs names the members of distances.
+// distancePairs gives the pair of regions for each element of distances.
 var distancePairs = [][2]int{{0, 1}, {0, 2}, {1, 2}}
 
-// parseDistances reads what follows -regions.
+// parseDistances parses the value of -regions.
 func parseDistances(text string) (distances, error) {
 	var all distances
 	for _, word := range splitList(text) {
@@ -34,7 +34,7 @@ func parseDistances(text string) (distances, error) {
 	return all, nil
 }
 
-// between two different regions.
+// between returns the delay between two different regions.
 func (d distances) between(a, b int) time.Duration {
 	for i, p := range distancePairs {
 		if p == [2]int{min(a, b), max(a, b)} {
@@ -44,7 +44,7 @@ func (d distances) between(a, b int) time.Duration {
 	return 0
 }
 
-// String says which regions are how far from each other.
+// String lists the delay of each pair of regions.
 func (d distances) String() string {
 	var parts []string
 	for i, p := range distancePairs {
@@ -53,10 +53,10 @@ func (d distances) String() string {
 	return "regions " + strings.Join(parts, ", ")
 }
 
-// regionName is the locality of a node, and of the client beside it.
+// regionName returns the locality of the node and client in a region.
 func regionName(region int) string { return fmt.Sprintf("region=%d", region+1) }
 
-// regionPoints are what a client beside each node measures, with one worker.
+// regionPoints are measured from each region, with one worker.
 var regionPoints = []point{
 	{name: "put", title: "put", workload: "put", workers: 1, contenders: []contender{kvdHash}},
 	{name: "get", title: "strong get", workload: "get", workers: 1, contenders: []contender{kvdHash}},
@@ -67,7 +67,7 @@ var regionPoints = []point{
 	{name: "tx", title: "transaction of 2 keys, 2 partitions", workload: "tx", workers: 1, contenders: []contender{kvdCross}},
 }
 
-// runRegions measures what it costs a client to be in one region, its leaders in another one.
+// runRegions measures client latency from each region, and reports where the leaders are.
 func runRegions(ctx context.Context, s settings, about string, out io.Writer) error {
 	started, err := startKvd(ctx, s, "kvd")
 	if err != nil {
@@ -102,7 +102,8 @@ func runRegions(ctx context.Context, s settings, about string, out io.Writer) er
 	return errors.Join(err, writeFile(s.markdown, b.String()))
 }
 
-// regionRow moves the client to a region, lets leaders follow, and measures.
+// regionRow moves the client to a region, waits for the leaders to settle, and measures all
+// regionPoints.
 func (d *duel) regionRow(ctx context.Context, s *kvdSide, region int) ([]string, error) {
 	if err := d.ground.moveClient(region); err != nil {
 		return nil, err

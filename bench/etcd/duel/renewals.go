@@ -13,14 +13,15 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// How leases are kept beside what is measured.
+// Parameters of the background lease renewals.
 const (
 	leaseTTL     = 60 // seconds
 	leaseWorkers = 128
 	renewEvery   = 10 * time.Millisecond
 )
 
-// renewals keep leases, each once a second, as the nodes of a large cluster do. Each connection has a stream for them.
+// renewals renews each lease once per second, as the nodes of a large cluster do. It uses one
+// keep-alive stream per connection.
 type renewals struct {
 	clients []*clientv3.Client
 	leases  []clientv3.LeaseID
@@ -31,7 +32,8 @@ type renewals struct {
 	failed  atomic.Int64
 }
 
-// startRenewals grants so many leases and begins to renew them. There may be none.
+// startRenewals grants the given number of leases and starts renewing them. It returns nil if that
+// number is 0.
 func startRenewals(ctx context.Context, t bench.Target, leases int) (*renewals, error) {
 	if leases == 0 {
 		return nil, nil
@@ -61,7 +63,7 @@ func startRenewals(ctx context.Context, t bench.Target, leases int) (*renewals, 
 	return r, nil
 }
 
-// each does something for all leases.
+// each calls do for every lease, in parallel, and stops at the first error.
 func (r *renewals) each(ctx context.Context, do func(c *clientv3.Client, i int) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -80,7 +82,7 @@ func (r *renewals) each(ctx context.Context, do func(c *clientv3.Client, i int) 
 	return context.Cause(ctx)
 }
 
-// send asks for every renewal of its connection when it is due.
+// send sends the renewals of one connection as they become due.
 func (r *renewals) send(ctx context.Context, stream pb.Lease_LeaseKeepAliveClient, first int) {
 	var own []clientv3.LeaseID
 	for i := first; i < len(r.leases); i += len(r.clients) {
@@ -91,7 +93,7 @@ func (r *renewals) send(ctx context.Context, stream pb.Lease_LeaseKeepAliveClien
 	for sent := 0; ctx.Err() == nil; {
 		for due := int(time.Since(r.began).Seconds() * float64(len(own))); sent < due; sent++ {
 			if stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(own[sent%len(own)])}) != nil {
-				return // receive tells
+				return // receive handles the stream's error
 			}
 		}
 		select {
@@ -118,7 +120,7 @@ func (r *renewals) receive(stream pb.Lease_LeaseKeepAliveClient) {
 	}
 }
 
-// stop gives the renewals a second, and revokes the leases.
+// stop ends the renewals, revokes the leases, and returns the renewals per second.
 func (r *renewals) stop(ctx context.Context) (float64, error) {
 	if r == nil {
 		return 0, nil

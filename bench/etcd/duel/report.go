@@ -14,7 +14,8 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// writeRound is one line as soon as a round is over. leaders is who led how many partitions.
+// writeRound prints the summary of a finished round. leaders gives the number of partitions that
+// each node led.
 func writeRound(w io.Writer, label string, number int, f figures, r *bench.Result, leaders string) {
 	fmt.Fprintf(w, "  round %d  %-23s %9s ops/s  p50 %s ms  p99 %s ms  server %s µs/op  others %s %%  leaders %s  errors %d\n", number, label,
 		format(f[opsPerSecond]), format(f[p50MS]), format(f[p99MS]), format(f[serverCPUMicros]), format(f[othersPercent]), leaders, r.Total.Errors)
@@ -26,7 +27,7 @@ func writeRound(w io.Writer, label string, number int, f figures, r *bench.Resul
 	}
 }
 
-// writeTurn is the same for a trial.
+// writeTurn prints the summary of a finished round of a trial.
 func writeTurn(w io.Writer, label string, number int, f figures, leaders string) {
 	fmt.Fprintf(w, "  round %d  %-23s", number, label)
 	for m := range metricCount {
@@ -37,7 +38,7 @@ func writeTurn(w io.Writer, label string, number int, f figures, leaders string)
 	fmt.Fprintf(w, "  leaders %s\n", leaders)
 }
 
-// format writes a figure with three digits or so; "-" for one that is not known.
+// format formats a figure with about three significant digits, or returns "-" for NaN.
 func format(x float64) string {
 	switch a := math.Abs(x); {
 	case math.IsNaN(x):
@@ -52,13 +53,12 @@ func format(x float64) string {
 	return fmt.Sprintf("%.3f", x)
 }
 
-// table is rows of cells under a head.
 type table struct {
 	head []string
 	rows [][]string
 }
 
-// writeText aligns the columns.
+// writeText writes the table as plain text with aligned columns.
 func (t table) writeText(w io.Writer) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, row := range append([][]string{t.head}, t.rows...) {
@@ -67,7 +67,6 @@ func (t table) writeText(w io.Writer) {
 	_ = tw.Flush()
 }
 
-// writeMarkdown is the same for a document.
 func (t table) writeMarkdown(w io.Writer) {
 	fmt.Fprintf(w, "| %s |\n|%s\n", strings.Join(t.head, " | "), strings.Repeat("---|", len(t.head)))
 	for _, row := range t.rows {
@@ -76,14 +75,14 @@ func (t table) writeMarkdown(w io.Writer) {
 	fmt.Fprintln(w)
 }
 
-// figuresHead are the columns of figuresTable.
+// figuresHead holds the column headings of figuresTable.
 var figuresHead = []string{
 	"contender", metricNames[opsPerSecond], "vs first", metricNames[p50MS], "vs first", metricNames[p99MS],
 	metricNames[serverCPUMicros], "vs first", metricNames[clientCPUMicros], metricNames[deviceBytes], metricNames[deviceFlushes],
 	metricNames[besidePerSecond], metricNames[attemptsPerTx], "errors", metricNames[othersPercent],
 }
 
-// figuresTable has a row for each contender of a point.
+// figuresTable returns a table with one row per contender of a point.
 func figuresTable(o outcome) table {
 	if o.point.trial != nil {
 		return trialTable(o)
@@ -108,7 +107,7 @@ func figuresTable(o outcome) table {
 	return t
 }
 
-// trialTable has the figures that a trial gives.
+// trialTable returns a table with only the metrics that a trial measured.
 func trialTable(o outcome) table {
 	t := table{head: []string{"contender"}}
 	for _, c := range o.point.contenders {
@@ -128,12 +127,12 @@ func trialTable(o outcome) table {
 
 func writeText(w io.Writer, o outcome) { figuresTable(o).writeText(w) }
 
-// ratioOf is the figure that a verdict is about.
+// ratioOf returns the ratio of the two medians that the verdict compares.
 func (v verdict) ratioOf(o outcome) float64 {
 	return ratio(o.medians[v.of][v.metric], o.medians[v.to][v.metric])
 }
 
-// limit writes a floor or a goal.
+// limit formats a floor or a goal.
 func (v verdict) limit(x float64) string {
 	switch {
 	case x == 0:
@@ -144,7 +143,7 @@ func (v verdict) limit(x float64) string {
 	return ">= " + format(x)
 }
 
-// judge says whether a ratio reaches the goal, the floor, or neither.
+// judge reports whether a ratio reaches the goal, the floor, or neither.
 func (v verdict) judge(x float64) string {
 	reaches := func(limit float64) bool { return x >= limit }
 	if v.atMost {
@@ -163,7 +162,7 @@ func (v verdict) judge(x float64) string {
 	return "BELOW THE FLOOR"
 }
 
-// spread is the verdict's ratio of the rounds one by one, smallest and largest.
+// spread formats the range of the verdict's ratio over the individual rounds.
 func (v verdict) spread(o outcome) string {
 	low, high := math.Inf(1), math.Inf(-1)
 	for r := range o.rounds[v.of] {
@@ -177,7 +176,7 @@ func (v verdict) spread(o outcome) string {
 	return format(low) + " - " + format(high)
 }
 
-// verdictTable compares all outcomes with what is demanded.
+// verdictTable compares all outcomes with their floors and goals.
 func verdictTable(all []outcome) table {
 	t := table{head: []string{"point", "against", "ratio", "rounds", "floor", "goal", "verdict"}}
 	for _, o := range all {
@@ -193,7 +192,7 @@ func verdictTable(all []outcome) table {
 	return t
 }
 
-// errorTable lists errors by what failed and how.
+// errorTable lists errors by failed operation and error kind.
 func errorTable(errors errorCounts) table {
 	t := table{head: []string{"point", "contender", "operation", "kind", "count", "the first one said"}}
 	for _, k := range slices.SortedFunc(maps.Keys(errors), func(a, b errorKey) int {
@@ -205,12 +204,12 @@ func errorTable(errors errorCounts) table {
 	return t
 }
 
-// oneLine makes a text fit for a cell.
+// oneLine replaces line breaks and vertical bars, so that s fits in a table cell.
 func oneLine(s string) string {
 	return strings.Join(strings.Fields(strings.ReplaceAll(s, "|", "/")), " ")
 }
 
-// writeEnd is what stands below everything on the terminal.
+// writeEnd prints the final summary of verdicts and errors.
 func (d *duel) writeEnd(all []outcome) {
 	fmt.Fprintf(d.out, "\nmedians of %d rounds of %v s\n", d.rounds, d.seconds)
 	verdictTable(all).writeText(d.out)
@@ -220,7 +219,7 @@ func (d *duel) writeEnd(all []outcome) {
 	}
 }
 
-// fairness tells a reader of the document how it was measured.
+// fairness describes the method in the Markdown report.
 const fairness = "Three processes a side (of PostgreSQL one server, at serializable isolation) and the client on one machine, " +
 	"one disk, fsync on, each side's own defaults (PostgreSQL: but without sequential scans, which lock a small table whole). " +
 	"The sides take turns; those that are not measured are stopped (SIGSTOP), dirty pages are written back before each turn, " +
@@ -229,11 +228,11 @@ const fairness = "Three processes a side (of PostgreSQL one server, at serializa
 	"others % is what neither these servers nor the client used of the machine: ops/s and latencies hold below 15. " +
 	"With scans beside, and with a bank's audits, server and client CPU and device figures are of both together, per put or transfer.\n"
 
-// lateLinks adds what differs where there are hosts.
+// lateLinks describes how the method differs with delayed links.
 const lateLinks = "Each server and the client has a host of its own, a network namespace, and the links between them are late. " +
 	"There the side that is not measured goes on, idle: a cluster that was stopped elects other leaders.\n"
 
-// markdownText is the document of a duel.
+// markdownText returns the Markdown report of the run.
 func (d *duel) markdownText(about string, all []outcome) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# kvd beside etcd\n\n%s\n%s\n", about, fairness)
@@ -257,7 +256,7 @@ func (d *duel) markdownText(about string, all []outcome) string {
 	return b.String()
 }
 
-// writeFile does nothing without a name.
+// writeFile writes text to a file, unless name is empty.
 func writeFile(name, text string) error {
 	if name == "" {
 		return nil

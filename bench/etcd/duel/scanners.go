@@ -11,19 +11,19 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// scanners read rows while something else is measured.
+// scanners runs background scans during a measurement.
 type scanners struct {
-	keys   int // of the harness
+	keys   int // number of loaded keys
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 	began  time.Time
 	done   atomic.Int64
-	failed atomic.Int64 // with an error, or not whole
+	failed atomic.Int64 // scans that failed or were incomplete
 	once   sync.Once
-	said   string // how the first one failed
+	said   string // description of the first failure
 }
 
-// startScanners starts those of a contender.
+// startScanners starts the background scans of a contender.
 func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (*scanners, error) {
 	s := &scanners{began: time.Now(), keys: keys}
 	all, ok := t.(snapshotter)
@@ -40,7 +40,7 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 	return s, nil
 }
 
-// stretches scans one stretch of scanRows rows after the other.
+// stretches scans consecutive ranges of scanRows rows until ctx ends.
 func (s *scanners) stretches(ctx context.Context, t bench.Target, number int) {
 	count := max(1, s.keys/scanRows)
 	for i := number; ctx.Err() == nil; i++ {
@@ -52,8 +52,8 @@ func (s *scanners) stretches(ctx context.Context, t bench.Target, number int) {
 	}
 }
 
-// snapshots reads everything, again and again. Beside the keys of the harness there are others, as those of
-// settleRound.
+// snapshots repeatedly scans the whole keyspace. A scan may return more than the loaded keys, such
+// as those that settleRound writes.
 func (s *scanners) snapshots(ctx context.Context, t snapshotter) {
 	for ctx.Err() == nil {
 		rows, err := t.scanAll(ctx)
@@ -61,7 +61,7 @@ func (s *scanners) snapshots(ctx context.Context, t snapshotter) {
 	}
 }
 
-// scanned notes how a scan ended. One that the end of the round has cut off is none.
+// scanned records the result of a scan. It ignores a scan that the end of the round canceled.
 func (s *scanners) scanned(ctx context.Context, whole bool, rows, want int, err error) {
 	switch {
 	case ctx.Err() != nil:
@@ -74,7 +74,7 @@ func (s *scanners) scanned(ctx context.Context, whole bool, rows, want int, err 
 	}
 }
 
-// stop gives the scans a second.
+// stop ends the scans and returns the completed scans per second.
 func (s *scanners) stop() float64 {
 	elapsed := time.Since(s.began)
 	s.cancel()

@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// fakePlace scans as many rows as it is told, each time a millisecond long, and reads the past.
+// fakePlace is a target whose scans take a millisecond and return a fixed number of rows. It
+// supports stale reads.
 type fakePlace struct {
 	bench.Target
 	rows int
@@ -31,7 +32,7 @@ func (p *fakePlace) scanAll(context.Context) (int, error) {
 
 func (p *fakePlace) staleBy(d time.Duration) bench.Target { return &fakePlace{age: d} }
 
-// Scans that are not whole are no scans, whatever they say.
+// An incomplete scan counts as failed, even if it returns no error.
 func TestScanners(t *testing.T) {
 	for _, c := range []struct {
 		name          string
@@ -63,7 +64,7 @@ func TestScanners(t *testing.T) {
 	}
 }
 
-// What is read as of a while ago is asked for when it has been there for that long.
+// Stale reads start only once the loaded keys are older than the staleness.
 func TestStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := contender{side: "kvd", space: spaceHash8, stale: 5 * time.Second}

@@ -13,35 +13,34 @@ import (
 // nodes is the size of both clusters.
 const nodes = 3
 
-// side is one of the two clusters.
+// side is a running system under comparison: etcd, kvd or PostgreSQL.
 type side interface {
-	// processes are its servers.
+	// processes returns the side's servers.
 	processes() *cluster
-	// target is the side as the harness drives it. space is one of the key spaces of spaces.go.
+	// target returns the benchmark target for one of the keyspaces in spaces.go.
 	target(space string) bench.Target
-	// pinned is like target, but every operation goes to the one node that leads.
+	// pinned is like target, but sends every operation to the leader.
 	pinned(ctx context.Context, space string) (bench.Target, error)
-	// makeSpace makes a key space; it is no error if the side has no such thing.
+	// makeSpace creates a keyspace. It also succeeds on a side that has no keyspaces.
 	makeSpace(ctx context.Context, space string, keys int) error
-	// leaders says who leads, for the log of the run.
+	// leaders formats the number of partitions that each node leads, for the log.
 	leaders(ctx context.Context, space string) string
 	// stop ends all processes and connections.
 	stop()
 }
 
-// stalePlace is a target that can also read what is not the newest.
+// stalePlace is a target that supports stale reads.
 type stalePlace interface {
-	// staleBy is the same place, whose Get gives the state a while ago.
+	// staleBy returns a target for the same keyspace whose Get reads with staleness d.
 	staleBy(d time.Duration) bench.Target
 }
 
-// snapshotter is a target that can read all of its key space as it was at one time.
+// snapshotter is a target that can scan a snapshot of its whole keyspace.
 type snapshotter interface {
 	scanAll(ctx context.Context) (rows int, err error)
 }
 
-// How a side is waited for after it was stopped: rounds of writes until this many in a row
-// were without an error.
+// A resumed side is ready once settleRoundsMin consecutive rounds of writes have succeeded.
 const (
 	settleKeys      = 64
 	settleRoundsMin = 2
@@ -49,7 +48,7 @@ const (
 	settleOpMax     = 2 * time.Second
 )
 
-// awake resumes a side and waits until it takes writes everywhere, and then for rest.
+// awake resumes a side, waits until its partitions accept writes, and then pauses for rest.
 func awake(ctx context.Context, s side, t bench.Target, rest time.Duration) error {
 	writeBack()
 	s.processes().resume()
@@ -72,7 +71,8 @@ func awake(ctx context.Context, s side, t bench.Target, rest time.Duration) erro
 	return ctx.Err()
 }
 
-// settleRound writes keys that lie behind those of the harness, all at once: a link may be late.
+// settleRound writes keys that sort after the workload's keys. The writes are concurrent because
+// links may be delayed.
 func settleRound(ctx context.Context, t bench.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, settleOpMax)
 	defer cancel()

@@ -15,20 +15,21 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// etcdQuota is how large a member's file may be: no run is to end there. It has no other effect.
+// etcdQuota is the size limit of a member's database file, chosen so that no run reaches it. It has
+// no other effect.
 const etcdQuota = 64 << 30
 
-// etcdSide is three etcd processes and a client of them.
+// etcdSide is a three-member etcd cluster and its clients.
 type etcdSide struct {
 	cluster   cluster
 	version   string
 	certs     certificates
-	endpoints []string // of the clients' ports, by member
+	endpoints []string // client addresses, by member
 	client    *clientv3.Client
-	leader    *clientv3.Client // of the leader alone; nil until it is needed
+	leader    *clientv3.Client // connects only to the leader; opened on first use
 }
 
-// startEtcd forms a cluster in a directory.
+// startEtcd starts a cluster with its data in settings.dir.
 func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
 	g, dir := settings.ground, settings.dir
 	ports, err := g.addresses(2 * nodes)
@@ -81,7 +82,7 @@ func (s *etcdSide) doorTLS() *tls.Config { return s.certs.config }
 
 func (s *etcdSide) target(string) bench.Target { return &etcdTarget{client: s.client} }
 
-// pinned talks to the member that leads now.
+// pinned returns a target that connects only to the current leader.
 func (s *etcdSide) pinned(ctx context.Context, _ string) (bench.Target, error) {
 	ctx, cancel := context.WithTimeout(ctx, settleOpMax)
 	defer cancel()
@@ -112,7 +113,7 @@ func (s *etcdSide) leaders(ctx context.Context, _ string) string {
 	return strings.Join(parts, "/")
 }
 
-// leaderIndex is the member that leads by its own word.
+// leaderIndex returns the index of the member that reports itself as the leader.
 func (s *etcdSide) leaderIndex(ctx context.Context) (int, error) {
 	var errs []error
 	for i, e := range s.endpoints {

@@ -19,14 +19,14 @@ import (
 // openMax bounds the first connection to a cluster.
 const openMax = 30 * time.Second
 
-// kvdSide is three kvd processes and a client of them.
+// kvdSide is a three-node kvd cluster and its clients.
 type kvdSide struct {
 	cluster cluster
 	certs   certificates
 	members []child.Ready     // the ready line of each process
 	settled map[string]string // by keyspace: the placement at which its leaders stopped moving
 
-	addresses []string // for etcd's clients
+	addresses []string // addresses of the etcd ports
 	client    *client.Client
 	lazy      *client.Client // with WithLazySnapshots; nil until it is needed
 }
@@ -34,7 +34,7 @@ type kvdSide struct {
 // sideBaseline is the build of kvd that -baseline names.
 const sideBaseline = "baseline"
 
-// startKvd forms a cluster in a directory. The side is "kvd" or sideBaseline.
+// startKvd starts a cluster with its data in settings.dir. The side is "kvd" or sideBaseline.
 func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, error) {
 	g, dir := settings.ground, settings.dir
 	if side == sideBaseline {
@@ -60,7 +60,7 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 		if settings.tls {
 			args = append(args, "--certs", g.certs.node)
 		} else {
-			args = append(args, "--insecure") // it may listen to the other hosts
+			args = append(args, "--insecure") // allows listening on a non-loopback address
 		}
 		if settings.doors {
 			args = append(args, "--etcd-listen", doors[i])
@@ -90,7 +90,7 @@ func (s *kvdSide) connect(ctx context.Context) error {
 	return s.open(ctx, "")
 }
 
-// open makes a new client, which is in a locality, in place of the one before.
+// open replaces the side's client with a new client in the given locality.
 func (s *kvdSide) open(ctx context.Context, locality string) error {
 	if s.client != nil {
 		_ = s.client.Close()
@@ -140,7 +140,8 @@ func targetOf(c *client.Client, space string) bench.Target {
 	return t
 }
 
-// pinned needs nothing more: the client asks the leader, and a space with one partition has one.
+// pinned returns the ordinary target, because kvd's client already sends requests to the leader,
+// and a keyspace with one partition has a single leader.
 func (s *kvdSide) pinned(_ context.Context, space string) (bench.Target, error) {
 	return s.target(space), nil
 }
@@ -167,7 +168,7 @@ func (s *kvdSide) leaders(ctx context.Context, space string) string {
 	return strings.Join(parts, "/")
 }
 
-// leaderCounts is how many partitions of a space each node leads.
+// leaderCounts returns how many partitions of a keyspace each node leads.
 func (s *kvdSide) leaderCounts(ctx context.Context, space string) (map[kv.NodeID]int, error) {
 	partitions, err := s.client.In(space).Admin().Partitions(ctx)
 	if err != nil {
@@ -180,7 +181,7 @@ func (s *kvdSide) leaderCounts(ctx context.Context, space string) (map[kv.NodeID
 	return count, nil
 }
 
-// memberOf is the index of a node.
+// memberOf returns the index of a node in s.members, or -1.
 func (s *kvdSide) memberOf(node kv.NodeID) int {
 	return slices.IndexFunc(s.members, func(m child.Ready) bool { return m.Node == node })
 }

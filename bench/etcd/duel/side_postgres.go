@@ -18,7 +18,8 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// postgresConnections bounds those of the client: workers, an auditor and what waits for a side to be awake.
+// postgresConnections is the size of the connection pool, which serves the workers, the auditor and
+// the writes of settleRound.
 const postgresConnections = 80
 
 // postgresSide is one PostgreSQL server and a pool of connections to it.
@@ -28,7 +29,7 @@ type postgresSide struct {
 	pool    *pgxpool.Pool
 }
 
-// startPostgres makes a database in a directory and starts its server.
+// startPostgres creates a database under dir and starts its server.
 func startPostgres(ctx context.Context, g *ground, binary, dir string) (*postgresSide, error) {
 	as, err := postgresUser(dir)
 	if err != nil {
@@ -49,7 +50,8 @@ func startPostgres(ctx context.Context, g *ground, binary, dir string) (*postgre
 	args := []string{"-D", data}
 	for _, setting := range []string{
 		"listen_addresses=" + host, "port=" + port, "unix_socket_directories=", "fsync=on", "synchronous_commit=on",
-		// A table of a hundred rows would be read whole for one of them, and a transaction that does so conflicts with all others.
+		// Otherwise PostgreSQL scans a whole table of a hundred rows to read one row, and that
+		// transaction conflicts with all others.
 		"enable_seqscan=off",
 	} {
 		args = append(args, "-c", setting)
@@ -68,7 +70,8 @@ func startPostgres(ctx context.Context, g *ground, binary, dir string) (*postgre
 	return s, nil
 }
 
-// postgresUser is who the server runs as if this is root, as whom it refuses to; nil is whoever this is.
+// postgresUser returns an unprivileged user for the server if this program runs as root, because
+// PostgreSQL refuses to run as root. Otherwise it returns nil, which means the current user.
 func postgresUser(dir string) (*syscall.Credential, error) {
 	if os.Geteuid() != 0 {
 		return nil, nil
@@ -87,14 +90,14 @@ func postgresUser(dir string) (*syscall.Credential, error) {
 	if err != nil {
 		return nil, err
 	}
-	// It must be able to reach its own directory inside.
+	// The user must be able to traverse dir to reach the data directory.
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return nil, err
 	}
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// initPostgres makes an empty database, with the initdb that belongs to the server.
+// initPostgres creates an empty database, preferring the initdb next to the server binary.
 func initPostgres(ctx context.Context, binary, data string, as *syscall.Credential) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return err
@@ -146,7 +149,7 @@ func (s *postgresSide) processes() *cluster { return &s.cluster }
 
 func (s *postgresSide) target(string) bench.Target { return &postgresTarget{pool: s.pool} }
 
-// pinned is nothing else: there is one server.
+// pinned returns the ordinary target, because there is only one server.
 func (s *postgresSide) pinned(_ context.Context, space string) (bench.Target, error) {
 	return s.target(space), nil
 }
@@ -159,7 +162,7 @@ func (s *postgresSide) makeSpace(ctx context.Context, _ string, _ int) error {
 func (s *postgresSide) leaders(context.Context, string) string { return "1" }
 
 func (s *postgresSide) stop() {
-	s.cluster.resume() // a connection is closed by both ends
+	s.cluster.resume() // closing a connection needs a running server
 	if s.pool != nil {
 		s.pool.Close()
 	}

@@ -12,18 +12,19 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// How a large store is made: of objects that have all been written twice, so that half of it is history.
+// Every object of a large store is written twice, so half of the store is history.
 const (
 	sizeObjectBytes = 10_000
 	sizeVersions    = 2
-	sizeSmall       = 0.1 // of the large store: what it is compared with
-	sizeFloor       = 0.8 // of the throughput, and of the latency the other way round
+	sizeSmall       = 0.1 // size of the small store relative to the large store
+	sizeFloor       = 0.8 // minimum ratio of throughput, and of inverse latency
 )
 
-// sizeFigures are in the order of a table's columns.
+// sizeFigures holds puts per second, objects listed per second, and the p99 event latency in ms.
 type sizeFigures struct{ puts, listed, event float64 }
 
-// runSize compares a large store with a small one, on one side after the other: two would not fit on a small disk.
+// runSize compares a large store with a small store. It measures one side at a time, because two
+// large stores would not fit on a small disk.
 func runSize(ctx context.Context, s settings, about string, out io.Writer) error {
 	t := table{head: []string{"side", "GB", "puts/s of 10 KB, 64 clients", "objects/s listed", "from put to event, p99 ms"}}
 	verdicts := ""
@@ -58,14 +59,14 @@ func sizeVerdicts(name string, small, large sizeFigures) string {
 	}{
 		{"puts", ratio(large.puts, small.puts)},
 		{"lists", ratio(large.listed, small.listed)},
-		{"events", ratio(small.event, large.event)}, // the faster, the more
+		{"events", ratio(small.event, large.event)}, // inverted, so that higher is better
 	} {
 		text += fmt.Sprintf("%s, %s: %s of the small store's speed; floor >= %v: %s\n\n", name, x.what, format(x.ratio), sizeFloor, verdict{floor: sizeFloor}.judge(x.ratio))
 	}
 	return text
 }
 
-// sizeOf measures one side, whose data is gone afterwards.
+// sizeOf measures one side, and then removes its data unless -keep is given.
 func sizeOf(ctx context.Context, s settings, name string, out io.Writer) (small, large sizeFigures, err error) {
 	fmt.Fprintf(out, "\n%s\n", name)
 	s.dir = filepath.Join(s.dir, "size-"+name)
@@ -89,7 +90,8 @@ func sizeOf(ctx context.Context, s settings, name string, out io.Writer) (small,
 	return small, large, err
 }
 
-// atSize writes more objects, and measures with as many as there were at first.
+// atSize adds the objects numbered [from, to). It then measures on objects [0, few), so that the
+// working set is the same at both sizes.
 func (d *duel) atSize(ctx context.Context, from, to, few int) (sizeFigures, error) {
 	c := bothByDoor(watchers, contender{})[0]
 	c.side = d.order[0].processes().side

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// The key spaces: keyspaces of kvd. In etcd all of them are its one space of keys.
+// The keyspaces of kvd. In etcd, they all map to its single keyspace.
 const (
 	spaceHash8  = "hash8"
 	spaceHash1  = "hash1"
@@ -17,7 +17,7 @@ const (
 	spaceRange8 = "range8"
 )
 
-// schemeOf is how kvd cuts a key space that holds the harness' keys 0..keys-1.
+// schemeOf returns the partitioning scheme for a keyspace that holds the records 0..keys-1.
 func schemeOf(space string, keys int) (client.Scheme, error) {
 	if space == spaceDoor {
 		return client.Revisioned(), nil
@@ -31,12 +31,12 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 	return client.Scheme{}, fmt.Errorf("there is no key space %q", space)
 }
 
-// bucketsOf is how many hash partitions a key space has; 0: it is no such one.
+// bucketsOf returns the number of hash partitions of a keyspace, or 0 if it is not hashed.
 func bucketsOf(space string) int {
 	return map[string]int{spaceHash1: 1, spaceHash2: 2, spaceHash8: 8, spaceHash16: 16, spaceHash64: 64}[space]
 }
 
-// evenSplits cuts the harness' keys into n ranges of the same size.
+// evenSplits returns the split keys that divide the records into n equal ranges.
 func evenSplits(n, keys int) [][]byte {
 	var at [][]byte
 	for i := 1; i < n; i++ {

@@ -2,5 +2,5 @@ package main
 
 import "syscall"
 
-// writeBack has the kernel write all dirty pages.
+// writeBack flushes all dirty pages to disk.
 func writeBack() { syscall.Sync() }

@@ -2,5 +2,5 @@
 
 package main
 
-// writeBack is for Linux, where the device's counters are read.
+// writeBack does nothing, because device counters are read only on Linux.
 func writeBack() {}

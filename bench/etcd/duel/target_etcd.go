@@ -14,14 +14,15 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// etcdTarget drives clientv3. Its reads are linearizable, as is clientv3's default, but for those of
-// staleBy.
+// etcdTarget implements bench.Target with clientv3. Reads are linearizable, which is clientv3's
+// default, except on a target returned by staleBy.
 type etcdTarget struct {
 	client *clientv3.Client
 	gets   []clientv3.OpOption
 }
 
-// staleBy implements stalePlace. etcd knows no age: whichever member is asked answers with what it has.
+// staleBy implements stalePlace with serializable reads. etcd has no staleness bound, so each
+// member responds from its local state.
 func (t *etcdTarget) staleBy(time.Duration) bench.Target {
 	return &etcdTarget{client: t.client, gets: []clientv3.OpOption{clientv3.WithSerializable()}}
 }
@@ -61,8 +62,8 @@ func (t *etcdTarget) Put(ctx context.Context, key, value []byte) error {
 	return err
 }
 
-// Scan implements bench.Target. An end makes it a bounded range: etcd counts all keys of the
-// range that it is asked for.
+// Scan implements bench.Target. It bounds the range if end is set, because etcd counts all keys in
+// the requested range regardless of the limit.
 func (t *etcdTarget) Scan(ctx context.Context, start, end []byte, limit int) ([]bench.Record, error) {
 	to := clientv3.WithFromKey()
 	if end != nil {
@@ -93,8 +94,8 @@ func (t *etcdTarget) CompareAndSet(ctx context.Context, key []byte, version uint
 	return nil
 }
 
-// Update implements bench.Transactor: reads at one revision, and then one request that puts
-// everything if nothing has changed that was read.
+// Update implements bench.Transactor. It reads at one revision, and then sends all puts in one
+// request, on the condition that no key that it read has changed.
 func (t *etcdTarget) Update(ctx context.Context, fn func(ctx context.Context, tx bench.Tx) error) (took bench.Attempts, err error) {
 	for {
 		took.Made++
@@ -113,8 +114,8 @@ func (t *etcdTarget) Update(ctx context.Context, fn func(ctx context.Context, tx
 	}
 }
 
-// View implements bench.Transactor. What is stale comes from whichever member is asked, as it is
-// there: that is not older than the last write that it knows.
+// View implements bench.Transactor. A stale view is a serializable read, which returns the latest
+// state that the contacted member has applied.
 func (t *etcdTarget) View(ctx context.Context, keys [][]byte, staleBy time.Duration) (uint64, []bench.Record, error) {
 	var opts []clientv3.OpOption
 	if staleBy > 0 {
@@ -158,13 +159,13 @@ func fill(r *bench.Record, found *pb.RangeResponse) {
 	}
 }
 
-// etcdTx is an attempt of a transaction.
+// etcdTx is one attempt of a transaction.
 type etcdTx struct {
 	client *clientv3.Client
-	at     int64                   // the revision of all reads; 0: there was none yet
-	seen   map[string]bench.Record // what was read
+	at     int64                   // revision of all reads; 0 before the first read
+	seen   map[string]bench.Record // the read set
 	puts   map[string]string
-	order  []string // of the puts
+	order  []string // keys of puts, in order of first write
 }
 
 // GetMany implements bench.Tx.
@@ -182,7 +183,7 @@ func (t *etcdTx) GetMany(ctx context.Context, keys ...[]byte) ([]bench.Record, e
 	return found, nil
 }
 
-// fetch reads what is not known yet.
+// fetch reads the keys that the transaction has not yet read or written.
 func (t *etcdTx) fetch(ctx context.Context, keys [][]byte) error {
 	var missing [][]byte
 	for _, k := range keys {
@@ -220,8 +221,8 @@ func (t *etcdTx) Put(key, value []byte) {
 	t.puts[k] = string(value)
 }
 
-// commit reports whether nothing had changed. All reads were of one revision: without puts there
-// is nothing to do.
+// commit applies the puts if the read set is unchanged, and reports whether it was. A read-only
+// transaction needs no request, because all its reads used one revision.
 func (t *etcdTx) commit(ctx context.Context) (bool, error) {
 	if len(t.order) == 0 {
 		return true, nil

@@ -14,7 +14,7 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// startMember is an etcd of one member in this process.
+// startMember starts a single-member etcd cluster in this process and returns its client.
 func startMember(t *testing.T) *clientv3.Client {
 	t.Helper()
 	ports, err := child.FreeAddresses(2)
@@ -41,7 +41,7 @@ func startMember(t *testing.T) *clientv3.Client {
 	return to
 }
 
-// One etcd serves all that is asked of a target with transactions, and all workloads that have any.
+// etcdTarget implements bench.Transactor correctly and runs all transactional workloads.
 func TestEtcdTransactions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts etcd")
@@ -103,7 +103,7 @@ func testUpdate(t *testing.T, target *etcdTarget) {
 	}
 }
 
-// A member answers by itself, and says that it may be behind.
+// testStale checks that a stale target serves reads and declares StaleReads.
 func testStale(t *testing.T, target *etcdTarget) {
 	if err := target.Put(t.Context(), []byte("s"), []byte("there")); err != nil {
 		t.Fatal(err)
@@ -120,7 +120,8 @@ func testStale(t *testing.T, target *etcdTarget) {
 	}
 }
 
-// Reads of a transaction see one state, whatever is written meanwhile; then it cannot commit.
+// testOneRevision checks that a transaction reads one revision despite a concurrent write, and that
+// this write aborts the attempt.
 func testOneRevision(t *testing.T, target *etcdTarget) {
 	c, d := []byte("c"), []byte("d")
 	first := true

@@ -13,13 +13,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// kvdTarget drives package client.
+// kvdTarget implements bench.Target with kvd's Go client.
 type kvdTarget struct {
 	client *client.Client
 	gets   []client.ReadOption
 }
 
-// staleBy implements stalePlace: any replica may answer.
+// staleBy implements stalePlace. Any replica may serve the reads.
 func (t *kvdTarget) staleBy(d time.Duration) bench.Target {
 	return &kvdTarget{client: t.client, gets: []client.ReadOption{client.WithBound(client.StaleBy(d))}}
 }
@@ -167,12 +167,12 @@ func (t *kvdTarget) View(ctx context.Context, keys [][]byte, staleBy time.Durati
 		return err
 	}, opts...)
 	if err == nil {
-		at = uint64(s.Timestamp()) // before the end it might cost a request
+		at = uint64(s.Timestamp()) // inside View, this might cost a request
 	}
 	return at, found, err
 }
 
-// kvdTx is an attempt of a transaction.
+// kvdTx is one attempt of a transaction.
 type kvdTx struct{ tx *client.Tx }
 
 // GetMany implements bench.Tx.
@@ -192,7 +192,8 @@ func recordsOf(found []client.Pair) []bench.Record {
 	return all
 }
 
-// kvdHashTarget knows in which partition a key lies: buckets are never split here.
+// kvdHashTarget maps keys to partitions. Each bucket is one partition, because buckets never split
+// in these benchmarks.
 type kvdHashTarget struct {
 	*kvdTarget
 	buckets int

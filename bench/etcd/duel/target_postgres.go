@@ -17,11 +17,11 @@ import (
 	"github.com/kvd-db/kvd/client/session"
 )
 
-// postgresTarget drives PostgreSQL at serializable isolation, which is what its connections are told. A version is
-// the number of the transaction that wrote the row.
+// postgresTarget implements bench.Target for PostgreSQL. Its connections default to serializable
+// isolation. A record's version is the ID of the transaction that wrote the row.
 type postgresTarget struct{ pool *pgxpool.Pool }
 
-// The statements, each prepared once a connection.
+// The SQL statements, each prepared once per connection.
 const (
 	postgresTable  = "create table if not exists accounts (key bytea primary key, value bytea not null)"
 	postgresRead   = "select key, value, xmin from accounts where key = any($1)"
@@ -37,7 +37,7 @@ const (
 	postgresUndo   = "rollback"
 )
 
-// SQLSTATEs of what another transaction has overtaken.
+// The SQLSTATE codes of retryable conflicts between transactions.
 const (
 	stateSerialization = "40001"
 	stateDeadlock      = "40P01"
@@ -60,7 +60,7 @@ func (t *postgresTarget) ErrorKind(err error) string {
 
 // Get implements bench.Target.
 func (t *postgresTarget) Get(ctx context.Context, key []byte) (bench.Record, error) {
-	rows, _ := t.pool.Query(ctx, postgresRead, [][]byte{key}) // its error is that of the rows
+	rows, _ := t.pool.Query(ctx, postgresRead, [][]byte{key}) // rows.Err returns the error
 	found, err := recordsIn(rows)
 	if err == nil && len(found) == 0 {
 		err = bench.ErrNotFound
@@ -85,7 +85,7 @@ func (t *postgresTarget) Scan(ctx context.Context, start, end []byte, limit int)
 	if start == nil {
 		start = []byte{}
 	}
-	rows, _ := t.pool.Query(ctx, postgresScan, start, end, limit) // as in Get
+	rows, _ := t.pool.Query(ctx, postgresScan, start, end, limit) // rows.Err returns the error
 	return recordsIn(rows)
 }
 
@@ -107,8 +107,8 @@ func (t *postgresTarget) CompareAndSet(ctx context.Context, key []byte, version 
 	return err
 }
 
-// Update implements bench.Transactor. Beginning and reading are one message, all puts and the commit another:
-// what kvd's client does, and the best that is to be had.
+// Update implements bench.Transactor. One message begins the transaction and reads, and a second
+// message writes and commits. That is the minimum, and matches kvd's client.
 func (t *postgresTarget) Update(ctx context.Context, fn func(ctx context.Context, tx bench.Tx) error) (bench.Attempts, error) {
 	return t.retry(ctx, func(c *pgx.Conn) error {
 		tx := &postgresTx{conn: c, seen: map[string]bench.Record{}}
@@ -137,7 +137,8 @@ func (t *postgresTarget) Transfer(ctx context.Context, from, to []byte, amount i
 	})
 }
 
-// View implements bench.Transactor. Nothing in it is stale: older states are not kept.
+// View implements bench.Transactor. It always reads the latest state, because PostgreSQL keeps no
+// older states.
 func (t *postgresTarget) View(ctx context.Context, keys [][]byte, _ time.Duration) (at uint64, found []bench.Record, err error) {
 	_, err = t.retry(ctx, func(c *pgx.Conn) (err error) {
 		var b pgx.Batch
@@ -154,8 +155,7 @@ func (t *postgresTarget) View(ctx context.Context, keys [][]byte, _ time.Duratio
 	return at, found, err
 }
 
-// retry does something on a connection, again if another transaction has overtaken it, with the waits of kvd's
-// client.
+// retry calls do on a pooled connection, and retries conflicts with the backoff of kvd's client.
 func (t *postgresTarget) retry(ctx context.Context, do func(c *pgx.Conn) error) (took bench.Attempts, err error) {
 	for {
 		took.Made++
@@ -171,7 +171,7 @@ func (t *postgresTarget) retry(ctx context.Context, do func(c *pgx.Conn) error) 
 	}
 }
 
-// jitter is how long kvd's client waits after n failures in a row, from 0.
+// jitter returns the backoff of kvd's client before retry n, counted from 0.
 func jitter(n int) time.Duration {
 	bound := min(session.BackoffMax, session.BackoffMin<<min(n, 10))
 	return rand.N(bound + 1)
@@ -182,7 +182,7 @@ func overtaken(err error) bool {
 	return errors.As(err, &e) && (e.Code == stateSerialization || e.Code == stateDeadlock)
 }
 
-// attempt leaves no transaction open.
+// attempt calls do on a pooled connection, and rolls back any transaction that a failure left open.
 func (t *postgresTarget) attempt(ctx context.Context, do func(c *pgx.Conn) error) error {
 	c, err := t.pool.Acquire(ctx)
 	if err != nil {
@@ -197,7 +197,7 @@ func (t *postgresTarget) attempt(ctx context.Context, do func(c *pgx.Conn) error
 	return err
 }
 
-// recordsIn reads rows to their end.
+// recordsIn reads all rows and closes them.
 func recordsIn(rows pgx.Rows) ([]bench.Record, error) {
 	defer rows.Close()
 	var found []bench.Record
@@ -213,7 +213,7 @@ func recordsIn(rows pgx.Rows) ([]bench.Record, error) {
 	return found, rows.Err()
 }
 
-// inOrder is a record for each key, without a version where there is none.
+// inOrder returns one record per key, in the order of keys. A missing key has version 0.
 func inOrder(keys [][]byte, found []bench.Record) []bench.Record {
 	at := make(map[string]bench.Record, len(found))
 	for _, r := range found {
@@ -227,18 +227,18 @@ func inOrder(keys [][]byte, found []bench.Record) []bench.Record {
 	return all
 }
 
-// postgresTx is an attempt of a transaction.
+// postgresTx is one attempt of a transaction.
 type postgresTx struct {
 	conn  *pgx.Conn
 	begun bool
-	seen  map[string]bench.Record // what was read, or put
+	seen  map[string]bench.Record // records that were read or written
 	puts  []postgresPut
 }
 
 // postgresPut is one row to be written.
 type postgresPut struct {
 	key, value []byte
-	update     bool // the row is there
+	update     bool // the row exists
 }
 
 // GetMany implements bench.Tx.
@@ -273,7 +273,7 @@ func (t *postgresTx) fetch(ctx context.Context, keys [][]byte) error {
 	return t.conn.SendBatch(ctx, b).Close()
 }
 
-// batch begins with the beginning of the transaction, if that is still due.
+// batch returns a new batch, which starts with BEGIN if the transaction has not begun.
 func (t *postgresTx) batch() *pgx.Batch {
 	b := &pgx.Batch{}
 	if !t.begun {
@@ -283,7 +283,8 @@ func (t *postgresTx) batch() *pgx.Batch {
 	return b
 }
 
-// ownVersion is that of what the transaction itself has put: there is no number yet.
+// ownVersion is the placeholder version of the transaction's own writes, which have no transaction
+// ID yet.
 const ownVersion = 1 << 32
 
 // Put implements bench.Tx.
@@ -297,7 +298,7 @@ func (t *postgresTx) Put(key, value []byte) {
 	t.puts = append(t.puts, put)
 }
 
-// commit writes rows in the order of their keys, so that no two transactions wait for each other.
+// commit writes rows in key order to avoid deadlocks, and commits.
 func (t *postgresTx) commit(ctx context.Context) error {
 	if len(t.puts) == 0 && !t.begun {
 		return nil

@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/client/session"
 )
 
-// startServer starts a PostgreSQL of its own for a test.
+// startServer starts a private PostgreSQL server for a test.
 func startServer(t *testing.T) *postgresSide {
 	t.Helper()
 	if testing.Short() {
@@ -28,7 +28,7 @@ func startServer(t *testing.T) *postgresSide {
 	if err != nil {
 		t.Skip("there is no postgres on PATH:", err)
 	}
-	dir, err := os.MkdirTemp("", "kvd-duel-test-") // that of t lies in one that other users cannot pass
+	dir, err := os.MkdirTemp("", "kvd-duel-test-") // other users cannot traverse the parent of t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func startServer(t *testing.T) *postgresSide {
 	return s
 }
 
-// A PostgreSQL serves what is asked of a target with transactions, and the bank.
+// postgresTarget implements bench.Transactor correctly and runs the bank workload.
 func TestPostgres(t *testing.T) {
 	s := startServer(t)
 	target := &postgresTarget{pool: s.pool}
@@ -174,7 +174,8 @@ func testPostgresUpdate(t *testing.T, target *postgresTarget) {
 	}
 }
 
-// Two transactions that each read both rows and write one of them are not both committed in their first attempt.
+// testSerializable checks that write skew is prevented. If two transactions each read both rows and
+// write a different row, one of them must retry.
 func testSerializable(t *testing.T, target *postgresTarget) {
 	a, b, ctx := []byte("s1"), []byte("s2"), t.Context()
 	for _, k := range [][]byte{a, b} {
@@ -209,7 +210,7 @@ func testSerializable(t *testing.T, target *postgresTarget) {
 	}
 }
 
-// What the comparison claims is so.
+// testSettings checks that the server runs with the documented settings.
 func testSettings(t *testing.T, target *postgresTarget) {
 	for name, want := range map[string]string{
 		"fsync": "on", "synchronous_commit": "on", "full_page_writes": "on", "enable_seqscan": "off", "transaction_isolation": "serializable",
@@ -231,7 +232,8 @@ func testSettings(t *testing.T, target *postgresTarget) {
 	}
 }
 
-// A suspended server has no process that works, and one that was resumed takes writes.
+// testTurns checks that suspending stops all the server's processes, and that it accepts writes
+// after resuming.
 func testTurns(t *testing.T, s *postgresSide, target *postgresTarget) {
 	pid := s.cluster.pids()[0]
 	if len(machine.ChildrenOf(pid)) == 0 {
@@ -256,7 +258,7 @@ func testTurns(t *testing.T, s *postgresSide, target *postgresTarget) {
 	}
 }
 
-// A server that cannot start says why.
+// startPostgres fails if its data directory already exists.
 func TestPostgresFails(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "postgres"), 0o700); err != nil {

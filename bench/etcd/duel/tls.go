@@ -9,13 +9,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// certificates are those of a run with -tls, the same for etcd and kvd. With the zero value connections are plain.
+// certificates holds the certificates that etcd and kvd share with -tls. The zero value means
+// plaintext connections.
 type certificates struct {
-	node, client string      // folders
-	config       *tls.Config // of that client, for etcd's client and HTTP
+	node, client string      // directories
+	config       *tls.Config // uses the client certificate, for etcd's client and HTTP
 }
 
-// makeCertificates makes them in a directory, for the servers on a ground.
+// makeCertificates creates a CA, a client certificate and a node certificate for the hosts of g,
+// all under dir.
 func makeCertificates(dir string, g *ground) (certificates, error) {
 	c, caDir := certificates{node: filepath.Join(dir, "certs-node"), client: filepath.Join(dir, "certs-client")}, filepath.Join(dir, "ca")
 	root, err := certs.MakeCA(certs.Request{Dir: caDir})
@@ -42,7 +44,7 @@ func makeCertificates(dir string, g *ground) (certificates, error) {
 	return c, err
 }
 
-// url is that of a server's address.
+// url returns the HTTP or HTTPS URL for a server address.
 func (c certificates) url(address string) string {
 	if c.config == nil {
 		return "http://" + address

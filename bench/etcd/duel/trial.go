@@ -10,20 +10,20 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// trial measures one turn of a contender by itself: package bench has no workload for it.
+// trial measures one turn of a contender, for a point that has no workload in package bench.
 type trial func(ctx context.Context, v *visit) (figures, error)
 
-// visit is a contender's turn at such a point.
+// visit holds the parameters of one turn of a trial.
 type visit struct {
 	*duel
 	point   point
 	side    doorSide
 	target  *doorTarget
-	objects int           // of the point, or of a part of them
-	length  time.Duration // of what is measured for a time
+	objects int           // number of objects to use, after scaling
+	length  time.Duration // duration of timed measurements
 }
 
-// visit takes a contender's turn.
+// visit runs one turn of the point's trial for a contender.
 func (d *duel) visit(ctx context.Context, p point, c contender) (figures, error) {
 	s, t, err := d.turn(ctx, c)
 	if err != nil {
@@ -39,10 +39,11 @@ func (d *duel) visit(ctx context.Context, p point, c contender) (figures, error)
 	return p.trial(ctx, v)
 }
 
-// scaled is how many of a point's objects a quick run has.
+// scaled applies -scale to a number of objects.
 func (d *duel) scaled(objects int) int { return max(1, int(float64(objects)*d.scale)) }
 
-// measureApart measures a point with clusters of its own, which are gone afterwards: what is large is in nobody's way.
+// measureApart measures a point on dedicated clusters and then removes them, so that its large data
+// set does not affect other points.
 func (d *duel) measureApart(ctx context.Context, p point) outcome {
 	for _, s := range d.order {
 		s.processes().suspend()
@@ -66,7 +67,7 @@ func (d *duel) measureApart(ctx context.Context, p point) outcome {
 	return own.measure(ctx, p)
 }
 
-// unknown are figures of which nothing was measured.
+// unknown returns figures in which every metric is NaN.
 func unknown() (f figures) {
 	for m := range f {
 		f[m] = math.NaN()
@@ -74,7 +75,7 @@ func unknown() (f figures) {
 	return f
 }
 
-// serverCPU is what the servers of a side have used so far.
+// serverCPU returns the total CPU time that the cluster's servers have used so far.
 func serverCPU(c *cluster) (sum time.Duration, err error) {
 	for _, pid := range c.pids() {
 		p, err := machine.ReadProcess(pid)

@@ -6,8 +6,8 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// witness is a target that keeps the text of the first error of each kind: the harness counts
-// errors and forgets what they say.
+// witness wraps a target and keeps the message of the first error of each kind, because package
+// bench only counts errors.
 type witness struct {
 	bench.Target
 	mu    sync.Mutex
@@ -38,7 +38,7 @@ func (w *witness) ErrorKind(err error) string {
 	return kind
 }
 
-// said is the text of the first error of a kind.
+// said returns the message of the first error of a kind.
 func (w *witness) said(kind string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()

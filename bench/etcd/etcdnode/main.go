@@ -23,7 +23,7 @@ func main() {
 	}
 }
 
-// member is what tells one member from another; all else is etcd's default.
+// member holds the configurable settings of an etcd member. All others keep etcd's defaults.
 type member struct {
 	name, data, client, peer, cluster string
 
@@ -77,8 +77,8 @@ func (m member) serve(ctx context.Context) error {
 	}
 }
 
-// config leaves everything at its default that decides about speed: fsync is on, heartbeats
-// come every 100 ms, an election after 1 s.
+// config keeps the defaults of all settings that affect speed: fsync is on, the heartbeat interval
+// is 100 ms, and the election timeout is 1 s.
 func (m member) config() *embed.Config {
 	c := embed.NewConfig()
 	c.Name, c.Dir, c.InitialCluster = m.name, m.data, m.cluster
@@ -89,7 +89,7 @@ func (m member) config() *embed.Config {
 		t.TrustedCAFile, t.CertFile, t.KeyFile = filepath.Join(m.certs, "ca.crt"), filepath.Join(m.certs, "tls.crt"), filepath.Join(m.certs, "tls.key")
 		t.ClientCertAuth = true
 		c.PeerTLSInfo = *t
-		// Without a port of its own for HTTP, etcd serves gRPC under TLS through net/http, and warns against that.
+		// Without a separate HTTP port, etcd serves gRPC over TLS through net/http, and warns about it.
 		c.ListenClientHttpUrls = []url.URL{{Scheme: "https", Host: "127.0.0.1:0"}}
 	}
 	c.ListenClientUrls, c.AdvertiseClientUrls = []url.URL{client}, []url.URL{client}
