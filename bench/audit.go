@@ -7,8 +7,7 @@ import (
 	"github.com/kvd-db/kvd/bench/ycsb"
 )
 
-// AuditResult is what was read back after the measured part: keys whose write the store
-// had acknowledged.
+// AuditResult counts the acknowledged writes that were read back after the measurement.
 type AuditResult struct {
 	Checked int `json:"checked"`
 	Errors  int `json:"errors"` // reads that failed; these keys were not checked
@@ -17,8 +16,8 @@ type AuditResult struct {
 // auditReadsMax bounds the keys that are read back.
 const auditReadsMax = 1024
 
-// finish reads back some of the writes that each worker saw acknowledged. A lost one is
-// found even by a workload that only writes.
+// finish reads back a sample of each worker's acknowledged writes, so that even a write-only
+// workload detects lost writes.
 func (w *recordWorkload) finish(ctx context.Context) *AuditResult {
 	if !w.mix.Writes() {
 		return nil

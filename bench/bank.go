@@ -11,14 +11,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// What the accounts of a bank hold at first, and how much a transfer moves at most.
+// The initial balance of an account, and the largest amount of a transfer.
 const (
 	balanceAtFirst = 1000
 	transferMax    = 10
 )
 
-// bank is money that is moved between accounts, of which none may be made or lost. Beside
-// the workers an auditor adds up all accounts again and again.
+// bank is a workload that transfers money between accounts. The total must never change. An auditor
+// runs concurrently with the workers and repeatedly sums all accounts.
 type bank struct {
 	plain
 	run      *run
@@ -26,7 +26,7 @@ type bank struct {
 	unread   Transferer // nil unless BankOptions.Unread is set
 	accounts [][]byte
 	total    int64
-	// since is when all accounts were there: what was before says nothing.
+	// since is a timestamp at which all accounts existed. Audits of earlier states are ignored.
 	since uint64
 }
 
@@ -57,8 +57,8 @@ func (b *bank) load(ctx context.Context) (*LoadResult, error) {
 	})
 }
 
-// begin finds out since when the accounts are there. If they are not those of the options,
-// the sum cannot be right.
+// begin records a timestamp at which all accounts exist, and runs the first audit. With SkipLoad,
+// it fails if the existing accounts do not match the options, because no sum could then be correct.
 func (b *bank) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, b.run.options.OpTimeout)
 	defer cancel()
@@ -80,7 +80,7 @@ func (b *bank) job(number int) job {
 
 func (b *bank) beside() job { return &auditor{bank: b, stale: b.run.options.Bank.StaleBy} }
 
-// finish adds up once more.
+// finish runs a final audit.
 func (b *bank) finish(ctx context.Context) *AuditResult {
 	ctx, cancel := context.WithTimeout(ctx, b.run.options.OpTimeout)
 	defer cancel()
@@ -92,14 +92,14 @@ func (b *bank) finish(ctx context.Context) *AuditResult {
 	return &AuditResult{Checked: len(b.accounts)}
 }
 
-// audited notes what is wrong with what an audit has found.
+// audited records a violation for each problem in the accounts that an audit read.
 func (b *bank) audited(name string, at uint64, found []Record) {
 	for _, p := range b.judge(found) {
 		b.run.bad.add(violationBank, "%s, at %d: %s", name, at, p)
 	}
 }
 
-// judge says what is wrong with all accounts as they were at one time.
+// judge returns the problems in a snapshot of all accounts.
 func (b *bank) judge(found []Record) (problems []string) {
 	sum := int64(0)
 	for i, r := range found {
@@ -115,7 +115,7 @@ func (b *bank) judge(found []Record) (problems []string) {
 	return problems
 }
 
-// balanceOf reads an account.
+// balanceOf parses an account's balance. A missing or overdrawn account is an error.
 func balanceOf(account []byte, r Record) (int64, error) {
 	if r.Version == 0 {
 		return 0, kv.Errorf(kv.Corruption, "%s is missing", account)
@@ -130,13 +130,13 @@ func balanceOf(account []byte, r Record) (int64, error) {
 	return n, nil
 }
 
-// bankJob moves money.
+// bankJob performs the transfers of one worker.
 type bankJob struct {
 	*bank
 	rand *rand.Rand
 }
 
-// operate moves some money from one account to another, as far as it is there.
+// operate transfers a random amount between two random accounts, without overdrawing the source.
 func (j *bankJob) operate(ctx context.Context, s *sample) {
 	s.kind = transfer
 	from := j.rand.IntN(len(j.accounts))
@@ -167,11 +167,11 @@ func (j *bankJob) operate(ctx context.Context, s *sample) {
 	})
 }
 
-// auditor adds up all accounts, by turns as they are and as they were.
+// auditor sums all accounts, alternating between current and stale snapshots.
 type auditor struct {
 	*bank
 	stale time.Duration
-	turn  bool // the next one is stale
+	turn  bool // the next audit is stale
 }
 
 func (a *auditor) operate(ctx context.Context, s *sample) {
@@ -185,7 +185,7 @@ func (a *auditor) operate(ctx context.Context, s *sample) {
 	switch {
 	case err != nil:
 		s.err = err
-	case at < a.since: // it looked at a time before the accounts were all there
+	case at < a.since: // the snapshot may predate some accounts
 		s.skip = true
 	case staleBy > 0:
 		a.audited(fmt.Sprintf("an audit %v ago", staleBy), at, found)

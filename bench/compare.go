@@ -8,29 +8,31 @@ import (
 	"text/tabwriter"
 )
 
-// Comparison is B against A.
+// Comparison compares result B with result A.
 type Comparison struct {
 	Rows  []CompareRow `json:"rows"`
 	Notes []string     `json:"notes"`
-	// Differences are settings that are not alike: then the ratios compare two things.
+	// Differences lists the settings that differ between the runs. If there are any, the ratios do
+	// not compare like with like.
 	Differences []string `json:"differences"`
 }
 
-// CompareRow is one figure of both.
+// CompareRow holds one metric of both runs.
 type CompareRow struct {
 	Metric string  `json:"metric"`
 	A      float64 `json:"a"`
 	B      float64 `json:"b"`
 	Ratio  float64 `json:"ratio"` // B/A; 0 where A is 0
-	// Noise is how far the ratio of two equal things may stray, as the intervals of both runs
-	// scatter; 0 where that is not known. It is a rule of thumb, not a test.
+	// Noise estimates how far the ratio may deviate from 1 by chance, given the variance between the
+	// intervals of each run. It is 0 if unknown. It is a rule of thumb, not a statistical test.
 	Noise float64 `json:"noise,omitempty"`
 }
 
-// Significant reports whether the ratio lies outside of the noise.
+// Significant reports whether the ratio differs from 1 by more than the noise, or the noise is
+// unknown.
 func (r CompareRow) Significant() bool { return r.Noise == 0 || math.Abs(r.Ratio-1) > r.Noise }
 
-// Compare sets B against A.
+// Compare compares result b with the reference a.
 func Compare(a, b *Result) *Comparison {
 	c := &Comparison{Notes: []string{}, Differences: differences(a, b)}
 	c.row("ops/s", a.Total.OpsPerSecond, b.Total.OpsPerSecond, noise(a, b))
@@ -87,7 +89,7 @@ func abortsPerTx(r *Result) float64 {
 	return float64(r.Total.Aborts) / float64(max(1, r.Total.Transactions))
 }
 
-// differences names the settings of which the figures depend.
+// differences lists the settings that affect the figures and differ between the runs.
 func differences(a, b *Result) []string {
 	var ds []string
 	diff := func(name string, x, y any) {
@@ -125,8 +127,8 @@ func dialsOf(s Settings) Dials {
 	return *s.Dials
 }
 
-// noise is twice the standard error of the ratio of two means, from the scatter of the
-// measured intervals.
+// noise returns twice the standard error of the ratio of the two mean throughputs, estimated from
+// the variance of the measured intervals.
 func noise(a, b *Result) float64 {
 	va, vb := relativeVariance(a), relativeVariance(b)
 	if va < 0 || vb < 0 {
@@ -135,7 +137,8 @@ func noise(a, b *Result) float64 {
 	return 2 * math.Sqrt(va+vb)
 }
 
-// relativeVariance is that of the mean of ops/s; negative if there are too few intervals.
+// relativeVariance returns the variance of the mean throughput, divided by the squared mean. It
+// returns -1 if there are too few intervals or no operations.
 func relativeVariance(r *Result) float64 {
 	var xs []float64
 	for _, p := range r.Series {
@@ -155,7 +158,7 @@ func relativeVariance(r *Result) float64 {
 	return sum / (n - 1) / n / (m * m)
 }
 
-// WriteText writes the comparison for people.
+// WriteText writes the comparison as a human-readable table.
 func (c *Comparison) WriteText(w io.Writer) error {
 	var b strings.Builder
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -181,7 +184,7 @@ func (c *Comparison) WriteText(w io.Writer) error {
 	return err
 }
 
-// figure prints a number with as many digits as carry meaning.
+// figure formats a number, with fewer decimals the larger it is.
 func figure(x float64) string {
 	switch a := math.Abs(x); {
 	case a == math.Trunc(a) && a < 1e15 || a >= 1000:

@@ -127,7 +127,7 @@ func TestUsageOfThisProcess(t *testing.T) {
 	}
 }
 
-// Nothing to watch, nothing begun: no figures rather than wrong ones.
+// If the measurement never began, resource figures are absent rather than wrong.
 func TestResourcesAreAbsentIfNotMeasured(t *testing.T) {
 	var span usageSpan
 	span.end(newUsageMeter(Observe{}))
@@ -152,7 +152,7 @@ func TestErrorKinds(t *testing.T) {
 	}
 }
 
-// BenchmarkHarness is what the harness itself costs for one operation.
+// BenchmarkHarness measures the harness's own cost per operation.
 func BenchmarkHarness(b *testing.B) {
 	o := Options{Workload: "ycsb-a", Keys: 10_000, Workers: 2, Duration: time.Second, Warmup: -1}
 	for b.Loop() {

@@ -12,8 +12,8 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// WriteHTML writes a report in one file that needs nothing else: figures, throughput and
-// latency over time, and the whole distribution.
+// WriteHTML writes a self-contained report with the figures, charts of throughput and latency over
+// time, and the latency distribution.
 func (res *Result) WriteHTML(path string) error {
 	f, err := os.Create(path)
 	if err != nil {
@@ -26,7 +26,7 @@ func (res *Result) WriteHTML(path string) error {
 	return f.Close()
 }
 
-// view is what the template shows.
+// view is the data for reportTemplate.
 type view struct {
 	*Result
 	Title  string
@@ -78,7 +78,7 @@ func (res *Result) throughputChart() template.HTML {
 	return c.svg()
 }
 
-// attemptsChart shows what conflicts cost.
+// attemptsChart plots attempts per transaction over time, which shows the cost of conflicts.
 func (res *Result) attemptsChart() template.HTML {
 	c := chart{title: "attempts per transaction", series: []line{{name: "attempts"}}}
 	for _, p := range res.Series {
@@ -99,8 +99,7 @@ func (res *Result) latencyChart() template.HTML {
 	return c.svg()
 }
 
-// spectrumChart shows how long the slowest part of all operations took: each step to the
-// right is ten times fewer of them.
+// spectrumChart plots latency by percentile. Each step to the right adds a nine: p90, p99, p99.9.
 func spectrumChart(h *hdrhistogram.Histogram) template.HTML {
 	c := chart{title: "latency by percentile, ms", logY: true, percentiles: true, series: []line{{name: "latency"}}}
 	decades := math.Log10(float64(max(10, h.TotalCount())))
@@ -113,7 +112,7 @@ func spectrumChart(h *hdrhistogram.Histogram) template.HTML {
 	return c.svg()
 }
 
-// chart is lines in one frame.
+// chart is a line chart.
 type chart struct {
 	title string
 	logY  bool
@@ -136,7 +135,7 @@ func (c *chart) mark(x float64) {
 	}
 }
 
-// The frame of a chart, in pixels.
+// The size and margins of a chart, in pixels.
 const (
 	chartWidth, chartHeight = 860, 240
 	chartLeft, chartBottom  = 70, 24
@@ -145,7 +144,7 @@ const (
 
 var lineColors = []string{"#2563eb", "#d97706", "#dc2626"}
 
-// scaleY is a value as a part of the height, 0 to 1.
+// scaleY maps a value to a fraction of the chart's height, from 0 to 1.
 func (c *chart) scaleY(y, low, high float64) float64 {
 	if c.logY {
 		y, low, high = math.Log10(max(y, low)), math.Log10(low), math.Log10(high)
@@ -153,7 +152,7 @@ func (c *chart) scaleY(y, low, high float64) float64 {
 	return (y - low) / max(high-low, 1e-9)
 }
 
-// bounds are the greatest x, and the least and greatest y.
+// bounds returns the upper limit of the x axis and both limits of the y axis.
 func (c *chart) bounds() (xMax, low, high float64) {
 	low = math.Inf(1)
 	for _, s := range c.series {
@@ -223,7 +222,7 @@ func (c *chart) labels(xMax float64) iter.Seq2[float64, string] {
 // tickText formats a round number without trailing zeros or rounding errors.
 func tickText(v float64) string { return strconv.FormatFloat(math.Round(v*1e9)/1e9, 'f', -1, 64) }
 
-// ticks are the heights of the horizontal lines.
+// ticks returns the y values of the horizontal grid lines.
 func (c *chart) ticks(low, high float64) []float64 {
 	if !c.logY {
 		return evenTicks(high)

@@ -2,16 +2,16 @@ package bench
 
 import "github.com/kvd-db/kvd/bench/ycsb"
 
-// kind is the kind of one operation: those of ycsb, and transactions.
+// kind is the type of an operation. It extends ycsb.Kind with transactions.
 type kind uint8
 
 // The kinds that ycsb does not have.
 const (
-	transaction kind = ycsb.KindCount + iota // reads and writes
-	snapshot                                 // a transaction that only reads
-	transfer                                 // of bank
-	audit                                    // of bank: all accounts, as they are
-	staleAudit                               // of bank: all accounts, as they were a while ago
+	transaction kind = ycsb.KindCount + iota // a read-write transaction
+	snapshot                                 // a read-only transaction
+	transfer                                 // a bank transfer
+	audit                                    // a read of all bank accounts
+	staleAudit                               // a stale read of all bank accounts
 	kindCount   = iota + ycsb.KindCount
 )
 

@@ -8,21 +8,21 @@ import (
 	"sync/atomic"
 )
 
-// A run counts its violations and keeps the first few that differ.
+// violationExamplesMax is how many distinct violations a run keeps. The rest are only counted.
 const violationExamplesMax = 10
 
 // Violation kinds.
 const (
-	violationWrongValue = "wrong value"   // bytes that nobody wrote there
+	violationWrongValue = "wrong value"   // a value that was never written to that key
 	violationMissing    = "missing"       // an acknowledged record is gone
 	violationStale      = "stale"         // a worker does not see its own acknowledged write
-	violationNeverSent  = "never sent"    // a value of this run that its writer has not begun to write
-	violationOrder      = "scan order"    // keys out of order or out of the bounds
-	violationTooLong    = "scan too long" // more records than were asked for
-	violationBank       = "bank"          // money was made or lost
+	violationNeverSent  = "never sent"    // a value that its writer has not yet started to write
+	violationOrder      = "scan order"    // keys out of order or out of bounds
+	violationTooLong    = "scan too long" // more records than the limit
+	violationBank       = "bank"          // money was created or lost
 )
 
-// violations collects what proves a run wrong.
+// violations collects the correctness violations that make a run invalid.
 type violations struct {
 	count atomic.Int64
 
@@ -42,52 +42,51 @@ func (v *violations) add(kind, format string, args ...any) {
 	}
 }
 
-// ledger is what one worker knows of its own writes: enough to notice a value that should
-// not be there. It is a direct-mapped table, so that it is small and costs nothing; a
-// record that falls out of it is just not checked.
+// ledger tracks one worker's writes in order to detect stale reads. It is a direct-mapped table,
+// which keeps it small and cheap. An evicted record is not checked.
 type ledger struct {
 	run    uint64
 	writer uint32
-	begun  *atomic.Uint64 // the newest sequence that this worker has begun to write
+	begun  *atomic.Uint64 // sequence number of the worker's latest started write
 	acked  []ledgerEntry
-	// tainted are records with a write of unknown outcome: it may still take effect, and
-	// then an older value than the acknowledged one is right.
+	// tainted holds the records that have a write of unknown outcome. That write may still take
+	// effect, so reading a value older than the last acknowledged write is legal.
 	tainted map[uint64]struct{}
 }
 
 type ledgerEntry struct {
 	recordPlus1 uint64 // 0: empty
-	sequence    uint64 // the newest acknowledged
+	sequence    uint64 // of the latest acknowledged write
 }
 
 const (
 	ledgerEntries    = 4096
-	ledgerTaintedMax = 100_000 // above it, checks of the worker's own writes end
+	ledgerTaintedMax = 100_000 // at this size, read-your-writes checks stop
 )
 
 func newLedger(run uint64, writer uint32, begun *atomic.Uint64) *ledger {
 	return &ledger{run: run, writer: writer, begun: begun, acked: make([]ledgerEntry, ledgerEntries), tainted: map[uint64]struct{}{}}
 }
 
-// begin stamps the next write.
+// begin returns the stamp for the next write.
 func (l *ledger) begin() Stamp {
 	return Stamp{Run: l.run, Writer: l.writer, Sequence: l.begun.Add(1)}
 }
 
-// ack notes a write that the store has acknowledged.
+// ack records a write that the store has acknowledged.
 func (l *ledger) ack(record uint64, s Stamp) {
 	l.acked[record%ledgerEntries] = ledgerEntry{recordPlus1: record + 1, sequence: s.Sequence}
 }
 
-// taint notes a write that may or may not have happened, now or later.
+// taint records a write of unknown outcome, which may take effect at any later time.
 func (l *ledger) taint(record uint64) {
 	if len(l.tainted) < ledgerTaintedMax {
 		l.tainted[record] = struct{}{}
 	}
 }
 
-// ackedOf is the newest acknowledged sequence of a record, 0 if the ledger has none that
-// it may insist on.
+// ackedOf returns the sequence number of the latest acknowledged write to a record, or 0 if the
+// record is untracked or tainted.
 func (l *ledger) ackedOf(record uint64) uint64 {
 	e := l.acked[record%ledgerEntries]
 	if e.recordPlus1 != record+1 || len(l.tainted) >= ledgerTaintedMax {
@@ -99,7 +98,7 @@ func (l *ledger) ackedOf(record uint64) uint64 {
 	return e.sequence
 }
 
-// inspector checks what a worker reads.
+// inspector validates the results of a worker's reads.
 type inspector struct {
 	run        uint64
 	begun      []atomic.Uint64 // by worker
@@ -107,7 +106,8 @@ type inspector struct {
 	violations *violations
 }
 
-// value checks one value.
+// value checks that a value is intact and that its write has started. It returns the value's stamp
+// and whether the checks passed.
 func (in *inspector) value(key, value []byte) (Stamp, bool) {
 	s, err := CheckValue(key, value)
 	if err != nil {
@@ -121,8 +121,8 @@ func (in *inspector) value(key, value []byte) (Stamp, bool) {
 	return s, true
 }
 
-// own checks a value against the reader's own acknowledged write of the record. before is
-// ackedOf as it was when the read began.
+// own checks that a worker reads its own writes. s is the stamp that it read, and before is the
+// result of ackedOf when the read began.
 func (in *inspector) own(l *ledger, key []byte, s Stamp, before uint64) {
 	if in.stale || before == 0 || s.Run != l.run || s.Writer != l.writer || s.Sequence >= before {
 		return
@@ -130,7 +130,7 @@ func (in *inspector) own(l *ledger, key []byte, s Stamp, before uint64) {
 	in.violations.add(violationStale, "%q: worker %d read its write %d after its write %d was acknowledged", key, l.writer, s.Sequence, before)
 }
 
-// scan checks the records of a scan.
+// scan checks the length, order, bounds and values of a scan result.
 func (in *inspector) scan(start, end []byte, limit int, found []Record) {
 	if len(found) > limit {
 		in.violations.add(violationTooLong, "a scan returned %d records starting at %q, but its limit was %d", len(found), start, limit)

@@ -15,17 +15,17 @@ import (
 
 // Limits of list-append.
 const (
-	// listElementsMax is when a list is left alone, and a new one taken in its place.
+	// listElementsMax is the length at which a list is retired and replaced by a new list.
 	listElementsMax = 100
-	// historyMax bounds the transactions of a run: all of them are held until the end.
+	// historyMax bounds the transactions of a run, because they all stay in memory until the end.
 	historyMax = 500_000
-	// listsReadMax is how many lists are read at one time in the end.
+	// listsReadMax is the number of lists per snapshot in the final read.
 	listsReadMax = 100
 )
 
-// HistoryResult is what list-append has found out about the whole history of its run.
+// HistoryResult summarizes the history check of a list-append run.
 type HistoryResult struct {
-	Transactions int     `json:"transactions"` // attempts, those that were aborted as well
+	Transactions int     `json:"transactions"` // attempts, including aborted attempts
 	Committed    int     `json:"committed"`
 	Aborted      int     `json:"aborted"`
 	Unknown      int     `json:"unknown"`
@@ -35,17 +35,16 @@ type HistoryResult struct {
 	CheckS       float64 `json:"check_s"`
 }
 
-// lists is transactions that read lists and append to them, in which everything that any of
-// them has seen is judged at the end (sim/check). Each run has lists of its own: they are
-// empty at first.
+// lists is the list-append workload. Its transactions read and append to lists, and sim/check
+// verifies the whole history at the end. Each run uses new, initially empty lists.
 type lists struct {
 	plain
 	run      *run
 	tx       Transactor
 	jobs     []*listJob
 	next     atomic.Uint64   // the number of the next list
-	live     []atomic.Uint64 // the numbers of those in use
-	element  atomic.Uint64   // the last one
+	live     []atomic.Uint64 // the numbers of the lists in use
+	element  atomic.Uint64   // the last element allocated
 	recorded atomic.Int64
 	full     atomic.Bool
 	seen     interner
@@ -68,15 +67,15 @@ func (l *lists) job(number int) job {
 	return j
 }
 
-// key is where a list lives.
+// key returns the key of a list, which is unique to this run.
 func (l *lists) key(list uint64) []byte { return fmt.Appendf(nil, "list/%016x/%d", l.run.id, list) }
 
-// name is what a list is called in a story.
+// name returns the name of a list in the checker's findings.
 func (l *lists) name(list uint64) string { return "list" + strconv.FormatUint(list, 10) }
 
 func (l *lists) now() check.Time { return time.Since(l.run.began).Nanoseconds() }
 
-// finish reads all lists, and judges the history.
+// finish reads all lists and checks the history.
 func (l *lists) finish(ctx context.Context) *AuditResult {
 	var all []*check.Transaction
 	for _, j := range l.jobs {
@@ -116,7 +115,7 @@ func (l *lists) finish(ctx context.Context) *AuditResult {
 	return nil
 }
 
-// readAll reads the lists first..last-1 at one time.
+// readAll reads the lists [first, last) in one snapshot.
 func (l *lists) readAll(ctx context.Context, first, last uint64) (*check.Transaction, error) {
 	ctx, cancel := context.WithTimeout(ctx, l.run.options.OpTimeout)
 	defer cancel()
@@ -141,14 +140,13 @@ func (l *lists) readAll(ctx context.Context, first, last uint64) (*check.Transac
 	return t, nil
 }
 
-// interner keeps one copy of what many have read: a list is a beginning of the longest one
-// that was seen.
+// interner saves memory by storing each observed list as a prefix of its longest observed version.
 type interner struct {
 	mu      sync.Mutex
 	longest map[uint64][]check.Element
 }
 
-// parse reads the value of a list: its elements in decimal, each with a space behind it.
+// parse decodes a list value: decimal elements, each followed by a space.
 func (x *interner) parse(number uint64, r Record) ([]check.Element, error) {
 	var list []check.Element
 	e, digits := uint64(0), 0
@@ -184,14 +182,14 @@ func (x *interner) intern(number uint64, list []check.Element) []check.Element {
 	return known[:len(list):len(list)]
 }
 
-// operation is one of those of a transaction.
+// operation is one read or append in a transaction.
 type operation struct {
-	slot int // of lists.live
+	slot int // index into lists.live
 	list uint64
 	read bool
 }
 
-// listJob does one transaction after the other.
+// listJob runs the list-append transactions of one worker.
 type listJob struct {
 	*lists
 	number     int
@@ -217,7 +215,7 @@ func (j *listJob) operate(ctx context.Context, s *sample) {
 	s.attempts, s.err = j.update(ctx)
 }
 
-// choose draws what a transaction does, and says whether it only reads.
+// choose draws the operations of the next transaction and reports whether it is read-only.
 func (j *listJob) choose() (reads bool) {
 	reads = true
 	j.operations = j.operations[:0]
@@ -230,12 +228,12 @@ func (j *listJob) choose() (reads bool) {
 	return reads
 }
 
-// begin makes the record of an attempt.
+// begin creates the history entry for an attempt.
 func (j *listJob) begin(attempt int) *check.Transaction {
 	return &check.Transaction{Name: fmt.Sprintf("T%d.%d.%d", j.number, j.count, attempt), Call: j.now(), Return: check.Never}
 }
 
-// end notes how an attempt ended.
+// end records the result of an attempt in the history.
 func (j *listJob) end(t *check.Transaction, r check.Result) {
 	if t.Result = r; r != check.Unknown {
 		t.Return = j.now()
@@ -244,14 +242,14 @@ func (j *listJob) end(t *check.Transaction, r check.Result) {
 	j.recorded.Add(1)
 }
 
-// retire leaves a list alone that is long enough.
+// retire replaces a list with a new list once it has listElementsMax elements.
 func (j *listJob) retire(o operation, elements int) {
 	if elements >= listElementsMax && j.live[o.slot].Load() == o.list {
 		j.live[o.slot].CompareAndSwap(o.list, j.next.Add(1)-1)
 	}
 }
 
-// view reads all lists of the transaction at one time.
+// view runs a read-only transaction in one snapshot.
 func (j *listJob) view(ctx context.Context) error {
 	t := j.begin(1)
 	keys := make([][]byte, len(j.operations))
@@ -271,7 +269,7 @@ func (j *listJob) view(ctx context.Context) error {
 	return nil
 }
 
-// took notes what was read.
+// took parses a list and records the read in t.
 func (j *listJob) took(t *check.Transaction, o operation, r Record) ([]check.Element, error) {
 	list, err := j.seen.parse(o.list, r)
 	if err != nil {
@@ -282,12 +280,11 @@ func (j *listJob) took(t *check.Transaction, o operation, r Record) ([]check.Ele
 	return list, nil
 }
 
-// update does the operations in a transaction. An append reads the list and writes it with
-// one more element; every attempt has elements of its own, so that what was aborted is known
-// when it is seen.
+// update runs the operations in a transaction. An append reads the list and writes it back with one
+// more element. Each attempt uses new elements, so that a read of an aborted write is detected.
 func (j *listJob) update(ctx context.Context) (Attempts, error) {
 	var t *check.Transaction
-	var failed error // of the function: it has rolled back
+	var failed error // the function's error, which implies a rollback
 	attempt := 0
 	took, err := j.tx.Update(ctx, func(ctx context.Context, tx Tx) error {
 		if t != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// LoadResult is the part of a run in which the records are written.
+// LoadResult describes the load phase, which writes the initial records.
 type LoadResult struct {
 	Records          int     `json:"records"`
 	Seconds          float64 `json:"seconds"`
@@ -21,15 +21,14 @@ type LoadResult struct {
 	Retries          int64   `json:"retries"`
 }
 
-// The load phase: its writers, how often one record is tried, and the pause before the
-// n-th retry (times n).
+// Parameters of the load phase. The pause before retry n is n times loadRetryPause.
 const (
 	loadWorkersMax  = 64
 	loadAttemptsMax = 10
 	loadRetryPause  = 100 * time.Millisecond
 )
 
-// loadWriter marks values of the load phase: no worker has this number.
+// loadWriter is the writer number in values from the load phase. No worker has this number.
 const loadWriter = math.MaxUint32
 
 // load writes the records 0..Keys-1.
@@ -40,8 +39,8 @@ func load(ctx context.Context, t Target, runID uint64, order ycsb.Order, o Optio
 	})
 }
 
-// checkLoaded looks for the last record if this run has loaded none: what was never there must not
-// count as lost. Other errors are for the run to count.
+// checkLoaded checks that the last record exists if the load phase was skipped, so that records
+// that were never written are not reported as lost. It ignores other errors, which the run counts.
 func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) error {
 	if !r.options.SkipLoad || describe(r.target).StaleReads {
 		return nil
@@ -55,7 +54,7 @@ func checkLoaded(ctx context.Context, r *run, records int, order ycsb.Order) err
 	return nil
 }
 
-// loadPairs writes count pairs. appendPair appends number n to an empty key and an empty value.
+// loadPairs writes count pairs. appendPair appends the key and value of pair n to empty buffers.
 func loadPairs(ctx context.Context, t Target, o Options, count int, appendPair func(n int, key, value []byte) ([]byte, []byte)) (*LoadResult, error) {
 	l := &loader{target: t, options: o, count: count, appendPair: appendPair}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -101,8 +100,8 @@ func (l *loader) work(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// put writes a record, again if that fails: nothing else writes during the load, so a
-// second write of the same bytes does no harm.
+// put writes a record, with retries. A duplicate write is harmless, because there are no other
+// writers during the load phase.
 func (l *loader) put(ctx context.Context, key, value []byte) error {
 	attempts := int64(0)
 	err := retry(ctx, l.options, func(ctx context.Context) error {
@@ -118,8 +117,8 @@ func (l *loader) put(ctx context.Context, key, value []byte) error {
 	return &e
 }
 
-// retry repeats an idempotent operation until it succeeds or is refused for good, up to
-// loadAttemptsMax times.
+// retry attempts an idempotent operation up to loadAttemptsMax times, until it succeeds or fails
+// permanently.
 func retry(ctx context.Context, o Options, operation func(context.Context) error) error {
 	for attempt := 1; ; attempt++ {
 		opCtx, cancel := context.WithTimeout(ctx, o.OpTimeout)

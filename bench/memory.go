@@ -10,15 +10,14 @@ import (
 	"github.com/google/btree"
 )
 
-// Memory is a Target in this process's memory: the yardstick for what the harness itself
-// costs, and the store of its tests.
+// Memory is an in-memory Target. It is used to measure the harness's own overhead, and in tests.
 type Memory struct {
 	mu      sync.RWMutex
 	tree    *btree.BTreeG[Record]
 	version uint64
 }
 
-// NewMemory makes an empty one.
+// NewMemory returns an empty Memory.
 func NewMemory() *Memory {
 	const degree = 32
 	return &Memory{tree: btree.NewG(degree, func(a, b Record) bool { return bytes.Compare(a.Key, b.Key) < 0 })}
@@ -54,7 +53,7 @@ func (m *Memory) Put(ctx context.Context, key, value []byte) error {
 	return nil
 }
 
-// Delete removes a key, behind the back of a run if need be.
+// Delete removes a key. It may be called during a run to simulate data loss.
 func (m *Memory) Delete(key []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -99,7 +98,7 @@ func (m *Memory) CompareAndSet(ctx context.Context, key []byte, version uint64, 
 	return nil
 }
 
-// Update implements Transactor: the first to commit wins.
+// Update implements Transactor with optimistic concurrency control: the first committer wins.
 func (m *Memory) Update(ctx context.Context, fn func(ctx context.Context, tx Tx) error) (took Attempts, err error) {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -117,7 +116,7 @@ func (m *Memory) Update(ctx context.Context, fn func(ctx context.Context, tx Tx)
 	}
 }
 
-// View implements Transactor. Nothing in it is stale.
+// View implements Transactor. It always reads the latest state.
 func (m *Memory) View(ctx context.Context, keys [][]byte, _ time.Duration) (at uint64, found []Record, err error) {
 	tx := m.begin()
 	found, err = tx.GetMany(ctx, keys...)
@@ -130,7 +129,7 @@ func (m *Memory) begin() *memoryTx {
 	return &memoryTx{tree: m.tree.Clone(), at: m.version, seen: map[string]uint64{}, puts: map[string][]byte{}}
 }
 
-// commit writes what a transaction has put, if all that it has read is still so.
+// commit applies a transaction's writes if its read set is unchanged, and reports whether it did.
 func (m *Memory) commit(tx *memoryTx) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -147,7 +146,7 @@ func (m *Memory) commit(tx *memoryTx) bool {
 
 // memoryTx is a transaction of Memory.
 type memoryTx struct {
-	tree *btree.BTreeG[Record] // as it was at the beginning
+	tree *btree.BTreeG[Record] // snapshot from the start of the transaction
 	at   uint64
 	seen map[string]uint64
 	puts map[string][]byte

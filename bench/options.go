@@ -11,69 +11,70 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Options say what a run does. The zero value of a field is its default.
+// Options configures a run. A zero field selects its default.
 type Options struct {
 	Workload   string        // one of Workloads; default put
-	Keys       int           // records, loaded before the run; default 100 000. list-append: lists at a time; default 16
+	Keys       int           // records to load; default 100,000. For list-append, active lists; default 16
 	ValueBytes int           // length of each value; default 100
-	Workers    int           // operations in flight at most; default 64
-	Duration   time.Duration // of the measured part; default 30 s
-	Warmup     time.Duration // before it; negative: none; default a tenth of Duration, 10 s at most
-	Rate       float64       // open loop: operations a second; 0: closed loop
-	Poisson    bool          // open loop: random arrivals with the mean of Rate, not evenly spaced ones
-	Seed       uint64        // of the operations; default 1
-	OpTimeout  time.Duration // of one operation with all its retries; default 10 s
-	SkipLoad   bool          // the records are there already
-	Ordered    bool          // ycsb: keys in the order of the records, so that the end of a scan is known
-	Mix        *ycsb.Mix     // of WorkloadCustom
-	// Operations ends the measured part after so many; then the defaults are no warm-up, and an
-	// hour at most. 0: Duration alone does.
+	Workers    int           // maximum operations in flight; default 64
+	Duration   time.Duration // length of the measurement; default 30 s
+	Warmup     time.Duration // negative for none; default a tenth of Duration, at most 10 s
+	Rate       float64       // operations per second in an open loop; 0 selects a closed loop
+	Poisson    bool          // use Poisson arrivals instead of even spacing in an open loop
+	Seed       uint64        // seeds the choice of operations; default 1
+	OpTimeout  time.Duration // timeout of one operation including retries; default 10 s
+	SkipLoad   bool          // the records are already loaded
+	Ordered    bool          // YCSB keys sort by record number, so that scans have an end key
+	Mix        *ycsb.Mix     // the mix for WorkloadCustom
+	// Operations, if not 0, ends the measurement after this many operations. Warmup then defaults to
+	// none, and Duration to one hour.
 	Operations int
 	Bank       BankOptions
 	Tx         TxOptions
 	Observe    Observe
 }
 
-// BankOptions are the dials of bank.
+// BankOptions configures the bank workload.
 type BankOptions struct {
 	Accounts int // default 100
-	// StaleBy is how old the state is that every other audit reads; default 1 s, negative: none.
+	// StaleBy is the staleness of every second audit. The default is 1 s, and a negative value
+	// disables stale audits.
 	StaleBy time.Duration
 	// Unread makes each transfer a single call of a Transferer, without reading the accounts.
 	Unread bool
 }
 
-// TxOptions are the dials of tx, and the first two of list-append.
+// TxOptions configures the tx workload. Keys and Reads also apply to list-append.
 type TxOptions struct {
-	// Keys is how many keys a transaction names; default 2. list-append: how many operations it
-	// has at most; default 4.
+	// Keys is the number of keys per transaction, 2 by default. For list-append, it is the maximum
+	// number of operations per transaction, 4 by default.
 	Keys int
-	// Reads is the share of the keys that are only read; the others are read and written. A
-	// transaction that only reads is a snapshot. Default 0. list-append: the share of operations
-	// that read and do not append; default 0.5.
+	// Reads is the fraction of keys that are only read, 0 by default. The other keys are read and
+	// written. A read-only transaction runs as a snapshot. For list-append, Reads is the fraction of
+	// operations that read without appending, 0.5 by default.
 	Reads float64
-	// Cross is the share of transactions whose keys are spread evenly over all partitions; those
-	// of the others lie in one. CrossAny leaves it to chance. A target that is no Partitioner
-	// has one partition. Default 0.
+	// Cross is the fraction of transactions whose keys are spread evenly over the partitions, 0 by
+	// default. Each other transaction stays within one partition. CrossAny ignores partitions. A
+	// target that does not implement Partitioner counts as one partition.
 	Cross float64
-	// Hot is which records take part, for contention: a number of them, all of which are equally
-	// hot, "zipf" for all with a zipfian choice, "" for all.
+	// Hot controls contention. A number n chooses uniformly among the first n records, "zipf" uses a
+	// Zipf distribution over all records, and "" chooses uniformly among all records.
 	Hot string
 }
 
-// CrossAny is the TxOptions.Cross of keys that lie where they lie.
+// CrossAny is the value of TxOptions.Cross that chooses keys regardless of partition.
 const CrossAny = -1
 
-// HotZipf is the TxOptions.Hot of a zipfian choice.
+// HotZipf is the value of TxOptions.Hot that selects a Zipf distribution.
 const HotZipf = "zipf"
 
-// Observe says what a run reports while it goes, and which servers it watches.
+// Observe configures the progress reports and resource accounting of a run.
 type Observe struct {
-	Progress func(Progress) // called once a second; nil: never
-	PIDs     []int          // server processes whose CPU time is counted, with that of their children
-	Carriers []int          // processes that carry packets between hosts of package lab: no servers, and none of the others
-	Device   string         // a block device (vda) or a directory on it; "": not counted
-	Command  []string       // how the run was started, for the result
+	Progress func(Progress) // called once per second, if not nil
+	PIDs     []int          // server processes whose CPU time is counted, including children
+	Carriers []int          // hubs of package lab, counted neither as servers nor as others
+	Device   string         // block device to measure (vda), or a directory on it; optional
+	Command  []string       // command line to record in the result
 }
 
 // Limits of the options.
@@ -87,7 +88,7 @@ const (
 	TxRecordsMax = 10_000_000
 )
 
-// WithDefaults fills in what is zero.
+// WithDefaults returns o with its zero fields set to their defaults.
 func (o Options) WithDefaults() Options {
 	set := func(field *int, value int) {
 		if *field == 0 {
@@ -133,7 +134,7 @@ func (o Options) WithDefaults() Options {
 	return o
 }
 
-// Validate says what is wrong with options that have their defaults.
+// Validate checks options to which WithDefaults has been applied.
 func (o Options) Validate() error {
 	if err := o.checkWorkload(); err != nil {
 		return err
@@ -185,7 +186,7 @@ func (x TxOptions) validate(o Options) error {
 	return nil
 }
 
-// hot is how many records take part, and whether their choice is zipfian.
+// hot returns the number of records in use, and whether they are chosen by a Zipf distribution.
 func (x TxOptions) hot(keys int) (records int, zipf bool, err error) {
 	switch x.Hot {
 	case "":
@@ -200,7 +201,7 @@ func (x TxOptions) hot(keys int) (records int, zipf bool, err error) {
 	return min(n, keys), false, nil
 }
 
-// Mode is how operations are started.
+// Mode describes whether the run uses a closed or an open loop.
 func (o Options) Mode() string {
 	switch {
 	case o.Rate == 0:
@@ -211,7 +212,7 @@ func (o Options) Mode() string {
 	return "open (constant)"
 }
 
-// title is one line on what is run.
+// title describes the run in one line.
 func (o Options) title() string {
 	s := fmt.Sprintf("%s, %d workers, %s, %s loop", o.Workload, o.Workers, o.subject(), o.Mode())
 	if o.Rate > 0 {
@@ -220,7 +221,7 @@ func (o Options) title() string {
 	return s
 }
 
-// subject is what the operations work on.
+// subject describes the data and parameters of the workload.
 func (o Options) subject() string {
 	x := o.Tx
 	switch o.Workload {

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// Provenance is where and how a result was made.
+// Provenance records where and how a result was measured.
 type Provenance struct {
 	Command    []string  `json:"command,omitempty"`
 	Started    time.Time `json:"started"`
@@ -22,7 +22,7 @@ type Provenance struct {
 	Hardware   Hardware  `json:"hardware"`
 }
 
-// Hardware is the machine of the harness.
+// Hardware describes the machine that ran the harness.
 type Hardware = machine.Hardware
 
 func provenance(command []string, began time.Time) Provenance {

@@ -16,21 +16,21 @@ import (
 type Contender struct {
 	Name    string
 	Target  Target
-	Options Options // with Observe: the processes and the device that are this contender's
+	Options Options // Observe names this contender's processes and device
 }
 
-// RatioOptions say how contenders are measured in turns.
+// RatioOptions configures Ratio.
 type RatioOptions struct {
-	Rounds int           // of each contender; default 3
-	Pause  time.Duration // before each round, for the others to come to rest
-	// Done is called after each round; nil: never.
+	Rounds int           // rounds per contender; default 3
+	Pause  time.Duration // pause before each round, so that other contenders become idle
+	// Done, if not nil, is called after each round.
 	Done func(name string, round int, r *Result)
 }
 
 // RoundsMax bounds RatioOptions.Rounds.
 const RoundsMax = 1000
 
-// Standing is one contender's medians, and each against the first contender's.
+// Standing holds one contender's medians and their ratios to those of the first contender.
 type Standing struct {
 	Name    string       `json:"name"`
 	Rounds  int          `json:"rounds"`
@@ -44,7 +44,7 @@ type RatioPoint struct {
 	Median float64 `json:"median"`
 	Min    float64 `json:"min"`
 	Max    float64 `json:"max"`
-	Ratio  float64 `json:"ratio"` // to the first contender's median; 0 where that is 0
+	Ratio  float64 `json:"ratio"` // relative to the first contender's median; 0 if that is 0
 }
 
 // ratioMetrics are the figures of a round, in the order of the table.
@@ -73,9 +73,9 @@ func resource(of func(*Resources) float64) func(*Result) float64 {
 	}
 }
 
-// Ratio measures the contenders in turns, A B A B A B, so that whatever else the machine
-// does in the meantime hits all of them, and compares their medians. The records are
-// loaded in the first round of each only. A round with a wrong value ends it all.
+// Ratio measures the contenders in alternation (A B A B A B), so that other load on the machine
+// affects them all, and compares their medians. It loads the records only in each contender's first
+// round. It returns an error as soon as a round reads a wrong value.
 func Ratio(ctx context.Context, o RatioOptions, contenders ...Contender) ([]Standing, error) {
 	if o.Rounds == 0 {
 		o.Rounds = 3
@@ -132,7 +132,7 @@ func summarize(name string, rs []*Result, of func(*Result) float64) RatioPoint {
 	return RatioPoint{Metric: name, Median: median(xs), Min: xs[0], Max: xs[len(xs)-1]}
 }
 
-// median is that of sorted numbers.
+// median returns the median of xs, which must be sorted.
 func median(xs []float64) float64 {
 	n := len(xs)
 	if n%2 == 1 {
@@ -141,7 +141,7 @@ func median(xs []float64) float64 {
 	return (xs[n/2-1] + xs[n/2]) / 2
 }
 
-// WriteStandings writes the table for people.
+// WriteStandings writes the standings as a human-readable table.
 func WriteStandings(w io.Writer, all []Standing) error {
 	var b strings.Builder
 	tw := tabwriter.NewWriter(&b, 0, 0, 2, ' ', tabwriter.AlignRight)

@@ -7,40 +7,40 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Histograms count microseconds, from 1 to latencyMax with three significant digits; what
-// is longer is counted as latencyMax and in overflow.
+// Histograms record microseconds, from 1 to latencyMax, with three significant digits. A longer
+// latency is recorded as latencyMax and counted in tally.overflow.
 const (
 	latencyMax     = 10 * time.Minute
 	latencyDigits  = 3
-	intervalDigits = 1 // enough for a line of progress, and small enough to merge each second
+	intervalDigits = 1 // enough for a progress line, and cheap to merge every second
 )
 
-// slotsMax bounds the map of moments with a success: a gap is known to a millisecond, or
-// to this fraction of a long run.
+// slotsMax bounds the bitmap of time slots that had a success. The resolution of a gap is one
+// millisecond, or 1/slotsMax of a long run.
 const slotsMax = 600_000
 
 // sample is one finished operation.
 type sample struct {
 	kind     kind
-	intended time.Time // when it was to start; in a closed loop when it did start
+	intended time.Time // scheduled start; in a closed loop, the actual start
 	sent     time.Time
 	done     time.Time
-	attempts Attempts // of a transaction, or of a read with its compare-and-set; else zero
+	attempts Attempts // zero except for transactions and read-modify-writes
 	err      error
 	errKind  string
-	skip     bool // it is in no figure
+	skip     bool // excluded from all figures
 }
 
-// errorKey is what errors are counted by.
+// errorKey groups errors by operation kind and error kind.
 type errorKey struct {
 	kind kind
 	err  string
 }
 
-// effort is what transactions took, those that failed as well.
+// effort counts the attempts and aborts of transactions, including failed transactions.
 type effort struct{ transactions, attempts, aborts int64 }
 
-// add takes one operation; one without attempts is no transaction.
+// add counts one operation. An operation without attempts is not a transaction, and is ignored.
 func (e *effort) add(a Attempts) {
 	if a.Made == 0 {
 		return
@@ -56,12 +56,12 @@ func (e *effort) merge(o effort) {
 	e.aborts += o.aborts
 }
 
-// perTransaction is the mean of the attempts; 0 without transactions.
+// perTransaction returns the mean attempts per transaction, or 0 if there were no transactions.
 func (e effort) perTransaction() float64 {
 	return float64(e.attempts) / float64(max(1, e.transactions))
 }
 
-// tally is what one worker has seen, or the sum over several.
+// tally holds the measurements of one worker, or the sum over several workers.
 type tally struct {
 	response [kindCount]*hdrhistogram.Histogram // done - intended
 	service  [kindCount]*hdrhistogram.Histogram // done - sent; open loop only
@@ -86,8 +86,8 @@ func (w window) covers(t time.Time) bool { return !t.Before(w.start) && t.Before
 
 func (w window) slots() int { return int(w.end.Sub(w.start)/w.slot) + 1 }
 
-// recorder takes the samples of one worker. The lock is never contended but for the one
-// moment a second when interval is taken away.
+// recorder collects the samples of one worker. Its lock is contended only once per second, when the
+// reporter calls takeInterval.
 type recorder struct {
 	window window
 	open   bool
@@ -97,7 +97,7 @@ type recorder struct {
 	interval interval
 }
 
-// interval is what has happened since the last line of progress.
+// interval holds the measurements since the last progress report.
 type interval struct {
 	latency *hdrhistogram.Histogram
 	errors  int64
@@ -116,8 +116,8 @@ func newHistogram(digits int) *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, latencyMax.Microseconds(), digits)
 }
 
-// record takes a sample. Everything shows up in the line of progress; the tally takes only
-// what was to start in the measured part.
+// record adds a sample. Progress reports include every sample, but the tally includes only
+// operations that were scheduled within the measurement window.
 func (r *recorder) record(s *sample) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -162,7 +162,7 @@ func clampLatency(d time.Duration) int64 {
 	return max(1, min(d, latencyMax).Microseconds())
 }
 
-// takeInterval adds the interval to a sum and begins a new one.
+// takeInterval adds the current interval to sum and resets it.
 func (r *recorder) takeInterval(sum *interval) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +173,7 @@ func (r *recorder) takeInterval(sum *interval) {
 	r.interval.errors, r.interval.effort = 0, effort{}
 }
 
-// mergeTallies adds up what all workers have seen; they must have ended.
+// mergeTallies sums the tallies of all workers. The workers must have stopped.
 func mergeTallies(recorders []*recorder) *tally {
 	sum := &tally{errors: map[errorKey]int64{}}
 	for _, r := range recorders {
@@ -214,7 +214,7 @@ func mergeHistogram(into, from *hdrhistogram.Histogram) *hdrhistogram.Histogram 
 	return into
 }
 
-// longestGap is the longest run of slots without a success in the measured part.
+// longestGap returns the longest time without a success in the measurement window.
 func (t *tally) longestGap(w window) time.Duration {
 	longest, current := 0, 0
 	for slot := range w.slots() - 1 {
@@ -228,7 +228,7 @@ func (t *tally) longestGap(w window) time.Duration {
 	return time.Duration(longest) * w.slot
 }
 
-// successes is the number of operations that succeeded in the measured part.
+// successes returns the number of successful operations in the measurement window.
 func (t *tally) successes() int64 {
 	n := int64(0)
 	for _, h := range t.response {

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// RecordMix is the mix of a workload on single records.
+// RecordMix returns the operation mix of a single-record workload.
 func (o Options) RecordMix() (ycsb.Mix, error) {
 	if o.Mix != nil {
 		return *o.Mix, nil
@@ -21,8 +21,8 @@ func (o Options) RecordMix() (ycsb.Mix, error) {
 	return m, err
 }
 
-// mixOf is the mix of a workload. put, get and scan choose records evenly; a scan reads
-// 100 records from an ordered key on.
+// mixOf returns the mix of a named workload. The put, get and scan workloads choose records
+// uniformly and use ordered keys. A scan reads 100 records.
 func mixOf(workload string) (ycsb.Mix, error) {
 	m := ycsb.Mix{Name: workload, Request: ycsb.Uniform, Order: ycsb.Ordered, ScanMin: 100, ScanMax: 100}
 	switch workload {
@@ -50,7 +50,7 @@ type recordWorkload struct {
 	records *ycsb.Records
 	source  *ycsb.Source
 	marks   *marks
-	tx      Transactor // nil: the target has none
+	tx      Transactor // nil if the target has no transactions
 	jobs    []*recordJob
 }
 
@@ -64,7 +64,7 @@ func newRecordWorkload(r *run) (*recordWorkload, error) {
 	}
 	w := &recordWorkload{run: r, mix: mix, records: ycsb.NewRecords(uint64(r.options.Keys)), marks: newMarks(r)}
 	w.tx, _ = as[Transactor](r.target)
-	// A guess, as in the original: as many operations as there are records.
+	// Estimate the inserts as YCSB does, assuming one operation per record.
 	expected := uint64(float64(r.options.Keys) * mix.Shares[ycsb.Insert])
 	w.source, err = ycsb.NewSource(mix, w.records, expected, r.options.Seed)
 	return w, err
@@ -89,7 +89,7 @@ func (w *recordWorkload) job(number int) job {
 	return j
 }
 
-// marks are what all workers have begun to write.
+// marks holds the sequence number of each worker's latest started write.
 type marks struct {
 	run   *run
 	begun []atomic.Uint64 // by worker
@@ -100,7 +100,7 @@ func newMarks(r *run) *marks {
 	return &marks{run: r, begun: make([]atomic.Uint64, r.options.Workers), stale: describe(r.target).StaleReads}
 }
 
-// of makes the marker of a worker.
+// of returns a new marker for a worker.
 func (m *marks) of(number int) marker {
 	return marker{
 		ledger:    newLedger(m.run.id, uint32(number), &m.begun[number]),
@@ -108,13 +108,13 @@ func (m *marks) of(number int) marker {
 	}
 }
 
-// marker marks what a worker writes, and checks what it reads.
+// marker stamps a worker's writes and checks its reads.
 type marker struct {
 	ledger    *ledger
 	inspector *inspector
 }
 
-// written notes how a write ended.
+// written records the outcome of a write.
 func (m *marker) written(record uint64, s Stamp, err error) {
 	switch {
 	case err == nil:
@@ -124,14 +124,15 @@ func (m *marker) written(record uint64, s Stamp, err error) {
 	}
 }
 
-// missing notes a key that is not there. Only records that surely exist are asked for.
+// missing records a violation for an absent key, unless reads may be stale. Workloads read only
+// records that are known to exist.
 func (m *marker) missing(key []byte) {
 	if !m.inspector.stale {
 		m.inspector.violations.add(violationMissing, "%q was written but is not found", key)
 	}
 }
 
-// recordJob does the operations of one stream.
+// recordJob runs the operations of one ycsb.Stream.
 type recordJob struct {
 	marker
 	workload *recordWorkload
@@ -180,7 +181,7 @@ func (j *recordJob) read(ctx context.Context, record uint64) (Record, error) {
 	return r, nil
 }
 
-// stamped makes the next value of the job's key.
+// stamped builds the next value for j.key in j.value, and returns its stamp.
 func (j *recordJob) stamped() Stamp {
 	s := j.ledger.begin()
 	j.value = AppendValue(j.value[:0], j.key, s, j.workload.run.options.ValueBytes)
@@ -194,11 +195,11 @@ func (j *recordJob) put(ctx context.Context, record uint64) error {
 	return err
 }
 
-// recordsEnd is behind the keys of all records: what else a keyspace holds is not looked at.
+// recordsEnd sorts after all record keys. It keeps scans away from other data in the keyspace.
 var recordsEnd = kv.PrefixEnd([]byte(ycsb.KeyPrefix + "9"))
 
-// scan reads a row of records. Where the keys are in the order of the records, the end is
-// known and given; some stores need it to be quick.
+// scan reads consecutive records. With ordered keys it passes the exact end key, which some stores
+// need to scan efficiently.
 func (j *recordJob) scan(ctx context.Context, op ycsb.Op) error {
 	end := recordsEnd
 	if j.workload.mix.Order == ycsb.Ordered {
@@ -241,8 +242,8 @@ func (j *recordJob) update(ctx context.Context, record uint64) (Attempts, error)
 	return took, err
 }
 
-// readModifyWrite reads a record and sets it if it has not changed in between, until that
-// succeeds or the operation's time is up.
+// readModifyWrite reads a record and updates it by compare-and-set. It retries conflicts until the
+// operation times out.
 func (j *recordJob) readModifyWrite(ctx context.Context, record uint64) (took Attempts, err error) {
 	for {
 		took.Made++

@@ -14,10 +14,10 @@ import (
 const (
 	VerdictOK        = "OK"
 	VerdictSaturated = "SATURATED" // open loop: the target did not keep up with the rate
-	VerdictInvalid   = "INVALID"   // something wrong was read: the figures mean nothing
+	VerdictInvalid   = "INVALID"   // a read returned wrong data, so the figures are meaningless
 )
 
-// Result is all that is known of a run; it is what --json writes.
+// Result is the complete report of a run, as written by --json.
 type Result struct {
 	Outcome
 	Settings   Settings    `json:"settings"`
@@ -26,7 +26,7 @@ type Result struct {
 	Load       *LoadResult `json:"load,omitempty"`
 	Total      Total       `json:"total"`
 	Operations []Operation `json:"operations"`
-	// Beside is what went on next to the load, as the audits of bank: it is in no figure of Total.
+	// Beside holds background operations, such as bank audits. Total does not include them.
 	Beside    []Operation    `json:"beside,omitempty"`
 	Errors    []ErrorCount   `json:"errors"`
 	Audit     *AuditResult   `json:"audit,omitempty"`
@@ -36,7 +36,7 @@ type Result struct {
 	Series    []Point        `json:"series"`
 }
 
-// Outcome is whether the figures may be believed.
+// Outcome reports whether the figures are valid.
 type Outcome struct {
 	Verdict           string   `json:"verdict"`
 	Warnings          []string `json:"warnings"`
@@ -44,7 +44,7 @@ type Outcome struct {
 	ViolationExamples []string `json:"violation_examples,omitempty"`
 }
 
-// Settings are the options of the run, all defaults filled in.
+// Settings holds the options of the run, with defaults applied.
 type Settings struct {
 	Workload     string  `json:"workload"`
 	Mode         string  `json:"mode"`
@@ -59,21 +59,21 @@ type Settings struct {
 	Distribution string  `json:"distribution"`
 	Loaded       bool    `json:"loaded"`
 	Ordered      bool    `json:"ordered_keys,omitempty"`
-	Subject      string  `json:"subject"` // keys, values and dials in words
+	Subject      string  `json:"subject"` // description of the data and parameters
 	*Dials
 }
 
-// Dials are those of the workloads with transactions.
+// Dials holds the parameters of the transactional workloads.
 type Dials struct {
 	Accounts int     `json:"accounts,omitempty"`
 	StaleByS float64 `json:"audit_stale_s,omitempty"`
 	TxKeys   int     `json:"tx_keys,omitempty"`
 	TxReads  float64 `json:"tx_reads"`
-	TxCross  float64 `json:"tx_cross"` // -1: by chance
+	TxCross  float64 `json:"tx_cross"` // -1 is CrossAny
 	TxHot    string  `json:"tx_hot,omitempty"`
 }
 
-// dials are nil for a workload that has none.
+// dials returns nil for a workload without such parameters.
 func (o Options) dials() *Dials {
 	switch o.Workload {
 	case workloadBank:
@@ -84,11 +84,11 @@ func (o Options) dials() *Dials {
 	return nil
 }
 
-// Effort is what transactions took; an operation that is none has nothing of it. It is in no
-// figure of speed.
+// Effort counts the attempts and aborts of transactions, and is zero for other operations. Retries
+// do not count toward throughput.
 type Effort struct {
-	Retries       int64   `json:"retries"` // further attempts
-	Aborts        int64   `json:"aborts"`  // attempts that another transaction overtook
+	Retries       int64   `json:"retries"` // attempts after the first
+	Aborts        int64   `json:"aborts"`  // attempts aborted by a conflict
 	Transactions  int64   `json:"transactions,omitempty"`
 	Attempts      int64   `json:"attempts,omitempty"`
 	AttemptsPerTx float64 `json:"attempts_per_transaction,omitempty"`
@@ -104,20 +104,20 @@ type Total struct {
 	OpsPerSecond float64 `json:"ops_per_second"`
 	Errors       int64   `json:"errors"`
 	Effort
-	ElapsedS     float64 `json:"elapsed_s"` // measured part, to the end of its last operation
+	ElapsedS     float64 `json:"elapsed_s"` // until the last measured operation ended
 	LongestGapMS float64 `json:"longest_gap_ms"`
 	Latency      Latency `json:"latency"`
 }
 
-// Operation is one kind of operation.
+// Operation holds the figures for one kind of operation.
 type Operation struct {
 	Kind         string  `json:"kind"`
 	Ops          int64   `json:"ops"`
 	OpsPerSecond float64 `json:"ops_per_second"`
 	Errors       int64   `json:"errors"`
 	Effort
-	Latency Latency  `json:"latency"`           // open loop: from the planned moment
-	Service *Latency `json:"service,omitempty"` // open loop: from the moment of sending
+	Latency Latency  `json:"latency"`           // in an open loop, from the scheduled start
+	Service *Latency `json:"service,omitempty"` // open loop only, from the actual start
 }
 
 // Latency is a distribution, in milliseconds.
@@ -135,23 +135,23 @@ type Latency struct {
 	HDR string `json:"hdr,omitempty"`
 }
 
-// ErrorCount is how often one kind of operation failed in one way.
+// ErrorCount counts the errors of one kind for one kind of operation.
 type ErrorCount struct {
 	Operation string `json:"operation"`
 	Kind      string `json:"kind"`
 	Count     int64  `json:"count"`
 }
 
-// Generator is how the harness itself fared.
+// Generator holds statistics about the load generator itself.
 type Generator struct {
 	CPUSeconds      float64 `json:"cpu_s,omitempty"`
 	GCPauseMS       float64 `json:"gc_pause_ms"`
-	LatenessP50MS   float64 `json:"lateness_p50_ms,omitempty"` // open loop: wake-ups after the planned moment
+	LatenessP50MS   float64 `json:"lateness_p50_ms,omitempty"` // wake-up delay in an open loop
 	LatenessP99MS   float64 `json:"lateness_p99_ms,omitempty"`
 	PlannedOps      int64   `json:"planned_ops,omitempty"`
 	NotSent         int64   `json:"not_sent,omitempty"`
 	NotSentOldestMS float64 `json:"not_sent_oldest_ms,omitempty"`
-	Overflow        int64   `json:"overflow,omitempty"` // latencies above what a histogram holds
+	Overflow        int64   `json:"overflow,omitempty"` // latencies beyond the histogram's range
 }
 
 // Point is one interval of a run.
@@ -178,7 +178,7 @@ func pointOf(p Progress) Point {
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// result sums a run up.
+// result summarizes the run.
 func (r *run) result() *Result {
 	t := mergeTallies(r.recorders())
 	o := r.options
@@ -282,7 +282,7 @@ func latencyOf(h *hdrhistogram.Histogram) Latency {
 	return l
 }
 
-// Histogram is the whole distribution again.
+// Histogram decodes the full distribution from l.HDR.
 func (l Latency) Histogram() (*hdrhistogram.Histogram, error) {
 	if _, err := base64.StdEncoding.DecodeString(l.HDR); err != nil || l.HDR == "" {
 		return nil, fmt.Errorf("the result contains no histogram")
@@ -306,14 +306,14 @@ func (r *run) generator(t *tally) Generator {
 
 // Thresholds of the warnings.
 const (
-	achievedMin   = 0.99 // of the planned rate, else SATURATED
-	latenessMax   = 0.1  // lateness p99 as a part of the reported p50
+	achievedMin   = 0.99 // fraction of the planned rate, below which a run is SATURATED
+	latenessMax   = 0.1  // p99 lateness as a fraction of the p50 latency
 	othersMax     = 15.0 // percent of the machine taken by other processes
-	steadyMax     = 0.1  // difference between the halves of the run
+	steadyMax     = 0.1  // relative throughput change between the halves of the run
 	errorShareMax = 0.001
 )
 
-// judge sets verdict and warnings.
+// judge sets the verdict and the warnings.
 func (res *Result) judge() {
 	warn := func(format string, args ...any) { res.Warnings = append(res.Warnings, fmt.Sprintf(format, args...)) }
 	res.Verdict, res.Warnings = VerdictOK, []string{}
@@ -356,8 +356,8 @@ func (res *Result) judge() {
 	}
 }
 
-// drift is how much faster the second half of the measured part was; 0 if it is too short
-// to say.
+// drift returns the relative throughput change from the first half of the measurement to the
+// second. It returns 0 for an open loop, or if there are too few intervals.
 func (res *Result) drift() float64 {
 	var rates []float64
 	for _, p := range res.Series {

@@ -9,29 +9,29 @@ import (
 	"time"
 )
 
-// run is one run as it goes.
+// run holds the state of a run in progress.
 type run struct {
 	target   Target
 	options  Options
 	workload workload
-	id       uint64 // in every value
+	id       uint64 // random; stored in every record's value
 	began    time.Time
 	window   window
 	schedule *schedule // open loop only
 	workers  []*worker
-	beside   *worker // in no figure of the total; nil: none
+	beside   *worker // background worker, excluded from the totals; may be nil
 	bad      violations
 	series   []Point
 	usage    usageSpan
-	history  *HistoryResult // of list-append
+	history  *HistoryResult // list-append only
 	warnings []string
 	begun    atomic.Int64 // operations of the measured part, if their number is limited
 	enough   atomic.Bool  // there are no more operations
 }
 
-// Run loads the records, puts load on the target and measures it. When ctx ends early it
-// returns what was measured so far, with the cause. A run that read something wrong is
-// returned without an error and with the verdict INVALID.
+// Run loads the records, runs the workload against the target and measures it. If ctx is canceled
+// during the measurement, Run returns the partial result with the context's error. A run that read
+// wrong data returns the verdict INVALID and no error.
 func Run(ctx context.Context, t Target, options Options) (*Result, error) {
 	options = options.WithDefaults()
 	if err := options.Validate(); err != nil {
@@ -62,7 +62,7 @@ func Run(ctx context.Context, t Target, options Options) (*Result, error) {
 
 // measure runs the warm-up and the measured part.
 func (r *run) measure(ctx context.Context) error {
-	// The jobs are made before the clock starts.
+	// Create the jobs before the clock starts.
 	start := time.Now()
 	r.makeWorkers()
 	start = start.Add(time.Since(start))
@@ -97,15 +97,17 @@ func (r *run) measure(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// endEarly shortens the measured part: the time that was left is no gap, and what was planned for it is no backlog.
+// endEarly shortens the measurement window, so that the remaining time does not count as a gap and
+// its scheduled operations do not count as a backlog.
 func (r *run) endEarly(at time.Time) {
 	r.window.end = r.window.start.Add(max(at.Sub(r.window.start), time.Millisecond))
 	if r.schedule != nil {
-		r.schedule.end = r.schedule.start // if it was behind, the rate that was reached shows it
+		r.schedule.end = r.schedule.start // the achieved rate still reveals a real backlog
 	}
 }
 
-// admits reports whether an operation that is planned for a moment is within Options.Operations.
+// admits counts an operation scheduled at the given time, and reports whether it is within the
+// limit of Options.Operations.
 func (r *run) admits(at time.Time) bool {
 	return r.options.Operations == 0 || !r.window.covers(at) || r.begun.Add(1) <= int64(r.options.Operations)
 }
@@ -120,7 +122,6 @@ func (r *run) makeWorkers() {
 	}
 }
 
-// recorders are those of all workers.
 func (r *run) recorders() []*recorder {
 	rs := make([]*recorder, len(r.workers))
 	for i, w := range r.workers {
@@ -129,7 +130,7 @@ func (r *run) recorders() []*recorder {
 	return rs
 }
 
-// Progress is the state of a run once a second.
+// Progress describes the latest interval of a run. It is reported once per second.
 type Progress struct {
 	Elapsed      time.Duration // since the warm-up began
 	Warmup       bool
@@ -137,15 +138,15 @@ type Progress struct {
 	OpsPerSecond float64
 	Ops          int64 // successes in the interval
 	Errors       int64 // in the interval
-	Transactions int64 // that ended in the interval, errors included; 0 of a workload without
-	Attempts     int64 // of these transactions
-	Aborts       int64 // attempts that another transaction overtook
+	Transactions int64 // transactions that ended in the interval, including failures
+	Attempts     int64 // attempts of those transactions
+	Aborts       int64 // attempts aborted by a conflict
 	P50, P99     time.Duration
 	Max          time.Duration
 }
 
-// reporter makes a point of every second and samples the use of resources at both ends
-// of the measured part.
+// reporter records a Point every second, and samples resource usage at the start and end of the
+// measurement.
 type reporter struct {
 	run  *run
 	quit chan struct{}
@@ -193,7 +194,8 @@ func (p *reporter) loop(ctx context.Context) {
 	}
 }
 
-// point merges what happened since last, keeps it and shows it.
+// point merges the workers' samples since last, appends them to the series and reports progress. It
+// returns the end of the interval.
 func (p *reporter) point(start, last time.Time, merged *interval) time.Time {
 	now := time.Now()
 	h := merged.latency

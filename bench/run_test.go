@@ -40,8 +40,8 @@ func TestClosedLoop(t *testing.T) {
 	})
 }
 
-// The stall hits 100 planned operations, and each of them must show how long it waited,
-// although only one was under way when it began.
+// The stall delays 100 scheduled operations. Each latency must include that wait, although only one
+// operation was in flight when the stall began.
 func TestOpenLoopCountsFromThePlannedMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Workload: "get", Keys: 100, Workers: 1, Duration: 10 * time.Second, Warmup: -1, Rate: 100, SkipLoad: true}
@@ -95,7 +95,8 @@ func TestOpenLoopSaysThatItIsSaturated(t *testing.T) {
 		s := newTestTarget(10 * time.Millisecond)
 		s.load(t, o)
 		r := mustRun(t, s, o)
-		// 15 s at 100/s are sent, with the drain; the rest never is.
+		// The worker sends 100 operations per second for 15 s, including the drain. The rest are never
+		// sent.
 		if g := r.Generator; r.Verdict != VerdictSaturated || g.PlannedOps != 10_000 || r.Total.Ops != 1500 || g.NotSent != 8500 {
 			t.Errorf("%s, %d operations, generator %+v; want SATURATED, 1500 of 10000", r.Verdict, r.Total.Ops, r.Generator)
 		}
@@ -147,7 +148,7 @@ func TestErrorsAreCountedApart(t *testing.T) {
 		if len(r.Errors) != 2 || r.Errors[0].Kind != "unavailable" || r.Errors[1].Kind != "timeout" || r.Errors[0].Operation != "read" {
 			t.Fatalf("errors %+v, want unavailable and timeout of read", r.Errors)
 		}
-		if n := r.Errors[0].Count; n < 195 || n > 201 { // one in 5 ms: errorPause
+		if n := r.Errors[0].Count; n < 195 || n > 201 { // one per errorPause of 5 ms
 			t.Errorf("%d errors in a second, want about 200", n)
 		}
 		if r.Total.Errors != r.Errors[0].Count+r.Errors[1].Count || r.Total.Ops != r.Total.Latency.Count {
@@ -176,7 +177,7 @@ func TestTimeoutOfOneOperation(t *testing.T) {
 	})
 }
 
-// Each case breaks one promise of a store; the run must say which.
+// Each case violates one guarantee of a store, and the run must report that kind of violation.
 func TestViolationsMakeTheRunInvalid(t *testing.T) {
 	var mu sync.Mutex
 	first := map[string][]byte{}
@@ -261,7 +262,7 @@ func TestViolationsMakeTheRunInvalid(t *testing.T) {
 	}
 }
 
-// Every workload runs clean on a store that is right.
+// No workload reports errors or violations on a correct store.
 func TestWorkloadsAreClean(t *testing.T) {
 	for _, workload := range Workloads() {
 		for _, rate := range []float64{0, 2000} {
@@ -287,7 +288,7 @@ func TestWorkloadsAreClean(t *testing.T) {
 	}
 }
 
-// What else a keyspace holds is none of a run's business.
+// A run ignores other data in the keyspace.
 func TestForeignKeys(t *testing.T) {
 	for _, workload := range []string{"scan", "ycsb-e"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -305,8 +306,8 @@ func TestForeignKeys(t *testing.T) {
 	}
 }
 
-// Eight workers on one record: a read-modify-write must be tried again, as a transaction or
-// as a compare-and-set, and the attempts counted.
+// With eight workers on one record, read-modify-writes must be retried and their attempts counted,
+// both as transactions and with compare-and-set.
 func TestReadModifyWriteRetries(t *testing.T) {
 	for name, target := range map[string]func() Target{
 		"transactions":    func() Target { return newTestTarget(time.Millisecond) },

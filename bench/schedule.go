@@ -8,24 +8,24 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// drainMax is how long an open loop goes on after the end with operations that were
-// planned before it. What is left then was never sent.
+// drainMax is how long an open loop keeps sending its backlog after the measurement ends.
+// Operations that remain after that count as not sent.
 const drainMax = 5 * time.Second
 
-// schedule hands out the planned moments of an open loop, from the start of the warm-up
-// to the end of the measured part. Whichever worker is free takes the next one.
+// schedule generates the start times of an open loop, from the start of the warm-up to the end of
+// the measurement. Any idle worker takes the next start time.
 type schedule struct {
 	start  time.Time
 	end    time.Time
 	cutoff time.Time
-	rate   float64 // a second
+	rate   float64 // operations per second
 
 	mu       sync.Mutex
 	taken    int64
-	offset   float64    // seconds from start to the next moment
+	offset   float64    // seconds from start to the next operation
 	rand     *rand.Rand // nil: evenly spaced
 	lateness *hdrhistogram.Histogram
-	waits    int64 // moments in the measured part that a worker was there for in time
+	waits    int64 // measured operations that a worker took before they were due
 }
 
 func newSchedule(start, end time.Time, o Options) *schedule {
@@ -36,7 +36,7 @@ func newSchedule(start, end time.Time, o Options) *schedule {
 	return s
 }
 
-// take hands out the next planned moment; false when there is none before the end.
+// take returns the next start time, or false if the schedule has ended.
 func (s *schedule) take() (time.Time, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,15 +46,15 @@ func (s *schedule) take() (time.Time, bool) {
 	}
 	s.taken++
 	if s.rand == nil {
-		s.offset = float64(s.taken) / s.rate // from the count: sums of small steps drift
+		s.offset = float64(s.taken) / s.rate // summing small steps would accumulate rounding errors
 	} else {
 		s.offset += s.rand.ExpFloat64() / s.rate
 	}
 	return at, true
 }
 
-// waited notes how much too late a worker woke up for a moment it had waited for: the
-// fault of the harness and its machine, not of the store.
+// waited records how late a worker woke up for a scheduled start. This delay is caused by the
+// harness and its machine, not by the store.
 func (s *schedule) waited(late time.Duration, measured bool) {
 	if !measured {
 		return
@@ -65,8 +65,8 @@ func (s *schedule) waited(late time.Duration, measured bool) {
 	_ = s.lateness.RecordValue(clampLatency(late))
 }
 
-// leftOver counts the moments that nobody took, and how long the first of them has waited
-// by the cutoff.
+// leftOver drains the schedule. It returns the number of unsent operations, and how overdue the
+// oldest was at the cutoff.
 func (s *schedule) leftOver() (n int64, oldest time.Duration) {
 	for {
 		at, ok := s.take()

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Record is one key with what was found there.
+// Record is a key with its value and version.
 type Record struct {
 	Key   []byte
 	Value []byte
@@ -19,38 +19,37 @@ type Record struct {
 // Target is a store under load. Its methods are called from many goroutines. Reads must
 // see every write that was acknowledged before they began (see Description.StaleReads).
 type Target interface {
-	// Get reads a key; a missing one is ErrNotFound.
+	// Get reads a key. It returns ErrNotFound if the key is absent.
 	Get(ctx context.Context, key []byte) (Record, error)
 	// Put writes a key.
 	Put(ctx context.Context, key, value []byte) error
-	// Scan reads up to limit records from start on, in key order, and none at or after end
-	// (nil: no end).
+	// Scan reads up to limit records in [start, end), in key order. A nil end is unbounded.
 	Scan(ctx context.Context, start, end []byte, limit int) ([]Record, error)
-	// CompareAndSet writes a key if it still has the version; otherwise ErrConflict.
+	// CompareAndSet writes a key if it has the given version, and otherwise returns ErrConflict.
 	CompareAndSet(ctx context.Context, key []byte, version uint64, value []byte) error
 }
 
-// The two answers of a Target that are no failures.
+// These errors are normal results of a Target, not failures of the store.
 var (
 	ErrNotFound = errors.New("bench: no such key")
 	ErrConflict = errors.New("bench: the version has changed")
 )
 
-// Transactor is a Target with transactions over several keys. They are strictly serializable.
+// Transactor is a Target with strictly serializable multi-key transactions.
 type Transactor interface {
-	// Update runs fn in a transaction and commits what it wrote; if another transaction has
-	// overtaken it, again, until ctx ends. An error that is ErrConflict has changed nothing,
-	// and so has one that fn returned; after any other one it is not known.
+	// Update runs fn in a transaction and commits its writes. It retries conflicts until ctx ends.
+	// After ErrConflict or an error returned by fn, nothing was written. After any other error, the
+	// outcome is unknown.
 	Update(ctx context.Context, fn func(ctx context.Context, tx Tx) error) (Attempts, error)
-	// View reads keys as they all were at one time: the newest, or staleBy ago. It gives a
-	// Record for each key, in their order, with Version 0 where there is none. at grows with
-	// that time; it is comparable with other results of View only.
+	// View reads keys in one snapshot, which is staleBy old, or current if staleBy is 0. It returns
+	// one Record per key, in order, with Version 0 for an absent key. at increases with the
+	// snapshot's time, and is comparable only with other results of View.
 	View(ctx context.Context, keys [][]byte, staleBy time.Duration) (at uint64, found []Record, err error)
 }
 
-// Tx is one attempt of a transaction; it belongs to one goroutine.
+// Tx is one attempt of a transaction. It is not safe for concurrent use.
 type Tx interface {
-	// GetMany reads keys, as View does, and sees what this transaction has put.
+	// GetMany reads keys as View does, and sees the transaction's own writes.
 	GetMany(ctx context.Context, keys ...[]byte) ([]Record, error)
 	// Put writes a key if the transaction commits. It copies key and value.
 	Put(key, value []byte)
@@ -64,24 +63,24 @@ type Transferer interface {
 	Transfer(ctx context.Context, from, to []byte, amount int64) (Attempts, error)
 }
 
-// Attempts is what a transaction took.
+// Attempts counts the attempts of one transaction.
 type Attempts struct {
-	Made    int // how many times it was tried
-	Aborted int // how many of these another transaction overtook
+	Made    int // all attempts
+	Aborted int // attempts aborted by a conflict
 }
 
-// Partitioner is a Target that knows in which of its partitions keys live.
+// Partitioner is a Target that can map keys to partitions.
 type Partitioner interface {
-	// Partition numbers the partition of a key, always alike.
+	// Partition returns the partition number of a key. The mapping must not change.
 	Partition(key []byte) int
 }
 
-// Wrapper is a Target around another one, whose transactions and partitions are its own.
+// Wrapper is a Target that wraps another Target, and inherits its transactions and partitions.
 type Wrapper interface {
 	Unwrap() Target
 }
 
-// transactorOf finds the transactions of a target.
+// transactorOf returns the Transactor of t, or an error if t does not support transactions.
 func transactorOf(t Target) (Transactor, error) {
 	if x, ok := as[Transactor](t); ok {
 		return x, nil
@@ -89,7 +88,7 @@ func transactorOf(t Target) (Transactor, error) {
 	return nil, kv.Errorf(kv.Invalid, "%s does not support transactions: choose another workload", describe(t).Name)
 }
 
-// as finds an optional interface of a target, or of what it wraps.
+// as finds an optional interface on t, or on a target that t wraps.
 func as[T any](t Target) (T, bool) {
 	for {
 		if x, ok := t.(T); ok {
@@ -104,12 +103,12 @@ func as[T any](t Target) (T, bool) {
 	}
 }
 
-// Describer is a Target that can say what it is; the text goes into the result.
+// Describer is a Target that provides a description for the result.
 type Describer interface {
 	Describe() Description
 }
 
-// Description is what a Target says of itself.
+// Description identifies a Target and its configuration.
 type Description struct {
 	Name       string            `json:"name"`
 	Facts      map[string]string `json:"facts,omitempty"`       // addresses, keyspace, replicas, durability ...
@@ -121,7 +120,7 @@ type Classifier interface {
 	ErrorKind(err error) string
 }
 
-// ErrorKind names the kind under which an error of a target is counted.
+// ErrorKind returns the kind under which an error of a target is counted.
 func ErrorKind(t Target, err error) string {
 	if c, ok := t.(Classifier); ok {
 		if kind := c.ErrorKind(err); kind != "" {

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// testTarget is a Memory that takes its time and can be told to go wrong. In a bubble of
-// synctest its time is exact.
+// testTarget is a Memory with injectable latency and faults. Its latency is exact in a synctest
+// bubble.
 type testTarget struct {
 	*Memory
 	delay  func(since time.Duration) time.Duration
@@ -20,7 +20,7 @@ type testTarget struct {
 	onPut  func(key, value []byte) (skip bool, err error)
 	onScan func([]Record) []Record
 	onView func(keys [][]byte, found []Record)
-	onTx   func(Tx) Tx // in place of what a transaction does
+	onTx   func(Tx) Tx // wraps each transaction attempt
 }
 
 func newTestTarget(delay time.Duration) *testTarget {
@@ -83,7 +83,7 @@ func (s *testTarget) CompareAndSet(ctx context.Context, key []byte, version uint
 	return s.Memory.CompareAndSet(ctx, key, version, value)
 }
 
-// Update implements Transactor. Reads take time, so that transactions overtake each other.
+// Update implements Transactor. It delays each attempt, so that transactions conflict.
 func (s *testTarget) Update(ctx context.Context, fn func(context.Context, Tx) error) (Attempts, error) {
 	return s.Memory.Update(ctx, func(ctx context.Context, tx Tx) error {
 		if err := s.wait(ctx); err != nil {
@@ -110,7 +110,7 @@ func (s *testTarget) View(ctx context.Context, keys [][]byte, staleBy time.Durat
 	return at, found, err
 }
 
-// load puts the records in place at once, so that the clock of a test starts with the run.
+// load writes the records without delay, so that the test's clock starts with the run.
 func (s *testTarget) load(t *testing.T, o Options) {
 	t.Helper()
 	mix, err := mixOf(o.Workload)

@@ -9,7 +9,7 @@ import (
 	"text/tabwriter"
 )
 
-// String is one line: "  12s     41203 op/s  p50 0.310  p99 1.902  max 7.411 ms  err 0".
+// String formats a progress line with the elapsed time, throughput, latencies and error count.
 func (p Progress) String() string {
 	s := fmt.Sprintf("%4.0fs %9.0f op/s  p50 %.3f  p99 %.3f  max %.3f ms  err %d", p.Elapsed.Seconds(), p.OpsPerSecond, millis(p.P50), millis(p.P99), millis(p.Max), p.Errors)
 	if p.Transactions > 0 {
@@ -21,10 +21,10 @@ func (p Progress) String() string {
 	return s
 }
 
-// Title is one line on what a run with the options does.
+// Title describes a run with the given options in one line.
 func Title(o Options) string { return o.WithDefaults().title() }
 
-// WriteText writes the summary for people.
+// WriteText writes a human-readable summary.
 func (res *Result) WriteText(w io.Writer) error {
 	var b strings.Builder
 	s, t := &res.Settings, &res.Total
@@ -58,7 +58,7 @@ func (res *Result) WriteText(w io.Writer) error {
 	return err
 }
 
-// perTransaction is the mean of the attempts for people.
+// perTransaction formats the mean attempts per transaction.
 func (e Effort) perTransaction() string {
 	if e.Attempts == 0 {
 		return "-"
@@ -110,7 +110,7 @@ func (res *Result) WriteFile(path string) error {
 	return os.WriteFile(path, append(b, '\n'), 0o644)
 }
 
-// ReadFile reads what WriteFile wrote.
+// ReadFile reads a result that WriteFile wrote.
 func ReadFile(path string) (*Result, error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// parted is a target whose partitions are by the last digit of the key.
+// parted is a target that partitions keys by their last digit.
 type parted struct {
 	*testTarget
 	partitions int
@@ -54,7 +54,7 @@ func TestTransactionWorkloads(t *testing.T) {
 	}
 }
 
-// checkEffort looks at what is said of attempts, whether or not there were any.
+// checkEffort checks the reported attempts, which must be absent for a read-only workload.
 func checkEffort(t *testing.T, r *Result, lines []string) {
 	t.Helper()
 	e := r.Total.Effort
@@ -70,7 +70,7 @@ func checkEffort(t *testing.T, r *Result, lines []string) {
 	}
 }
 
-// checkReport looks at the files and at the summary.
+// checkReport checks the JSON, text and HTML reports.
 func checkReport(t *testing.T, r *Result) {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "r")
@@ -131,7 +131,7 @@ func TestBankAudits(t *testing.T) {
 	}
 }
 
-// spoiledTx is a transaction whose reads or writes are not what they should be.
+// spoiledTx is a transaction that corrupts its reads or writes.
 type spoiledTx struct {
 	Tx
 	put func(tx Tx, key, value []byte)
@@ -154,7 +154,7 @@ func (s spoiledTx) GetMany(ctx context.Context, keys ...[]byte) ([]Record, error
 	return found, err
 }
 
-// Each case breaks what transactions promise; the run must say how.
+// Each case violates a transactional guarantee, and the run must report that kind of violation.
 func TestBrokenTransactionsMakeTheRunInvalid(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     Options
@@ -238,7 +238,7 @@ func TestBrokenTransactionsMakeTheRunInvalid(t *testing.T) {
 	}
 }
 
-// lostReads is a transaction whose reads nobody remembers: what it has read may change.
+// lostReads is a transaction that discards its read set, so its commit detects no conflicts.
 type lostReads struct{ Tx }
 
 func (l lostReads) GetMany(ctx context.Context, keys ...[]byte) ([]Record, error) {
@@ -249,7 +249,7 @@ func (l lostReads) GetMany(ctx context.Context, keys ...[]byte) ([]Record, error
 	return found, err
 }
 
-// What a bank finds in place of its own accounts is no fault of the store.
+// With SkipLoad, missing accounts are a usage error, not a violation by the store.
 func TestBankNeedsItsAccounts(t *testing.T) {
 	m := NewMemory()
 	o := Options{Workload: "bank", Duration: 10 * time.Millisecond, Warmup: -1, SkipLoad: true, Bank: BankOptions{Accounts: 3}}
@@ -275,7 +275,7 @@ func TestTargetsWithoutTransactions(t *testing.T) {
 	}
 }
 
-// wrapped hides what a target can do but for Unwrap.
+// wrapped exposes a target's optional interfaces only through Unwrap.
 type wrapped struct {
 	Target
 	inner Target
@@ -293,7 +293,7 @@ func TestWrappedTargets(t *testing.T) {
 	}
 }
 
-// chosen runs the choice of a workload many times.
+// chosen returns the records that the tx workload chooses for each of many transactions.
 func chosen(t *testing.T, o Options, partitions int) [][]uint64 {
 	t.Helper()
 	o.Workload, o.Keys, o.Workers = "tx", 200, 1
@@ -381,7 +381,7 @@ func TestTxThatCannotBe(t *testing.T) {
 	})
 }
 
-// Lists that are long enough are left alone, and all of them are read at the end.
+// Full lists are retired, and all lists are read at the end.
 func TestListsAreRetired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Workload: "list-append", Keys: 1, Workers: 1, Duration: 2 * time.Second, Warmup: -1, Tx: TxOptions{Keys: 1, Reads: 0.01}}
@@ -393,7 +393,7 @@ func TestListsAreRetired(t *testing.T) {
 	})
 }
 
-// A commit whose answer was lost is unknown, and no finding.
+// A commit whose response was lost has an unknown outcome, and is not a violation.
 func TestUnknownOutcomesOfLists(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Workload: "list-append", Keys: 2, Workers: 4, Duration: time.Second, Warmup: -1}
@@ -405,7 +405,7 @@ func TestUnknownOutcomesOfLists(t *testing.T) {
 	})
 }
 
-// forgetful loses the answer to every tenth commit.
+// forgetful drops the response to every tenth commit.
 type forgetful struct {
 	*testTarget
 	n atomic.Int64

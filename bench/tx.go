@@ -8,15 +8,16 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// txWorkload is transactions over several records, with dials for what makes them dear.
+// txWorkload runs multi-record transactions with configurable size, contention and partition
+// spread.
 type txWorkload struct {
 	plain
 	run     *run
 	tx      Transactor
-	hot     int           // records that take part: 0..hot-1
-	zipfian *ycsb.Zipfian // nil: all are equally hot
-	// byPartition are the records that take part, in order; one list where the target does not
-	// tell, or partitions do not matter. No list is empty.
+	hot     int           // the records 0..hot-1 are in use
+	zipfian *ycsb.Zipfian // nil for a uniform distribution
+	// byPartition holds the records in use, as one sorted, non-empty list per partition. There is a
+	// single list if the target is not a Partitioner, or with CrossAny.
 	byPartition [][]uint32
 	marks       *marks
 	jobs        []*txJob
@@ -38,7 +39,7 @@ func newTxWorkload(r *run) (*txWorkload, error) {
 	return w, w.sort()
 }
 
-// sort finds out which records lie together.
+// sort groups the records by partition, and checks that each partition has enough of them.
 func (w *txWorkload) sort() error {
 	x := &w.run.options.Tx
 	p, known := as[Partitioner](w.run.target)
@@ -97,7 +98,7 @@ func (w *txWorkload) job(number int) job {
 	return j
 }
 
-// finish reads back what each worker saw committed.
+// finish reads back a sample of each worker's committed writes.
 func (w *txWorkload) finish(ctx context.Context) *AuditResult {
 	if w.run.options.Tx.Reads == 1 {
 		return nil
@@ -110,15 +111,16 @@ func (w *txWorkload) finish(ctx context.Context) *AuditResult {
 	return readBack(ctx, readers)
 }
 
-// txJob does one transaction after the other. Its slices run along the keys of one.
+// txJob runs the transactions of one worker. The slices from records to stamps have one element per
+// key of the current transaction.
 type txJob struct {
 	*txWorkload
 	marker
 	rand    *rand.Rand
-	order   []int // of partitions, shuffled a little for each transaction
+	order   []int // partition indexes, partially shuffled by choose
 	records []uint64
 	keys    [][]byte
-	before  []uint64 // the newest own write that must be seen
+	before  []uint64 // the worker's latest write that the read must see
 	read    []Stamp
 	stamps  []Stamp
 	value   []byte
@@ -131,7 +133,7 @@ func (j *txJob) operate(ctx context.Context, s *sample) {
 		j.before[i] = j.ledger.ackedOf(n)
 		j.read[i] = Stamp{}
 	}
-	// A share that is no whole number of keys holds in the mean.
+	// Round randomly, so that the fraction of writes is correct on average.
 	writes := int(float64(len(j.keys))*(1-j.run.options.Tx.Reads) + j.rand.Float64())
 	if writes = min(writes, len(j.keys)); writes == 0 {
 		s.kind = snapshot
@@ -147,7 +149,7 @@ func (j *txJob) operate(ctx context.Context, s *sample) {
 	}
 }
 
-// choose draws the records of a transaction, all different.
+// choose draws distinct records for the next transaction.
 func (j *txJob) choose() {
 	j.records = j.records[:0]
 	x := &j.run.options.Tx
@@ -163,7 +165,7 @@ func (j *txJob) choose() {
 		}
 	default:
 		list := j.byPartition[0]
-		if len(j.byPartition) > 1 { // a partition is as likely as it is large
+		if len(j.byPartition) > 1 { // weight each partition by its size
 			at := j.rand.IntN(j.hot)
 			for _, l := range j.byPartition {
 				if list = l; at < len(l) {
@@ -178,7 +180,7 @@ func (j *txJob) choose() {
 	}
 }
 
-// draw is a number below hot, by the heat of the records.
+// draw returns a number below j.hot from the configured distribution.
 func (j *txJob) draw() uint64 {
 	if j.zipfian != nil {
 		return j.zipfian.Next(j.rand)
@@ -186,7 +188,7 @@ func (j *txJob) draw() uint64 {
 	return j.rand.Uint64N(uint64(j.hot))
 }
 
-// add draws a record of a list that is not yet among the chosen ones.
+// add draws a record from list that has not been chosen yet, and appends it to j.records.
 func (j *txJob) add(list []uint32) {
 	at := int(j.draw() % uint64(len(list)))
 	for {
@@ -203,7 +205,7 @@ func (j *txJob) add(list []uint32) {
 	}
 }
 
-// view reads all keys at one time.
+// view reads all keys in one snapshot.
 func (j *txJob) view(ctx context.Context) error {
 	_, found, err := j.tx.View(ctx, j.keys, 0)
 	if err != nil {
@@ -212,7 +214,7 @@ func (j *txJob) view(ctx context.Context) error {
 	return j.check(found)
 }
 
-// check looks at what was found at the keys.
+// check validates the records and saves their stamps in j.read.
 func (j *txJob) check(found []Record) error {
 	for i, r := range found {
 		if r.Version == 0 {
@@ -227,7 +229,7 @@ func (j *txJob) check(found []Record) error {
 	return nil
 }
 
-// update reads all keys and writes some, those from a random one on.
+// update reads all keys and writes the given number of them, starting at a random index.
 func (j *txJob) update(ctx context.Context, writes int) (Attempts, error) {
 	first, wrote := j.rand.IntN(len(j.keys)), false
 	took, err := j.tx.Update(ctx, func(ctx context.Context, tx Tx) error {

@@ -8,13 +8,14 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// Usage is a reading of counters that only grow; two of them give what was used between.
+// Usage is a sample of cumulative resource counters. The difference between two samples is the
+// usage in that interval.
 type Usage struct {
 	At            time.Time
 	ServerCPU     time.Duration // user and system time of the watched processes and their children
-	OwnCPU        time.Duration // of this process
-	CarrierCPU    time.Duration // of what stands for a network
-	MachineBusy   time.Duration // of all processors together, all processes
+	OwnCPU        time.Duration // CPU time of this process
+	CarrierCPU    time.Duration // CPU time of Observe.Carriers
+	MachineBusy   time.Duration // summed over all CPUs and processes
 	MachineTotal  time.Duration
 	DeviceBytes   uint64 // written
 	DeviceFlushes uint64
@@ -22,7 +23,7 @@ type Usage struct {
 	HasDevice     bool // DeviceBytes and DeviceFlushes are known
 }
 
-// Resources are what a run used, per operation where that makes sense.
+// Resources holds the resource usage of a run, per operation where applicable.
 type Resources struct {
 	ServerCPUSeconds    float64 `json:"server_cpu_s,omitempty"`
 	ServerCPUMicrosOp   float64 `json:"server_cpu_us_per_op,omitempty"`
@@ -31,12 +32,12 @@ type Resources struct {
 	DeviceBytesPerOp    float64 `json:"device_bytes_per_op,omitempty"`
 	DeviceFlushesPerOp  float64 `json:"device_flushes_per_op,omitempty"`
 	MachineBusyPercent  float64 `json:"machine_busy_percent"`
-	OthersPercent       float64 `json:"others_percent"` // of the machine, neither servers, carriers nor this process
+	OthersPercent       float64 `json:"others_percent"` // machine CPU, excluding servers, carriers and this process
 	ServerPIDsAtEnd     int     `json:"server_pids,omitempty"`
 	ServerPIDsWereAlike bool    `json:"server_pids_unchanged"`
 }
 
-// usageMeter reads Usage for what a run observes.
+// usageMeter samples Usage for the processes and device in Observe.
 type usageMeter struct {
 	pids     []int
 	carriers []int
@@ -47,7 +48,7 @@ func newUsageMeter(o Observe) *usageMeter {
 	return &usageMeter{pids: o.PIDs, carriers: o.Carriers, device: machine.DiskPath(o.Device)}
 }
 
-// read takes a reading; nil where the machine says nothing, as any but Linux does.
+// read takes a sample. It returns nil if /proc is unavailable, as on systems other than Linux.
 func (m *usageMeter) read() *Usage {
 	u := &Usage{At: time.Now()}
 	var err error
@@ -71,8 +72,9 @@ func (m *usageMeter) read() *Usage {
 	return u
 }
 
-// serverCPU is the time of processes, and how many of them could be read. A server may be a family
-// (PostgreSQL is): its children count, wherever they have gone, since a parent inherits the time of those that end.
+// serverCPU returns the CPU time of the given processes, and how many of them could be read. It
+// includes descendants, because servers such as PostgreSQL fork. Children that have exited also
+// count, because their parent inherits their CPU time.
 func serverCPU(pids []int) (cpu time.Duration, count int) {
 	all, children := machine.Processes(), map[int][]int{}
 	for pid, p := range all {
@@ -91,10 +93,10 @@ func serverCPU(pids []int) (cpu time.Duration, count int) {
 	return cpu, count
 }
 
-// usageSpan is Usage at both ends of the measured part.
+// usageSpan holds the Usage at the start and end of the measurement.
 type usageSpan struct {
 	begun           bool
-	first, last     *Usage // nil where nothing can be read
+	first, last     *Usage // nil if unavailable
 	firstGC, lastGC time.Duration
 }
 
@@ -117,8 +119,8 @@ func (s *usageSpan) ownCPU() time.Duration {
 	return s.last.OwnCPU - s.first.OwnCPU
 }
 
-// resources is nil where nothing could be read. A server that was restarted has lost the
-// time it had used: then only its count says so.
+// resources returns nil if a sample is missing. The CPU time of a restarted server is lost, and
+// only the count of server PIDs reveals that.
 func (s *usageSpan) resources(ops int64) *Resources {
 	if s.first == nil || s.last == nil {
 		return nil
@@ -145,8 +147,8 @@ func (s *usageSpan) resources(ops int64) *Resources {
 	return r
 }
 
-// gcPauseTotal is how long the garbage collector has stopped this process so far, from
-// the middle of each bucket of the runtime's histogram.
+// gcPauseTotal estimates this process's total garbage collection pause time from the bucket
+// midpoints of the runtime's histogram.
 func gcPauseTotal() time.Duration {
 	s := []metrics.Sample{{Name: "/sched/pauses/total/gc:seconds"}}
 	metrics.Read(s)

@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/bench/machine"
 )
 
-// The time of a server's children counts, of those that are there and of those that have ended.
+// A server's CPU time includes both its running and its exited children.
 func TestServerCPU(t *testing.T) {
 	const spin = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done"
 	c := exec.Command("/bin/sh", "-c", "exec 3<&0; ("+spin+"); ("+spin+"; echo spun; read x <&3) & wait")
@@ -34,14 +34,14 @@ func TestServerCPU(t *testing.T) {
 	if err != nil {
 		t.Skip("no /proc here:", err)
 	}
-	// A child that has ended is in the shell's own figures, one that is there is not.
+	// The shell's own counters include an exited child, but not a running child.
 	cpu, count := serverCPU([]int{pid, 1 << 30})
 	if alone.ReapedCPU == 0 || cpu <= alone.CPU+alone.ReapedCPU || count != 1 {
 		t.Errorf("%v of %d processes; the shell alone has %+v", cpu, count, alone)
 	}
 }
 
-// What stands for a network belongs to the run, and to neither side.
+// The CPU time of the simulated network counts neither as server time nor as "others".
 func TestOthers(t *testing.T) {
 	span := usageSpan{first: &Usage{}, last: &Usage{
 		MachineTotal: 20 * time.Second, MachineBusy: 10 * time.Second,

@@ -8,21 +8,21 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// ValueBytesMin is the shortest value that can describe itself:
+// ValueBytesMin is the minimum value size, which is the size of the header:
 //
 //	[hash of the key 8][run 8][writer 4][sequence 8][checksum 4][fill]
 //
-// Numbers are little-endian; the checksum is CRC-32C over everything else. The fill is
-// pseudo-random, so that a store which compresses gains nothing by it.
+// Numbers are little-endian, and the checksum is CRC-32C over all other bytes. The fill is
+// pseudo-random, so that compression gives a store no advantage.
 const ValueBytesMin = 32
 
 const checksumOffset = 28
 
-// Stamp says who wrote a value, and as the how-manieth.
+// Stamp identifies the write that produced a value.
 type Stamp struct {
-	Run      uint64 // drawn for each run
+	Run      uint64 // random ID of the run
 	Writer   uint32 // number of the worker
-	Sequence uint64 // per writer, from 1, in the order in which it began its writes
+	Sequence uint64 // numbers the writer's writes in start order, from 1
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -62,8 +62,8 @@ func checksum(v []byte) uint32 {
 	return crc32.Update(c, castagnoli, v[ValueBytesMin:])
 }
 
-// CheckValue reads the stamp of a value that was found under a key, and says what is wrong
-// with the value.
+// CheckValue returns the stamp of a value. It fails if the value is corrupt or was written under
+// another key.
 func CheckValue(key, value []byte) (Stamp, error) {
 	if len(value) < ValueBytesMin {
 		return Stamp{}, fmt.Errorf("the value has %d bytes, but benchmark values have at least %d", len(value), ValueBytesMin)

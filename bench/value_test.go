@@ -54,7 +54,7 @@ func FuzzCheckValue(f *testing.F) {
 		if err != nil {
 			return
 		}
-		// What passes describes itself wholly: header and checksum can be made again.
+		// The header of a valid value can be rebuilt from its key and stamp.
 		again := AppendValue(nil, key, s, len(value))
 		if !bytes.Equal(again[:checksumOffset], value[:checksumOffset]) {
 			t.Fatalf("%x passed as a value of %x", value, key)

@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// worker carries out one operation of its job after another.
+// worker runs the operations of its job sequentially.
 type worker struct {
 	run      *run
 	job      job
 	recorder *recorder
 }
 
-// errorPause keeps a closed loop from spinning while every operation fails at once. It lies
-// outside of all measured times.
+// errorPause keeps a closed loop from spinning while operations fail immediately. It is not
+// included in any latency.
 const errorPause = 5 * time.Millisecond
 
-// errEnough is the error of an operation that was not done: the job has no more of them.
+// errEnough signals that a job has no more operations.
 var errEnough = errors.New("bench: no more operations")
 
 // closedLoop runs until the end of the measured part.
@@ -36,7 +36,7 @@ func (w *worker) closedLoop(ctx context.Context) {
 	}
 }
 
-// openLoop takes planned moments until there are none, or until it is too late for them.
+// openLoop runs scheduled operations until the schedule ends or its cutoff passes.
 func (w *worker) openLoop(ctx context.Context) {
 	for ctx.Err() == nil && time.Now().Before(w.run.schedule.cutoff) {
 		intended, ok := w.run.schedule.take()
@@ -53,7 +53,7 @@ func (w *worker) openLoop(ctx context.Context) {
 	}
 }
 
-// ends reports whether the run has had all its operations.
+// ends reports whether the run has reached its operation limit.
 func (w *worker) ends(intended time.Time) bool {
 	if w == w.run.beside {
 		return w.run.enough.Load()
@@ -74,8 +74,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// operate does the next operation and records it. An operation that the end of the whole
-// run cuts off is no error of the store and is not recorded.
+// operate runs and records the next operation. An operation that fails because the run was canceled
+// is not the store's fault, and is not recorded.
 func (w *worker) operate(ctx context.Context, intended, sent time.Time) error {
 	s := sample{intended: intended, sent: sent}
 	opCtx, cancel := context.WithTimeout(ctx, w.run.options.OpTimeout)

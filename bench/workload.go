@@ -7,29 +7,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// workload is what a run does: it makes the jobs of the workers, and judges at the end.
+// workload defines a benchmark. It creates the workers' jobs and verifies the data at the end.
 type workload interface {
-	// load puts in place what the run needs; nil if it needs nothing.
+	// load writes the initial data. The result is nil if the workload needs none.
 	load(ctx context.Context) (*LoadResult, error)
 	// begin is the last step before the clock starts, whether the records were loaded or not.
 	begin(ctx context.Context) error
-	// job is what the worker of a number does.
+	// job returns the job for the worker with the given number.
 	job(number int) job
-	// beside is what goes on all the time next to the workers; nil: nothing.
+	// beside returns a background job that runs concurrently with the workers, or nil.
 	beside() job
-	// finish reads back what can be read back; nil if there is nothing to read.
+	// finish verifies the data after the run. It returns nil if there is no audit to report.
 	finish(ctx context.Context) *AuditResult
-	// distribution says how records are chosen.
+	// distribution names the distribution from which records are chosen.
 	distribution() string
 }
 
-// job does one operation after another, for one goroutine.
+// job generates and runs the operations of one worker goroutine.
 type job interface {
-	// operate does the next operation and fills in all of the sample but its times.
+	// operate runs the next operation and fills in the sample, except for its times.
 	operate(ctx context.Context, s *sample)
 }
 
-// plain is a workload with nothing but jobs.
+// plain provides defaults for the optional steps of a workload.
 type plain struct{}
 
 func (plain) load(context.Context) (*LoadResult, error) { return nil, nil }
@@ -37,14 +37,14 @@ func (plain) begin(context.Context) error               { return nil }
 func (plain) beside() job                               { return nil }
 func (plain) distribution() string                      { return "uniform" }
 
-// Names of the workloads that are no mix of operations on single records.
+// Names of the workloads that are not mixes of single-record operations.
 const (
 	workloadBank  = "bank"
 	workloadTx    = "tx"
 	workloadLists = "list-append"
 )
 
-// Workloads are the names of all workloads.
+// Workloads returns the names of all built-in workloads.
 func Workloads() []string {
 	return []string{
 		"put", "get", "scan", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-e", "ycsb-f",
@@ -52,7 +52,6 @@ func Workloads() []string {
 	}
 }
 
-// newWorkload makes the workload of a run.
 func newWorkload(r *run) (workload, error) {
 	switch r.options.Workload {
 	case workloadBank:
@@ -65,7 +64,7 @@ func newWorkload(r *run) (workload, error) {
 	return newRecordWorkload(r)
 }
 
-// checkWorkload says whether there is such a workload.
+// checkWorkload checks that the workload exists and that its mix is valid.
 func (o Options) checkWorkload() error {
 	switch o.Workload {
 	case workloadBank, workloadTx, workloadLists:

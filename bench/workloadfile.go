@@ -15,15 +15,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// workloadFileBytesMax is far above any file of properties.
+// workloadFileBytesMax is far larger than any real workload file.
 const workloadFileBytesMax = 1 << 20
 
-// WorkloadCustom is the name of a workload whose mix is the caller's.
+// WorkloadCustom names the workload that uses Options.Mix.
 const WorkloadCustom = "custom"
 
-// ReadWorkload reads the properties of YCSB's core workload, with YCSB's defaults for what shapes
-// the load. unused are the names of those that change nothing here. A record is one value, as long
-// as all its fields together.
+// ReadWorkload parses a properties file for YCSB's core workload, using YCSB's defaults for the
+// operation mix and record size. unused lists the properties that have no effect. A record is a
+// single value, as long as all its YCSB fields together.
 func ReadWorkload(r io.Reader) (o Options, unused []string, err error) {
 	p, err := readProperties(r)
 	if err != nil {
@@ -56,13 +56,14 @@ func (p *properties) mix() *ycsb.Mix {
 	return m
 }
 
-// properties hands out each value once, and keeps the first error.
+// properties holds the properties that have not been consumed yet, and the first error.
 type properties struct {
 	left map[string]string
 	err  error
 }
 
-// property is a line of Java's properties without escapes, for which workloads have no need.
+// property matches a line of a Java properties file. Escapes are unsupported, because workload
+// files do not need them.
 var property = regexp.MustCompile(`^([\w.-]+)\s*[=:\s]\s*(.*)$`)
 
 func readProperties(r io.Reader) (*properties, error) {
@@ -101,7 +102,7 @@ func (p *properties) check(ok bool, name, value, want string) {
 	}
 }
 
-// choice is one of some words, by default the first.
+// choice returns a property that must be one of words. The first word is the default.
 func (p *properties) choice(name string, words ...string) string {
 	v := p.text(name, words[0])
 	p.check(slices.Contains(words, v), name, v, strings.Join(words, " or "))

@@ -41,7 +41,7 @@ func TestWorkloadFile(t *testing.T) {
 	}
 }
 
-// FuzzWorkloadFile: what passes gives operations on records that exist.
+// FuzzWorkloadFile checks that any accepted workload file generates operations within its bounds.
 func FuzzWorkloadFile(f *testing.F) {
 	f.Add(someWorkload)
 	f.Add("readproportion=inf")
@@ -60,7 +60,8 @@ func FuzzWorkloadFile(f *testing.F) {
 	})
 }
 
-// TestInterruptedRunEndsThere: the time that was left is no gap, and what was planned for it no backlog.
+// TestInterruptedRunEndsThere checks that the time remaining after an interruption counts neither
+// as a gap nor as a backlog.
 func TestInterruptedRunEndsThere(t *testing.T) {
 	for _, rate := range []float64{0, 500} {
 		synctest.Test(t, func(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// routesHead is the first line of /proc/net/route; the fields that follow a destination do not matter here.
+// routesHead is the header line of /proc/net/route.
 const routesHead = "Iface\tDestination\tGateway \tFlags\tRefCnt\tUse\tMetric\tMask\t\tMTU\tWindow\tIRTT\n"
 
 // route writes a line as the kernel does on a little-endian machine.

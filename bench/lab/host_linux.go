@@ -13,11 +13,13 @@ import (
 const (
 	deviceName = "lab0"
 	mtu        = 9000 // as in many clouds
-	// queueMax is how many packets a host may have sent that the hub has not looked at: more would be lost.
+	// queueMax is the length of a host's transmit queue. Packets are dropped if the hub falls further
+	// behind.
 	queueMax = 10_000
 )
 
-// newHost makes a namespace with one device, whose packets come out of the file.
+// newHost creates a network namespace with a TUN device. The returned file carries the device's
+// packets.
 func newHost(address netip.Addr) (*Host, *os.File, error) {
 	type made struct {
 		namespace int
@@ -26,7 +28,7 @@ func newHost(address netip.Addr) (*Host, *os.File, error) {
 	}
 	done := make(chan made)
 	go func() {
-		runtime.LockOSThread() // for good: the thread ends with the goroutine, since no other one may run in the namespace
+		runtime.LockOSThread() // never unlocked, so no other goroutine runs in the namespace
 		var m made
 		if m.err = unix.Unshare(unix.CLONE_NEWNET); m.err != nil {
 			m.err = fmt.Errorf("making a network namespace: %w", m.err)
@@ -48,7 +50,7 @@ func newHost(address netip.Addr) (*Host, *os.File, error) {
 	return &Host{address: address, namespace: m.namespace}, m.device, nil
 }
 
-// openDevice makes the device of the thread's namespace.
+// openDevice creates a TUN device in the calling thread's namespace.
 func openDevice(address netip.Addr) (*os.File, error) {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -62,7 +64,8 @@ func openDevice(address netip.Addr) (*os.File, error) {
 	return device, nil
 }
 
-// setUp attaches the device to the file, gives it its address and brings it up, and the loopback device.
+// setUp attaches the device to tun, assigns its address, and brings up both it and the loopback
+// device.
 func setUp(tun int, address [4]byte) error {
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

@@ -13,24 +13,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asHub in the environment makes a program the hub of another one. Its value is the number of hosts.
+// asHub is the environment variable that makes the program run as a hub. Its value is the number of
+// hosts.
 const asHub = "KVD_LAB_HUB"
 
-// The files of a hub: orders come from standard input, each is answered on standard output, and the devices of the hosts
-// follow standard error.
+// The hub's file descriptors. It reads orders from standard input and acknowledges each on standard
+// output. The hosts' devices follow standard error.
 const (
 	ordersFD      = 0
 	firstDeviceFD = 3
 )
 
-// order changes a link.
+// order is a request to the hub to reconfigure a link.
 type order struct {
 	From, To int
 	Link     Link
 }
 
-// hub carries packets between the devices of the hosts. It has one thread, since a packet that has to wake another one
-// would cost more CPU time and come later.
+// hub forwards packets between the hosts' devices. It uses a single thread, because waking another
+// thread for each packet would add CPU time and latency.
 type hub struct {
 	links  *links
 	began  time.Time
@@ -38,11 +39,11 @@ type hub struct {
 	buffer [1 << 16]byte
 }
 
-// readsMax is how many packets a host may send before those of others are looked at.
+// readsMax is the most packets that the hub reads from one host before it serves the others.
 const readsMax = 64
 
-// Main is the first thing that the main function of a program calls that uses Open: Open starts the same program again
-// as the hub, and there Main does not return.
+// Main must be called first in the main function of any program that uses Open. Open re-executes
+// the program as the hub, and in that process Main does not return.
 func Main() {
 	hosts, err := strconv.Atoi(os.Getenv(asHub))
 	if err != nil {
@@ -64,11 +65,11 @@ func newHub(hosts int) *hub {
 	return h
 }
 
-// run ends with the orders, and so with the process that gives them.
+// run forwards packets until standard input is closed, so the hub exits with its parent.
 func (h *hub) run() error {
 	runtime.LockOSThread()
-	// A packet must not be later than its link says: the kernel may otherwise add 50 µs to every wait, and let a busy
-	// server go first. A hub that is not allowed to ask for this still works.
+	// Keep link delays accurate. By default, the kernel may add 50 µs to every wait, and may schedule
+	// a busy server first. The hub still works if these calls are not permitted.
 	_ = unix.Prctl(unix.PR_SET_TIMERSLACK, 1, 0, 0, 0)
 	_ = unix.Setpriority(unix.PRIO_PROCESS, 0, -10)
 	hosts := len(h.polled) - 1
@@ -90,7 +91,7 @@ func (h *hub) run() error {
 	}
 }
 
-// wait returns when a packet was sent or is due, or an order has come.
+// wait blocks until a host sends a packet, a queued packet is due, or an order arrives.
 func (h *hub) wait() error {
 	var timeout *unix.Timespec
 	if at, ok := h.links.next(); ok {
@@ -107,13 +108,13 @@ func (h *hub) wait() error {
 	return err
 }
 
-// read takes what a host has sent.
+// read queues the packets that a host has sent.
 func (h *hub) read(from int) {
 	now := time.Since(h.began)
 	for range readsMax {
 		n, err := unix.Read(int(h.polled[from].Fd), h.buffer[:])
 		if err != nil {
-			return // there is no more
+			return // no more packets
 		}
 		if to, ok := receiver(h.buffer[:n]); ok && to < len(h.polled)-1 {
 			h.links.send(now, from, to, h.buffer[:n])
@@ -121,14 +122,14 @@ func (h *hub) read(from int) {
 	}
 }
 
-// write gives a packet to a host. One that the host does not take is lost, as on a real network.
+// write delivers a packet to a host. If the write fails, the packet is lost, as on a real network.
 func (h *hub) write(to int, data []byte) {
 	_, _ = unix.Write(int(h.polled[to].Fd), data)
 }
 
-// obey carries out an order; it reports whether there may be more.
+// obey reads and applies one order. It reports whether the hub should keep running.
 func (h *hub) obey() (bool, error) {
-	n, err := unix.Read(ordersFD, h.buffer[:]) // one order: the next one comes after the answer
+	n, err := unix.Read(ordersFD, h.buffer[:]) // at most one order is in flight
 	if n <= 0 || err != nil {
 		return false, err
 	}
@@ -137,7 +138,7 @@ func (h *hub) obey() (bool, error) {
 		return false, err
 	}
 	for from := range len(h.polled) - 1 {
-		h.read(from) // what was sent before the order
+		h.read(from) // packets sent before the order use the old settings
 	}
 	h.links.all[o.From][o.To].Link = o.Link
 	_, err = os.Stdout.WriteString("\n")

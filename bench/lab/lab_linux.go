@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Lab is some hosts and the hub that joins them.
+// Lab is a set of simulated hosts and the hub that connects them.
 type Lab struct {
 	hosts   []*Host
 	hub     *exec.Cmd
@@ -29,7 +29,8 @@ type Host struct {
 	namespace int // file descriptor
 }
 
-// Open makes hosts whose links are not late yet. The program must have called Main, and Close ends the lab.
+// Open creates a lab with the given number of hosts, whose links initially have no delay. The
+// program must have called Main. The caller must close the lab.
 func Open(hosts int) (*Lab, error) {
 	if hosts < 1 || hosts > HostsMax {
 		return nil, fmt.Errorf("a lab of %d hosts: there must be 1 to %d", hosts, HostsMax)
@@ -46,7 +47,7 @@ func Open(hosts int) (*Lab, error) {
 	var devices []*os.File
 	defer func() {
 		for _, d := range devices {
-			_ = d.Close() // the hub has its own
+			_ = d.Close() // the hub has inherited a copy
 		}
 	}()
 	for i := range hosts {
@@ -66,10 +67,10 @@ func Open(hosts int) (*Lab, error) {
 
 func (l *Lab) startHub(devices []*os.File) error {
 	cmd := exec.Command("/proc/self/exe")
-	cmd.Args[0] = "lab-hub" // what lists of processes show
+	cmd.Args[0] = "lab-hub" // the name in process listings
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", asHub, len(devices)))
 	cmd.ExtraFiles, cmd.Stderr = devices, os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // a Ctrl-C of the terminal must not end it before the servers
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not stop the hub before the servers
 	orders, err := cmd.StdinPipe()
 	if err != nil {
 		return err
@@ -85,14 +86,14 @@ func (l *Lab) startHub(devices []*os.File) error {
 	return nil
 }
 
-// Hosts are all of them.
+// Hosts returns all hosts, by index.
 func (l *Lab) Hosts() []*Host { return l.hosts }
 
-// HubPID is the process that carries the packets.
+// HubPID returns the PID of the process that forwards the packets.
 func (l *Lab) HubPID() int { return l.hub.Process.Pid }
 
-// Set changes the link from one host to another, one way. It holds for packets that are sent after it has returned; one
-// goroutine calls it.
+// Set configures the one-way link from one host to another. The change applies to packets sent
+// after Set returns. Set is not safe for concurrent use.
 func (l *Lab) Set(from, to int, link Link) error {
 	text, err := json.Marshal(order{From: from, To: to, Link: link})
 	if err != nil {
@@ -107,7 +108,7 @@ func (l *Lab) Set(from, to int, link Link) error {
 	return nil
 }
 
-// Close ends the hub, and with it all links. The hosts go as soon as nothing runs in them.
+// Close stops the hub, which cuts all links. Each host disappears once its last process exits.
 func (l *Lab) Close() {
 	if l.hub != nil {
 		_ = l.orders.Close()
@@ -118,11 +119,11 @@ func (l *Lab) Close() {
 	}
 }
 
-// Address is that of the host for the others.
+// Address returns the IP address at which other hosts reach h.
 func (h *Host) Address() string { return h.address.String() }
 
-// Do calls f on a thread that is in the host: a socket that f makes belongs to the host, and so does a program that it
-// starts. f must not leave that to other goroutines.
+// Do calls f on a thread in the host's namespace, so sockets that f creates and programs that it
+// starts belong to the host. f must not delegate that work to other goroutines.
 func (h *Host) Do(f func() error) error {
 	runtime.LockOSThread()
 	before, err := ownNamespace()
@@ -137,13 +138,14 @@ func (h *Host) Do(f func() error) error {
 	}
 	err = f()
 	if back := unix.Setns(before, unix.CLONE_NEWNET); back != nil {
-		return errors.Join(err, fmt.Errorf("leaving host %s: %w", h.address, back)) // nobody else may get this thread
+		return errors.Join(err, fmt.Errorf("leaving host %s: %w", h.address, back)) // the thread stays locked, so it is not reused
 	}
 	runtime.UnlockOSThread()
 	return err
 }
 
-// Enter moves this whole program into the host, for good. What it has open stays where it is.
+// Enter permanently moves all threads of this program into the host. Open sockets stay in their
+// original namespace.
 func (h *Host) Enter() error {
 	_, _, err := syscall.AllThreadsSyscall(unix.SYS_SETNS, uintptr(h.namespace), unix.CLONE_NEWNET, 0)
 	switch {

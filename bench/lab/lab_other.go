@@ -2,35 +2,35 @@
 
 package lab
 
-// Lab is some hosts and the hub that joins them.
+// Lab is a set of simulated hosts and the hub that connects them.
 type Lab struct{}
 
 // Host is a network namespace with one address.
 type Host struct{}
 
-// Main does nothing here.
+// Main does nothing on this platform.
 func Main() {}
 
-// Open fails: only Linux has what it needs.
+// Open returns ErrNotAllowed, because labs require Linux.
 func Open(int) (*Lab, error) { return nil, ErrNotAllowed }
 
-// Hosts are none.
+// Hosts returns nil on this platform.
 func (l *Lab) Hosts() []*Host { return nil }
 
-// HubPID is no process.
+// HubPID returns 0 on this platform.
 func (l *Lab) HubPID() int { return 0 }
 
-// Set is never called without a lab.
+// Set returns ErrNotAllowed on this platform.
 func (l *Lab) Set(int, int, Link) error { return ErrNotAllowed }
 
 // Close does nothing.
 func (l *Lab) Close() {}
 
-// Address is none.
+// Address returns "" on this platform.
 func (h *Host) Address() string { return "" }
 
-// Do is never called without a lab.
+// Do returns ErrNotAllowed on this platform.
 func (h *Host) Do(func() error) error { return ErrNotAllowed }
 
-// Enter is never called without a lab.
+// Enter returns ErrNotAllowed on this platform.
 func (h *Host) Enter() error { return ErrNotAllowed }

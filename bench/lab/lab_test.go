@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// asGuest makes the test's own program enter a host.
+// asGuest is the environment variable that makes the test binary run guest.
 const asGuest = "RUN_TEST_AS_GUEST"
 
 func TestMain(m *testing.M) {
@@ -25,7 +25,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// guest enters a host and says how many routes it has there.
+// guest enters a host and prints the number of its routes.
 func guest() {
 	l, err := Open(2)
 	if err != nil {
@@ -110,7 +110,7 @@ func TestLinks(t *testing.T) {
 	receive(b, "healed")
 }
 
-// TestNoWayOut: a host has its own address, a route to the others, and no other one.
+// TestNoWayOut checks that a host's only route leads to the lab's subnet.
 func TestNoWayOut(t *testing.T) {
 	h := open(t, 2).Hosts()[1]
 	if err := h.Do(func() error {

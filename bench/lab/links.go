@@ -5,27 +5,28 @@ import (
 	"time"
 )
 
-// Link is what packets meet on their way from one host to another. The way back is a link of its own.
+// Link describes the path from one host to another. The reverse direction is a separate link.
 type Link struct {
-	Delay time.Duration // of each packet
-	Loss  float64       // the share of packets that never arrive; 1: the link is cut
+	Delay time.Duration // added to each packet
+	Loss  float64       // fraction of packets dropped; 1 cuts the link
 }
 
-// waitingMax bounds the packets that are on a link at one time. More than that are lost, as at a real switch.
+// waitingMax bounds the packets in flight on a link. Further packets are dropped, as by a real
+// switch.
 const waitingMax = 10_000
 
-// links decides when each packet arrives. Times are those since the start of the hub.
+// links schedules packet delivery. All times are relative to the start of the hub.
 type links struct {
 	all  [][]line // by sender and receiver
 	rand *rand.Rand
-	free [][]byte // buffers of packets that have arrived
+	free [][]byte // reusable buffers of delivered packets
 }
 
-// line is a link with the packets that are on it.
+// line is a link with its packets in flight.
 type line struct {
 	Link
-	waiting []packet // in the order of their arrival, which is that of their sending
-	first   int      // index of the next one to arrive
+	waiting []packet // in send order, which is also delivery order
+	first   int      // index of the next packet to deliver
 }
 
 type packet struct {
@@ -41,7 +42,7 @@ func newLinks(hosts int, r *rand.Rand) *links {
 	return l
 }
 
-// send puts a copy of a packet on a link.
+// send queues a copy of a packet on a link, unless the link drops it.
 func (l *links) send(now time.Duration, from, to int, data []byte) {
 	way := &l.all[from][to]
 	if len(way.waiting)-way.first >= waitingMax || way.Loss > 0 && l.rand.Float64() < way.Loss {
@@ -49,7 +50,7 @@ func (l *links) send(now time.Duration, from, to int, data []byte) {
 	}
 	due := now + way.Delay
 	if n := len(way.waiting); n > way.first {
-		due = max(due, way.waiting[n-1].due) // the delay may have become smaller
+		due = max(due, way.waiting[n-1].due) // preserve the order if the delay was reduced
 	}
 	var buffer []byte
 	if n := len(l.free); n > 0 {
@@ -58,7 +59,8 @@ func (l *links) send(now time.Duration, from, to int, data []byte) {
 	way.waiting = append(way.waiting, packet{due, append(buffer[:0], data...)})
 }
 
-// deliver hands over all packets that have arrived by now. What they point to is used again.
+// deliver calls hand for each packet that is due. hand must not retain data, because the buffer is
+// reused.
 func (l *links) deliver(now time.Duration, hand func(to int, data []byte)) {
 	for from := range l.all {
 		for to := range l.all[from] {
@@ -74,7 +76,7 @@ func (l *links) deliver(now time.Duration, hand func(to int, data []byte)) {
 	}
 }
 
-// compact forgets packets that have arrived, once they are half of all.
+// compact removes the delivered packets once they make up half of the queue.
 func (w *line) compact() {
 	if 2*w.first >= len(w.waiting) {
 		w.waiting = w.waiting[:copy(w.waiting, w.waiting[w.first:])]
@@ -82,7 +84,7 @@ func (w *line) compact() {
 	}
 }
 
-// next is when the next packet arrives; false if none is on its way.
+// next returns when the next packet is due. ok is false if no packet is in flight.
 func (l *links) next() (at time.Duration, ok bool) {
 	for _, ways := range l.all {
 		for i := range ways {

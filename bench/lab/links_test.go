@@ -10,7 +10,7 @@ import (
 
 const ms = time.Millisecond
 
-// arrivals are what has arrived by now, as "to:data".
+// arrivals delivers the packets that are due and returns them as "to:data".
 func (l *links) arrivals(now time.Duration) []string {
 	var all []string
 	l.deliver(now, func(to int, data []byte) { all = append(all, fmt.Sprintf("%d:%s", to, data)) })
@@ -47,7 +47,8 @@ func TestPacketsAreLate(t *testing.T) {
 	}
 }
 
-// TestOrder: whatever becomes of the delay, packets of a link arrive as they were sent, whole and once.
+// TestOrder checks that a link delivers packets intact, in order and exactly once while its delay
+// changes.
 func TestOrder(t *testing.T) {
 	const packets = 5000
 	l, r := newLinks(2, seeded()), seeded()
@@ -89,7 +90,7 @@ func TestLoss(t *testing.T) {
 	}
 }
 
-// TestCut: a cut holds one way, and for what is sent later.
+// TestCut checks that a cut affects only one direction, and only packets sent after it.
 func TestCut(t *testing.T) {
 	l := newLinks(2, seeded())
 	l.all[0][1].Delay = ms

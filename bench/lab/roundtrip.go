@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// RoundTrip measures how long a byte takes from one host to another and back, over TCP: the median of some tries.
+// RoundTrip returns the median round-trip time of one byte over TCP between two hosts, from the
+// given number of samples.
 func RoundTrip(from, to *Host, tries int) (time.Duration, error) {
 	var listener net.Listener
 	if err := to.Do(func() (err error) {

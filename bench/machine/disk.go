@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// sectorBytes is the unit of /sys/block, whatever the device's own sectors are.
+// sectorBytes is the sector unit of /sys/block, regardless of the device's actual sector size.
 const sectorBytes = 512
 
-// DiskPath is where the counters of a block device are, which is given by its name or by a
-// directory on it; "" if there are none.
+// DiskPath returns the path of a block device's statistics file, or "" if there is none. device is
+// a device name or a directory on the device.
 func DiskPath(device string) string {
 	if device == "" {
 		return ""
@@ -25,7 +25,8 @@ func DiskPath(device string) string {
 	return path
 }
 
-// DiskCounters reads the bytes written to a block device, and its flushes.
+// DiskCounters returns the bytes written to a block device and the number of flushes. path comes
+// from DiskPath.
 func DiskCounters(path string) (written, flushes uint64, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil {

@@ -6,7 +6,8 @@ import (
 	"syscall"
 )
 
-// pathByDirectory is where the counters of the device are on which a directory lies; "" for anything else.
+// pathByDirectory returns the path of the statistics file for the device that holds dir, or "" if
+// dir is not a directory.
 func pathByDirectory(dir string) string {
 	var st syscall.Stat_t
 	if info, err := os.Stat(dir); err != nil || !info.IsDir() || syscall.Stat(dir, &st) != nil {

@@ -2,5 +2,5 @@
 
 package machine
 
-// pathByDirectory needs the numbers of Linux' devices.
+// pathByDirectory returns "", because the lookup needs Linux device numbers.
 func pathByDirectory(string) string { return "" }

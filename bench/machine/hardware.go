@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Hardware is where something was measured.
+// Hardware describes the machine on which a measurement ran.
 type Hardware struct {
 	CPUs        int    `json:"cpus"`
 	CPUModel    string `json:"cpu_model,omitempty"`
@@ -17,7 +17,7 @@ type Hardware struct {
 	Kernel      string `json:"kernel,omitempty"`
 }
 
-// ReadHardware asks /proc; what is not there stays empty.
+// ReadHardware reads the description from /proc. Unavailable fields are left empty.
 func ReadHardware() Hardware {
 	cpuinfo, _ := os.ReadFile("/proc/cpuinfo")
 	meminfo, _ := os.ReadFile("/proc/meminfo")
@@ -26,7 +26,7 @@ func ReadHardware() Hardware {
 	return Hardware{CPUs: runtime.NumCPU(), CPUModel: parseField(string(cpuinfo), "model name"), MemoryBytes: memory, Kernel: strings.TrimSpace(string(kernel))}
 }
 
-// CPUTime is the time of all CPUs together, of all processes.
+// CPUTime returns the machine's busy and total CPU time, summed over all CPUs.
 func CPUTime() (busy, total time.Duration, err error) {
 	b, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -57,7 +57,8 @@ func parseKiB(text, name string) (uint64, error) {
 	return n << 10, err
 }
 
-// parseField is the value of the first line "name : value"; "" if there is none.
+// parseField returns the value of the first line of the form "name : value", or "" if there is
+// none.
 func parseField(text, name string) string {
 	for line := range strings.Lines(text) {
 		if key, value, ok := strings.Cut(line, ":"); ok && strings.TrimSpace(key) == name {

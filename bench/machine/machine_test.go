@@ -85,7 +85,7 @@ func TestChildrenOf(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = c.Wait() }() // it ends without a line
+	defer func() { _ = c.Wait() }() // read fails at the end of its input
 	defer in.Close()
 	if line, err := bufio.NewReader(out).ReadString('\n'); err != nil {
 		t.Fatalf("%q, %v", line, err)

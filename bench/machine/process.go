@@ -11,15 +11,15 @@ import (
 // clockTick is the unit of CPU times in /proc: USER_HZ is 100 on every Linux that Go runs on.
 const clockTick = time.Second / 100
 
-// Process is what /proc/PID/stat says of a process.
+// Process holds fields of /proc/PID/stat.
 type Process struct {
-	State     string // a letter: R runs, S sleeps, T is suspended, Z has ended
+	State     string // R is running, S sleeping, T stopped, Z zombie
 	Parent    int
 	CPU       time.Duration // user and system time
-	ReapedCPU time.Duration // that of the children that have ended, and of theirs
+	ReapedCPU time.Duration // CPU time of descendants that were reaped
 }
 
-// ReadProcess reads what is known of a process.
+// ReadProcess reads /proc/PID/stat.
 func ReadProcess(pid int) (Process, error) {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -29,7 +29,8 @@ func ReadProcess(pid int) (Process, error) {
 }
 
 func parseProcess(stat string) (p Process, err error) {
-	// The name in parentheses may hold anything, also spaces and parentheses; the first field after it is the third of all.
+	// The command name in parentheses may contain spaces and parentheses. The first field after it is
+	// field 3.
 	fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
 	const ppid, utime, stime, cutime, cstime = 4 - 3, 14 - 3, 15 - 3, 16 - 3, 17 - 3
 	parent, err := sumFields(fields, ppid)
@@ -44,7 +45,7 @@ func parseProcess(stat string) (p Process, err error) {
 	return Process{State: fields[0], Parent: int(parent), CPU: time.Duration(own) * clockTick, ReapedCPU: time.Duration(reaped) * clockTick}, err
 }
 
-// Processes are all that are there, by their numbers; none without /proc.
+// Processes returns all processes by PID. The result is empty without /proc.
 func Processes() map[int]Process {
 	all := map[int]Process{}
 	entries, _ := os.ReadDir("/proc")
@@ -53,14 +54,14 @@ func Processes() map[int]Process {
 		if err != nil {
 			continue
 		}
-		if p, err := ReadProcess(pid); err == nil { // else it has just ended
+		if p, err := ReadProcess(pid); err == nil { // an error means that it has just exited
 			all[pid] = p
 		}
 	}
 	return all
 }
 
-// ChildrenOf are the processes that a process has started and that are there; none without /proc.
+// ChildrenOf returns the PIDs of a process's current children. The result is empty without /proc.
 func ChildrenOf(parent int) []int {
 	var children []int
 	for pid, p := range Processes() {
@@ -71,10 +72,10 @@ func ChildrenOf(parent int) []int {
 	return children
 }
 
-// ResidentBytes is how much memory a process holds.
+// ResidentBytes returns the resident set size of a process.
 func ResidentBytes(pid int) (uint64, error) { return statusBytes(pid, "VmRSS") }
 
-// PeakResidentBytes is the most memory that a process has held since it started.
+// PeakResidentBytes returns the highest resident set size of a process since it started.
 func PeakResidentBytes(pid int) (uint64, error) { return statusBytes(pid, "VmHWM") }
 
 func statusBytes(pid int, field string) (uint64, error) {
@@ -85,7 +86,7 @@ func statusBytes(pid int, field string) (uint64, error) {
 	return parseKiB(string(status), field)
 }
 
-// sumFields adds up fields that are numbers.
+// sumFields returns the sum of the decimal fields at the given indexes.
 func sumFields(fields []string, indexes ...int) (sum uint64, err error) {
 	for _, i := range indexes {
 		if i >= len(fields) {

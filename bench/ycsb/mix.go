@@ -12,7 +12,7 @@ import (
 // Kind is the kind of one operation.
 type Kind uint8
 
-// The kinds, in the order in which a Mix is drawn from.
+// The operation kinds, in the order in which a Stream samples their shares.
 const (
 	Read Kind = iota
 	Update
@@ -31,31 +31,31 @@ func (k Kind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// Distribution says how a record is chosen for an operation that is no insert.
+// Distribution determines how operations other than inserts choose a record.
 type Distribution string
 
 // The distributions.
 const (
 	Uniform        Distribution = "uniform"    // over the records that were loaded
-	ZipfianScatter Distribution = "zipfian"    // Scrambled: the zipfian of the core workloads
+	ZipfianScatter Distribution = "zipfian"    // scrambled Zipfian, as in the core workloads
 	ZipfianPlain   Distribution = "zipf"       // Zipfian over the records: record 0 is the hottest
 	Latest         Distribution = "latest"     // Zipfian counted back from the newest record
 	Hotspot        Distribution = "hotspot"    // Mix.HotRequests of the requests go to the first Mix.HotRecords of the records
-	Sequential     Distribution = "sequential" // one record after the other, and again
+	Sequential     Distribution = "sequential" // the loaded records in order, wrapping around
 )
 
-// Distributions are the names of all.
+// Distributions returns the names of all distributions.
 func Distributions() []string {
 	return []string{string(Uniform), string(ZipfianScatter), string(ZipfianPlain), string(Latest), string(Hotspot), string(Sequential)}
 }
 
-// The original's hot spot.
+// YCSB's defaults for the Hotspot distribution.
 const HotRecordsDefault, HotRequestsDefault = 0.2, 0.8
 
-// ScanLengthMax bounds a scan, all of which is held in memory.
+// ScanLengthMax bounds the length of a scan, because its whole result is held in memory.
 const ScanLengthMax = 1_000_000
 
-// Mix is what a workload does: the shares of the kinds, and the choice of records.
+// Mix defines a workload by the share of each operation kind and the distribution of records.
 type Mix struct {
 	Name    string
 	Shares  [KindCount]float64 // invariant: they add up to 1
@@ -68,7 +68,7 @@ type Mix struct {
 	HotRecords, HotRequests float64 // shares, for Hotspot
 }
 
-// SetWeights makes shares of numbers that need not add up to 1.
+// SetWeights sets Shares to the weights, normalized so that they add up to 1.
 func (m *Mix) SetWeights(weights [KindCount]float64) {
 	sum := 0.0
 	for _, w := range weights {
@@ -79,7 +79,7 @@ func (m *Mix) SetWeights(weights [KindCount]float64) {
 	}
 }
 
-// ParseWeights is SetWeights for a text like read=80,update=20.
+// ParseWeights parses text such as "read=80,update=20" and calls SetWeights.
 func (m *Mix) ParseWeights(text string) error {
 	var weights [KindCount]float64
 	for part := range strings.SplitSeq(text, ",") {
@@ -95,7 +95,7 @@ func (m *Mix) ParseWeights(text string) error {
 	return nil
 }
 
-// String is all that shapes the load.
+// String describes the shares, the distribution and the scan lengths.
 func (m *Mix) String() string {
 	var parts []string
 	for k, share := range m.Shares {
@@ -115,7 +115,7 @@ func (m *Mix) String() string {
 	return s
 }
 
-// Core is the core workload of a letter, a to f.
+// Core returns the YCSB core workload for a letter from a to f.
 func Core(letter string) (Mix, error) {
 	m := Mix{Name: "ycsb-" + strings.ToLower(letter), Request: ZipfianScatter, ScanMin: 1, ScanMax: 100}
 	switch strings.ToLower(letter) {
@@ -137,12 +137,12 @@ func Core(letter string) (Mix, error) {
 	return m, nil
 }
 
-// Writes reports whether the mix changes anything.
+// Writes reports whether the mix contains writes.
 func (m *Mix) Writes() bool {
 	return m.Shares[Update] > 0 || m.Shares[Insert] > 0 || m.Shares[ReadModifyWrite] > 0
 }
 
-// Validate says what is wrong with a mix.
+// Validate returns an error if the mix is invalid.
 func (m *Mix) Validate() error {
 	sum := 0.0
 	for k, s := range m.Shares {

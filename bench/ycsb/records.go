@@ -6,21 +6,21 @@ import (
 	"sync/atomic"
 )
 
-// Records knows which records exist: those loaded before the run, and those inserted
-// since. A number is readable once all inserts up to it are settled, so that "latest"
-// never asks for a record that is still on its way.
+// Records tracks which records exist, both loaded and inserted. A record becomes readable once all
+// inserts up to its number have settled, so that "latest" never chooses a record whose insert is in
+// flight.
 type Records struct {
 	loaded uint64
 	next   atomic.Uint64 // the number of the next insert
-	limit  atomic.Uint64 // all below are settled
-	failed atomic.Int64  // number of members of lost, read without the lock
+	limit  atomic.Uint64 // all lower numbers have settled
+	failed atomic.Int64  // len(lost), readable without the lock
 
 	mu      sync.Mutex
 	settled map[uint64]struct{} // settled out of order, at or above limit
 	lost    map[uint64]struct{} // inserts that failed or whose outcome is unknown
 }
 
-// NewRecords makes Records with the numbers 0..loaded-1 in it.
+// NewRecords returns a Records that contains the records 0..loaded-1.
 func NewRecords(loaded uint64) *Records {
 	r := &Records{loaded: loaded, settled: map[uint64]struct{}{}, lost: map[uint64]struct{}{}}
 	r.next.Store(loaded)
@@ -28,11 +28,11 @@ func NewRecords(loaded uint64) *Records {
 	return r
 }
 
-// Insert hands out the number of a new record; the caller must Settle it.
+// Insert allocates the number of a new record. The caller must pass it to Settle.
 func (r *Records) Insert() uint64 { return r.next.Add(1) - 1 }
 
-// Settle tells how an insert ended. A record whose insert did not surely succeed is never
-// asked for.
+// Settle records the outcome of an insert. Unless the insert is known to have succeeded, its record
+// never becomes readable.
 func (r *Records) Settle(n uint64, inserted bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -52,10 +52,10 @@ func (r *Records) Settle(n uint64, inserted bool) {
 	r.limit.Store(limit)
 }
 
-// Limit is the number below which all records are settled.
+// Limit returns the number below which all records have settled.
 func (r *Records) Limit() uint64 { return r.limit.Load() }
 
-// Readable reports whether record n surely exists.
+// Readable reports whether record n is known to exist.
 func (r *Records) Readable(n uint64) bool {
 	if n >= r.Limit() {
 		return false
@@ -69,19 +69,19 @@ func (r *Records) Readable(n uint64) bool {
 	return !lost
 }
 
-// Order says how the numbers of records become keys.
+// Order determines how record numbers map to keys.
 type Order uint8
 
 // The orders.
 const (
-	// Hashed spreads neighbours over the key space: "user" and the Hash in decimal. It is
-	// the default of the original.
+	// Hashed scatters consecutive records over the keyspace. A key is "user" followed by the decimal
+	// Hash of the number. This is YCSB's default.
 	Hashed Order = iota
-	// Ordered keeps the order of the numbers: "user" and twelve digits.
+	// Ordered preserves numeric order. A key is "user" followed by twelve digits.
 	Ordered
 )
 
-// KeyPrefix is how the keys of all records begin.
+// KeyPrefix is the prefix of all record keys.
 const KeyPrefix = "user"
 
 // AppendKey appends the key of record n to dst.
@@ -98,5 +98,6 @@ func AppendKey(dst []byte, n uint64, order Order) []byte {
 	return dst
 }
 
-// orderedDigits is the width of an Ordered key's number: 10^12 records sort rightly.
+// orderedDigits is the width of the number in an Ordered key, so up to 10^12 records sort
+// correctly.
 const orderedDigits = 12

@@ -10,23 +10,23 @@ import (
 type Op struct {
 	Kind   Kind
 	Record uint64 // its key: AppendKey(nil, Record, mix.Order)
-	Length int    // Scan: how many records at most
+	Length int    // maximum number of records for a Scan
 }
 
-// Source makes the streams of one run; they share the records.
+// Source creates the streams of one run, which share their Records.
 type Source struct {
 	mix     Mix
 	records *Records
 	seed    uint64
-	zipfian *Zipfian      // prototype for ZipfianPlain and Latest: its sum is dear
-	scatter *Scrambled    // shared: it does not change
-	lengths *Zipfian      // of scans, likewise; nil: uniform
-	drawn   atomic.Uint64 // Sequential
+	zipfian *Zipfian      // prototype for ZipfianPlain and Latest, because zeta is expensive
+	scatter *Scrambled    // immutable, so streams share it
+	lengths *Zipfian      // scan lengths, also shared; nil means uniform
+	drawn   atomic.Uint64 // position of the Sequential distribution
 }
 
-// NewSource makes a Source. expectedInserts is a guess at how many records the run will
-// insert: the scrambled zipfian spreads its draws over that many more and redraws those
-// that do not exist yet, as the original does.
+// NewSource returns a Source. expectedInserts estimates how many records the run will insert. As in
+// YCSB, the scrambled Zipfian distribution extends its range by twice that number, and redraws
+// records that do not exist yet.
 func NewSource(mix Mix, records *Records, expectedInserts, seed uint64) (*Source, error) {
 	if err := mix.Validate(); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func NewSource(mix Mix, records *Records, expectedInserts, seed uint64) (*Source
 	return s, nil
 }
 
-// Stream makes the stream of one worker.
+// Stream returns a new stream for the worker with the given number.
 func (s *Source) Stream(number uint64) *Stream {
 	st := &Stream{Source: s, rand: rand.New(rand.NewPCG(s.seed, number))}
 	if s.zipfian != nil {
@@ -57,14 +57,14 @@ func (s *Source) Stream(number uint64) *Stream {
 	return st
 }
 
-// Stream is an endless row of operations for one worker; it is not safe for concurrent use.
+// Stream is an endless sequence of operations for one worker. It is not safe for concurrent use.
 type Stream struct {
 	*Source
 	rand    *rand.Rand
-	zipfian *Zipfian // own copy: it grows with the records
+	zipfian *Zipfian // a private copy, because it grows with the records
 }
 
-// Next is the next operation. The record of an Insert must be settled by the caller.
+// Next returns the next operation. After an Insert, the caller must call Records.Settle.
 func (s *Stream) Next() Op {
 	op := Op{Kind: s.kind()}
 	if op.Kind == Insert {
@@ -80,7 +80,8 @@ func (s *Stream) Next() Op {
 	return op
 }
 
-// kind draws by the shares; what rounding leaves over goes to the last kind with a share.
+// kind draws an operation kind according to the shares. Any rounding remainder goes to the last
+// kind with a nonzero share.
 func (s *Stream) kind() Kind {
 	u := s.rand.Float64()
 	last := Read
@@ -97,8 +98,8 @@ func (s *Stream) kind() Kind {
 	return last
 }
 
-// existing draws until it meets a record that surely exists. It ends: loaded records
-// always exist, and every distribution gives them a share.
+// existing draws until it finds a record that is known to exist. It terminates because loaded
+// records always exist, and every distribution can choose them.
 func (s *Stream) existing() uint64 {
 	for {
 		if n := s.draw(); s.records.Readable(n) {

@@ -26,7 +26,7 @@ func TestHashIsFNV1a(t *testing.T) {
 }
 
 func TestKeys(t *testing.T) {
-	// The names that the original gives to its first records.
+	// These are YCSB's keys for its first records.
 	for n, want := range []string{"user6284781860667377211", "user8517097267634966620"} {
 		if got := string(AppendKey(nil, uint64(n), Hashed)); got != want {
 			t.Errorf("record %d is %s, want %s", n, got, want)
@@ -82,8 +82,8 @@ func TestConcentration(t *testing.T) {
 	}
 }
 
-// The plain Zipfian is its definition: item i has probability 1/(i+1)^theta/zeta. The
-// method of Gray et al. is exact for the first two items and a smooth approximation after.
+// The plain Zipfian must draw item i with probability 1/(i+1)^theta/zeta. The method of Gray et al.
+// is exact for the first two items, and approximate for the rest.
 func TestZipfianFollowsItsDefinition(t *testing.T) {
 	const items, draws = 1000, 2_000_000
 	z := NewZipfian(items, Theta)

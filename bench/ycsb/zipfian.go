@@ -13,13 +13,12 @@ const Theta = 0.99
 // over all items, zeta, is extended when the count grows.
 type Zipfian struct {
 	theta, alpha, zeta2 float64
-	items               uint64  // zetaN is the sum over these
+	items               uint64  // number of items that zetaN covers
 	zetaN               float64 // invariant: sum of 1/i^theta for i in 1..items
 	eta                 float64
 }
 
-// NewZipfian makes a Zipfian over 0..items-1; theta lies between 0 and 1, both excluded.
-// It takes time in proportion to items.
+// NewZipfian returns a Zipfian over 0..items-1, in O(items) time. theta must be in (0, 1).
 func NewZipfian(items uint64, theta float64) *Zipfian {
 	z := &Zipfian{theta: theta, alpha: 1 / (1 - theta), zeta2: zeta(0, 2, theta, 0)}
 	z.Grow(items)
@@ -41,7 +40,7 @@ func zeta(from, to uint64, theta, sum float64) float64 {
 	return sum
 }
 
-// Grow raises the count to items; a smaller one is ignored.
+// Grow raises the item count to items. It never lowers the count.
 func (z *Zipfian) Grow(items uint64) {
 	if items <= z.items {
 		return
@@ -75,14 +74,14 @@ const (
 	scrambledZeta  = 26.46902820178302
 )
 
-// Scrambled draws numbers below a count, zipfian in popularity, the popular ones spread
-// over the whole count by a hash.
+// Scrambled draws numbers with Zipfian popularity, and hashes them so that the popular numbers are
+// scattered over the whole range.
 type Scrambled struct {
 	zipfian *Zipfian
 	items   uint64
 }
 
-// NewScrambled makes a Scrambled over 0..items-1.
+// NewScrambled returns a Scrambled over 0..items-1.
 func NewScrambled(items uint64) *Scrambled {
 	return &Scrambled{zipfian: newZipfianOf(scrambledItems, Theta, scrambledZeta), items: items}
 }
@@ -96,8 +95,8 @@ const (
 	fnvPrime  = 1099511628211
 )
 
-// Hash is FNV-1a over the eight bytes of n, least significant first, as a signed number
-// without its sign: the hash that names records in every implementation of YCSB.
+// Hash returns the absolute value of the signed FNV-1a hash of n's eight little-endian bytes. YCSB
+// implementations use this hash to name records.
 func Hash(n uint64) uint64 {
 	h := uint64(fnvOffset)
 	for range 8 {
