@@ -5,8 +5,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// prepare sends the participants of a commit the copies of their Prepares that clients send beside it (rule H10): at once, or with
-// the trap of that name in any order, long after the commit is over among them.
+// prepare sends the client's early Prepares to the participants of a commit (rule H10). With the
+// trap "ahead", they arrive in any order, some of them long after the commit has finished.
 func (k *clientCall) prepare(a session.Action) {
 	w := k.c.w
 	if !w.cfg.Load.Ahead || k.machine.Stats().Sends > 1 {
@@ -37,14 +37,15 @@ func (k *clientCall) prepare(a session.Action) {
 	}
 }
 
-// alone is the same copy for a transaction of which no coordinator ever hears.
+// alone returns a copy of an early Prepare with a transaction ID that no coordinator will ever see.
 func alone(req *kv.Request) *kv.Request {
 	q := *req.Prepare
 	q.ID[0] ^= 0xff
 	return &kv.Request{Partition: req.Partition, Generation: req.Generation, Prepare: &q}
 }
 
-// aheadScenarios are those in which clients send Prepares themselves. Commits that are lost on their way leave them alone.
+// aheadScenarios returns the scenarios in which clients send early Prepares. When a commit request
+// is lost, the locks of its Prepares stay unclaimed.
 func aheadScenarios() []*Scenario {
 	apart := twoPhase("crossing")
 	apart.Name, apart.About = "ahead-crossing", "Prepares that clients send themselves, before, after and without their commits"

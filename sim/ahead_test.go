@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// TestCopyAlone: a client's copy of a Prepare, whose anchor does not exist, holds up no read, and a write for a moment only.
+// TestCopyAlone checks that an early Prepare whose anchor does not exist blocks no read, and blocks
+// a write only briefly.
 func TestCopyAlone(t *testing.T) {
 	q := newQuiet(t, partition.TwoPhase)
 	q.place([]kv.NodeID{1, 2, 3})

@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// arriving is replicas that apply prepares while a copy without locks arrives, which takes their place.
+// arriving has a replica apply Prepares while it receives a snapshot that no longer contains their
+// locks.
 func arriving() *Scenario {
 	c := base("arriving", "replicas that go on applying what they find in their log while a snapshot arrives that has locks no more")
 	c.Partitions, c.Node, c.Duration = 3, smallLog, 11*time.Second
@@ -22,10 +23,11 @@ func arriving() *Scenario {
 	return c
 }
 
-// arrive: the engine of y, a follower, stalls when it has no lock. Then y is cut off in the middle of transactions of which nobody
-// hears that they are decided. When it is back the log that it lacks is gone, and all locks with it, but not all records: another
-// participant does not confirm. What it has committed it applies when the copy has come. It does not crash: a replica that replays
-// its log takes no copy (rule X7).
+// arrive stalls the engine of a follower, y, while it holds no locks. It then disconnects y during
+// transactions whose Resolve requests are dropped. When y reconnects, the log that it needs has
+// been truncated and all locks are resolved, but some records remain because another participant
+// does not confirm. y applies its committed entries only after the snapshot has arrived. It does
+// not crash, because a replica that is replaying its log accepts no snapshot (rule X7).
 func (w *World) arrive() {
 	id := w.traps.partitions[1]
 	x, _ := w.leader(id)
@@ -37,7 +39,7 @@ func (w *World) arrive() {
 	f := &w.traps.calls.forgetting
 	f.idle = [2]ns{w.now, w.now + rest}
 	for _, p := range append([]kv.PartitionID{kv.SystemPartition}, w.traps.partitions...) {
-		w.transfer(p, x.m.id) // what y leads would stall with it
+		w.transfer(p, x.m.id) // a partition led by y would stall with it
 	}
 	w.after(rest, func() {
 		f.deaf, y.disk.applies = id, w.now+open+away+slow

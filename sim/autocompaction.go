@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// revisedAuto is a keyspace that compacts itself. The age is long enough for the recorder, which
-// must never be overtaken, and both leaders outlast the hold with which their terms begin.
+// revisedAuto tests automatic compaction. The retained age is long enough that compaction never
+// overtakes the recorder, and both leaders outlast the hold with which their terms begin.
 func revisedAuto() *Scenario {
 	c := revisedAlone("revised-auto", "a revisioned keyspace that compacts itself, with a hold and a change of leader")
 	c.Load.Clients, c.Load.Think = 12, 60*ms

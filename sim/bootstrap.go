@@ -5,7 +5,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// The keyspaces of every run.
+// Names of the range keyspace and the hash keyspace.
 const (
 	rangeName = "sim"
 	hashName  = "simhash"
@@ -14,7 +14,7 @@ const (
 // bootMax is how long forming the cluster may take.
 const bootMax = 20 * s
 
-// form starts all machines and makes the keyspaces. Nothing fails meanwhile.
+// form starts the founders and creates the keyspaces, without injecting any faults.
 func (w *World) form() {
 	w.phase.calm = true
 	for i := range w.cfg.Nodes {
@@ -40,10 +40,12 @@ func (w *World) form() {
 	for w.phase.broken == nil && !ready && w.step(bootMax) {
 	}
 	if w.cfg.Revisioned > 0 {
-		w.run(w.now + 500*ms) // all nodes know the keyspaces: what is not found from then on is a key
+		// Wait until all nodes know the keyspaces, so that NotFound can only refer to a key.
+		w.run(w.now + 500*ms)
 	}
 	if w.splits() {
-		w.run(w.now + 5*s) // the cluster has its newest version, and the keyspaces are ready
+		// Wait until the cluster has reached the newest version and the keyspaces are ready.
+		w.run(w.now + 5*s)
 	}
 	if !ready {
 		w.violate("the cluster forms", "", "after %d s the keyspaces are not there", bootMax/s)
@@ -59,7 +61,7 @@ func (w *World) hasTrap(name string) bool {
 	return false
 }
 
-// create makes keyspaces, one after the other, asking one node after the other until one has done it.
+// create creates the keyspaces in order, and retries each request until it succeeds.
 func (w *World) create(all []*kv.CreateKeyspace, then func()) {
 	if len(all) == 0 {
 		then()
@@ -68,7 +70,7 @@ func (w *World) create(all []*kv.CreateKeyspace, then func()) {
 	w.admin(&kv.AdminRequest{CreateKeyspace: all[0]}, func(a answer) bool { return a.err == nil || a.err.Kind == kv.Exists }, func(answer) { w.create(all[1:], then) })
 }
 
-// learn reads the map and remembers which partitions there are.
+// learn fetches the topology and records the keyspaces and partitions of the run.
 func (w *World) learn(then func()) {
 	w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, func(a answer) {
 		for _, k := range a.admin.Topology.Keyspaces {
@@ -99,7 +101,7 @@ func (w *World) learn(then func()) {
 	})
 }
 
-// admin repeats an administrator's request until an answer is good.
+// admin retries an admin request until good accepts a response.
 func (w *World) admin(req *kv.AdminRequest, good func(answer) bool, then func(answer)) {
 	over := false
 	var ask func(to kv.NodeID)
@@ -155,7 +157,7 @@ func (w *World) populate() {
 	}
 }
 
-// loop lets a client do one operation after the other until the end.
+// loop runs the client's workload repeatedly until the clients are stopped.
 func (c *client) loop() {
 	c.w.after(c.w.upTo(2*c.w.cfg.Load.Think+1), func() {
 		if c.w.phase.stopped {
@@ -169,7 +171,7 @@ func (c *client) loop() {
 	})
 }
 
-// progress notes an acknowledged commit.
+// progress records an acknowledged write for the check of write gaps.
 func (w *World) progress(op *check.Op) {
 	if op.Kind != check.Commit || op.Change == nil || len(op.Change.Writes) == 0 {
 		return

@@ -10,11 +10,11 @@ import (
 // Budget bounds the disruption that a scenario's faults may cause.
 type Budget struct {
 	Judged    bool
-	Failures  int // requests that end without a definite answer
+	Failures  int // requests that end without a definite response
 	Elections int // leaders elected, in any one partition
 }
 
-// spending is what a run has used of its Budget while the faults lasted.
+// spending is the part of its Budget that a run has used during the fault phase.
 type spending struct {
 	failures  int
 	elections map[kv.PartitionID]int
@@ -37,8 +37,8 @@ func (w *World) spendElection(p kv.PartitionID) {
 	}
 }
 
-// spendRequest counts a request against the budget, unless it was answered. A conflict or a failed
-// comparison is an answer.
+// spendRequest counts a failed request against the budget. Conflicts and failed comparisons are
+// definite responses, and do not count.
 func (w *World) spendRequest(c *client, err *kv.Error) {
 	b := w.cfg.Limits.Budget
 	if !b.Judged || err == nil || w.phase.calm {

@@ -10,23 +10,23 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// callTraps are the traps that look at what leaders of partitions ask each other.
+// callTraps is the state of the traps that intercept requests between partition leaders.
 type callTraps struct {
-	copies []callCopy // of prepares, oldest first
-	oneway [2]int     // partitions of the workload of that name, if they are not the first two
+	copies []callCopy // saved Prepares, oldest first
+	oneway [2]int     // partitions of the workload "oneway"; random if equal
 	rounds rounds
-	lateAt map[callOf]ns // when a Prepare comes once more, of the trap late
+	lateAt map[callOf]ns // when the trap "late" redelivers each Prepare
 
 	forgetting
 }
 
-// callOf is what a transaction asks of a partition.
+// callOf identifies a transaction's request to one partition.
 type callOf struct {
 	id        kv.TxID
 	partition kv.PartitionID
 }
 
-// callCopy is a call that was on its way once, and may be delivered once more.
+// callCopy is a saved request between nodes, which a trap may deliver again.
 type callCopy struct {
 	from, to  kv.NodeID
 	target    *process
@@ -35,13 +35,14 @@ type callCopy struct {
 	at        ns
 }
 
-// copiesMax is how many copies are kept.
+// copiesMax limits the number of saved Prepares.
 const copiesMax = 2000
 
-// again delivers a copy, if whom it was meant for still runs: it was in a queue all the time.
+// again delivers the copy as if it had been queued all along. It is dropped if the target process
+// has died.
 func (x *callCopy) again() { x.target.receive(x.from, x.raw) }
 
-// called looks at each call that leaves a node.
+// called passes each outgoing request between partitions to the enabled traps.
 func (t *traps) called(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) {
 	switch {
 	case w.phase.calm || q == nil:
@@ -55,8 +56,8 @@ func (t *traps) called(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) 
 			w.late(callCopy{from: from, to: to, target: w.machine(to).process, raw: raw}, d)
 		}
 	case q.Stage != nil && t.byEvent["late"]:
-		// The second round once more, behind the first one: if nobody asks in between, and the term is the
-		// same, it is staged again.
+		// Redeliver the Stage after the duplicate Prepare. The transaction is staged again unless
+		// its outcome is queried or the term changes in between.
 		if at, ok := t.calls.lateAt[callOf{q.Stage.ID, q.Partition}]; ok && at > w.now {
 			d := at - w.now + w.between(ms, 20*ms)
 			w.late(callCopy{from: from, to: to, target: w.machine(to).process, raw: raw}, d)
@@ -76,7 +77,7 @@ func (t *traps) called(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) 
 	}
 }
 
-// late delivers a copy after a while, unless calm has come.
+// late delivers a copy after a delay, unless the faults have ended by then.
 func (w *World) late(x callCopy, after ns) {
 	w.after(after, func() {
 		if !w.phase.calm {
@@ -85,10 +86,12 @@ func (w *World) late(x callCopy, after ns) {
 	})
 }
 
-// Ages of the copies that come once more: there was a jump of the clocks meanwhile, and no retention has passed.
+// A stale Prepare is old enough for the clocks to have jumped since it was sent, but younger than
+// the retention.
 const staleMin, staleMax = 4500 * ms, 28 * s
 
-// staleCopies are copies of prepares of a partition at a node, that came before the clocks jumped.
+// staleCopies returns the Prepares that were sent to a partition at a process before the clocks
+// jumped.
 func (t *traps) staleCopies(w *World, id kv.PartitionID, at *process) (all []callCopy) {
 	for _, x := range t.calls.copies {
 		if age := w.now - x.at; x.partition == id && x.target == at && age > staleMin && age < staleMax {
@@ -106,7 +109,8 @@ func trapStale(w *World, id kv.PartitionID, x, _, _ kv.NodeID) {
 	}
 }
 
-// raised: a leader has just proposed a new GC threshold. Late copies of prepares come before it is applied (rule J1).
+// raised redelivers stale Prepares when a leader has proposed a new GC threshold, so that they
+// arrive before the threshold is applied (rule J1).
 func (t *traps) raised(w *World, p *process, a *replication.Append) {
 	if w.phase.calm || !w.hasTrap("stale") || !slices.Contains(t.partitions, a.Partition()) {
 		return
@@ -121,15 +125,17 @@ func (t *traps) raised(w *World, p *process, a *replication.Append) {
 	}
 }
 
-// trapGhost: x loses the other replicas of its partition and believes for a while that it leads; others have no replica, and
-// ask it what became of the transactions of its successor (rule E5).
+// trapGhost disconnects x from the other replicas of its partition, so that it remains a stale
+// leader for a while. Nodes without a replica ask it for the outcomes of its successor's
+// transactions (rule E5).
 func trapGhost(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	d := 2500*ms + w.upTo(s)
 	w.net.cutBoth(x, y, d, false)
 	w.net.cutBoth(x, z, d, false)
 }
 
-// callScenarios are crossings in which calls between partitions are late, lost, or asked of the wrong one.
+// callScenarios returns the scenarios in which requests between partitions are delayed, lost or
+// sent to a stale leader.
 func callScenarios() []*Scenario {
 	late := crossing("late", "prepares that come once more when all is over", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
 	late.Traps = []Trap{{"late", 0}}
@@ -146,7 +152,7 @@ func callScenarios() []*Scenario {
 	ghost.Nodes, ghost.Partitions, ghost.Load.Cross = 5, 4, 0.8
 	ghost.Load.CopyTimeout, ghost.Load.TimeoutMax = 200*ms, 3*s
 	ghost.Process, ghost.Links = ProcessFaults{Flush: ghost.Process.Flush}, LinkFaults{}
-	ghost.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // a leader believes in itself for long
+	ghost.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
 	ghost.Traps = []Trap{{"ghost", 3 * time.Second}}
 
 	below := collected()
@@ -163,8 +169,9 @@ func callScenarios() []*Scenario {
 	return append(confirms(), late, raised, twice, volatile, ghost, below, liveRivals())
 }
 
-// liveRivals: transactions that want the same keys of two partitions, in opposite orders, and nothing that goes wrong: the
-// younger ones give way, so that none waits for long (rules F1, F2).
+// liveRivals runs transactions that write the same keys of two partitions in opposite orders,
+// without faults. Younger transactions must yield, so that no transaction waits long (rules F1,
+// F2).
 func liveRivals() *Scenario {
 	c := base("live-rivals", "transactions that want the same keys in opposite orders")
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
@@ -176,14 +183,15 @@ func liveRivals() *Scenario {
 	return c
 }
 
-// rival writes a key in each of two partitions, and must not wait for long, whatever comes of it.
+// rival writes one key in each of two partitions. The transaction must commit or abort within
+// Limits.Wait.
 func rival(c *client, then func()) {
 	w := c.w
 	keys := []kv.Key{w.key(0, "riv", c.someKey()), w.key(1, "riv", c.someKey())}
 	if w.rng.IntN(2) == 0 {
 		slices.Reverse(keys)
 	}
-	const timeout = 30 * s // the node's is shorter
+	const timeout = 30 * s // longer than the node's own timeout
 	limit, over := ns(w.cfg.Limits.Wait), false
 	w.after(limit, func() {
 		if !over && !w.phase.calm {
@@ -197,7 +205,8 @@ func rival(c *client, then func()) {
 	})
 }
 
-// oneway writes a key of a partition, or that and one of the next one, or reads both: no anchor is in the last one.
+// oneway picks a key in each of two partitions, and writes the first, writes both, or reads both.
+// The second partition is never the anchor.
 func oneway(c *client, then func()) {
 	w := c.w
 	f := &w.traps.calls.forgetting

@@ -6,7 +6,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// carried is comparisons of replicas of which one gets a snapshot instead of the command that asks for its sum.
+// carried compares replicas while one of them skips the checksum command by receiving a snapshot.
 func carried() *Scenario {
 	c := base("carried", "replicas that a snapshot carries over the entry that asks for their sums")
 	c.Load.ValueBytes, c.Load.Clients, c.Load.Think = 600, 16, 8*ms
@@ -14,11 +14,12 @@ func carried() *Scenario {
 	c.Process.Flush = 200 * time.Millisecond
 	c.Traps = []Trap{{"carry", 16 * time.Second}}
 	c.Duration = 40 * time.Second
-	c.Network.Drop = 0 // a sum that is lost and of which nobody hears is waited for
+	c.Network.Drop = 0 // a comparison would wait for a silently dropped checksum
 	return c
 }
 
-// trapCarry keeps everything but heartbeats from y until the log that it lacks is gone, and has the replicas compared meanwhile.
+// trapCarry drops all of y's messages except heartbeats until the log that y needs has been
+// truncated, and starts a comparison of the replicas in the meantime.
 func trapCarry(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	d := 1500*ms + w.upTo(s)
 	w.traps.carrying = max(w.traps.carrying, w.now+d)
@@ -36,8 +37,8 @@ func trapCarry(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 // checkMax is how long a comparison may take once its messages get through.
 const checkMax = 5 * s
 
-// compare has a leader compare the replicas of a partition: they must be equal at any time, and the answer must come
-// within a time.
+// compare asks a leader to compare the replicas of a partition. They must be equal, and the
+// response must arrive within the given time.
 func (w *World) compare(p *process, id kv.PartitionID, within ns) {
 	told := false
 	p.admin(&kv.AdminRequest{Check: &kv.CheckQuery{Partition: id}}, func(a answer) {
@@ -50,7 +51,8 @@ func (w *World) compare(p *process, id kv.PartitionID, within ns) {
 	w.endsWithin(p, id, within, &told)
 }
 
-// endsWithin fails if a comparison takes longer. What other cuts delay it does not count.
+// endsWithin reports a violation if a comparison misses its deadline. The deadline is extended
+// while trapCarry keeps links cut.
 func (w *World) endsWithin(p *process, id kv.PartitionID, within ns, told *bool) {
 	w.after(within, func() {
 		switch {
@@ -63,7 +65,8 @@ func (w *World) endsWithin(p *process, id kv.PartitionID, within ns, told *bool)
 	})
 }
 
-// sumsEqual fails if two replicas differ; it reports whether all have answered.
+// sumsEqual reports a violation if two replicas have different checksums. It returns whether all
+// replicas that are expected to respond have done so.
 func (w *World) sumsEqual(id kv.PartitionID, x *kv.CheckAnswer) (whole bool) {
 	whole = true
 	for i, d := range x.Digests {
@@ -75,8 +78,8 @@ func (w *World) sumsEqual(id kv.PartitionID, x *kv.CheckAnswer) (whole bool) {
 	return whole
 }
 
-// replaces reports whether a machine that runs has come back on older disks: it must find out what it has lost, so that it
-// gets new replicas.
+// replaces reports whether a live machine was restored from an older disk image. Such a node must
+// detect its lost data, so that its replicas are replaced.
 func (w *World) replaces(n kv.NodeID) bool {
 	return w.hist.counts["older image"] > 0 && !w.machine(n).dead
 }

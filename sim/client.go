@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// client is one simulated client: it does one operation after the other, by the rules of
-// package session, and writes down what it was told.
+// client is a simulated client. It runs operations sequentially through package session, and
+// records the responses in the history.
 type client struct {
 	w    *World
 	id   int
@@ -16,38 +16,38 @@ type client struct {
 	load workload
 	busy bool
 
-	watches *watcher   // in a revisioned keyspace
-	lease   kv.LeaseID // that it keeps
-	marked  kv.LeaseID // the newest of its leases that keys outside of the lease's keyspace may have
-	heardAt ns         // of the newest timestamp observed
+	watches *watcher   // its watch on a revisioned keyspace
+	lease   kv.LeaseID // the lease that it renews
+	marked  kv.LeaseID // its newest lease that keys in other keyspaces may use
+	heardAt ns         // when it observed its newest timestamp
 }
 
 // Timeouts of clients.
 const (
-	copyTimeoutMin = 100 * ms // for one copy, before it counts as lost
-	opTimeoutMax   = 20 * s   // for an operation that must not stay unknown
+	copyTimeoutMin = 100 * ms // for one attempt, before it counts as lost
+	opTimeoutMax   = 20 * s   // for finding out the outcome of a commit
 )
 
 func newClient(w *World, id int, seed uint64) *client {
 	return &client{w: w, id: id, s: session.New(rand.NewPCG(seed, uint64(id)))}
 }
 
-// clientCall drives one clientCall of the session to its end. copyTimeout is for each copy, timeout for
-// all. begun is told of each new attempt, done of the end.
+// clientCall drives one session call, including its retries, to completion. copyTimeout limits each
+// attempt. begun is called whenever a commit is sent, and done with the final result.
 type clientCall struct {
 	c           *client
 	machine     session.Retrier
 	copyTimeout ns
-	node        kv.NodeID // if set, the first copy goes to this node, whoever leads
+	node        kv.NodeID // if set, receives the first attempt instead of the leader
 	copy        *sentRequest
-	id          uint64 // grows with each step, so that what is late is ignored
+	id          uint64 // increases with each step, to ignore stale callbacks
 	ended       bool
-	revised     bool // NotFound may be about a key
+	revised     bool // NotFound may refer to a key
 	begun       func(*kv.Commit)
 	done        func(*kv.Response, *kv.Error)
 }
 
-// do begins a call.
+// do starts a call. The timeout covers all of its attempts.
 func (c *client) do(op session.Op, k *clientCall, timeout ns) {
 	k.c, k.revised = c, op.Request.Revised != nil
 	if k.copyTimeout == 0 {
@@ -61,7 +61,7 @@ func (c *client) do(op session.Op, k *clientCall, timeout ns) {
 	k.act(k.machine.Begin(c.s, op))
 }
 
-// act does what the session wants next.
+// act performs the session's next action.
 func (k *clientCall) act(a session.Action) {
 	w := k.c.w
 	k.id++
@@ -112,7 +112,7 @@ func (k *clientCall) send(a session.Action, id uint64) {
 		case x.lost:
 			k.act(k.machine.Lost(x.err))
 		case x.err != nil:
-			e := *x.err // the session completes it
+			e := *x.err // copied because the session modifies it
 			k.act(k.machine.Refused(&e))
 		default:
 			k.act(k.machine.Answered(x.response))
@@ -125,7 +125,7 @@ func (k *clientCall) send(a session.Action, id uint64) {
 	})
 }
 
-// refresh asks one node after the other for the map.
+// refresh fetches the topology, trying random nodes until one responds.
 func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 	w := c.w
 	if tried > 2*len(w.machines) {
@@ -149,7 +149,8 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 		case x.err != nil && x.err.Kind == kv.NotFound:
 			over = true
 			done(x.err)
-		case x.err != nil, x.admin.Topology == nil: // an old copy of the core does not know the keyspace yet
+		case x.err != nil, x.admin.Topology == nil:
+			// A stale replica of the core may not know the keyspace yet.
 			next()
 		default:
 			over = true

@@ -10,16 +10,16 @@ import (
 	"github.com/kvd-db/kvd/revision"
 )
 
-// answer is what a client gets for a request that it sent.
+// answer is the response or error that a client receives.
 type answer struct {
 	response *kv.Response
 	admin    *kv.AdminResponse
 	err      *kv.Error
-	heard    kv.Timestamp // the node's observed timestamp: the stream carries it
-	lost     bool         // the connection broke: err says so, and no answer will come
+	heard    kv.Timestamp // the node's observed timestamp, which the stream carries
+	lost     bool         // the connection broke; err is set, and no response will follow
 }
 
-// requests are the requests of clients that one process has admitted and not answered.
+// clientRequests tracks the client requests that are in flight in one process.
 type clientRequests struct {
 	p    *process
 	last node.RequestID
@@ -68,16 +68,16 @@ func (d *clientRequests) close() {
 	}
 }
 
-// ClientFaults are what happens between clients and nodes.
+// ClientFaults holds the probabilities of faults between clients and nodes.
 type ClientFaults struct {
 	LoseRequest float64 // the connection breaks before a request arrives
-	LoseAnswer  float64 // the connection breaks before an answer arrives
+	LoseAnswer  float64 // the connection breaks before a response arrives
 	Double      float64 // a request arrives twice, the second time up to DoubleLate later
 	DoubleLate  ns
-	Cancel      float64 // a client that gives up on a copy says so
+	Cancel      float64 // a client cancels an attempt that it abandons
 }
 
-// sentRequest is one request on its way to a node and back.
+// sentRequest is a client request in flight.
 type sentRequest struct {
 	w        *World
 	to       *machine
@@ -89,21 +89,23 @@ type sentRequest struct {
 	id       node.RequestID
 }
 
-// send takes a request to a node; tell is called at most once.
+// send sends a request to a node. It calls tell at most once.
 func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer)) *sentRequest {
 	c := &sentRequest{w: w, to: w.machine(to), req: req, admin: admin, answer: tell}
 	f := w.faults().Clients
 	switch {
 	case w.chance(f.LoseRequest):
 		w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
-	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double): // it arrives once, but late
+	case req != nil && req.Revised != nil && req.Revised.UsesID() && w.chance(f.Double):
+		// Deliver the request once, but late.
 		if w.chance(0.5) {
 			w.after(w.net.delay(), func() { c.deliver(brokenConnection(to)) })
 		}
 		w.after(w.upTo(f.DoubleLate), c.arrive)
 	default:
 		w.after(w.net.delay(), c.arrive)
-		if req != nil && req.Revised == nil && w.chance(f.Double) { // a revisioned keyspace does what comes twice twice
+		// Revisioned keyspaces are excluded because they would execute the duplicate.
+		if req != nil && req.Revised == nil && w.chance(f.Double) {
 			w.after(w.upTo(f.DoubleLate), c.arrive)
 		}
 	}
@@ -124,7 +126,7 @@ func (c *sentRequest) deliver(a answer) {
 	}
 }
 
-// arrive is when the request reaches the node.
+// arrive handles the arrival of the request at the node.
 func (c *sentRequest) arrive() {
 	w, p := c.w, c.to.process
 	if p != nil && !p.dead && c.req != nil && c.req.Revised != nil && w.chance(0.7) {
@@ -176,7 +178,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	})
 }
 
-// forget is when the client gives up on the copy. Now and then it says so.
+// forget abandons the request, and sometimes sends a cancellation to the node.
 func (c *sentRequest) forget() {
 	c.answered = true
 	l, id := c.at, c.id

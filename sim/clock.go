@@ -7,25 +7,25 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// clock is one machine's idea of time: a monotonic clock that runs at its own rate from its
-// own zero, and a wall clock that may be anything.
+// clock simulates a machine's clocks: a monotonic clock with its own rate and origin, and a wall
+// clock with an arbitrary error.
 type clock struct {
 	sched *scheduler
-	rate  float64 // of the monotonic clock against virtual time
-	zero  ns      // its reading at virtual time 0
+	rate  float64 // speed of the monotonic clock relative to virtual time
+	zero  ns      // monotonic reading at virtual time 0
 	wall  ns      // error of the wall clock
-	skew  ns      // its error while no fault has changed it
+	skew  ns      // error of the wall clock before any fault
 }
 
-// skewMax is the error of a wall clock that counts as right.
+// skewMax is the largest error of a wall clock that counts as correct.
 const skewMax = 200 * ms
 
-// epoch is the wall time at virtual time 0, in milliseconds since 1970.
+// epochMillis is the wall time at virtual time 0, in milliseconds since 1970.
 const epochMillis = 1_790_000_000_000
 
 func newClock(c *scheduler, ratePPM int64) *clock {
 	rate := 1.0
-	switch c.rng.IntN(3) { // the extremes are where it hurts
+	switch c.rng.IntN(3) { // extreme rates are the most likely to expose bugs
 	case 0:
 		rate += float64(ratePPM) / 1e6
 	case 1:
@@ -37,7 +37,7 @@ func newClock(c *scheduler, ratePPM int64) *clock {
 	return &clock{sched: c, rate: rate, zero: zero, wall: skew, skew: skew}
 }
 
-// now is the monotonic clock.
+// now reads the monotonic clock.
 func (c *clock) now() kv.Instant {
 	return kv.Instant(c.zero + ns(float64(c.sched.now)*c.rate))
 }
@@ -47,11 +47,11 @@ func (c *clock) span(d ns) ns { return ns(float64(d) / c.rate) }
 
 func (c *clock) wallMillis() int64 { return epochMillis + (c.sched.now+c.wall)/ms }
 
-// skipTime has a cluster take each forward jump of the wall clocks for time that has passed.
+// skipTime makes a cluster treat forward jumps of the wall clocks as elapsed time.
 func skipTime(n *node.Config) { n.Core.ClockJumpMax = 2 * time.Hour }
 
-// hurry runs all wall clocks at ten times their speed, until they have gained some time or the
-// faults end. The cluster must be configured with skipTime.
+// hurry runs all wall clocks at ten times their speed, until they are ahead by gain or the faults
+// end. The cluster must be configured with skipTime.
 func (w *World) hurry(gain ns) {
 	const every, step = 500 * ms, 4500 * ms
 	if gain <= 0 || w.phase.calm {

@@ -16,21 +16,21 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// ErrViolation is what the command ends with when a promise was broken: exit code 1.
+// ErrViolation is returned by the command when a check fails. It results in exit code 1.
 var ErrViolation = errors.New("a promise was broken")
 
-// gcPercent lets the heap grow to some times of what is in use: that of a world is small, and most of what it allocates is
-// garbage soon.
+// gcPercent lets the heap grow to several times the live data. A World has little live data, and
+// most of its allocations are short-lived.
 const gcPercent = 400
 
-// spendMemory has the collector run less often, unless GOGC says how often.
+// spendMemory makes the garbage collector run less often, unless GOGC is set.
 func spendMemory() {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
 }
 
-// flags are what the command line says.
+// flags holds the command-line options.
 type flags struct {
 	seed, seeds uint64
 	duration    time.Duration
@@ -42,7 +42,7 @@ type flags struct {
 	trace       string
 }
 
-// Command is `kvd sim`. What it prints to stdout depends on its arguments alone.
+// Command returns the `kvd sim` command. Its standard output depends only on its arguments.
 func Command() *cobra.Command {
 	var f flags
 	c := &cobra.Command{
@@ -55,7 +55,7 @@ func Command() *cobra.Command {
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		RunE:          func(cmd *cobra.Command, _ []string) error { return f.run(cmd.OutOrStdout()) },
-		// Of `mutants`, too.
+		// This also applies to the subcommand `mutants`.
 		PersistentPreRun: func(*cobra.Command, []string) { spendMemory() },
 	}
 	p := c.Flags()
@@ -101,7 +101,7 @@ func mutantsCommand() *cobra.Command {
 	return c
 }
 
-// config is what the flags ask for.
+// config validates the flags and converts them to a Config.
 func (f *flags) config() (Config, error) {
 	c := Config{Scenario: Find(f.scenario), Duration: f.duration, Nodes: f.nodes, LoopsMax: f.loops, Workload: f.workload}
 	switch {
@@ -127,7 +127,7 @@ func (f *flags) config() (Config, error) {
 
 const nodesMax = 15
 
-// run runs the seeds and prints a line each.
+// run runs each seed and prints its report.
 func (f *flags) run(out io.Writer) (err error) {
 	c, err := f.config()
 	if err != nil {
@@ -168,7 +168,7 @@ func (f *flags) run(out io.Writer) (err error) {
 	return nil
 }
 
-// explainFailure runs a seed that failed once more, and keeps the events that led to the failure.
+// explainFailure reruns a failed seed to collect the events that led to the failure.
 func explainFailure(c Config, r *Result) (*Result, error) {
 	c.Trace = nil
 	c.story = [][]string{{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
@@ -188,7 +188,7 @@ func explainFailure(c Config, r *Result) (*Result, error) {
 	return again, nil
 }
 
-// printableKey is the part of a full key that people read.
+// printableKey strips the keyspace prefix from a full key.
 func printableKey(k string) string {
 	if len(k) > kv.KeyspacePrefixBytes {
 		return k[kv.KeyspacePrefixBytes:]
@@ -196,7 +196,7 @@ func printableKey(k string) string {
 	return k
 }
 
-// report is what came of one seed, for people.
+// report formats the result of one seed.
 func report(c Config, r *Result) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "seed %d scenario %s digest %016x simulated %s events %d operations %d", c.Seed, c.Scenario.Name, r.Digest, r.Simulated.Round(time.Millisecond), r.Events, r.Ops)

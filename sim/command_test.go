@@ -58,7 +58,7 @@ func TestCommandRefuses(t *testing.T) {
 	}
 }
 
-// A seed that breaks something is explained with its story, and the command fails.
+// TestCommandTellsTheStory checks that the report of a failed seed includes the preceding events.
 func TestCommandTellsTheStory(t *testing.T) {
 	c := base("doomed", "for this test: it ends with a violation")
 	c.Duration = 1e9

@@ -7,8 +7,9 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// copying is a machine that is lost, and whose replica is made anew elsewhere while writers go on, over links on which that
-// takes so long that the logs are cut several times meanwhile. In half of the seeds the leader changes in the middle of it.
+// copying loses a machine and rebuilds its replica elsewhere while writes continue. The links are
+// so slow that the logs are truncated several times during the snapshot transfer. In half of the
+// seeds, the leader also changes during the transfer.
 func copying() *Scenario {
 	c := base("copying", "a replica is copied while writers fill several logs, and leaders change")
 	c.Nodes, c.Partitions, c.Duration = 4, 1, 24*time.Second
@@ -25,12 +26,12 @@ func copying() *Scenario {
 	return c
 }
 
-// returning is a cluster that stops and starts again. The machine that has stopped first comes back last, and lacks what the
-// others have written meanwhile: too little for a copy.
+// returning restarts the whole cluster. The machine that stops first returns last. It has missed so
+// few writes that it must catch up without a snapshot.
 func returning() *Scenario {
 	c := base("returning", "all machines stop and start again, one of them sooner and later than the others")
 	c.Partitions, c.Duration = 1, 14*time.Second
-	c.Node = func(n *node.Config) { n.LogKeepBytes = 1 << 10 } // the log is cut every second
+	c.Node = func(n *node.Config) { n.LogKeepBytes = 1 << 10 } // truncate the log every second
 	c.Load.Mix, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"counter", 1}}, 3, 100*ms
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Clients = ClientFaults{}
@@ -60,7 +61,7 @@ func (w *World) restartAll() {
 	})
 }
 
-// loseReplica takes a follower's machine away until the faults end.
+// loseReplica crashes a follower's machine and keeps it down until the faults end.
 func (w *World) loseReplica() {
 	id := w.traps.partitions[0]
 	x, _ := w.leader(id)
@@ -79,19 +80,20 @@ func (w *World) loseReplica() {
 	k := w.rng.IntN(2)
 	w.machine(followers[k]).crash(3600 * s)
 	if w.rng.IntN(2) == 0 {
-		w.cfg.Limits.Copies++ // the new leader may begin one while that of the old leader is taken in
+		// The new leader may send a snapshot while the old leader's is being ingested.
+		w.cfg.Limits.Copies++
 		w.after(3*s, func() { w.transfer(id, followers[1-k]) })
 	}
 }
 
-// copies is how many snapshots a replica was sent.
+// copies counts the snapshots that a replica has received.
 type copies struct {
 	replica kv.ReplicaID
 	count   int
 }
 
-// copied counts a snapshot that has arrived. Where no fault explains more, the log goes on after the first one, whoever
-// leads by then.
+// copied counts a received snapshot against Limits.Copies. Unless a fault interferes, a replica
+// must catch up from the log after its first snapshot, even if the leader has changed.
 func (w *World) copied(x *transfer) {
 	at := member{x.args.Partition, x.to.m.id}
 	c := w.traps.copies[at]

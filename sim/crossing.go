@@ -11,19 +11,19 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// The workloads of transactions. Load.Cross of them go over several partitions.
+// This file holds the transactional workloads. Load.Cross is the fraction of their transactions
+// that span several partitions.
 
-// crossShare is the share of transactions over several partitions in the scenarios of this file. Reads go over several
-// partitions whatever it is.
+// crossShare is Load.Cross in the scenarios of this file. Reads span partitions regardless of it.
 const crossShare = 0.5
 
-// Bounds of what the workloads keep.
+// Size limits for the workloads' data.
 const (
-	listMax   = 24 // elements of a list, then another key takes its place
-	ringNodes = 6  // of a ring, in each partition that it is in
+	listMax   = 24 // elements in a list before its key is retired
+	ringNodes = 6  // nodes of a ring per partition
 )
 
-// sites are the partitions of one transaction: one, or two, or all.
+// sites picks one, two or all partitions for a transaction.
 func (c *client) sites() []int {
 	w := c.w
 	p, n := c.somePartition(), w.cfg.Partitions
@@ -40,24 +40,25 @@ func (c *client) sites() []int {
 	return []int{p, all[1+w.rng.IntN(n-1)]}
 }
 
-// turn is the number of the key of a kind that is in use at a place: others take its place when it is given up.
+// turn returns the current key of a kind for slot i of partition p.
 func (w *World) turn(kind string, p, i int) kv.Key {
 	return w.key(p, kind, w.hist.turns[fmt.Sprintf("%s%d/%d", kind, p, i)]*w.cfg.Load.Keys+i)
 }
 
-// giveUp lets the next key take the place of one.
+// giveUp retires the current key of a slot, so that turn returns a fresh key.
 func (w *World) giveUp(kind string, p, i int) { w.hist.turns[fmt.Sprintf("%s%d/%d", kind, p, i)]++ }
 
-// list is a list as a value holds it.
+// list parses a value as a list.
 func list(s check.Seen) (all []check.Element) {
 	for _, e := range strings.FieldsFunc(s.Value, func(r rune) bool { return r == ',' }) {
-		n, _ := strconv.ParseUint(e, 10, 64) // 0 is no element: the checker sees it
+		n, _ := strconv.ParseUint(e, 10, 64) // an error yields 0, which the checker reports
 		all = append(all, check.Element(n))
 	}
 	return all
 }
 
-// lists reads all keys of an attempt as lists, and appends to some.
+// lists records the attempt's reads of keys as lists, and appends an element for each key in
+// appends.
 func (w *World) lists(a *attempt, keys []kv.Key, appends []kv.Key) {
 	values := map[string]string{}
 	for _, k := range keys {
@@ -106,7 +107,7 @@ func appendLists(c *client, then func()) {
 	}}, func(*attempt) { then() })
 }
 
-// skew reads two lists and appends to one of them.
+// skew reads two lists and appends to one of them, to provoke write skew.
 func skew(c *client, then func()) {
 	w := c.w
 	sites, i := c.sites(), c.someKey()
@@ -120,14 +121,16 @@ func skew(c *client, then func()) {
 			w.giveUp("skf", q, i)
 		}
 		one := w.rng.IntN(2)
-		if w.rng.IntN(2) == 0 { // without what it appends to among the reads that must hold
+		if w.rng.IntN(2) == 0 {
+			// Put the list that is only read first in the read set.
 			a.marks = []check.Seen{a.seen(keys[1-one]), a.seen(keys[one])}
 		}
 		w.lists(a, keys, keys[one:one+1])
 	}}, func(*attempt) { then() })
 }
 
-// fork appends to one of two lists, or reads both. The lists are in different partitions; who writes needs only one.
+// fork appends to one of two lists, or reads both. The lists are in different partitions, and each
+// writer touches only one partition.
 func fork(c *client, then func()) {
 	w := c.w
 	i := c.someKey()
@@ -152,7 +155,8 @@ func fork(c *client, then func()) {
 	}}, func(*attempt) { then() })
 }
 
-// predicate puts something into one of two spans if both are empty, so that nobody else can.
+// predicate inserts a key into one of two spans if both are empty. At most one such transaction may
+// commit for each pair of spans.
 func predicate(c *client, then func()) {
 	w := c.w
 	sites, i := c.sites(), c.someKey()
@@ -172,18 +176,18 @@ func predicate(c *client, then func()) {
 	}}, func(*attempt) { then() })
 }
 
-// tagged is a number as a value that is unlike all others.
+// tagged encodes a number as a value with a unique suffix.
 func (w *World) tagged(n int) []byte {
 	return append(append(strconv.AppendInt(nil, int64(n), 10), ' '), w.value()...)
 }
 
-// numberOf is the number in such a value.
+// numberOf decodes a value that tagged has encoded.
 func numberOf(s check.Seen) int {
 	n, _, _ := strings.Cut(s.Value, " ")
 	return atoi(n)
 }
 
-// accounts are the accounts of all banks, one bank in each partition.
+// accounts returns the account keys of all banks. Each partition holds one bank.
 func (w *World) accounts() (banks [][]string) {
 	for p := range w.cfg.Partitions {
 		var bank []string
@@ -203,8 +207,8 @@ func keysOf(names []string) []kv.Key {
 	return keys
 }
 
-// transfers moves what is there from one account to another, and reads all accounts of all banks at one timestamp, that
-// is drawn, or one that the client has heard of.
+// transfers either moves money between two accounts without overdrawing, or reads all accounts of
+// all banks at a new or previously observed timestamp.
 func transfers(c *client, then func()) {
 	w := c.w
 	end := func(*attempt) { then() }
@@ -238,7 +242,7 @@ func transfers(c *client, then func()) {
 	})
 }
 
-// open opens the bank of a partition if nobody has.
+// open creates the accounts of a partition's bank unless they exist.
 func (c *client) open(p int, then func()) {
 	keys := keysOf(c.w.accounts()[p])
 	c.transact(plan{keys: keys, decide: func(a *attempt) {
@@ -250,7 +254,8 @@ func (c *client) open(p int, then func()) {
 	}}, func(*attempt) { then() })
 }
 
-// rings are the rings: one in each partition, and one over all.
+// rings returns the keys of each ring: one ring per partition, and a last ring that spans all
+// partitions.
 func (w *World) rings() (rings [][]string) {
 	var over []string
 	for p := range w.cfg.Partitions {
@@ -288,7 +293,7 @@ func cycle(c *client, then func()) {
 		two := next(one)
 		three := next(two)
 		if one == two || two == three || one == three {
-			return // it is no ring: the checker sees it
+			return // the ring is broken, which the checker reports
 		}
 		a.marks = []check.Seen{a.seen(keys[one]), a.seen(keys[two]), a.seen(keys[three])}
 		after := next(three)
@@ -298,14 +303,14 @@ func cycle(c *client, then func()) {
 	}}, func(*attempt) { then() })
 }
 
-// handover writes two keys, and tells somebody else of it, who may have heard of no timestamp of it: what that one does
-// then comes after it.
+// handover writes two keys and notifies another client out of band. That client's next operation
+// must be ordered after the write, even if its session has not observed the commit timestamp.
 func handover(c *client, then func()) {
 	w := c.w
 	sites := c.sites()
 	q := sites[len(sites)-1]
 	keys := []kv.Key{w.key(sites[0], "hoa", c.someKey()), w.key(q, "hob", c.someKey())}
-	var writes []kv.Write // and nobody deletes them
+	var writes []kv.Write // these keys are never deleted
 	for _, k := range keys {
 		writes = append(writes, kv.Write{Kind: kv.WritePut, Key: k, Value: w.value()})
 	}
@@ -322,7 +327,7 @@ func handover(c *client, then func()) {
 	})
 }
 
-// takeOver does something after somebody has told the client of versions of keys.
+// takeOver runs a random operation after the client has learned of some versions out of band.
 func (c *client) takeOver(keys []kv.Key, told []check.Seen, then func()) {
 	w := c.w
 	end := func(*check.Op) { then() }
@@ -343,7 +348,8 @@ func (c *client) takeOver(keys []kv.Key, told []check.Seen, then func()) {
 	}
 }
 
-// pairs are the twins: two counters each, in one partition, or in two.
+// pairs returns the pairs of counters for the workload twins. Even pairs lie in one partition, and
+// odd pairs in two.
 func (w *World) pairs() (pairs [][2]string) {
 	for p := range w.cfg.Partitions {
 		for i := range w.cfg.Load.Keys {
@@ -354,7 +360,8 @@ func (w *World) pairs() (pairs [][2]string) {
 	return pairs
 }
 
-// twins adds the same to two counters, and gives up on the answer soon: what it does not hear it asks for.
+// twins adds the same amount to two counters, or reads both. It often times out early, and must
+// then find out the outcome of its commit.
 func twins(c *client, then func()) {
 	w := c.w
 	pairs := w.pairs()
@@ -378,7 +385,8 @@ func twins(c *client, then func()) {
 	if w.rng.IntN(2) == 0 {
 		x.timeout, x.once = d, d
 	}
-	if n == 3 { // a bound, on the anchor or on the participant, that only some values meet
+	if n == 3 {
+		// Add a bound that only some values meet, on the anchor or on the participant.
 		x.writes[d%2].Expect = kv.Expect{Kind: kv.ExpectBetween, Max: int64(d % 128)}
 	}
 	c.commit(x, func(*check.Op) { then() })
@@ -398,7 +406,8 @@ func (w *World) judgeTransactions() []check.Finding {
 	return append(findings, check.Sideband(h)...)
 }
 
-// crossing is transactions of one kind over several partitions, with leaders that change and answers that are lost.
+// crossing returns a scenario of cross-partition transactions, with leader changes and lost
+// responses.
 func crossing(name, about string, mix ...Share) *Scenario {
 	c := transactions()
 	c.Name, c.About = name, about
@@ -408,7 +417,7 @@ func crossing(name, about string, mix ...Share) *Scenario {
 	return c
 }
 
-// crossings are the scenarios of transactions over several partitions.
+// crossings returns the basic scenarios of cross-partition transactions.
 func crossings() []*Scenario {
 	all := crossing("crossing", "transactions of all kinds, everything at random, all at once",
 		Share{"append", 4}, Share{"transfer", 3}, Share{"skew", 2}, Share{"predicate", 2}, Share{"fork", 2}, Share{"cycle", 2}, Share{"handover", 2}, Share{"twins", 3}, Share{"register", 1}, Share{"scan", 1})
@@ -416,7 +425,8 @@ func crossings() []*Scenario {
 	all.Process.Stall, all.Process.WallJump, all.Process.LoopStall = 8*time.Second, 5*time.Second, 6*time.Second
 	all.Links.Cut, all.Links.Slow = 1500*time.Millisecond, 5*time.Second
 	cycles := crossing("cycles", "rings of keys of which one is put elsewhere at a time", Share{"cycle", 1})
-	cycles.Load.Clients = 10 // each reads a whole ring: with more, the search for an order of one key takes long
+	// Each client reads a whole ring, so more clients would make the linearizability search slow.
+	cycles.Load.Clients = 10
 	return []*Scenario{
 		all,
 		crossing("lists", "transactions that read and append to lists", Share{"append", 1}),

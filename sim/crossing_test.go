@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// TestCrossingsDoTheirWork: what the checkers of transactions find consistent is not nothing.
+// TestCrossingsDoTheirWork checks that the transactional workloads give their checkers enough
+// operations to check.
 func TestCrossingsDoTheirWork(t *testing.T) {
 	cfg := Find("crossing")
 	cfg.Duration = 40 * time.Second
@@ -68,8 +69,9 @@ func TestCrossingsDoTheirWork(t *testing.T) {
 	}
 }
 
-// TestCommitsAreParted: what is in the partition of the first write goes into the commit, all else into parts, in the
-// order of partitions, and the history has the writes in the order in which sums come.
+// TestCommitsAreParted checks that a commit holds the accesses to its anchor, that all other
+// accesses go into parts in partition order, and that the history lists the writes in the order of
+// the sums.
 func TestCommitsAreParted(t *testing.T) {
 	w := &World{cfg: &Scenario{}}
 	c := &client{w: w, s: newClient(w, 1, 1).s}
@@ -102,7 +104,8 @@ func TestCommitsAreParted(t *testing.T) {
 	}
 }
 
-// TestAnchors: each write of a transaction is the anchor at times, the first one mostly, and no write is lost.
+// TestAnchors checks that any write can become the anchor, that the first write usually does, and
+// that no write is lost.
 func TestAnchors(t *testing.T) {
 	w := &World{scheduler: newScheduler(1)}
 	w.rng = rand.New(rand.NewPCG(1, 1))
@@ -138,7 +141,7 @@ func marks(rs []kv.ReadMark) []string {
 	return all
 }
 
-// TestSites: transactions stay in one partition as long as nothing else is asked for, and else do not always.
+// TestSites checks that Load.Cross controls how many transactions span partitions.
 func TestSites(t *testing.T) {
 	w := &World{scheduler: newScheduler(1), cfg: Find("crossing")}
 	w.rng = rand.New(rand.NewPCG(1, 1))

@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// describe is a message on one line, for people.
+// describe formats a message as one line of the trace.
 func describe(m *node.Message) string {
 	switch {
 	case m.Heartbeat != nil:
@@ -79,7 +79,7 @@ func describe(m *node.Message) string {
 	return "nothing"
 }
 
-// describeRequest is a request on one line.
+// describeRequest formats a request as one line.
 func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 	switch {
 	case a != nil:
@@ -125,7 +125,7 @@ func describeStale(s kv.Stale) (l string) {
 	return l
 }
 
-// describeAnswer is an answer on one line.
+// describeAnswer formats a response as one line.
 func describeAnswer(a answer) string {
 	switch {
 	case a.err != nil:

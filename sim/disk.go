@@ -1,35 +1,35 @@
 package sim
 
-// DiskFaults are what the disks of a cluster do. All times are of one operation.
+// DiskFaults configures the behavior of a cluster's disks. All durations are per operation.
 type DiskFaults struct {
-	SyncTime  ns // a sync takes from half to three halves of it
-	ApplyMax  ns // applying a batch takes up to so long, now and then ten times that
-	ReadMax   ns // each half of a read takes up to so long
+	SyncTime  ns // mean; a sync takes 0.5 to 1.5 times as long
+	ApplyMax  ns // maximum for applying a batch; outliers take ten times as long
+	ReadMax   ns // maximum for each half of a read
 	FlushTime ns
 
-	BlockBytes int // of the engine's tables; 0: as in real life, which is much for such small stores
-	// LargeEvery makes about one in so many log writes and applies count as large. 0 means none.
+	BlockBytes int // table block size; 0 means the default, which is large for these stores
+	// LargeEvery makes about one in LargeEvery log writes and applies count as large. 0 means none.
 	LargeEvery int
 
 	interleaved bool // the engine's work is suspended in the middle; see threads
 }
 
-// disk is how one machine's disk behaves now.
+// disk is the current fault state of a machine's disk.
 type disk struct {
 	w       *World
 	faults  DiskFaults
-	stall   ns   // nothing completes before
-	applies ns   // nothing is applied before
+	stall   ns   // no write or flush completes before this time
+	applies ns   // no apply completes before this time
 	broken  bool // a sync was made to fail
 
-	slowEvery int // one sync in so many takes slowBy longer; 0: none does
+	slowEvery int // one in slowEvery syncs takes slowBy longer; 0 means none
 	slowBy    ns
 	syncs     int
 }
 
 const writeWithoutSync = 10 * us
 
-// writeTime is how long a write to the log takes from now.
+// writeTime returns the duration of a log write that starts now.
 func (d *disk) writeTime(sync bool) ns {
 	t := writeWithoutSync
 	if sync {

@@ -11,11 +11,11 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// The disk traps damage what was synced, on one machine of a run: more than a minority is
-// more than anybody promises to survive.
+// diskTraps corrupt synced data. They affect only one machine per run, because kvd only guarantees
+// to survive corruption on a minority.
 var diskTraps = map[string]func(*World){"flip": trapFlip, "rollback": trapRollback, "rot": trapRot, "sector": trapSector, "ancient": trapAncient}
 
-// victim is the one machine of the run whose disk may be damaged.
+// victim returns the only machine of the run whose disk may be corrupted.
 func (w *World) victim() *machine {
 	if w.traps.victim == 0 {
 		w.traps.victim = kv.NodeID(1 + w.rng.IntN(len(w.machines)))
@@ -23,8 +23,8 @@ func (w *World) victim() *machine {
 	return w.machine(w.traps.victim)
 }
 
-// trapFlip flips one bit of a machine's log while it is down: of what was synced, and is not in the
-// last batch, where damage cannot be told from a torn write.
+// trapFlip crashes a machine and flips one bit in the synced part of its log. It spares the last
+// batch, where corruption is indistinguishable from a torn write.
 func trapFlip(w *World) {
 	m := w.victim()
 	p := m.alive()
@@ -51,8 +51,9 @@ func (m *machine) flip(path string, from, used int64) {
 	_ = m.logFS.FlipBit(path, bit)
 }
 
-// trapRejoin: z hears nothing for a while, so that what is acknowledged is on x and y only; then y crashes and its log
-// loses some of that, and x is gone: whoever lets y vote lets z lead without it (rule 56).
+// trapRejoin isolates z, so that acknowledged writes exist only on x and y. Then y crashes and
+// loses some of them from its log, and x is disconnected. If y were allowed to vote, z could be
+// elected without those writes (rule 56).
 func trapRejoin(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.partFrom(x, y, z, func(y, z kv.NodeID) {
 		apart := 250*ms + w.upTo(250*ms)
@@ -62,8 +63,8 @@ func trapRejoin(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// partFrom lets a trap part x and y from z, once x has the oracle: without it nobody could commit there. y is the one whose
-// disk may be damaged.
+// partFrom moves the oracle to x, and then runs a trap that separates x and y from z. Without the
+// oracle, their side could not commit. The trap receives the victim machine as y.
 func (w *World) partFrom(x, y, z kv.NodeID, trap func(y, z kv.NodeID)) {
 	if w.traps.victim == 0 {
 		w.traps.victim = y
@@ -78,8 +79,9 @@ func (w *World) partFrom(x, y, z kv.NodeID, trap func(y, z kv.NodeID)) {
 	w.after(100*ms, func() { trap(y, z) })
 }
 
-// trapGoesBack is trapRejoin with a log that goes back to an older state of itself, behind what the engine has: whoever
-// takes the engine's word for the log's loses what is acknowledged and in neither (rule 54).
+// trapGoesBack is like trapRejoin, but rolls y's log back to a state older than its engine. A node
+// that trusted the engine in place of the log would lose the acknowledged writes that are in
+// neither (rule 54).
 func trapGoesBack(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	w.partFrom(x, y, z, func(y, z kv.NodeID) {
 		m := w.machine(y)
@@ -105,7 +107,7 @@ func trapGoesBack(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// goBack lets the log of a machine be what it was once, when the machine is back after d.
+// goBack crashes the machine and restarts it after d with an older copy of its log.
 func (m *machine) goBack(old *wal.MemFS, d ns) {
 	w := m.w
 	w.traps.flipped[m.id] = true
@@ -117,8 +119,9 @@ func (m *machine) goBack(old *wal.MemFS, d ns) {
 	m.logFS.Crash(w.rng, wal.CrashLose)
 }
 
-// loseNewest damages the newest record that a machine has of a group, as soon as records of other groups follow it: in the
-// very last batch damage cannot be told from a torn write, and behind a gap the log shows what is missing.
+// loseNewest corrupts a group's newest record on a machine, as soon as records of other groups
+// follow it. Corruption in the last batch is indistinguishable from a torn write, and a later
+// record of the same group would reveal which entries are missing.
 func (w *World) loseNewest(id kv.PartitionID, m *machine, leader kv.NodeID, tries int) {
 	p := m.alive()
 	if p == nil || tries == 0 {
@@ -135,7 +138,7 @@ func (w *World) loseNewest(id kv.PartitionID, m *machine, leader kv.NodeID, trie
 	m.flip(fmt.Sprintf("%s/%016x.log", logDir, at.Segment), int64(at.Offset), int64(at.Offset)+inRecord)
 }
 
-// rejoin is bitrot that strikes when a vote of the damaged replica would count.
+// rejoin corrupts a replica's log at a moment when its vote would decide an election.
 func rejoin() *Scenario {
 	c := base("rejoin", "a replica loses what only it and its leader have, and the leader goes away")
 	c.Partitions = 4
@@ -148,7 +151,7 @@ func rejoin() *Scenario {
 	return c
 }
 
-// goesBack is rejoin with a log that goes back instead of one that is damaged.
+// goesBack is like rejoin, but rolls the log back instead of corrupting it.
 func goesBack() *Scenario {
 	c := rejoin()
 	c.Name, c.About = "goesback", "a replica's log forgets what only it and its leader have, and the leader goes away"
@@ -156,15 +159,16 @@ func goesBack() *Scenario {
 	return c
 }
 
-// frameMax is more than what stands between the start of a batch and its first record.
+// frameMax is an upper bound on the bytes between the start of a batch and its first record.
 const frameMax = 128
 
-// someSegment is one of the newest segments of the log, with the bytes of it that hold older batches
-// than the newest.
+// someSegment picks a recent log segment. It returns its path and the number of its bytes that
+// precede the newest batch.
 func (m *machine) someSegment(newest wal.Position) (path string, used int64) {
 	names, err := m.logFS.List(logDir)
 	last := fmt.Sprintf("%016x.log", newest.Segment)
-	names = slices.DeleteFunc(names, func(n string) bool { return n[0] < '0' || n[0] > '9' && n[0] < 'a' || n > last }) // spares and the like
+	// Skip spare segments and other files.
+	names = slices.DeleteFunc(names, func(n string) bool { return n[0] < '0' || n[0] > '9' && n[0] < 'a' || n > last })
 	if err != nil || len(names) == 0 {
 		return "", 0
 	}
@@ -176,9 +180,9 @@ func (m *machine) someSegment(newest wal.Position) (path string, used int64) {
 	return path, m.logFS.FileSize(path)
 }
 
-// trapRollback lets a machine's log go back to an older state of itself, as a disk does that has lied about
-// its cache, once the engine has flushed more than the older log had: that must be noticed.
-// A log that goes back behind nobody's knowledge cannot be noticed by anybody.
+// trapRollback reverts a machine's log to an older state, like a disk that acknowledged syncs
+// without persisting them. It does so only once the engine has flushed beyond that state, so the
+// node must detect the rollback. Otherwise the rollback would be undetectable.
 func trapRollback(w *World) {
 	m := w.victim()
 	p := m.alive()
@@ -194,7 +198,7 @@ func trapRollback(w *World) {
 	})
 }
 
-// written is what one process has handed to its log so far, by group.
+// written summarizes the appends that a process has submitted to its log, by group.
 type written struct {
 	last   map[kv.PartitionID]kv.LogIndex // newest entry
 	writes map[kv.PartitionID]int
@@ -212,13 +216,13 @@ func (x *written) add(a *replication.Append) {
 
 func (x *written) clone() written { return written{maps.Clone(x.last), maps.Clone(x.writes)} }
 
-// knowsMore reports whether the engine has flushed more, of every group that has written to the
-// log since, than the log had then.
+// knowsMore reports whether the engine has flushed beyond an earlier state of the log, for every
+// group that has written to the log since.
 func (p *process) knowsMore(then written) bool {
 	flushed := map[kv.PartitionID]kv.LogIndex{}
 	err := p.applier.engine.FlushedReplicaStates(func(id kv.PartitionID, applied kv.LogIndex, _ kv.Term) { flushed[id] = applied })
 	more := err == nil
-	for id, n := range p.log.written.writes { // the order does not matter: all must hold
+	for id, n := range p.log.written.writes { // iteration order does not affect the result
 		if n > then.writes[id] {
 			more = more && flushed[id] > then.last[id] && then.last[id] > 0
 		}

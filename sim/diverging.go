@@ -28,7 +28,7 @@ func comparisonMutants() []MutantCase {
 func comparisonScenarios() []*Scenario {
 	revised, doubled := revisedGeneral(), unordered()
 	revised.configure(func(n *node.Config) { n.RetainInterval = time.Second })
-	// An order that arrives twice must do so with writes in between.
+	// Writes must occur between the two deliveries of a duplicated order.
 	doubled.Network.Double, doubled.Network.DelayMax = 0.3, 25*ms
 	doubled.Load.Clients, doubled.Load.Keys, doubled.Load.Mix = 24, 40, []Share{{"writer", 1}}
 	all := []*Scenario{revised, doubled, splitScenarios()[0], movingCore(), upgrading()}
@@ -82,7 +82,7 @@ func disputed() *Scenario {
 	return c
 }
 
-// divergence injects differences between replicas, and checks what the cluster does about them.
+// divergence injects differences between replicas, and checks the cluster's reaction.
 type divergence struct {
 	w        *World
 	injected []*strayReplica
@@ -107,8 +107,8 @@ func (x *strayReplica) exists() bool {
 	return ok && r.Replica == x.Replica
 }
 
-// inject durably adds a key to one replica, past the log. In a data partition, it is a version below
-// any GC threshold, like one whose tombstone was lost.
+// inject durably adds a key to one replica, bypassing the log. In a data partition, it adds a
+// version below any GC threshold, as if the version's tombstone had been lost.
 func (d *divergence) inject(p *process, desc *kv.Descriptor) {
 	b := p.applier.engine.NewBatch()
 	var err error

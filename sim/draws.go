@@ -8,8 +8,9 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// ahead reads at timestamps that may not have been drawn yet, as a client with a wrong number does:
-// some have come to pass by the time of the proof and are served, the others are refused (rule D1).
+// ahead reads at timestamps that may not have been allocated yet, like a client with a bogus
+// timestamp. The leader must serve a read only if it can prove that the oracle has passed its
+// timestamp (rule D1).
 func ahead(c *client, then func()) {
 	w := c.w
 	p := c.somePartition()
@@ -22,7 +23,7 @@ func ahead(c *client, then func()) {
 	c.read([]kv.Key{w.key(p, "sid", c.someKey()), w.key(p, "sid", c.someKey())}, readOpts{at: at, past: true}, end)
 }
 
-// aheadOfTime is clients that read at timestamps that nobody has drawn, and others that write at the same time.
+// aheadOfTime mixes reads at unallocated timestamps with concurrent writes.
 func aheadOfTime() *Scenario {
 	c := base("ahead", "reads at timestamps that nobody has drawn yet, and writers who draw them a moment later")
 	c.Load.Mix = []Share{{"ahead", 3}, {"sideband", 2}, {"txn", 1}}
@@ -31,8 +32,8 @@ func aheadOfTime() *Scenario {
 	return c
 }
 
-// staleGrants is nodes that live twice in a row, while what their first life asked the oracle for is still
-// under way. Promises are short, so that both lives lead something.
+// staleGrants restarts a node while timestamp requests of its previous incarnation are in flight.
+// Support is short, so that both incarnations can become leaders.
 func staleGrants() *Scenario {
 	c := trapped("stalegrants", "grants that an earlier life of a node has asked for and that reach its next one", Trap{"grants", 2500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 3, 3*ms
@@ -45,14 +46,15 @@ func staleGrants() *Scenario {
 	return c
 }
 
-// trapGrants lets node y live twice, each time long enough to lead the partition, with links to the oracle
-// so slow that the oracle answers the first life's draws when the second one draws.
+// trapGrants restarts y twice, and makes each incarnation the partition's leader. The links to the
+// oracle are so slow that the first incarnation's timestamp requests are answered while the second
+// is waiting for its own.
 func trapGrants(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	oracle, _ := w.leader(kv.SystemPartition)
 	if oracle == nil {
 		return
 	}
-	switch oracle.m.id { // y is to be neither the oracle nor alone
+	switch oracle.m.id { // y must not host the oracle
 	case y:
 		y, z = z, y
 	case x:

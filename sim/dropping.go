@@ -22,20 +22,21 @@ type dropping struct {
 	doomed  []*doomed
 	writes  []*crossWrite
 	reads   int
-	slow    map[kv.TxID]ns // until when the requests that would resolve a transaction are lost
+	slow    map[kv.TxID]ns // until when each transaction's resolution is blocked
 	pending int            // transactions and drops in flight
 }
 
 // doomed is a keyspace that is to be dropped.
 type doomed struct {
 	kv.Keyspace
-	topology  *kv.Topology // of all keyspaces, from before the drop
+	topology  *kv.Topology // all keyspaces, as of before the drop
 	undrained bool         // its drop may not have waited for transactions
 	dropped   bool
 	// firstDrained says that its first partition, which never splits, has reported that it has drained.
 	firstDrained bool
-	// The shares of slow transactions before the drop, of those with their anchor in this keyspace and
-	// of the others. A drop that waits for the one kind would hide that it ignores the other.
+	// slow holds the fractions of slow transactions before the drop: first for transactions
+	// anchored in this keyspace, then for the others. They vary independently, because waiting for
+	// one kind could hide that a drop ignores the other.
 	slow [2]float64
 }
 
@@ -51,7 +52,7 @@ func dropScenarios() []*Scenario {
 	scenario := func(name, about string, force float64) *Scenario {
 		c := base(name, about)
 		c.Load.Clients, c.Load.Mix, c.LoopsMax, c.Duration = 2, []Share{{"register", 1}}, 2, 12*time.Second
-		c.Clients.Double = 0 // as in the scenarios of splits
+		c.Clients.Double = 0 // see splitting
 		c.Process.Crash, c.Process.Pause, c.Links.Cut = 5*time.Second, 8*time.Second, 6*time.Second
 		c.Node, c.Traps = inParallelNowAndThen, []Trap{{"late", 0}}
 		c.Script.Act = func(w *World) { w.startDropping(force) }
@@ -89,7 +90,7 @@ func (w *World) startDropping(force float64) {
 	w.every(100*time.Millisecond, w.phase.endOf, x.moveLeader)
 }
 
-// final reports whether the core has done a request, now or at an earlier attempt.
+// final reports whether the core has executed a request, in this attempt or an earlier one.
 func final(a answer) bool { return a.err == nil || a.err.Kind == kv.NotFound }
 
 // next creates a keyspace, and drops it after a while.
@@ -180,7 +181,7 @@ func (x *dropping) checkClosed(d *doomed) {
 	})
 }
 
-// recent is the newest keyspace or the one that was dropped last, and sometimes an earlier one.
+// recent picks the newest keyspace or the last dropped keyspace, and sometimes an older one.
 func (x *dropping) recent() *doomed {
 	back := x.w.rng.IntN(2)
 	if x.w.chance(0.1) {
@@ -227,7 +228,7 @@ func (x *dropping) write(in *doomed) {
 	c.do(session.Op{Key: keys[0], Split: true, Request: kv.Request{Commit: q}}, call, c.timeout(0))
 }
 
-// moveLeader moves the leader of a partition of the workload, also of one that is sealed.
+// moveLeader moves the leader of one of the workload's partitions, which may be sealed.
 func (x *dropping) moveLeader() {
 	if len(x.doomed) == 0 {
 		return
@@ -259,7 +260,7 @@ func (x *dropping) drained(from kv.NodeID, id kv.PartitionID) {
 	}
 }
 
-// partitions are those of some keyspaces, without halves that were split off later.
+// partitions returns the original partitions of the keyspaces, ignoring later splits.
 func (d *doomed) partitions(of ...kv.Keyspace) (ids []kv.PartitionID) {
 	for _, p := range d.topology.Partitions {
 		if slices.ContainsFunc(of, func(k kv.Keyspace) bool { return k.ID == p.Descriptor.Keyspace }) {
@@ -269,10 +270,12 @@ func (d *doomed) partitions(of ...kv.Keyspace) (ids []kv.PartitionID) {
 	return ids
 }
 
-// slowFor is how long a slow transaction stays unresolved. It is longer than a drop takes without one.
+// slowFor is how long a slow transaction stays unresolved. It exceeds the duration of an
+// unobstructed drop.
 const slowFor = 10 * s
 
-// delays reports whether a request between partitions is lost, so that its transaction stays unresolved.
+// delays reports whether a request between partitions is lost, so that its transaction stays
+// unresolved.
 func (x *dropping) delays(from kv.NodeID, q *kv.Request) bool {
 	switch {
 	case x == nil || x.w.phase.calm || q == nil:
@@ -291,7 +294,7 @@ func (x *dropping) delays(from kv.NodeID, q *kv.Request) bool {
 	return false
 }
 
-// dropsMax is how long drops and their transactions may take once nothing fails.
+// dropsMax is how long drops and their transactions may take after the faults end.
 const dropsMax = 40 * s
 
 // settleDrops waits until nothing is left of the dropped keyspaces, and checks the transactions.
@@ -322,7 +325,7 @@ func (w *World) settleDrops() {
 	}
 }
 
-// left names something that has not ended yet, or is empty.
+// left describes an unfinished drop or transaction, or returns "" if there is none.
 func (x *dropping) left() string {
 	if x.pending > 0 {
 		return fmt.Sprintf("%d transactions or drops have no response", x.pending)
@@ -380,7 +383,7 @@ func (x *dropping) judge(t *crossWrite, lost map[string]kv.LostWrite) {
 	}
 }
 
-// read is the newest value of a key in the engine of its leader.
+// read returns the newest value of a key from its leader's engine.
 func (x *dropping) read(in kv.Keyspace, k kv.Key) []byte {
 	id := x.doomed[0].partitions(in)[0]
 	p, _ := x.w.leader(id)

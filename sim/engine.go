@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// applier is the process's one writer of the engine. Flushes go on beside it.
+// applier is the only writer of a process's engine. Flushes run concurrently with it.
 type applier struct {
 	p        *process
 	engine   *mvcc.Engine
@@ -18,9 +18,9 @@ type applier struct {
 	large    bool // the batch in progress is the lane's large apply
 	busy     bool
 	flushing bool
-	again    bool // another flush was asked for meanwhile
-	stalled  ns   // nothing is applied before
-	full     bool // as the node was told
+	again    bool // another flush was requested during this flush
+	stalled  ns   // no apply completes before this time
+	full     bool // the disk state last reported to the node
 }
 
 func (t *applier) add(as []*node.Apply) {
@@ -76,8 +76,8 @@ func (t *applier) awaitSpace(error) bool {
 	return !p.dead
 }
 
-// applied is when the engine has taken a batch; the node hears of it later, and readers may
-// see it before.
+// applied runs after the engine has committed a batch. It notifies the node after a delay, during
+// which readers can already see the batch.
 func (t *applier) applied(batch []*node.Apply, err error) {
 	p := t.p
 	if err != nil {
@@ -103,8 +103,8 @@ func (t *applier) applied(batch []*node.Apply, err error) {
 	})
 }
 
-// flush begins to make durable what was applied until now, because the node asks for it. One that is
-// under way may have begun too early: another one follows it.
+// flush starts making all applied state durable, at the node's request. A flush in progress may
+// have started too early, so another flush follows it.
 func (t *applier) flush() {
 	if t.flushing {
 		t.again = true
@@ -121,7 +121,8 @@ func (t *applier) flush() {
 	})
 }
 
-// flushAfter flushes d from now; then is called later, when more has been applied.
+// flushAfter flushes the engine after d. It calls then after a further delay, in which more batches
+// may be applied.
 func (t *applier) flushAfter(d ns, then func()) {
 	p := t.p
 	p.later(d, func() {
@@ -133,7 +134,8 @@ func (t *applier) flushAfter(d ns, then func()) {
 	})
 }
 
-// tryFlush makes one attempt, which a full disk may refuse; false: the process has ended.
+// tryFlush attempts one flush, and tolerates a full disk. It returns false if an error has ended
+// the process.
 func (t *applier) tryFlush() bool {
 	err := t.engine.Flush()
 	if err == nil || kv.KindOf(err) == kv.DiskFull {
@@ -143,7 +145,7 @@ func (t *applier) tryFlush() bool {
 	return false
 }
 
-// report tells the node how far the engine is durable.
+// report sends the node the durable applied index of each replica.
 func (t *applier) report() {
 	p := t.p
 	var all []node.Flushed
@@ -157,12 +159,12 @@ func (t *applier) report() {
 	p.every(fromApplier, func(n *node.Node, now kv.Instant) { n.Flushed(now, all) })
 }
 
-// readers is the process's pool of readers. Each read takes its own time: to begin, to get from the
-// engine to the check of the lease, and to be answered.
+// readers simulates the reader pool of a process. Each read has independent delays before it
+// starts, between the engine access and the lease check, and before its response arrives.
 type readers struct{ p *process }
 
 func (t readers) add(rs []*node.Read) {
-	const atHandIn = 3 // one in so many is looked for where the loop is
+	const atHandIn = 3 // one in atHandIn reads tries the cache on the event loop
 	for _, r := range rs {
 		cached := t.p.w.between(1, atHandIn) == 1
 		t.p.threads.run(r.Task.Partition, readThread, func() { cached = cached && r.RunAtHand(t.p.applier.engine.Newest()) }, func() {

@@ -8,23 +8,23 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// The engine's disk is full for a while, or breaks, or damages what it holds.
+// This file injects faults into the engine's disk: lack of space, I/O errors and corruption.
 
-// EngineFaults strike the disk under one engine. Intervals are means.
+// EngineFaults configures faults of an engine's disk. Intervals are the mean times between faults.
 type EngineFaults struct {
-	Full    time.Duration // no table can be made or grow for a while
+	Full    time.Duration // tables cannot be created or extended for a while
 	FullMax time.Duration
-	Fail    time.Duration // writes and syncs of tables fail, which ends the process at the next one
+	Fail    time.Duration // the next write or sync of a table fails and ends the process
 	Check   time.Duration // not a fault: the replicas of a partition are compared
 }
 
-// engineDisk is how the disk under a machine's engine behaves now.
+// engineDisk is the current fault state of the disk under a machine's engine.
 type engineDisk struct {
 	faults mvcc.Faults
-	full   ns // until then
+	full   ns // the disk is full until this time
 }
 
-// retryFull is when what found no space tries again.
+// retryFull is the delay before retrying a write that found the disk full.
 const retryFull = 100 * ms
 
 // injectEngineFaults injects faults of the engines' disks until the end of the phase.
@@ -63,17 +63,17 @@ func (m *machine) breakEngine() {
 	m.engineDisk.faults.Broken.Store(true)
 }
 
-// mendEngine is what a restart does to a disk that failed.
+// mendEngine clears the disk's I/O failure at a restart.
 func (m *machine) mendEngine() { m.engineDisk.faults.Broken.Store(false) }
 
-// space ends all that is wrong with the disk but damage.
+// space clears all faults of the disk except corruption.
 func (d *engineDisk) space() {
 	d.faults.Full.Store(false)
 	d.faults.Broken.Store(false)
 	d.full = 0
 }
 
-// tellFull tells the node of the engine's disk, as the applier finds it.
+// tellFull notifies the node when the engine's disk becomes full or has space again.
 func (t *applier) tellFull(full bool) {
 	p := t.p
 	if t.full == full {
@@ -84,7 +84,8 @@ func (t *applier) tellFull(full bool) {
 	p.every(fromTimer, func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) })
 }
 
-// damaged is an error that damage explains: the node hears of it, and the process goes on.
+// damaged reports whether injected corruption explains an error. If so, it notifies the node, and
+// the process continues.
 func (p *process) damaged(id kv.PartitionID, err error) bool {
 	if kv.KindOf(err) != kv.Corruption || !p.w.traps.flipped[p.m.id] {
 		return false
@@ -102,14 +103,14 @@ func trapRot(w *World) {
 	})
 }
 
-// trapSector makes a sector of a table unreadable, in the same way.
+// trapSector is like trapRot, but makes a sector of a table unreadable.
 func trapSector(w *World) {
 	w.damageTable(63, "the sector with bit %d of table %d cannot be read any more, of %d bytes", func(m *machine, path string, bit int64) {
 		m.engineDisk.faults.Spoil(path, bit/8)
 	})
 }
 
-// damageTable does something to one bit of a table of the machine whose disk may be damaged.
+// damageTable calls harm for a random bit of a table on the victim machine.
 func (w *World) damageTable(note uint64, what string, harm func(m *machine, path string, bit int64)) {
 	m := w.victim()
 	p := m.alive()
@@ -122,7 +123,8 @@ func (w *World) damageTable(note uint64, what string, harm func(m *machine, path
 	}
 	i := w.rng.IntN(len(tables))
 	bit := w.rng.Int64N(8 * tables[i].Bytes)
-	if w.rng.IntN(4) > 0 { // mostly in the data of the largest table: before it is what the store knows of its replicas, behind it the index
+	if w.rng.IntN(4) > 0 {
+		// Usually hit the data of the largest table, between the replica metadata and the index.
 		for j := range tables {
 			if tables[j].Bytes > tables[i].Bytes {
 				i = j
@@ -130,7 +132,7 @@ func (w *World) damageTable(note uint64, what string, harm func(m *machine, path
 		}
 		bit = tables[i].Bytes + w.rng.Int64N(3*tables[i].Bytes)
 	}
-	if w.rng.IntN(3) > 0 { // nothing is cached after it
+	if w.rng.IntN(3) > 0 { // a restart empties the caches
 		m.crash(w.between(20*ms, 300*ms))
 	}
 	w.traps.flipped[m.id] = true
@@ -140,7 +142,7 @@ func (w *World) damageTable(note uint64, what string, harm func(m *machine, path
 	harm(m, tables[i].Path, bit)
 }
 
-// engineFull is nodes whose engines find no space for a while, with replicas that move to them meanwhile.
+// engineFull fills the engines' disks temporarily while replicas move to them.
 func engineFull() *Scenario {
 	c := base("enginefull", "the engines' disks are full for a while, also in the middle of taking a snapshot in")
 	c.Nodes = 5
@@ -153,7 +155,7 @@ func engineFull() *Scenario {
 	return c
 }
 
-// engineFault is disks that fail under the engines, which ends their processes.
+// engineFault injects I/O errors into the engines' disks, which end their processes.
 func engineFault() *Scenario {
 	c := engineFull()
 	c.Name, c.About = "enginefault", "writes and syncs of the engines' disks fail, and full disks and crashes besides"
@@ -162,19 +164,19 @@ func engineFault() *Scenario {
 	return c
 }
 
-// engineRot is one machine whose tables lose bits.
+// engineRot flips bits in the tables of one machine.
 func engineRot() *Scenario {
 	c := engineFull()
 	c.Name, c.About = "enginerot", "one machine's tables lose bits: what is damaged is never served, and the replicas are replaced"
-	c.Nodes, c.Disk.BlockBytes = 3, 512 // so that damage to one block is not damage to all
+	c.Nodes, c.Disk.BlockBytes = 3, 512 // so that one corrupt block does not affect all data
 	c.Process.Engine = EngineFaults{}
-	c.Process.Move, c.Links.Cut = 0, 0 // nothing moves to a machine that may be out for good
+	c.Process.Move, c.Links.Cut = 0, 0 // do not move replicas to a machine that may be lost
 	c.Traps = []Trap{{"rot", 2 * time.Second}}
 	c.Load.Keys, c.Load.Anywhere = 10, 0
 	return c
 }
 
-// engineSectors is one machine whose disk loses sectors: the same, but that it says so.
+// engineSectors is like engineRot, but the disk returns read errors instead of corrupt data.
 func engineSectors() *Scenario {
 	c := engineRot()
 	c.Name, c.About = "enginesectors", "one machine's disk cannot read some sectors of its tables any more: the replicas are replaced as with lost bits"

@@ -6,14 +6,14 @@ import (
 	"math/rand/v2"
 )
 
-// entropy is crypto/rand.Reader while a world runs: raft v3.7 draws its election jitter from
-// there and offers no other way.
+// entropy replaces crypto/rand.Reader while a World runs, because raft v3.7 offers no other way to
+// control its election jitter.
 type entropy struct{ source *rand.ChaCha8 }
 
 func (e entropy) Read(b []byte) (int, error) { return e.source.Read(b) }
 
-// seedEntropy replaces the process's source of random bytes until the returned function is
-// called. Nothing else in the process may need secrets meanwhile.
+// seedEntropy replaces the process's source of random bytes until the returned function is called.
+// No other code in the process may generate secrets in the meantime.
 func seedEntropy(seed uint64) (restore func()) {
 	var key [32]byte
 	binary.LittleEndian.PutUint64(key[:], seed)

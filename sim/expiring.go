@@ -13,17 +13,19 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// Times of keys that expire.
+// The range of TTLs in the workload.
 const (
 	ttlMin   = 50 * ms
-	ttlShort = 300 * ms // half of them are below it
+	ttlShort = 300 * ms // upper bound for half of the TTLs
 	ttlMax   = 3 * s
 )
 
-// expiringKeys is how many keys of a partition are written about once; a few others are written all the time.
+// expiringKeys is the number of keys per partition that are written about once. A few other keys
+// are overwritten constantly.
 const expiringKeys = 300
 
-// expiring writes keys that expire, by the rules of package client: with a time to live, under a lease, both or none, and deletes some.
+// expiring writes keys with a TTL, a lease, both or neither, as package client does. It also reads
+// and deletes some keys.
 func expiring(c *client, then func()) {
 	w := c.w
 	switch {
@@ -34,7 +36,7 @@ func expiring(c *client, then func()) {
 		c.grant(c.space(), then)
 	case c.lease != 0 && w.rng.IntN(3) == 0:
 		c.keepLease(then)
-	case c.lease != 0 && w.rng.IntN(30) == 0: // it stands still, and its lease may end
+	case c.lease != 0 && w.rng.IntN(30) == 0: // pause, so that the lease may expire
 		w.after(w.upTo(2*leaseMax), then)
 	case c.lease != 0 && c.marked != c.lease:
 		c.mark(then)
@@ -43,13 +45,13 @@ func expiring(c *client, then func()) {
 	}
 }
 
-// lateMax is how late a commit may be if its entries are to stay where they are.
+// lateMax is the longest commit delay after which index entries need not be moved.
 const lateMax = 900 * ms
 
-// overdue writes keys that expire, always late.
+// overdue writes expiring keys, and delays every commit by lateMax.
 func overdue(c *client, then func()) { c.putExpiring(lateMax, then) }
 
-// lateness is the time from when entries are filed to their commit.
+// lateness picks the delay between building the index entries and committing them.
 func (w *World) lateness() ns {
 	switch w.rng.IntN(12) {
 	case 0: // often longer than sweepers look back
@@ -60,7 +62,8 @@ func (w *World) lateness() ns {
 	return 0
 }
 
-// keepLease renews the client's lease. The timestamps that it had heard of by then were drawn while the lease lived.
+// keepLease renews the client's lease. Success proves that the lease had not expired at any
+// timestamp that the client observed before the request.
 func (c *client) keepLease(then func()) {
 	lease, heard := c.lease, c.s.Observed()
 	c.revise(c.space(), &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{lease}}}, asking{node: c.somewhere()}, func(o *revised.Op) {
@@ -82,7 +85,8 @@ func (c *client) expiringKey() kv.Key {
 	return c.w.key(c.somePartition(), "exp", 100+c.w.rng.IntN(expiringKeys))
 }
 
-// mark has the sweepers hear of the end of the client's lease.
+// mark attaches a marker key to the client's lease, so that the sweepers notice when the lease
+// ends.
 func (c *client) mark(then func()) {
 	x, lease := c.space(), c.lease
 	put := kv.Operation{Put: &kv.RevisionPut{Key: x.FullKey(kv.ExpiryMark(lease)), Lease: lease}}
@@ -96,7 +100,8 @@ func (c *client) mark(then func()) {
 	})
 }
 
-// putExpiring writes one key or two, with their entries, which are filed some time before the commit.
+// putExpiring writes one or two keys with their index entries. It builds the entries first, and
+// delays the commit by late.
 func (c *client) putExpiring(late ns, then func()) {
 	w := c.w
 	keys := []kv.Key{c.expiringKey(), c.expiringKey()}
@@ -135,7 +140,7 @@ func (c *client) putExpiring(late ns, then func()) {
 	})
 }
 
-// lifetime is that of a new value.
+// lifetime picks the TTL and lease of a new value.
 func (c *client) lifetime() *check.Lifetime {
 	life := &check.Lifetime{}
 	kind := c.w.rng.IntN(8)
@@ -152,7 +157,8 @@ func (c *client) lifetime() *check.Lifetime {
 	return life
 }
 
-// refile puts entries in their right place after a commit, unless the client dies before.
+// refile moves index entries to their correct position after a commit. It sometimes skips this, to
+// simulate a client crash.
 func (c *client) refile(x *session.Expiring, o *check.Op, lives []*check.Lifetime, then func()) {
 	w := c.w
 	if o.Result == check.Refused {
@@ -183,7 +189,7 @@ func (c *client) refile(x *session.Expiring, o *check.Op, lives []*check.Lifetim
 	}
 }
 
-// present is the oracle's time as far as a client can tell whose clock runs at some rate.
+// present estimates the oracle's current time, using a client clock that runs at the given rate.
 func (c *client) present(rate float64) kv.Timestamp {
 	t := c.s.Observed()
 	if t == 0 {
@@ -192,7 +198,7 @@ func (c *client) present(rate float64) kv.Timestamp {
 	return kv.MakeTimestamp(t.UnixMillis()+int64(float64(c.w.now-c.heardAt)*rate)/int64(ms), t.Counter())
 }
 
-// observe takes note of a timestamp that came with an answer.
+// observe records a timestamp that arrived with a response.
 func (c *client) observe(t kv.Timestamp) {
 	if t > c.s.Observed() {
 		c.heardAt = c.w.now
@@ -200,13 +206,13 @@ func (c *client) observe(t kv.Timestamp) {
 	c.s.Observe(t)
 }
 
-// Times in which keys whose time is over must go, once nothing fails.
+// Deadlines for deleting expired keys after the faults end.
 const (
 	goneMax  = 30 * s
-	foundMax = 10 * s // by sweepers that have just started, and look at everything
+	foundMax = 10 * s // for restarted sweepers, which scan the whole index
 )
 
-// settleExpiring sees to it that all goes that expires, and its entries too.
+// settleExpiring checks that all expiring keys and their index entries are eventually deleted.
 func (w *World) settleExpiring() {
 	if w.spaces.expiry.ID == 0 || w.phase.broken != nil {
 		return
@@ -214,7 +220,8 @@ func (w *World) settleExpiring() {
 	keys := kv.Span{Start: w.key(0, "exp", 0), End: w.key(w.cfg.Partitions-1, "exq", 0)}
 	w.awaitGone(goneMax, keys, func(r check.Seen) bool {
 		life := w.hist.lives[r.Value]
-		raced := life != nil && life.TTL == 0 && r.Version > w.hist.alive[life.Lease] // its lease may have ended at the same moment
+		// The lease may have ended concurrently with the write.
+		raced := life != nil && life.TTL == 0 && r.Version > w.hist.alive[life.Lease]
 		return life.Ends() && !life.Lost && !raced
 	})
 	for _, m := range w.machines {
@@ -231,7 +238,7 @@ func (w *World) settleExpiring() {
 	w.phase.swept = true
 }
 
-// awaitGone waits until of some keys none is left that must go.
+// awaitGone waits until the span contains no row for which must returns true.
 func (w *World) awaitGone(within ns, keys kv.Span, must func(check.Seen) bool) {
 	c := newClient(w, 1002, w.rng.Uint64())
 	end := w.now + within
@@ -259,10 +266,10 @@ func (w *World) awaitGone(within ns, keys kv.Span, must func(check.Seen) bool) {
 	}
 }
 
-// litter is the value of rows in the index that are no entries.
+// litter is the value of malformed rows in the expiry index.
 const litter = "no entry"
 
-// dropLitter puts rows into the index that nobody can read. They stop no sweeper.
+// dropLitter writes malformed rows to the index. They must not stop any sweeper.
 func (w *World) dropLitter() {
 	c := newClient(w, 1003, w.rng.Uint64())
 	for _, shard := range []uint8{0, kv.ExpiryShards / 2} {
@@ -272,7 +279,7 @@ func (w *World) dropLitter() {
 	}
 }
 
-// judgeExpiring looks for what was removed before its time.
+// judgeExpiring checks that no key was deleted before it expired.
 func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 	if w.spaces.expiry.ID == 0 {
 		return nil
@@ -289,12 +296,12 @@ func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 	return append(check.Expired(x, l), check.LivedOut(&w.hist.ops, x, l)...)
 }
 
-// expiringScenarios are those of keys that expire.
 func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
 	quorum.Name, quorum.About = "expiring-quorum", "expiring, with --read-mode=quorum, and clocks that are no good at all"
 	quorum.QuorumReads, quorum.ClockPPM = true, 300_000
-	// Few clients and no faults: entries that stay, and new sweepers, would have a shard swept again from further back.
+	// This scenario has few clients and no faults, because leftover entries and restarted sweepers
+	// would make a sweep start from an earlier position.
 	late := base("expiring-late", "entries that are committed behind the place where the last sweep has ended")
 	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
 	return []*Scenario{expiringAlone(), quorum, late, locatingScenario()}
@@ -320,7 +327,6 @@ func expiringAlone() *Scenario {
 	return c
 }
 
-// expiringMutants are those of keys that expire.
 func expiringMutants() []MutantCase {
 	both := []string{"expiring", "expiring-quorum"}
 	return []MutantCase{

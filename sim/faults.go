@@ -37,7 +37,7 @@ func (w *World) injectFaults() {
 		w.machines[w.rng.IntN(len(w.machines))].clock.wall = w.between(-3600*s, 3600*s)
 	})
 	if len(w.machines) == 1 {
-		return // no links, and nobody to set a trap for
+		return // link faults and traps need several nodes
 	}
 	w.every(w.cfg.Links.Cut, end, w.cutSomewhere)
 	w.every(w.cfg.Links.Slow, end, func() {
@@ -47,7 +47,8 @@ func (w *World) injectFaults() {
 	w.setTraps(end)
 }
 
-// flushes of full memtables are no faults, and go on for ever. The node is not informed of them.
+// flushes simulates flushes of full memtables, of which the node is not notified. They are not
+// faults, so they continue until the run ends.
 func (w *World) flushes() {
 	for _, m := range w.machines {
 		w.every(w.cfg.Process.Flush, 1<<62, func() {
@@ -58,7 +59,8 @@ func (w *World) flushes() {
 	}
 }
 
-// downTime is mostly short: what is interesting is who comes back before others have noticed.
+// downTime picks how long a crashed machine stays down. Most outages are short, because a restart
+// that precedes failure detection is the hardest case.
 func (w *World) downTime() ns {
 	if w.rng.IntN(4) == 0 {
 		return w.upTo(ns(w.cfg.Process.DownMax))
@@ -72,7 +74,7 @@ func (w *World) crashAll() {
 	}
 }
 
-// anyMachine is one at random, or one that leads something.
+// anyMachine picks a random machine. If leads is set, it prefers the leader of a random partition.
 func (w *World) anyMachine(leads bool) *machine {
 	if leads {
 		if p, _ := w.leader(w.somePartition()); p != nil {
@@ -82,7 +84,7 @@ func (w *World) anyMachine(leads bool) *machine {
 	return w.machines[w.rng.IntN(len(w.machines))]
 }
 
-// somePartition is one of the data partitions, now and then the system partition.
+// somePartition picks a data partition, or occasionally the system partition.
 func (w *World) somePartition() kv.PartitionID {
 	if len(w.traps.partitions) == 0 || w.rng.IntN(6) == 0 {
 		return kv.SystemPartition
@@ -96,7 +98,7 @@ func (m *machine) stall(d ns) {
 	m.w.trace.line("node %d: the disk hangs for %dms", m.id, d/ms)
 }
 
-// failSync makes the machine's next sync fail: what it was to make durable is lost.
+// failSync makes the machine's next log sync fail and lose its data.
 func (m *machine) failSync() {
 	if m.alive() == nil {
 		return
@@ -108,13 +110,13 @@ func (m *machine) failSync() {
 	m.logFS.FailSync(1)
 }
 
-// mendLog ends what failSync began. More than one may have struck: a log that has failed syncs no more.
+// mendLog undoes failSync. A further failure may be pending, because a failed log stops syncing.
 func (m *machine) mendLog() {
 	m.disk.broken = false
 	m.logFS.FailSync(0)
 }
 
-// fill leaves the machine's log no room to grow for a while.
+// fill makes the machine's log disk full for d.
 func (m *machine) fill(d ns) {
 	fs := m.logFS
 	m.w.trace.note(47, uint64(m.id), uint64(d))
@@ -131,7 +133,7 @@ func (w *World) pair() (a, b kv.NodeID) {
 	return a, b
 }
 
-// cutSomewhere cuts a pair or a whole node, in one direction or both.
+// cutSomewhere disconnects a pair of nodes or isolates one node, in one or both directions.
 func (w *World) cutSomewhere() {
 	d := w.upTo(ns(w.cfg.Links.CutMax))
 	a, b := w.pair()
@@ -149,8 +151,8 @@ func (w *World) cutSomewhere() {
 	}
 }
 
-// admin gives an administrator's request to a process, as if somebody stood beside it. What is for
-// every loop is asked of loop 0 alone.
+// admin submits an admin request directly to the process, bypassing the network. Requests for all
+// event loops go only to loop 0.
 func (p *process) admin(req *kv.AdminRequest, tell func(answer)) {
 	id := p.requests.admit(tell)
 	l := p.loops[max(0, node.AdminLoop(req, len(p.loops)))]
@@ -159,7 +161,7 @@ func (p *process) admin(req *kv.AdminRequest, tell func(answer)) {
 
 func ignoreAnswer(answer) {}
 
-// transfer asks the leader of a partition to hand over.
+// transfer asks the leader of a partition to transfer its leadership.
 func (w *World) transfer(id kv.PartitionID, to kv.NodeID) {
 	if p, _ := w.leader(id); p != nil && p.m.id != to {
 		w.trace.line("transfer p%d %d>%d", id, p.m.id, to)
@@ -188,7 +190,7 @@ func (w *World) moveReplica() {
 			}
 		}
 		if len(free) == 0 || len(used) < 3 || len(used)%2 == 0 || len(d.Replicas) != len(used) {
-			return // a move is under way: placement finishes what its leader does not
+			return // a move is in progress; placement finishes it if the leader does not
 		}
 		req := &kv.ChangeReplicas{Partition: id, Add: free[w.rng.IntN(len(free))], Remove: used[w.rng.IntN(len(used))]}
 		w.trace.line("move p%d: add %d, remove %d", id, req.Add, req.Remove)
@@ -212,7 +214,7 @@ func (w *World) describePartition(p *process, id kv.PartitionID, then func(*kv.D
 	})
 }
 
-// endFaults ends all faults: links heal, disks work, whoever is down comes back.
+// endFaults heals all links and disks, resumes paused processes, and restarts crashed machines.
 func (w *World) endFaults() {
 	w.phase.calm = true
 	w.trace.note(43)
@@ -221,7 +223,7 @@ func (w *World) endFaults() {
 	w.traps.loss = loss{}
 	for _, m := range w.machines {
 		m.disk.stall, m.disk.slowEvery = 0, 0
-		if m.logFS.FailSync(0) > 0 { // else it has struck, and the next write will tell
+		if m.logFS.FailSync(0) > 0 { // otherwise a sync has failed, and the next write reports it
 			m.disk.broken = false
 		}
 		m.logFS.SetCapacity(0)

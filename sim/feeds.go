@@ -10,19 +10,20 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// feeder is a client that is told what changes, by the rules of package session. One request waits at each partition; when one has news,
-// the others are asked up to it.
+// feeder follows a change feed through package session. It keeps one request waiting at each
+// partition. When a partition returns changes, it queries the others up to the same timestamp.
 type feeder struct {
 	c      *client
 	merged *session.Feed
 	seen   *check.Feed
 	waits  map[*session.FeedPlace]bool
-	asked  int // requests to those that hold others back
+	asked  int // requests in flight to lagging partitions
 	until  ns
 	then   func()
 }
 
-// feed follows the changes of a keyspace for a while: from now on, from some time ago, or from where it or another client was.
+// feed follows the changes of a span for a while. It starts at the present, in the past, or at the
+// position of an earlier feed.
 func feed(c *client, then func()) {
 	w := c.w
 	if c.s.Observed() == 0 {
@@ -52,7 +53,7 @@ func feed(c *client, then func()) {
 	f.goOn()
 }
 
-// goOn takes what has come, and asks for more.
+// goOn records the merged changes and sends the next requests.
 func (f *feeder) goOn() {
 	w := f.c.w
 	if f.then == nil {
@@ -88,7 +89,7 @@ func (f *feeder) goOn() {
 	}
 }
 
-// ask asks one partition. Pages may be short.
+// ask requests changes from one partition, sometimes with a small page size.
 func (f *feeder) ask(p *session.FeedPlace, upTo kv.Timestamp, over func()) {
 	w := f.c.w
 	op := f.merged.Op(p, upTo)
@@ -112,7 +113,7 @@ func (f *feeder) ask(p *session.FeedPlace, upTo kv.Timestamp, over func()) {
 	f.c.do(op, k, w.between(s, 6*s))
 }
 
-// feedScenarios are those of change feeds: transactions of all kinds, and clients that are told of them.
+// feedScenarios returns scenarios that add change feeds to transactional workloads.
 func feedScenarios() []*Scenario {
 	watched := func(c *Scenario) *Scenario {
 		c.Load.Mix = append(slices.Clone(c.Load.Mix), Share{"feed", 8})
@@ -131,7 +132,6 @@ func feedScenarios() []*Scenario {
 	return []*Scenario{feeds, moved, inParallel("feeds-parallel", "feeds, and transactions that commit in parallel", watched(twoPhase("crossing")), heldStages, killer), quorum, short}
 }
 
-// feedMutants are those of change feeds.
 func feedMutants() []MutantCase {
 	all := []string{"feeds", "feeds-parallel"}
 	return []MutantCase{

@@ -8,22 +8,23 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// The workloads of reads that any replica may answer. What they see is judged as all reads at a timestamp
-// are, whoever answered.
+// This file holds the workloads for follower reads. Their results are checked like any other read
+// at a timestamp, regardless of the replica that served them.
 
-// pastMax is how far reads of the past go back, at most.
+// pastMax is the maximum staleness of a historical read.
 const pastMax = 700 * ms
 
-// staleKinds are the keys of other workloads that these read.
+// staleKinds maps each workload to the kinds of keys that it writes, so that stale reads can target
+// them.
 var staleKinds = map[string][]string{
 	"register": {"reg"}, "counter": {"sum"}, "txn": {"txn"}, "writer": {"hot"}, "set": {"set"},
 	"transfer": {"bal"}, "twins": {"twa", "twb", "twc", "twd"}, "handover": {"hoa", "hob"}, "cycle": {"rin", "rio"}, "append": {"lst"},
 }
 
-// anyNode is a node, whoever leads.
+// anyNode picks a random node.
 func (c *client) anyNode() kv.NodeID { return kv.NodeID(c.w.rng.IntN(len(c.w.machines)) + 1) }
 
-// someKind is a kind of keys that another workload of the scenario uses.
+// someKind picks a kind of key that another workload of the scenario uses.
 func (c *client) someKind() string {
 	var all []string
 	for _, s := range c.w.cfg.Load.Mix {
@@ -32,7 +33,7 @@ func (c *client) someKind() string {
 	return all[c.w.rng.IntN(len(all))]
 }
 
-// ago is a timestamp that the client has heard of, or one of up to pastMax before.
+// ago picks the client's observed timestamp, or a timestamp up to pastMax earlier.
 func (c *client) ago() kv.Timestamp {
 	heard := c.s.Observed()
 	if c.w.rng.IntN(3) == 0 {
@@ -42,7 +43,8 @@ func (c *client) ago() kv.Timestamp {
 	return kv.MakeTimestamp(max(millis, 1), heard.Counter())
 }
 
-// staleOpts are a timestamp of the past, or a bound of the past, for any node.
+// staleOpts returns options for a read at a random node, with either an exact past timestamp or a
+// staleness bound.
 func (c *client) staleOpts() readOpts {
 	o := readOpts{past: true, node: c.anyNode()}
 	if c.w.rng.IntN(2) == 0 {
@@ -53,7 +55,7 @@ func (c *client) staleOpts() readOpts {
 	return o
 }
 
-// stale reads keys of any partitions, or scans, at timestamps of the past.
+// stale reads or scans keys of any partitions at a past timestamp.
 func stale(c *client, then func()) {
 	w := c.w
 	end := func(*check.Op) { then() }
@@ -103,7 +105,7 @@ func follow(c *client, then func()) {
 	})
 }
 
-// followed counts what replicas answered that do not lead, and judges bounds.
+// followed counts the reads that followers served, and checks the staleness bound.
 func (w *World) followed(o readOpts, r *kv.Response) {
 	if r.Term == 0 && r.Timestamp != 0 {
 		w.hist.counts["read of a follower"]++
@@ -113,7 +115,7 @@ func (w *World) followed(o readOpts, r *kv.Response) {
 	}
 }
 
-// next are the options of what goes on with a read, after its timestamp is known.
+// next returns the options for the remaining requests of a read, once its timestamp is known.
 func (o readOpts) next(c *client, at kv.Timestamp) readOpts {
 	o.at, o.node = at, 0
 	if o.stale != (kv.Stale{}) {
@@ -122,7 +124,7 @@ func (o readOpts) next(c *client, at kv.Timestamp) readOpts {
 	return o
 }
 
-// followers is transactions of all kinds beside reads that any replica answers.
+// followers mixes follower reads with many kinds of transactions.
 func followers() *Scenario {
 	c := crossing("followers", "reads at timestamps of the past, answered by any replica, beside transactions of many kinds",
 		Share{"stale", 8}, Share{"append", 2}, Share{"transfer", 3}, Share{"twins", 2}, Share{"txn", 2}, Share{"bank", 2}, Share{"register", 2}, Share{"counter", 1})
@@ -132,7 +134,7 @@ func followers() *Scenario {
 	return c
 }
 
-// closing is one kind of keys, read at the timestamps of their own commits.
+// closing reads keys at any replica, at the timestamp of a commit that has just written them.
 func closing() *Scenario {
 	c := base("closing", "writes that are read at once, at their own timestamps, by any replica")
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 6, 5*ms
@@ -143,18 +145,18 @@ func closing() *Scenario {
 	return c
 }
 
-// deaf is leaders that were replaced and do not know it, and go on closing timestamps.
+// deaf has stale leaders continue to close timestamps.
 func deaf() *Scenario {
 	c := trapped("deaf", "a leader that was replaced does not hear of it, and draws timestamps", Trap{"deaf", 4500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
-	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // it believes in itself for long
+	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
 	c.Duration = 40 * time.Second
 	return c
 }
 
-// trapDeaf: x sleeps and is replaced by y, of whom it hears nothing; z, which has the oracle, hears x at once, and
-// late what y says.
+// trapDeaf replaces the sleeping leader x with y, without x noticing. z hosts the oracle, and
+// receives x's messages promptly but y's messages late.
 func trapDeaf(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	o, _ := w.leader(kv.SystemPartition)
 	switch {
@@ -166,25 +168,26 @@ func trapDeaf(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 		w.transfer(kv.SystemPartition, z)
 		return
 	}
-	const asleep = 250 * ms // without writes
+	const asleep = 250 * ms // time without writes, so that the group sleeps
 	w.traps.hold = w.now + asleep + 700*ms
 	w.traps.avoid, w.traps.avoidUntil = x, w.now+asleep+3*s
 	w.after(asleep, func() {
-		w.silence(id, x, 3*s) // the group alone: x must find the oracle
+		w.silence(id, x, 3*s) // only this group, because x must find the oracle
 		w.net.cutBoth(x, y, 3*s, false)
 		w.net.cutBoth(x, z, 700*ms, false)
 		w.tellLate(id, y, z, w.now+1500*ms)
 	})
 }
 
-// tellLate makes what y says to z late, as soon as y leads; if z was elected it hands over.
+// tellLate delays messages from y to z as soon as y leads. If z was elected instead, it transfers
+// the leadership to y.
 func (w *World) tellLate(id kv.PartitionID, y, z kv.NodeID, until ns) {
 	p := w.machine(y).alive()
 	if p == nil || w.now >= until {
 		return
 	}
 	if _, lease, _ := p.lease(id); lease != 0 {
-		w.net.slow(y, z, 2*s, 100*ms) // less than a draw may take
+		w.net.slow(y, z, 2*s, 100*ms) // less than the timeout of a timestamp request
 		return
 	}
 	if l, _ := w.leader(id); l != nil && l.m.id == z {
@@ -193,7 +196,7 @@ func (w *World) tellLate(id kv.PartitionID, y, z kv.NodeID, until ns) {
 	w.after(10*ms, func() { w.tellLate(id, y, z, until) })
 }
 
-// lastWords is leaders whose last word on what is closed arrives after their successor's first.
+// lastWords delivers a leader's last closed timestamp after its successor's first.
 func lastWords() *Scenario {
 	c := trapped("lastwords", "what a leader closed before it was replaced arrives late", Trap{"lastwords", 2500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
@@ -202,11 +205,11 @@ func lastWords() *Scenario {
 	return c
 }
 
-// trapLastWords: x, which has the oracle, hands over to y. z hears of the new term, then x's words from before, and
-// only then has what x wrote last.
+// trapLastWords makes x, which hosts the oracle, transfer its leadership to y. z learns of the new
+// term, then receives x's earlier closed timestamps, and only then x's last entries.
 func trapLastWords(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.transfer(kv.SystemPartition, x)
-	w.after(200*ms+w.upTo(200*ms), func() { // rounds of closing are so far apart
+	w.after(200*ms+w.upTo(200*ms), func() { // timestamps are closed at this interval
 		w.net.slow(x, z, s, 250*ms)
 		w.net.slow(y, z, s, 150*ms)
 		w.after(300*ms, func() { w.transfer(id, y) })

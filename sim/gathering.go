@@ -6,14 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// usage is how much a loop has to do.
+// usage is the simulated CPU utilization of an event loop.
 type usage struct {
-	requests int // since it was last measured
+	requests int // since the last measurement
 	at       kv.Instant
 	share    int // in thousandths, smoothed
 }
 
-// measure tells the node now and then how much it uses, as its host does.
+// measure periodically reports the loop's utilization to the node, as the host does.
 func (l *eventLoop) measure(now kv.Instant) {
 	const every = kv.Instant(500 * time.Millisecond)
 	u, capacity := &l.usage, l.p.w.cfg.Capacity
@@ -26,8 +26,8 @@ func (l *eventLoop) measure(now kv.Instant) {
 	l.node.InUse(now, latest)
 }
 
-// gathering is a cluster with a round trip of a millisecond between any two nodes. At first one node could not serve all clients, later it
-// can.
+// gathering tests the colocation of leaders with the oracle, at a round-trip time of 1 ms. At
+// first, one node lacks the capacity to serve all clients. Later its capacity is raised.
 func gathering() *Scenario {
 	c := base("gathering", "leaders go to the oracle's node while it has room, and clients go on")
 	c.Partitions, c.HashPartitions = 6, 2
@@ -40,7 +40,7 @@ func gathering() *Scenario {
 		w.after(12*s, func() {
 			w.hasRoom()
 			w.cfg.Capacity = 100_000
-			w.net.faults.Spike = 0 // a late message can undo a transfer, and the next one waits for long
+			w.net.faults.Spike = 0 // a late message can abort a transfer, whose retry is slow
 		})
 		w.after(24*s, w.gathered)
 	}
@@ -48,8 +48,9 @@ func gathering() *Scenario {
 	return c
 }
 
-// hasRoom fails if the oracle's node has got more leaders than it has time for, or none. Clients that are answered sooner ask
-// more, so it may be somewhat busier than it should, for a while.
+// hasRoom checks that the oracle's node leads at least one partition and is not overloaded. Lower
+// latency makes clients send more requests, so the node may temporarily exceed its target
+// utilization.
 func (w *World) hasRoom() {
 	const busyMax = 900
 	p, _ := w.leader(kv.SystemPartition)
@@ -67,7 +68,7 @@ func (w *World) hasRoom() {
 	}
 }
 
-// gathered fails if a partition is led elsewhere than the core.
+// gathered checks that all partition leaders are on the node that leads the core.
 func (w *World) gathered() {
 	p, _ := w.leader(kv.SystemPartition)
 	for _, id := range w.traps.partitions {

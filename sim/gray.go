@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// Gray failures make things slow without stopping them. Their scenarios hold failed requests and
-// leader changes to a Budget, beside all the checks of correctness.
+// Gray failures slow components down without stopping them. Besides checking correctness, their
+// scenarios limit failed requests and leader changes to a Budget.
 
 // slowSyncs delays every nth sync of the machine's log.
 func (m *machine) slowSyncs(n int, by ns) {
@@ -18,8 +18,8 @@ func (m *machine) slowSyncs(n int, by ns) {
 	m.w.trace.line("node %d: one sync in %d takes %dms more", m.id, n, by/ms)
 }
 
-// starve lets the machine's process run only in short slices until a time. Most waits for the CPU
-// are short, and a few outlast a promise.
+// starve lets the machine's process run only in short slices until the given time. Most waits for
+// the CPU are short, and a few outlast a promise.
 func (m *machine) starve(until ns) {
 	w := m.w
 	if w.now >= until || w.phase.calm {
@@ -35,7 +35,7 @@ func (m *machine) starve(until ns) {
 	w.after(wait+w.between(10*ms, 60*ms), func() { m.starve(until) })
 }
 
-// latencyBurst delays everything that nodes send to each other for a moment.
+// latencyBurst briefly delays all messages between nodes.
 func (w *World) latencyBurst(longest ns) {
 	lasts, by := w.between(200*ms, s), w.between(200*ms, longest)
 	for _, a := range w.machines {
@@ -59,8 +59,9 @@ func grayStage(name, about string, elections int, act func(w *World, leader *mac
 	return c
 }
 
-// grayLeader returns a scenario with one partition and clients that soon try another node, so that
-// the gap between writes shows how long the cluster needed. The act begins after two calm seconds.
+// grayLeader returns a scenario with one partition and clients that quickly retry at another node,
+// so that the gap between writes measures the recovery time. It calls act after two seconds without
+// faults.
 func grayLeader(name, about string, elections int, gap time.Duration, act func(w *World, leader *machine)) *Scenario {
 	c := stage(name, about, gap, func(w *World, _ kv.PartitionID, x kv.NodeID) {
 		w.spent = spending{} // a new cluster moves leaders for balance
@@ -115,7 +116,7 @@ func grayScenarios() []*Scenario {
 	}
 }
 
-// grayMixed is for correctness alone: health reports must never weaken a lease.
+// grayMixed checks only correctness: health reports must never weaken a lease.
 func grayMixed() *Scenario {
 	c := revisedGeneral()
 	c.Name, c.About = "gray", "revised, with disks, CPUs and links that are slow for some seconds at a time"

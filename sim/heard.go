@@ -8,14 +8,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// heardMax is longer than a node takes to find the core's leader, at worst (L79).
+// heardMax exceeds the worst-case time for a node to find the core's leader (L79).
 const heardMax = 15 * s
 
-// heard waits until the core and every node that runs are in touch. One that the core does not hear gets no timestamps, and holds up all
-// moves. One that goes by an old map does not find the other partitions of its transactions.
+// heard waits until every running node is in contact with the core. A node without contact gets no
+// timestamps and blocks all moves. A node with a stale map cannot find the other partitions of its
+// transactions.
 func (w *World) heard() {
 	if w.lostMachine() {
-		return // the core may be lost with it
+		return // the core may have been lost with the machine
 	}
 	for end := w.now + heardMax; w.phase.broken == nil; w.run(w.now + 500*ms) {
 		what := cmp.Or(w.unheard(), w.misdirects())
@@ -28,7 +29,7 @@ func (w *World) heard() {
 	}
 }
 
-// unheard names a node that runs and is not live for the core; "" if there is none.
+// unheard describes a running node that the core does not consider live, or returns "".
 func (w *World) unheard() string {
 	a := w.coreSays(&kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if a == nil {
@@ -42,7 +43,7 @@ func (w *World) unheard() string {
 	return ""
 }
 
-// misdirects names a node that sends those who ask it for a partition to where that was once; "" if there is none.
+// misdirects describes a node that redirects requests with a stale descriptor, or returns "".
 func (w *World) misdirects() (what string) {
 	a := w.coreSays(&kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if a == nil {
@@ -66,7 +67,8 @@ func (w *World) misdirects() (what string) {
 	return what
 }
 
-// coreSays lets time pass until the core has answered; nil if it does not.
+// coreSays sends a request to the core and runs the simulation until it responds. It returns nil on
+// a timeout.
 func (w *World) coreSays(req *kv.AdminRequest) (said *kv.AdminResponse) {
 	w.admin(req, func(a answer) bool { return a.err == nil }, func(a answer) { said = a.admin })
 	for end := w.now + quiesceMax; w.phase.broken == nil && said == nil && w.step(end); {

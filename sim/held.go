@@ -10,38 +10,39 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// Snapshots that are open for longer than old versions are kept (docs/adr/0015). The wall clocks run at ten times
-// their speed, and cluster time with them: what is kept for ten minutes is kept for one.
+// This file tests snapshots that stay open for longer than the retention (docs/adr/0015). The wall
+// clocks and cluster time run at ten times their speed, so a retention of ten minutes lasts one
+// minute.
 
-// What clients do, on their own clocks, as package client/router does it.
+// The timing of GC holds on the client's clock, as in package client/router.
 const (
-	holdAfter = 8 * s // the first time
+	holdAfter = 8 * s // delay before the first hold
 	holdEvery = 5 * s
-	// holdLate is by when the first hold must be answered, and holdGapMax how long it may be from one answer
-	// to the next, for a snapshot to count as held. The cluster is more patient than that.
+	// A snapshot counts as held if its first hold is acknowledged within holdLate, and later
+	// acknowledgments are at most holdGapMax apart. The cluster tolerates longer delays.
 	holdLate   = 30 * s
 	holdGapMax = 20 * s
 )
 
-// holdMax is the limit in the scenario, in the oracle's time.
+// holdMax is the maximum age of a held snapshot, in cluster time.
 const holdMax = 30 * time.Minute
 
-// snapshot is one that a client has open.
+// snapshot is a client's open read snapshot.
 type snapshot struct {
 	c        *client
 	keys     []kv.Key
 	at       kv.Timestamp
 	seen     []check.Seen
 	opened   ns
-	answered ns   // the newest hold; 0 = none
-	renewed  bool // never with a longer gap
+	answered ns   // when the last hold was acknowledged, or 0
+	renewed  bool // every renewal was in time
 	asking   bool
-	lapses   ns // it is not held any more
+	lapses   ns // when the client stops renewing
 	closes   ns
 	closed   bool
 }
 
-// hold opens a snapshot of keys that others write, and reads it again and again.
+// hold opens a snapshot of keys that other clients write, and reads it repeatedly.
 func hold(c *client, then func()) {
 	w := c.w
 	p, i := c.somePartition(), c.someKey()
@@ -62,14 +63,15 @@ func hold(c *client, then func()) {
 	})
 }
 
-// renew tells the core, and does so again after a while.
+// renew periodically sends the snapshot's GC hold to the core.
 func (x *snapshot) renew() {
 	w := x.c.w
 	if x.closed || w.now >= x.lapses {
 		return
 	}
 	every := holdEvery
-	if len(w.hist.shifts) > 0 { // otherwise a renewal nearly always repairs a hold that a step has expired
+	if len(w.hist.shifts) > 0 {
+		// Frequent renewals would nearly always repair a hold that a clock step has expired.
 		every *= 3
 	}
 	w.after(every, x.renew)
@@ -87,7 +89,7 @@ func (x *snapshot) renew() {
 	})
 }
 
-// held reports whether the cluster has to keep what the snapshot reads.
+// held reports whether the cluster must retain the snapshot's versions.
 func (x *snapshot) held() bool {
 	w := x.c.w
 	last := x.answered + holdGapMax
@@ -98,7 +100,7 @@ func (x *snapshot) held() bool {
 	for _, c := range w.clients {
 		now = max(now, c.s.Observed())
 	}
-	const margin = 2 * time.Minute // clients hear of the time a little late
+	const margin = 2 * time.Minute // observed timestamps lag behind cluster time
 	age := time.Duration(now.UnixMillis()-x.at.UnixMillis()) * time.Millisecond
 	return x.renewed && w.now <= last && age < holdMax-margin
 }
@@ -126,7 +128,7 @@ func (x *snapshot) read(then func()) {
 	})
 }
 
-// judge looks at what a read has brought.
+// judge checks the result of reading the snapshot again.
 func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 	w := x.c.w
 	switch {
@@ -144,7 +146,7 @@ func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 	}
 }
 
-// held is snapshots that are held, while the leaders of the core and of partitions change.
+// held tests GC holds while the leaders of the core and of the partitions change.
 func held() *Scenario {
 	c := base("held", "snapshots that are open for longer than the retention, some of them held, while the core's leader changes")
 	c.Load.Clients, c.Load.Think = 10, 250*ms

@@ -7,14 +7,14 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// begin writes an operation into the history.
+// begin records the start of an operation in the history.
 func (w *World) begin(c *client, k check.Kind) *check.Op {
 	op := &check.Op{Client: c.id, Kind: k, Call: w.now, Return: check.Never}
 	w.hist.ops.Ops = append(w.hist.ops.Ops, op)
 	return op
 }
 
-// end writes down how an operation ended.
+// end records the result of an operation.
 func (w *World) end(op *check.Op, done bool, err *kv.Error) {
 	kind := uint64(0)
 	if err != nil {
@@ -33,8 +33,9 @@ func (w *World) end(op *check.Op, done bool, err *kv.Error) {
 	w.progress(op)
 }
 
-// refused writes down a commit that ended with an error: by the session's rules it has not
-// happened, unless it is Ambiguous. What was found in place of an expectation is a read.
+// refused records a commit that returned an error. The session guarantees that it had no effect,
+// unless the error is Ambiguous. The actual value that a failed expectation returns is recorded as
+// a read.
 func (w *World) refused(op *check.Op, err *kv.Error) {
 	w.end(op, false, err)
 	if err.Kind == kv.Ambiguous {
@@ -53,21 +54,21 @@ func (w *World) refused(op *check.Op, err *kv.Error) {
 	})
 }
 
-// history is what clients did, with every answer that anybody got about a commit.
+// history records the clients' operations and the reported outcome of every commit.
 type history struct {
 	ops      check.History
-	lists    []*check.Transaction // of the workloads over lists
-	turns    map[string]int       // which of the keys of a kind are in use, where they are given up after a while
+	lists    []*check.Transaction // transactions of the list workloads
+	turns    map[string]int       // retired keys per slot; see World.turn
 	feeds    []*check.Feed
 	outcomes map[kv.TxID]outcome
 	counts   map[string]int
-	values   uint64                      // written so far: each is unlike all others
-	lives    map[string]*check.Lifetime  // of values that expire
+	values   uint64                      // counter that makes values unique
+	lives    map[string]*check.Lifetime  // by expiring value
 	alive    map[kv.LeaseID]kv.Timestamp // see check.Expiring
 	shifts   []check.Shift
 }
 
-// outcome is what was said of a commit, once it was final.
+// outcome is the final result that was reported for a commit.
 type outcome struct {
 	committed bool
 	at        kv.Timestamp
@@ -87,7 +88,7 @@ func (j *history) count(op *check.Op, err *kv.Error) {
 	j.counts[name]++
 }
 
-// heardOf compares every answer about a commit, also those that nobody waits for any more.
+// heardOf checks that all responses to a commit agree, including responses to abandoned attempts.
 func (w *World) heardOf(m *kv.Commit, a answer) {
 	switch {
 	case a.response != nil:

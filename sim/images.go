@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Restores strike one machine's disks: a copy from before takes their place, whole, or without the newest part
-// of the log. Nothing on them is damaged.
+// The traps in this file replace one machine's disks with an older copy, or remove the newest part
+// of its log. They corrupt no data.
 
 // image is a copy of a machine's disks.
 type image struct {
@@ -26,7 +26,7 @@ func (m *machine) image() image {
 	return i
 }
 
-// restore ends what runs on a machine and starts it again on a copy of its disks.
+// restore crashes the machine and restarts it from an image after d.
 func (m *machine) restore(i image, d ns) {
 	w := m.w
 	w.traps.flipped[m.id] = true
@@ -38,7 +38,8 @@ func (m *machine) restore(i image, d ns) {
 	m.witnessFile, m.rolledBack = i.witnessFile, true
 }
 
-// loseSegments takes away the newest segments of a machine's log, and reports whether any is left.
+// loseSegments deletes the log segments starting at from. It does nothing and returns false if no
+// segment would remain.
 func (m *machine) loseSegments(from uint64) bool {
 	names, err := m.logFS.List(logDir)
 	if err != nil {
@@ -71,8 +72,8 @@ func (m *machine) loseSegments(from uint64) bool {
 	return true
 }
 
-// trapShortened is trapRejoin with a log that has lost its newest segments: nothing in it is damaged, and it
-// does not show by itself that there was more.
+// trapShortened is like trapRejoin, but deletes the newest log segments. The remaining segments are
+// intact, and do not themselves reveal the loss.
 func trapShortened(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	w.partFrom(x, y, z, func(y, z kv.NodeID) {
 		apart := 250*ms + w.upTo(250*ms)
@@ -92,12 +93,13 @@ func trapShortened(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapOlder: z hears nothing for a while, so that what is acknowledged is on x and y only; then y comes back on
-// disks from before. Only x knows what y has forgotten, and has the time until y may vote to say it; then x is gone.
+// trapOlder isolates z, so that acknowledged writes exist only on x and y, and then restores y from
+// an older image. Only x knows which entries y has lost. It must tell y before y may vote again,
+// and is then disconnected.
 func trapOlder(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	const (
 		back = 20 * ms
-		told = 560 * ms // less than the time without votes
+		told = 560 * ms // less than the time for which a restarted node refuses to vote
 	)
 	w.partFrom(x, y, z, func(y, z kv.NodeID) {
 		m := w.machine(y)
@@ -110,7 +112,7 @@ func trapOlder(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 		w.net.cutBoth(y, z, apart+back+told, false)
 		w.after(apart, func() {
 			if w.phase.calm || m.alive() != p || !w.leads(x, id) || !w.leads(x, kv.SystemPartition) {
-				return // what y led itself, nobody could tell it of
+				return // no leader could tell y about losses in a group that y led
 			}
 			m.restore(old, back)
 			w.after(back+told, func() { w.net.cutBoth(x, y, 3*s, false) })
@@ -118,8 +120,9 @@ func trapOlder(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapForgetful: the leader x comes back on disks from before. What it acknowledged meanwhile only y has as well, and z has
-// missed: y must be elected before x may vote, and must not let z try again and again.
+// trapForgetful restores the leader x from an older image. The writes that x has acknowledged since
+// then survive only on y, because z missed them. y must be elected before x may vote, and must not
+// wait while z campaigns repeatedly.
 func trapForgetful(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	if w.traps.victim == 0 {
 		w.traps.victim = x
@@ -146,8 +149,9 @@ func trapForgetful(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapAncient brings a machine back on its disks of some seconds ago, since when replicas have moved: some that it had
-// then are gone elsewhere, and some that it has are missing. All others are well meanwhile.
+// trapAncient restores a machine from an image that predates several replica moves. The image
+// contains replicas that have moved away, and lacks replicas that were added. All other machines
+// stay healthy.
 func trapAncient(w *World) {
 	m := w.victim()
 	p := m.alive()
@@ -171,7 +175,7 @@ func (w *World) leads(n kv.NodeID, id kv.PartitionID) bool {
 	return p != nil && p.m.id == n
 }
 
-// shortened is rejoin with a log without its newest segments.
+// shortened is like rejoin, but deletes the newest log segments.
 func shortened() *Scenario {
 	c := rejoin()
 	c.Name, c.About = "shortened", "a replica's log loses its newest segments, with what only it and its leader have, and the leader goes away"
@@ -179,7 +183,7 @@ func shortened() *Scenario {
 	return c
 }
 
-// older is rejoin with disks that are an older image of themselves.
+// older is like rejoin, but restores a follower from an older disk image.
 func older() *Scenario {
 	c := rejoin()
 	c.Name, c.About = "older", "a machine comes back on a copy of its disks from before, and the leader that knows what is missing goes away"
@@ -187,7 +191,7 @@ func older() *Scenario {
 	return c
 }
 
-// forgetful is older for a leader.
+// forgetful is like older, but restores the leader.
 func forgetful() *Scenario {
 	c := rejoin()
 	c.Name, c.About = "forgetful", "a leader comes back on a copy of its disks from before, and only one follower has what is missing"
@@ -195,7 +199,7 @@ func forgetful() *Scenario {
 	return c
 }
 
-// ancient is a machine that comes back on old disks, while replicas move.
+// ancient restores a machine from old disk images while replicas move.
 func ancient() *Scenario {
 	c := base("ancient", "a machine comes back on disks from so long ago that its replicas were others")
 	c.Nodes = 5

@@ -9,22 +9,23 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// importer brings the history of one revisioned keyspace into another one, page by page. Its clients go on there, and cannot tell it from the
-// first one: the history that they are judged by is the same up to the newest revision that was imported.
+// importer copies the history of one revisioned keyspace into another, page by page. Clients then
+// use the new keyspace. They are checked against a history that equals the source's up to the last
+// imported revision.
 type importer struct {
 	c      *client
 	to     *revisedSpace
-	log    []kv.Change // what is imported
+	log    []kv.Change // the changes to import
 	newest kv.Revision
 	jump   kv.Revision // how far the last page goes beyond newest
 	leases []kv.LeaseState
 	pages  []*kv.Import
 }
 
-// importIDs are those of the importer, and of one who tries to import something else at the same time.
+// The IDs of the real import and of a competing import.
 const importID, rivalID = 1, 2
 
-// importHistory begins with what the first keyspace has now.
+// importHistory starts importing the current history of the first keyspace into the second.
 func (w *World) importHistory(jump kv.Revision) {
 	from, to := w.spaces.revised[0], w.spaces.revised[1]
 	m := &importer{c: newClient(w, 2100, w.rng.Uint64()), to: to, newest: from.hist.End, jump: jump}
@@ -43,10 +44,10 @@ func (w *World) importHistory(jump kv.Revision) {
 	m.send(0)
 }
 
-// lease adds a lease if it has keys: others may have ended.
+// lease adds a lease to the import if it has keys. A lease without keys may have ended.
 func (m *importer) lease(x kv.LeaseState, holders map[string]kv.LeaseID) {
 	own := kv.LeaseState{ID: x.ID, TTL: x.TTL}
-	for _, c := range m.log { // in order
+	for _, c := range m.log { // unlike the map, the log has a deterministic order
 		if k := string(c.Key); holders[k] == x.ID {
 			own.Keys = append(own.Keys, c.Key)
 			delete(holders, k)
@@ -57,7 +58,7 @@ func (m *importer) lease(x kv.LeaseState, holders map[string]kv.LeaseID) {
 	}
 }
 
-// cut makes the pages, which part no revision. The leases come last.
+// cut divides the changes into pages at revision boundaries. The leases come last.
 func (m *importer) cut() {
 	page := &kv.Import{ID: importID, First: true}
 	next := func() {
@@ -80,7 +81,8 @@ func (m *importer) cut() {
 	next()
 }
 
-// send sends a page until it is known to be written. Copies of it may come much later, and now and then all begins anew.
+// send retries page i until it is known to be written, and continues with the next page. It also
+// sends late duplicates, and occasionally restarts the import.
 func (m *importer) send(i int) {
 	w, page := m.c.w, m.pages[i]
 	last := i == len(m.pages)-1
@@ -113,7 +115,7 @@ func (m *importer) ask(page *kv.Import, then func(*revised.Op)) {
 	m.c.revise(m.to, &kv.Revised{Import: page}, asking{node: m.c.somewhere()}, then)
 }
 
-// look finds out whether the last page was written: it must not come twice.
+// look queries whether the last page was written, because that page must not be applied twice.
 func (m *importer) look(last int, call ns) {
 	w := m.c.w
 	m.c.revise(m.to, &kv.Revised{State: &kv.StateQuery{}}, asking{}, func(o *revised.Op) {
@@ -128,7 +130,8 @@ func (m *importer) look(last int, call ns) {
 	})
 }
 
-// move has half of the clients go on in the new keyspace, which refuses them until the end. Somebody else tries to import something, too.
+// move switches half of the clients to the new keyspace, which rejects them until the import
+// finishes. It also starts a competing import.
 func (m *importer) move() {
 	if !m.to.unborn {
 		return
@@ -141,7 +144,8 @@ func (m *importer) move() {
 	})
 }
 
-// finish begins the new history: as if somebody had made all changes, a compaction and the leases by the last page.
+// finish initializes the new keyspace's history as if the last page had made all changes, a
+// compaction and the lease grants.
 func (m *importer) finish(call ns) {
 	w, h := m.c.w, &m.to.hist
 	h.Log, h.End, h.Imported = m.log, m.newest+m.jump, m.newest
@@ -162,7 +166,7 @@ func (m *importer) finish(call ns) {
 	w.record(m.to, newClient(w, 2101, w.rng.Uint64()))
 }
 
-// revisedImport is a keyspace that takes the history of another one, while leaders change and machines crash.
+// revisedImport imports a keyspace's history while leaders change and machines crash.
 func revisedImport() *Scenario {
 	c := revisedAlone("revised-import", "a revisioned keyspace takes the history of another one, while leaders are lost, pages come twice and late, and somebody else imports")
 	c.Revisioned, c.Imports = 2, true
@@ -172,7 +176,6 @@ func revisedImport() *Scenario {
 	return c
 }
 
-// importMutants are those of imports.
 func importMutants() []MutantCase {
 	here := []string{"revised-import"}
 	return []MutantCase{

@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// The jumps here are short. Clients draw old revisions evenly, so many of them lie in a gap, as do
-// those of clients that have seen a lost history.
+// jumpMax keeps jumps short. Clients pick old revisions uniformly, so many requests fall into a
+// gap, like the requests of clients that have seen a lost history.
 const jumpMax = 400
 
 // revisedRestore ends an import with a jump, as a restore does.
@@ -20,8 +20,8 @@ func revisedRestore() *Scenario {
 	return c
 }
 
-// revisedJump has a keyspace jump again and again under the load and the faults of revised-once,
-// so that receipts, pins, compactions and waiting watchers all meet jumps.
+// revisedJump makes a keyspace jump repeatedly under the load and faults of revised-once, so that
+// jumps interact with receipts, pins, compactions and waiting watchers.
 func revisedJump() *Scenario {
 	c := revisedOnce()
 	c.Name, c.About = "revised-jump", "revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
@@ -39,7 +39,7 @@ func revisedJump() *Scenario {
 	return c
 }
 
-// gapMutants are those of rules R29 to R31.
+// gapMutants returns the planted bugs for rules R29 to R31.
 func gapMutants() []MutantCase {
 	jump, restore := []string{"revised-jump"}, []string{"revised-restore"}
 	return []MutantCase{

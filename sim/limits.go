@@ -8,20 +8,21 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// Memory and queues stay within limits: every node's gauges are held against their limits all the
-// time, and so is what waits around the nodes. When nobody asks for anything any more and nothing fails,
-// all of it must be empty again: what is left then was forgotten, and would pile up for ever.
+// This file checks that memory and queues are bounded. The gauges of every node, link and inbox are
+// compared with their limits throughout the run. After the load and the faults end, the nodes'
+// gauges must return to their idle levels. Any remainder is a leak.
 
 const (
 	limitsEvery = 100 * ms
-	// controlMax is how many messages that are no log entries may be on their way between two nodes:
-	// heartbeats, votes, draws, reports of what a link or a process may hold up at most.
+	// controlMax limits the messages in flight between two nodes other than log entries:
+	// heartbeats, votes, timestamp requests and reports. It allows for the longest stall of a link
+	// or process.
 	controlMax = 2000
-	// tidyMax is how long a node may take to tidy up after it had nothing to do for a while.
+	// tidyMax is how long an idle node may take to release its resources.
 	tidyMax = 10 * s
 )
 
-// watchLimits looks at all queues, again and again, until the end of the run.
+// watchLimits checks all gauges periodically until the run ends.
 func (w *World) watchLimits() {
 	w.after(limitsEvery, func() {
 		for _, m := range w.machines {
@@ -45,7 +46,7 @@ func (w *World) withinLimits(p *process) {
 	}
 }
 
-// worldLoad is what waits outside of a node: on the links to it, and in front of its loop.
+// worldLoad returns gauges for the queues outside a node: its incoming links and its inboxes.
 func (w *World) worldLoad(p *process) []node.Gauge {
 	f := p.flow.WithDefaults()
 	groups := int64(len(w.traps.partitions) + 1)
@@ -65,7 +66,7 @@ func (w *World) worldLoad(p *process) []node.Gauge {
 	return g
 }
 
-// drain fails if a queue is not empty when it should be.
+// drain checks that all gauges return to their idle levels within tidyMax.
 func (w *World) drain() {
 	end := w.now + tidyMax
 	for w.phase.broken == nil {
@@ -82,7 +83,7 @@ func (w *World) drain() {
 	}
 }
 
-// undrained is a gauge that is above its idle level.
+// undrained returns a gauge that is above its idle level. The process is nil if there is none.
 func (w *World) undrained() (*process, node.Gauge) {
 	for _, m := range w.machines {
 		p := m.alive()
@@ -100,14 +101,15 @@ func (w *World) undrained() (*process, node.Gauge) {
 	return nil, node.Gauge{}
 }
 
-// overload is far more clients than a cluster with tiny limits can serve, and leaders that cannot
-// reach the oracle, or each other.
+// overload runs far more clients than a cluster with tiny limits can serve, while leaders are
+// disconnected from the oracle and from each other.
 func overload() *Scenario {
 	c := base("overload", "many times more requests than the limits allow, leaders and the oracle cut off, slow disks")
 	c.Load.Clients, c.Load.Keys, c.Load.Think, c.Load.ValueBytes = 150, 12, 20*ms, 400
 	c.Load.Mix = []Share{{"register", 4}, {"counter", 1}, {"txn", 2}, {"scan", 1}, {"outcome", 2}, {"reader", 2}, {"writer", 2}}
 	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 400*ms, 200*ms, 2*s
-	// A refused commit was not done, and nobody sends it again: no network brings it twice.
+	// A rejected commit must have no effect. Clients never resend it, so the network must not
+	// duplicate it either.
 	c.Clients.Cancel, c.Clients.Double = 0.9, 0
 	c.Disk.SyncTime, c.Disk.ApplyMax = 2*ms, 4*ms
 	c.Process.Crash, c.Process.Pause, c.Process.Stall, c.Process.Transfer = 6*time.Second, 3*time.Second, 3*time.Second, 4*time.Second
@@ -126,7 +128,8 @@ func overload() *Scenario {
 	return c
 }
 
-// trapOracle cuts the oracle off from the leader of a partition, for as long as that one goes on leading.
+// trapOracle temporarily disconnects a partition's leader from the oracle, while it remains the
+// leader.
 func trapOracle(w *World, _ kv.PartitionID, x, _, _ kv.NodeID) {
 	if o, _ := w.leader(kv.SystemPartition); o != nil && o.m.id != x {
 		w.net.cutBoth(x, o.m.id, 500*ms+w.upTo(2500*ms), false)

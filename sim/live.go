@@ -10,10 +10,11 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// The live scenarios are for rules that only liveness needs: a fault is staged, and writes
-// must go on soon enough.
+// The live scenarios test the rules that matter only for liveness. Each injects a scripted fault,
+// after which writes must resume in time.
 
-// stage is a cluster with busy writers, where something happens after two seconds.
+// stage returns a scenario with busy writers. After two seconds, it calls act with a partition and
+// its leader.
 func stage(name, about string, gap time.Duration, act func(w *World, id kv.PartitionID, x kv.NodeID)) *Scenario {
 	c := base(name, about)
 	c.Partitions = 1
@@ -35,7 +36,7 @@ func stage(name, about string, gap time.Duration, act func(w *World, id kv.Parti
 	return c
 }
 
-// liveUnheard: the leader is heard, and hears nobody, for ever: CheckQuorum deposes it.
+// liveUnheard drops all messages to the leader, but none from it. CheckQuorum must depose it.
 func liveUnheard() *Scenario {
 	return stage("live-unheard", "a leader that is heard and hears nobody", 4*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
 		for _, m := range w.machines {
@@ -44,15 +45,16 @@ func liveUnheard() *Scenario {
 	})
 }
 
-// liveBack: the leader's machine crashes and is back at once: its followers are free at once.
+// liveBack crashes the leader and restarts it immediately, which must release its followers from
+// their promises.
 func liveBack() *Scenario {
 	return stage("live-back", "a leader that restarts at once", 400*time.Millisecond, func(w *World, _ kv.PartitionID, x kv.NodeID) {
 		w.machine(x).crash(100 * ms)
 	})
 }
 
-// liveDeaf: a transfer to somebody who does not hear of it: the leader gives its term up and
-// its followers let it begin a new one.
+// liveDeaf transfers the leadership to a node that never receives the request. The leader gives up
+// its term, and its followers must let it start a new term.
 func liveDeaf() *Scenario {
 	return stage("live-deaf", "a transfer to a node that does not hear of it", 1100*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		y := x%kv.NodeID(len(w.machines)) + 1
@@ -61,7 +63,8 @@ func liveDeaf() *Scenario {
 	})
 }
 
-// liveSilent: the leader is to hand over to a node that it has not heard of for a while: it leads on, and nobody waits.
+// liveSilent requests a transfer to a node that has been silent for a while. The leader must stay
+// in place without delaying writes.
 func liveSilent() *Scenario {
 	return stage("live-silent", "a transfer to a node that has been silent for a while", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
@@ -75,8 +78,9 @@ func liveSilent() *Scenario {
 	})
 }
 
-// liveRestarted: a follower has only just started again, and may not campaign yet (L6). Its leader is told to hand over to it, and leads on;
-// or is about to stop, and hands over to the other one.
+// liveRestarted restarts a follower, which may not campaign yet (L6). A leader that is asked to
+// transfer to that follower must stay in place, and a leader that shuts down must choose the other
+// follower.
 func liveRestarted() *Scenario {
 	return stage("live-restarted", "a transfer to a node that has only just started again", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
@@ -119,8 +123,7 @@ func liveStopping() *Scenario {
 	})
 }
 
-// liveIdle: a follower of an idle group is away, and comes back: it must catch up though
-// nobody writes.
+// liveIdle restarts a follower of an idle group. It must catch up without any new writes.
 func liveIdle() *Scenario {
 	var away kv.NodeID
 	c := stage("live-idle", "a follower that comes back to an idle group", 0, func(w *World, id kv.PartitionID, x kv.NodeID) {
@@ -133,20 +136,21 @@ func liveIdle() *Scenario {
 	return c
 }
 
-// liveLoop: the loop that leads stands still, and its node's loop 0 goes on: the node must cease to
-// renew, so that the followers are free (L9).
+// liveLoop stalls the leader's event loop while loop 0 keeps running. The node must stop renewing
+// its support, so that the followers can elect a new leader (L9).
 func liveLoop() *Scenario {
 	c := stage("live-loop", "a leader whose loop stands still, in a node whose other loops do not", 1800*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		if p := w.machine(x).alive(); p != nil {
 			p.at(id).stall(6 * s)
 		}
 	})
-	c.LoopsMin = 3 // the partition falls to loop 2
+	c.LoopsMin = 3 // loop 2 owns the partition
 	return c
 }
 
-// liveOutside: the core's leader is lost for good. Two nodes have no replica of the core, and come next in the order of ids: they must
-// find the new leader before that calls them (L80), or what they lead gets no timestamps (L78).
+// liveOutside permanently crashes the core's leader. The two nodes with the next IDs have no
+// replica of the core. They must find the new leader before it contacts them (L80), or their
+// partitions get no timestamps (L78).
 func liveOutside() *Scenario {
 	const lastVoter = core.CoreVotersMax
 	c := stage("live-outside", "nodes outside the core lose its leader", 1600*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
@@ -157,8 +161,9 @@ func liveOutside() *Scenario {
 	return c
 }
 
-// liveRemoved: a replica of the core is removed and does not hear of it. Then the leader that it knows hands over, or is lost for good. Its
-// node must find the next one all the same (L79).
+// liveRemoved removes a replica of the core without its knowledge. The last leader that it knows
+// then transfers the leadership or is lost. The replica's node must still find the new leader
+// (L79).
 func liveRemoved() *Scenario {
 	const outside = 4 // of four nodes, three are in the core
 	c := stage("live-removed", "a replica of the core that does not know of its removal", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
@@ -180,7 +185,8 @@ func liveRemoved() *Scenario {
 	return c
 }
 
-// liveStranger: a node outside the core comes back, and has never heard of the node that leads the core. That one must call it (L80).
+// liveStranger restarts a node outside the core without the address of the core's leader. The
+// leader must contact the node (L80).
 func liveStranger() *Scenario {
 	const outside = 4 // of four nodes, three are in the core
 	c := stage("live-stranger", "a node that has no address of the core's leader", 3*time.Second, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
@@ -193,8 +199,9 @@ func liveStranger() *Scenario {
 	return c
 }
 
-// liveDemoted: a leader is lost when it has sent the change that takes a follower's vote. That follower may be elected, and then commits
-// the change itself: it must step down and set the others free (L23, L82).
+// liveDemoted crashes a leader after it has sent the change that demotes a follower. If that
+// follower is elected and commits the change, it must step down and release the other replicas
+// (L23, L82).
 func liveDemoted() *Scenario {
 	c := stage("live-demoted", "a leader that commits the loss of its own vote", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
@@ -206,7 +213,7 @@ func liveDemoted() *Scenario {
 			if by != p || of != id {
 				return
 			}
-			if changes++; changes == 2 { // the first one adds the learner
+			if changes++; changes == 2 { // the first change adds the learner
 				w.after(0, func() { p.m.crash(3600 * s) })
 			}
 		}
@@ -226,8 +233,8 @@ func liveDemoted() *Scenario {
 	return c
 }
 
-// liveCore: another loop than that of the core stands still on the node that leads the core: loop 0 must give the core
-// away, since without support it grants no timestamps (L9).
+// liveCore stalls an event loop other than loop 0 on the core's leader. Loop 0 must transfer the
+// core's leadership, because it cannot allocate timestamps without support (L9).
 func liveCore() *Scenario {
 	c := stage("live-core", "a loop that stands still on the node that leads the core", 1800*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
 		if p, _ := w.leader(kv.SystemPartition); p != nil {
@@ -238,7 +245,8 @@ func liveCore() *Scenario {
 	return c
 }
 
-// liveLarge: followers need seconds for a commit, and all are well: its leader goes on (L68).
+// liveLarge sends a commit that takes seconds to replicate in a healthy cluster. The leader must
+// not change (L68).
 func liveLarge() *Scenario {
 	c := stage("live-large", "a commit so large that it takes seconds to get to the followers", 0, func(w *World, id kv.PartitionID, _ kv.NodeID) {
 		_, term := w.leader(id)
@@ -249,11 +257,12 @@ func liveLarge() *Scenario {
 			}
 		})
 	})
-	c.Network.AppendPace = 5 << 18 // 2.4 s for the commit, of the 2.75 that it has
+	c.Network.AppendPace = 5 << 18 // the commit takes 2.4 s, and its timeout is 2.75 s
 	return c
 }
 
-// liveBehind: a follower comes back that needs a copy of the partition, and is told to lead it all the while: its leader goes on.
+// liveBehind repeatedly requests a transfer to a restarted follower that needs a snapshot. The
+// leader must keep serving.
 func liveBehind() *Scenario {
 	c := stage("live-behind", "a leader that is told to hand over to a node that is sent a copy", 500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		away := x%kv.NodeID(len(w.machines)) + 1
@@ -267,7 +276,7 @@ func liveBehind() *Scenario {
 	return c
 }
 
-// caughtUp fails if a node's replica has not applied what its leader has.
+// caughtUp checks that a node's replica has applied as many entries as its leader.
 func (w *World) caughtUp(id kv.PartitionID, node kv.NodeID) {
 	p, _ := w.leader(id)
 	q := w.machine(node).alive()
@@ -284,7 +293,7 @@ func (w *World) caughtUp(id kv.PartitionID, node kv.NodeID) {
 	})
 }
 
-// status asks a node for one of its replicas.
+// status queries the status of one of the node's replicas.
 func (p *process) status(id kv.PartitionID, then func(kv.ReplicaStatus)) {
 	l := p.at(id)
 	request := p.requests.admit(func(a answer) {

@@ -7,11 +7,12 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// logs is what all nodes have written to their logs: two entries of one index and one term are one entry
-// (the log matching property), so that replicas that have applied the same index are equal.
+// logs holds a checksum of every entry that any node has logged, to check Raft's log matching
+// property: entries with the same index and term are identical. Replicas at the same applied index
+// are then equal.
 type logs map[kv.PartitionID]map[logPoint]uint64
 
-// logPoint is a place in a group's log.
+// logPoint identifies an entry in a group's log.
 type logPoint struct {
 	index kv.LogIndex
 	term  kv.Term

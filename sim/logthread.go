@@ -8,26 +8,28 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// logThread is the process's writer of the log: it drains what is queued, writes once, syncs
-// once, and answers in order.
+// logThread simulates the log writer of a process. It drains its queue with one write and one sync,
+// and reports the completions in order.
 type logThread struct {
 	p       *process
 	log     *wal.Log
 	queue   []*replication.Append
 	busy    bool
-	began   ns // of the write under way
+	began   ns // start of the latest write
 	batch   []*replication.Append
 	large   largeWrite
-	full    bool // as the node was told
+	full    bool // the disk state last reported to the node
 	meter   delay.Disk
-	freed   uint64 // segments below it can go, once what is queued is written
-	freeing uint64 // the same, once the batch is written
-	grown   uint64 // the newest segment that the loops were told of
-	ready   uint64 // the segment after which one is ready, or will be soon
+	freed   uint64 // older segments can be released once the queue is written
+	freeing uint64 // older segments can be released once the batch is written
+	grown   uint64 // the newest segment reported to the loops
+	ready   uint64 // the segment whose successor is or will soon be prepared
 	written written
 	splits  splitOrder
-	newest  wal.Position                    // of the first record of the batch that was synced last: a crash leaves it there
-	places  map[kv.PartitionID]wal.Position // of the longest of each group's newest records: that with its entries
+	// newest is the first record of the last synced batch, which survives a crash.
+	newest wal.Position
+	// places holds the longest record of each group's last append, which has its entries.
+	places map[kv.PartitionID]wal.Position
 }
 
 // largeWrite is the append that the other partitions overtake.
@@ -66,7 +68,7 @@ func (t *logThread) pump() {
 		t.freeing, t.freed = max(t.freeing, t.freed), 0
 	}
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
-		if !p.dead { // the device works on while the process stands still
+		if !p.dead { // the disk keeps working while the process is paused
 			t.finish()
 		}
 	})
@@ -81,7 +83,7 @@ func syncs(as []*replication.Append) bool {
 	return false
 }
 
-// write is the one write and the one sync of a batch.
+// write writes the batch, and syncs it if necessary.
 func (t *logThread) write() ([][]wal.Position, error) {
 	if t.large.writing {
 		return t.log.WriteStaged(t.large.staged)
@@ -93,14 +95,14 @@ func (t *logThread) write() ([][]wal.Position, error) {
 	return t.log.Write(batch, syncs(t.batch))
 }
 
-// finish is when the device has done what it was told.
+// finish completes the batch once its simulated disk latency has passed.
 func (t *logThread) finish() {
 	p := t.p
 	pos, err := t.write()
 	t.reportFull(kv.KindOf(err) == kv.DiskFull)
 	if t.full {
 		p.w.trace.line("node %d: %v", p.m.id, err)
-		p.later(100*ms, t.finish) // nothing was written: the same again, in the same order
+		p.later(100*ms, t.finish) // nothing was written, so retry the same batch
 		return
 	}
 	if err != nil {
@@ -130,7 +132,7 @@ func (t *logThread) finish() {
 	})
 }
 
-// firstOf is where a batch begins: its records need not lie in the order in which they were given.
+// firstOf returns the lowest position of a batch, whose records the log may have reordered.
 func firstOf(pos [][]wal.Position) (first wal.Position) {
 	for _, ps := range pos {
 		for _, p := range ps {
@@ -151,7 +153,7 @@ func longest(ps []wal.Position) (most wal.Position) {
 	return most
 }
 
-// stored tells each loop of its own writes.
+// stored reports the completed appends to their event loops.
 func (t *logThread) stored(batch []*replication.Append, pos [][]wal.Position) {
 	type write struct {
 		append *replication.Append
@@ -175,8 +177,8 @@ func (t *logThread) stored(batch []*replication.Append, pos [][]wal.Position) {
 	t.prepare()
 }
 
-// prepare has the next segment ready before it is needed, as the host does beside the writer. With no room
-// for one, the write that needs it finds that out.
+// prepare creates the next segment ahead of time, as the host does in the background. If the disk
+// is full, the write that needs the segment reports the error.
 func (t *logThread) prepare() {
 	s := t.log.Stats().Segment
 	if s == t.ready {
@@ -185,12 +187,13 @@ func (t *logThread) prepare() {
 	t.ready = s
 	t.p.later(t.p.w.upTo(prepareAfter), func() {
 		if err := t.log.PrepareNext(); err != nil {
-			t.p.w.trace.line("node %d: no segment is ready: %v", t.p.m.id, err) // of a failed sync the next write will tell
+			// If a sync has failed, the next write reports it.
+			t.p.w.trace.line("node %d: no segment is ready: %v", t.p.m.id, err)
 		}
 	})
 }
 
-// prepareAfter is after how long, at most, the host looks for a segment to prepare.
+// prepareAfter is the longest delay before the host prepares the next segment.
 const prepareAfter = 100 * ms
 
 // grew tells all loops that the log has a new segment.
@@ -202,7 +205,8 @@ func (t *logThread) grew(segment uint64) {
 	t.p.every(fromLog, func(n *node.Node, now kv.Instant) { n.LogGrew(now, segment) })
 }
 
-// release lets old segments go, after what is queued: that may be why they can.
+// release frees old segments after the queued writes, which may be the reason why they are
+// obsolete.
 func (t *logThread) release(segment uint64) {
 	if !t.busy && len(t.queue) == 0 && !t.large.line.Busy() {
 		t.dropOld(segment)
@@ -217,7 +221,7 @@ func (t *logThread) dropOld(segment uint64) {
 	}
 }
 
-// reportFull tells the node when the log finds no space, and when it does again (L9).
+// reportFull notifies the node when the log's disk becomes full or has space again (L9).
 func (t *logThread) reportFull(full bool) {
 	if full != t.full {
 		t.full = full

@@ -7,23 +7,23 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// eventLoop is one of the loops of a process: a node, and what is on its way into it. It has turns, and
-// can stand still, by itself.
+// eventLoop simulates one event loop of a process: a node.Node and its inbox. Each loop runs and
+// stalls independently. A turn is one iteration of the loop.
 type eventLoop struct {
 	p       *process
 	index   int
 	node    *node.Node
 	inbox   [][]input     // by source
 	waiting int           // inputs in the inbox
-	due     bool          // a turn is planned
-	stalled ns            // it stands still until then; the process goes on
-	turned  ns            // when it last turned
-	frozen  *node.Effects // of the last turn, until a pause that followed it is over
-	ticked  ns            // when it was last ticked
+	due     bool          // a turn is scheduled
+	stalled ns            // this loop is stalled until this time
+	turned  ns            // time of the last turn
+	frozen  *node.Effects // effects of the last turn, deferred by a pause
+	ticked  ns            // time of the last tick
 	usage   usage
 }
 
-// at is the loop that owns a partition.
+// at returns the loop that owns a partition.
 func (p *process) at(id kv.PartitionID) *eventLoop { return p.loops[id.Loop(len(p.loops))] }
 
 // every posts an input to all loops.
@@ -33,7 +33,7 @@ func (p *process) every(from source, in func(n *node.Node, now kv.Instant)) {
 	}
 }
 
-// heard is the newest timestamp that any loop has heard of.
+// heard returns the newest timestamp that any loop has observed.
 func (p *process) heard() (t kv.Timestamp) {
 	for _, l := range p.loops {
 		t = max(t, l.node.Observed())
@@ -41,12 +41,12 @@ func (p *process) heard() (t kv.Timestamp) {
 	return t
 }
 
-// lease is what the process's replica of a partition believes of its lease.
+// lease returns the local replica's view of its lease.
 func (p *process) lease(id kv.PartitionID) (term kv.Term, until kv.Instant, leads bool) {
 	return p.at(id).node.Lease(id)
 }
 
-// byLoop splits something into what is each loop's, in the order in which it is.
+// byLoop groups items by the loop that owns their partition, and preserves their order.
 func byLoop[T any](p *process, all []T, partition func(T) kv.PartitionID) [][]T {
 	if len(p.loops) == 1 {
 		return [][]T{all}
@@ -59,7 +59,7 @@ func byLoop[T any](p *process, all []T, partition func(T) kv.PartitionID) [][]T 
 	return parts
 }
 
-// post puts an input into the inbox, from where a turn of the loop takes it.
+// post queues an input and schedules a turn.
 func (l *eventLoop) post(from source, in input) {
 	if l.p.dead {
 		return
@@ -72,7 +72,7 @@ func (l *eventLoop) post(from source, in input) {
 	l.wake()
 }
 
-// stillUntil is when the loop may turn again.
+// stillUntil returns the time until which the loop is paused or stalled.
 func (l *eventLoop) stillUntil() ns { return max(l.p.pauses.paused, l.stalled) }
 
 func (l *eventLoop) wake() {
@@ -84,7 +84,7 @@ func (l *eventLoop) wake() {
 	w.after(max(w.between(turnDelayMin, turnDelayMax), l.stillUntil()-w.now), l.turn)
 }
 
-// turn lets some of the waiting inputs in and has their effects done.
+// turn passes a random number of queued inputs to the node, and executes the resulting effects.
 func (l *eventLoop) turn() {
 	p := l.p
 	l.due = false
@@ -122,8 +122,8 @@ func (l *eventLoop) turn() {
 	l.wake()
 }
 
-// thaw does the effects of a turn that was followed by a pause: no turn comes before that, though the end of
-// all faults also ends the pause.
+// thaw executes the effects that a pause has deferred. They must precede the next turn, even if the
+// end of the faults shortens the pause.
 func (l *eventLoop) thaw() {
 	if fx := l.frozen; fx != nil {
 		l.frozen = nil
@@ -131,7 +131,7 @@ func (l *eventLoop) thaw() {
 	}
 }
 
-// take is the oldest input of a source chosen at random.
+// take dequeues the oldest input of a random source, or any input of fromAnywhere.
 func (l *eventLoop) take() input {
 	rng := l.p.w.rng
 	open := 0
@@ -165,7 +165,7 @@ func (l *eventLoop) take() input {
 	panic("the inbox is empty")
 }
 
-// stall stops one loop; everything else of the process goes on.
+// stall stops the loop for d, while the rest of the process continues.
 func (l *eventLoop) stall(d ns) {
 	w := l.p.w
 	if l.p.dead {
@@ -177,7 +177,7 @@ func (l *eventLoop) stall(d ns) {
 	w.trace.line("node %d: loop %d of %d stands still for %dms", l.p.m.id, l.index, len(l.p.loops), d/ms)
 }
 
-// tick is the loop's timer; a stopped process misses ticks.
+// tick simulates the loop's timer. A paused process misses ticks.
 func (l *eventLoop) tick() {
 	p := l.p
 	if p.dead {
@@ -203,7 +203,7 @@ func (l *eventLoop) tickNow(now kv.Instant) {
 	l.node.Tick(now, l.p.m.clock.wallMillis())
 }
 
-// watchLoops tells loop 0 when another loop stands still, and when none does any more (L9).
+// watchLoops notifies loop 0 when another loop stalls, and when all loops run again (L9).
 func (p *process) watchLoops() {
 	stalled := false
 	for _, l := range p.loops[1:] {
@@ -217,7 +217,7 @@ func (p *process) watchLoops() {
 	p.loops[0].post(fromTimer, func(now kv.Instant) { p.loops[0].node.LoopStalled(now, stalled) })
 }
 
-// effects does what a turn wanted done.
+// effects executes the effects of a turn.
 func (l *eventLoop) effects(fx *node.Effects) {
 	p := l.p
 	if p.dead {
@@ -248,7 +248,7 @@ func (l *eventLoop) effects(fx *node.Effects) {
 	l.node.Recycle(fx)
 }
 
-// housekeeping is the part of the effects that nobody waits for.
+// housekeeping executes the background effects, for which no request waits.
 func (l *eventLoop) housekeeping(fx *node.Effects) {
 	p := l.p
 	for _, s := range fx.Discards {

@@ -22,12 +22,12 @@ type machine struct {
 	logFS       *wal.MemFS
 	engineFS    *mvcc.MemFS
 	engineDisk  engineDisk
-	incarnation uint64 // as on the disk: bumped and synced at every start
+	incarnation uint64 // durable; incremented at every start
 	process     *process
-	down        ns // until then, if nothing runs
+	down        ns // earliest restart after a crash
 	program     program
-	stranger    kv.NodeID // it has no address of this node until a registry names it
-	dead        bool      // it failed for good, as a fault of this run wanted, or has not joined yet
+	stranger    kv.NodeID // a node whose address is unknown until the registry lists it
+	dead        bool      // permanently lost to an injected fault, or not joined yet
 
 	address     string // set if the machine has taken the address of another
 	witnessFile []byte
@@ -50,7 +50,7 @@ func newMachine(w *World, id kv.NodeID) *machine {
 	return m
 }
 
-// info is the machine as the registry has it.
+// info returns the machine's registry entry.
 func (m *machine) info() kv.NodeInfo {
 	zone := fmt.Sprint(m.id)
 	if zones := m.w.cfg.Zones; zones != "" {
@@ -61,7 +61,7 @@ func (m *machine) info() kv.NodeInfo {
 
 func (m *machine) founder() bool { return m.w.cfg.Founders == 0 || int(m.id) <= m.w.cfg.Founders }
 
-// start runs a process on what the disks hold (rule 52).
+// start starts a process, which recovers from the machine's disks (rule 52).
 func (m *machine) start() {
 	w := m.w
 	fresh := m.incarnation == 0
@@ -113,7 +113,7 @@ func (m *machine) start() {
 	p.startSweeper()
 }
 
-// loops is how many a process that starts now has.
+// loops picks the number of event loops for a new process.
 func (w *World) loops() int {
 	least := max(w.cfg.LoopsMin, 1)
 	if w.cfg.LoopsMax <= least {
@@ -122,7 +122,7 @@ func (w *World) loops() int {
 	return least + w.rng.IntN(w.cfg.LoopsMax-least+1)
 }
 
-// open opens the stores and reads what they hold.
+// open opens the log and the engine, and loads the node's initial state.
 func (p *process) open(fresh bool) (node.Boot, error) {
 	var boot node.Boot
 	opts := wal.Options{FS: p.m.logFS, Dir: logDir, StoreID: storeID + uint64(p.m.id), SegmentBytes: segmentBytes}
@@ -155,7 +155,7 @@ func (p *process) open(fresh bool) (node.Boot, error) {
 
 var errStop = fmt.Errorf("enough")
 
-// crash ends the process and takes from the disks what was not synced; d later the machine comes back.
+// crash kills the process, simulates a power loss, and restarts the machine after d.
 func (m *machine) crash(d ns) {
 	p := m.process
 	if p == nil || p.dead {
@@ -184,8 +184,8 @@ func (m *machine) restartLater(d ns) {
 	})
 }
 
-// powerLoss leaves on the disks what a crash leaves. A write to the log that is under way may
-// be there in part, or be synced and never answered.
+// powerLoss puts the disks into a state that a crash can leave. A log write in flight may be torn,
+// or may be synced without being acknowledged.
 func (m *machine) powerLoss(p *process) {
 	if p.log.busy && len(p.log.batch) > 0 && p.log.log != nil && m.w.chance(0.8) {
 		m.logFS = torn(m.logFS, m.w.rng.IntN(12), func() { _, _ = p.log.write() })
@@ -195,7 +195,7 @@ func (m *machine) powerLoss(p *process) {
 	p.abandon()
 }
 
-// torn runs do and returns the filesystem as it was after so many of its changes.
+// torn runs do, and returns the file system as it was after the given number of changes.
 func torn(fs *wal.MemFS, changes int, do func()) *wal.MemFS {
 	var clone *wal.MemFS
 	fs.OnOp = func(wal.Op) {
@@ -211,7 +211,7 @@ func torn(fs *wal.MemFS, changes int, do func()) *wal.MemFS {
 	return clone
 }
 
-// alive is the running process, nil if there is none.
+// alive returns the running process, or nil.
 func (m *machine) alive() *process {
 	if m.process == nil || m.process.dead {
 		return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// manualReplica drives the groups of one node by hand: writes wait until it completes them, messages
-// are kept for it to look at.
+// manualReplica lets a script drive a replica step by step. Writes stay pending until the script
+// completes them, and sent messages are kept for inspection.
 type manualReplica struct {
 	now     kv.Instant
 	set     *replication.Set
@@ -46,7 +46,7 @@ func (h *manualReplica) Apply(_ *replication.Group, es []*raftpb.Entry, _ []*raf
 	h.applies = append(h.applies, manualApply{es, d})
 }
 
-// newManualReplica opens replica self of a partition on node self; the ids of replicas are those of their nodes.
+// newManualReplica opens a replica on node self. Replica IDs equal node IDs.
 func newManualReplica(self kv.NodeID, conf *raftpb.ConfState, nodes int) (*manualReplica, error) {
 	h := &manualReplica{}
 	h.set = replication.NewSet(0, replication.Options{
@@ -70,13 +70,13 @@ func newManualReplica(self kv.NodeID, conf *raftpb.ConfState, nodes int) (*manua
 	return h, err
 }
 
-// at moves the clock.
+// at sets the clock.
 func (h *manualReplica) at(now ns) {
 	h.now = kv.Instant(now)
 	h.set.Advance()
 }
 
-// disk completes all writes and applies that wait, and those that they cause.
+// disk completes all pending writes and applies, including any that their completion causes.
 func (h *manualReplica) disk() {
 	h.set.Drain()
 	for len(h.writes)+len(h.applies) > 0 {
@@ -111,9 +111,9 @@ func raftMessage(t raftpb.MessageType, term, index, logTerm uint64) *raftpb.Mess
 	return &raftpb.Message{Type: t.Enum(), Term: new(term), Index: new(index), LogTerm: new(logTerm), Commit: new(uint64(1))}
 }
 
-// playFrame: an append of term 5 is stepped under one promise and waits for the disk; the
-// promise lapses; the replica votes in term 6; a new promise is given; only then the disk answers. That answer of term 5 must
-// not carry the new promise's epoch (rule L13).
+// playFrame checks rule L13. An append of term 5 is stepped under one promise and waits for the
+// disk. The promise expires, the replica votes in term 6, and the node gives a new promise. When
+// the write completes, the response of term 5 must not carry the new promise's epoch.
 func playFrame() *Violation {
 	h, err := newManualReplica(2, &raftpb.ConfState{Voters: []uint64{1, 2, 3}}, 3)
 	if err != nil {
@@ -148,8 +148,9 @@ func playFrame() *Violation {
 	return nil
 }
 
-// playJointUnion: replica 1 leads a group between {1,2,3} and {1,4,5}. All have acknowledged it, but only 2 and 3
-// go on promising: that is a majority of the five, and none of the second half (rule L15).
+// playJointUnion checks rule L15. Replica 1 leads the joint configuration of {1,2,3} and {1,4,5}.
+// All replicas have acknowledged it, but only 2 and 3 renew their support. That is a majority of
+// the union but not of the second set, so the lease must expire.
 func playJointUnion() *Violation {
 	h, err := newManualReplica(1, &raftpb.ConfState{Voters: []uint64{1, 2, 3}, VotersOutgoing: []uint64{1, 4, 5}}, 5)
 	if err != nil {
@@ -189,7 +190,7 @@ func failed(check, format string, args ...any) *Violation {
 	return &Violation{Check: check, Text: fmt.Sprintf(format, args...)}
 }
 
-// quietLogger drops what raft says.
+// quietLogger discards Raft's log messages.
 type quietLogger struct{ raft.Logger }
 
 func (quietLogger) Debug(...any)            {}

@@ -9,17 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// MutantCase says where a planted bug must be found, and how soon.
+// MutantCase specifies the scenarios that must detect a planted bug, and their budget of seeds.
 type MutantCase struct {
 	Mutant    invariant.Mutant
-	Scenarios []string      // tried in turn, a seed each
-	Seeds     int           // budget: after so many it counts as missed
-	Duration  time.Duration // of each seed; 0: the scenario's
-	Harmless  string        // not "": nothing must be found, and why
+	Scenarios []string      // tried in rotation, with one seed each
+	Seeds     int           // the bug counts as missed after this many seeds
+	Duration  time.Duration // per seed; 0 means the scenario's default
+	Harmless  string        // if set, the reason why no violation may be found
 	SkipSeeds uint64        // added to the first seed
 }
 
-// Mutants is the table of all planted bugs.
+// Mutants returns all planted bugs that the simulator tests.
 func Mutants() []MutantCase {
 	all := append(livenessMutants(), transactionMutants()...)
 	all = append(append(all, twoPhaseMutants()...), append(parallelMutants(), closedMutants()...)...)
@@ -111,7 +111,7 @@ func transactionMutants() []MutantCase {
 	}
 }
 
-// twoPhaseMutants are those of transactions over several partitions.
+// twoPhaseMutants returns the planted bugs for cross-partition transactions.
 func twoPhaseMutants() []MutantCase {
 	crossing := []string{"crossing", "lists"}
 	return []MutantCase{
@@ -150,7 +150,7 @@ func twoPhaseMutants() []MutantCase {
 	}
 }
 
-// closedMutants are those of closed timestamps and reads at followers.
+// closedMutants returns the planted bugs for closed timestamps and follower reads.
 func closedMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.ClosedNoWait, Scenarios: []string{"closing", "followers"}, Seeds: 20},
@@ -195,8 +195,8 @@ func storageMutants() []MutantCase {
 	}
 }
 
-// notPlanted are the names in the rules that cannot be planted here, and why: variants of a rule of which the model found
-// that they break nothing. The code is as they are, so there is nothing to switch off.
+// notPlanted explains the names in the design rules that have no planted bug. They are variants
+// that the model showed to be safe. The code implements them, so there is nothing to disable.
 var notPlanted = map[string]string{
 	"AwaitOnce":       "reads await what was under way when they came, and no more (D2)",
 	"GhostTerm":       "questions about a transaction are answered without a lease (E6); GhostNoTerm is the bug beside it",
@@ -207,7 +207,7 @@ var notPlanted = map[string]string{
 	"StaleS":          "a transaction that writes reads at any timestamp already granted (K1)",
 }
 
-// newestMutants are those of reads without a draw.
+// newestMutants returns the planted bugs for reads that allocate no timestamp.
 func newestMutants() []MutantCase {
 	newest := []string{"lists", "transactions", "crossing"}
 	return []MutantCase{
@@ -228,7 +228,7 @@ func limitMutants() []MutantCase {
 	}
 }
 
-// FindMutant is the case of a planted bug.
+// FindMutant looks up a planted bug by name.
 func FindMutant(name string) (MutantCase, bool) {
 	for _, m := range Mutants() {
 		if string(m.Mutant) == name {
@@ -238,16 +238,16 @@ func FindMutant(name string) (MutantCase, bool) {
 	return MutantCase{}, false
 }
 
-// Verdict is what came of looking for one planted bug.
+// Verdict is the result of searching for one planted bug.
 type Verdict struct {
 	Case      MutantCase
-	Seeds     int        // that were run
-	Scenario  string     // that found it
-	Seed      uint64     // that found it
-	Violation *Violation // nil: missed
+	Seeds     int        // number of seeds that were run
+	Scenario  string     // the scenario that detected the bug
+	Seed      uint64     // the seed that detected the bug
+	Violation *Violation // nil if the bug was not detected
 }
 
-// OK reports whether the verdict is what the table wants.
+// OK reports whether the result is as expected: a violation, unless the bug is harmless.
 func (v Verdict) OK() bool { return (v.Violation == nil) == (v.Case.Harmless != "") }
 
 func (v Verdict) String() string {
@@ -261,7 +261,8 @@ func (v Verdict) String() string {
 	return fmt.Sprintf("%s caught after %d seeds by %q in %s, seed %d", name, v.Seeds, v.Violation.Check, v.Scenario, v.Seed)
 }
 
-// Hunt looks for one planted bug, from seed on. The bug is planted in the whole process while it runs.
+// Hunt searches for one planted bug, starting at seed. The bug is enabled in the whole process
+// until Hunt returns.
 func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 	if !invariant.MutantsBuilt {
 		return Verdict{}, kv.Errorf(kv.Invalid, "this binary has no planted bugs in it: `make mutants` builds one that has, bin/kvd-mutants")
@@ -284,8 +285,8 @@ func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 	return v, nil
 }
 
-// HuntAll looks for all planted bugs, or those named, and prints a line each. It reports whether every verdict
-// is what the table wants.
+// HuntAll searches for the named planted bugs, or for all if names is empty, and prints one line
+// per bug. It reports whether every verdict is OK.
 func HuntAll(out io.Writer, names []string, seed uint64) (bool, error) {
 	cases := Mutants()
 	if len(names) > 0 {

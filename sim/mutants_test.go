@@ -4,7 +4,7 @@ package sim
 
 import "testing"
 
-// TestMutants states the budgets: each planted bug is found within the seeds of the table.
+// TestMutants checks that each planted bug is detected within its budget of seeds.
 func TestMutants(t *testing.T) {
 	for _, c := range Mutants() {
 		v, err := Hunt(c, 1)

@@ -5,41 +5,45 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// NetworkFaults are what a network does to single messages. Delays are one way.
+// NetworkFaults configures the faults of individual messages. Delays are one-way.
 type NetworkFaults struct {
 	DelayMin, DelayMax ns
-	Spike              float64 // probability of a delay of up to SpikeMax more
+	Spike              float64 // probability of an extra delay of up to SpikeMax
 	SpikeMax           ns
-	Break              float64 // probability that a message breaks its stream: what is in flight is lost, both ends hear of it
-	Drop               float64 // probability that a message is lost and nobody hears of it
-	Double             float64 // probability that a message comes twice
-	Reorder            bool    // messages overtake each other
-	AppendPace         int     // bytes a second of appends to logs, which all others overtake then; 0: no matter
-	Chunk              ns      // what a chunk of a snapshot takes beside the delay, also when all is calm
+	// Break is the probability that a message breaks its stream. All messages in flight are then
+	// lost, and both ends are notified.
+	Break   float64
+	Drop    float64 // probability that a message is silently lost
+	Double  float64 // probability that a message is duplicated
+	Reorder bool    // messages overtake each other
+	// AppendPace is the bandwidth for log appends in bytes per second, or 0 for no limit. If it is
+	// set, other messages overtake appends.
+	AppendPace int
+	Chunk      ns // extra delay per snapshot chunk, even after the faults end
 }
 
 // link is one direction between two nodes. Urgent messages overtake the others (L8).
 type link struct {
 	from, to kv.NodeID
 	last     [3]ns  // arrival of the newest message, by lane
-	stream   uint64 // of the connection: what an older one carries is lost
-	life     uint64 // newest incarnation of the sender that was heard here: its older connections are closed
-	cut      ns     // nothing arrives until then
-	cutBulk  ns     // nothing but heartbeats arrives until then
-	slow     ns     // everything is late until then, by slowBy
+	stream   uint64 // connection number; messages on older connections are lost
+	life     uint64 // newest incarnation of the sender seen; older connections are closed
+	cut      ns     // all messages are dropped until this time
+	cutBulk  ns     // all messages except heartbeats are dropped until this time
+	slow     ns     // messages are delayed by slowBy until this time
 	slowBy   ns
 	load     linkLoad
 }
 
-// linkLoad is what is on its way.
+// linkLoad measures the traffic in flight on a link.
 type linkLoad struct{ messages, bytes int64 }
 
-// network is all links.
+// network holds the links between all nodes.
 type network struct {
 	w      *World
 	faults NetworkFaults
 	links  [][]*link // by from-1, to-1
-	quiet  bool      // faults are over
+	quiet  bool      // faults are disabled
 }
 
 func newNetwork(w *World, nodes int, f NetworkFaults) *network {
@@ -56,7 +60,7 @@ func newNetwork(w *World, nodes int, f NetworkFaults) *network {
 
 func (n *network) link(from, to kv.NodeID) *link { return n.links[from-1][to-1] }
 
-// delay is one way, without the troubles of a link.
+// delay picks a one-way delay, excluding the faults of any particular link.
 func (n *network) delay() ns {
 	d := n.w.between(n.faults.DelayMin, n.faults.DelayMax)
 	if !n.quiet && n.w.chance(n.faults.Spike) {
@@ -65,7 +69,7 @@ func (n *network) delay() ns {
 	return d
 }
 
-// send takes a message on its way. What a process sends arrives even if it dies meanwhile.
+// send transmits a message. It can arrive even if its sender dies in the meantime.
 func (n *network) send(from, to kv.NodeID, m *node.Message) {
 	if to == 0 || int(to) > len(n.links) {
 		return
@@ -121,7 +125,7 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 	}
 }
 
-// local is a message of a node to itself: it comes in a later turn and is never lost.
+// local delivers a node's message to itself. The message arrives in a later turn and is never lost.
 func (n *network) local(id kv.NodeID, raw []byte) {
 	p := n.w.machine(id).process
 	n.w.after(us, func() { p.receive(id, raw) })
@@ -162,8 +166,8 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 	})
 }
 
-// breakStreams ends the connection between two nodes: what is in flight in either direction is
-// lost, and both hear of it.
+// breakStreams breaks the connection between two nodes. Messages in flight in both directions are
+// lost, and both nodes are notified.
 func (n *network) breakStreams(a, b kv.NodeID) {
 	n.w.trace.note(11, uint64(a), uint64(b))
 	n.w.trace.line("stream %d-%d breaks", a, b)
@@ -173,7 +177,7 @@ func (n *network) breakStreams(a, b kv.NodeID) {
 	n.peerLost(b, a)
 }
 
-// peerLost tells a node that its stream to another one is gone.
+// peerLost notifies a node that its stream to a peer has broken.
 func (n *network) peerLost(at, lost kv.NodeID) {
 	p := n.w.machine(at).process
 	if p == nil {
@@ -184,8 +188,8 @@ func (n *network) peerLost(at, lost kv.NodeID) {
 	})
 }
 
-// disconnect is what the death of a process does to its streams: those who talked to it hear
-// of it, and nothing that was sent to it reaches its successor.
+// disconnect breaks the streams to a dead process. Its peers are notified, and no message that was
+// sent to it reaches the next incarnation.
 func (n *network) disconnect(id kv.NodeID) {
 	for i := range n.links {
 		o := kv.NodeID(i + 1)
@@ -197,7 +201,7 @@ func (n *network) disconnect(id kv.NodeID) {
 	}
 }
 
-// cut stops what goes from a to b for a time; bulk spares the heartbeats.
+// cut drops the messages from a to b for d. If bulk is set, heartbeats still get through.
 func (n *network) cut(a, b kv.NodeID, d ns, bulk bool) {
 	if a == b {
 		return
@@ -218,7 +222,7 @@ func (n *network) cutBoth(a, b kv.NodeID, d ns, bulk bool) {
 	n.cut(b, a, d, bulk)
 }
 
-// slow makes everything from a to b late for a time.
+// slow delays the messages from a to b during the next d.
 func (n *network) slow(a, b kv.NodeID, d, by ns) {
 	l := n.link(a, b)
 	l.slow, l.slowBy = n.w.now+d, by
@@ -232,7 +236,7 @@ func (n *network) heal() {
 	for _, row := range n.links {
 		for _, l := range row {
 			if n.w.now < l.cut || n.w.now < l.cutBulk {
-				n.breakStreams(l.from, l.to) // what is cut for long breaks
+				n.breakStreams(l.from, l.to) // a long outage breaks the connection
 			}
 			l.cut, l.cutBulk, l.slow = 0, 0, 0
 		}

@@ -6,25 +6,25 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// Shares of what clients do when several keys are to be read and nobody says at which timestamp.
+// Probabilities of the strategies for reading several keys without a given timestamp.
 const (
-	newestShare    = 0.7 // the newest versions are read, without a draw (rule D11); the others draw
-	readAgainShare = 0.3 // of these: some keys are read first, and others after a while (rule D12)
-	fixedShare     = 0.5 // of these, too: the first read fixes the state (rule D13); the others are lazy
+	newestShare    = 0.7 // read the newest versions without allocating a timestamp (rule D11)
+	readAgainShare = 0.3 // in such a read, fetch some keys first and the rest later (rule D12)
+	fixedShare     = 0.5 // in such a read, fix the snapshot at once, not lazily (rule D13)
 )
 
-// newestRead is an operation that reads the newest versions of keys. As long as all that it has read held at one time, it
-// needs no timestamp.
+// newestRead reads the newest versions of keys. It needs no timestamp as long as the validity
+// intervals of its responses overlap.
 type newestRead struct {
 	c    *client
 	op   *check.Op
 	opts readOpts
-	keys []kv.Key // all of them; the first len(op.Reads) were read
+	keys []kv.Key // the first len(op.Reads) have been read
 	held session.Held
 	then func(*check.Op)
 }
 
-// drawsNothing reports whether a client reads newest versions this time.
+// drawsNothing decides whether a read fetches the newest versions without allocating a timestamp.
 func (c *client) drawsNothing(o readOpts) bool {
 	return o.at == 0 && !o.past && o.claim.IsZero() && o.stale == (kv.Stale{}) && c.w.chance(newestShare)
 }
@@ -34,7 +34,7 @@ func (c *client) readNewest(op *check.Op, keys []kv.Key, o readOpts, then func(*
 	r.next()
 }
 
-// next reads some of the keys that are left, or all.
+// next reads some or all of the remaining keys.
 func (r *newestRead) next() {
 	w := r.c.w
 	left := r.keys[len(r.op.Reads):]
@@ -62,7 +62,7 @@ func (r *newestRead) next() {
 			return
 		}
 		next := r.next
-		if w.rng.IntN(2) == 0 { // somebody wants to know the timestamp
+		if w.rng.IntN(2) == 0 { // simulate a caller that asks for the timestamp
 			next = r.goOn
 		}
 		w.after(w.upTo(w.cfg.Load.Think+1), next)
@@ -74,7 +74,8 @@ func (r *newestRead) end(err *kv.Error) {
 	r.then(r.op)
 }
 
-// askFirst is ask with a draw beside it. Without that timestamp the answers are of no use.
+// askFirst is like ask, but allocates a timestamp concurrently. It discards the responses if the
+// allocation fails.
 func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, session.Held)) {
 	var found []check.Seen
 	var held session.Held
@@ -101,7 +102,7 @@ func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, session.Hel
 	})
 }
 
-// draw asks the core's leader for a timestamp, once. The result is 0 if that fails.
+// draw requests a timestamp from the core's leader, without retries. The result is 0 on failure.
 func (c *client) draw(then func(kv.Timestamp)) {
 	w := c.w
 	var granted kv.Timestamp
@@ -136,10 +137,10 @@ func (c *client) draw(then func(kv.Timestamp)) {
 	w.after(drawWaitMax, func() { end(0) })
 }
 
-// drawWaitMax is how long a client waits for such a timestamp.
+// drawWaitMax is the timeout of a client's timestamp request.
 const drawWaitMax = 500 * ms
 
-// ask asks all partitions of some keys at once.
+// ask reads keys from all their partitions in parallel.
 func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 	groups, ok := r.c.byPartition(keys)
 	if !ok {
@@ -152,7 +153,7 @@ func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 		req := kv.Request{Read: &kv.Read{Keys: g, Newest: true}}
 		r.c.do(session.Op{Key: g[0], Request: req}, &clientCall{node: r.opts.node, done: func(a *kv.Response, err *kv.Error) {
 			switch {
-			case left < 0: // another one has failed
+			case left < 0: // another request has failed
 			case err != nil:
 				left = -1
 				r.end(err)
@@ -166,7 +167,8 @@ func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 	}
 }
 
-// together is what was found, in the order of the groups, and when all of it held.
+// together returns the rows of all responses in group order, and the intersection of their validity
+// intervals.
 func together(groups [][]kv.Key, answers []*kv.Response, observed kv.Timestamp) (found []check.Seen, held session.Held) {
 	held = session.Always
 	for i, a := range answers {
@@ -176,8 +178,8 @@ func together(groups [][]kv.Key, answers []*kv.Response, observed kv.Timestamp) 
 	return found, held
 }
 
-// goOn reads what is left at one timestamp: that at which all still holds that was read, or if there is nothing yet, one
-// that is drawn.
+// goOn reads the remaining keys at a timestamp at which the earlier reads are still valid. If there
+// are no earlier reads, it uses a newly allocated timestamp.
 func (r *newestRead) goOn() {
 	w := r.c.w
 	done := len(r.op.Reads)
@@ -200,8 +202,8 @@ func (r *newestRead) goOn() {
 	}
 }
 
-// unchanged gives a timestamp to a snapshot that has read keys without one (rule D12): the newest one at which they are as they
-// were, up to latest unless that is 0.
+// unchanged assigns a timestamp to a snapshot that has read keys without one (rule D12). It finds
+// the newest timestamp at which those keys are unchanged, up to latest unless that is 0.
 func (c *client) unchanged(keys []kv.Key, read, latest kv.Timestamp, then func(kv.Timestamp, *kv.Error)) {
 	groups, ok := c.byPartition(keys)
 	if !ok {
@@ -229,8 +231,8 @@ func (c *client) unchanged(keys []kv.Key, read, latest kv.Timestamp, then func(k
 	next(latest)
 }
 
-// newestPage reads what is left of the span of a scan without a draw. If its pages did not hold at one time, the scan begins
-// anew, and draws.
+// newestPage scans the rest of a span without allocating a timestamp. If the validity intervals of
+// the pages do not overlap, the scan restarts with an allocated timestamp.
 func (c *client) newestPage(op *check.Op, whole, left kv.Span, held session.Held, o readOpts, then func(*check.Op)) {
 	observed := c.s.Observed()
 	c.askPage(op, whole, left, &kv.Scan{Newest: true}, o, then, func(r *kv.Response, next kv.Span) {

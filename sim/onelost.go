@@ -11,8 +11,9 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// oneLost replaces replicas all the time while one node at a time is lost for long: first a follower, and, in the middle of
-// the change that goes on without it, the leader instead. Whoever is left must elect somebody (rules 76, 77).
+// oneLost keeps replacing replicas while one node at a time is unreachable: first a follower, and
+// then, in the middle of the membership change, the leader. The remaining nodes must elect a leader
+// (rules L76, L77).
 func oneLost() *Scenario {
 	c := base("onelost", "replicas are replaced all the time, and always one node is lost: a follower, then the leader")
 	c.Nodes = 4
@@ -26,32 +27,34 @@ func oneLost() *Scenario {
 	return c
 }
 
-// moment is when the leader is lost.
+// moment is the stage of the membership change at which the leader is lost.
 type moment int
 
 const (
 	anytime  moment = iota
-	entering        // the new voter has not heard that it is one
-	leaving         // the new voter has not heard that the old one is none
+	entering        // the new voter does not know of its promotion
+	leaving         // the new voter does not know that the old voter was demoted
 	moments
 )
 
-// loss is the node that is lost now, and the change in whose middle it will be another one.
+// loss tracks the unreachable node, and the membership change during which the leader will be lost
+// instead.
 type loss struct {
 	node      kv.NodeID // 0 = none
 	partition kv.PartitionID
 	leader    kv.NodeID
 	add, drop kv.NodeID
 	at        moment
-	change    kv.LogIndex // that the new voter does not hear of; 0 = not appended yet
+	change    kv.LogIndex // the entry whose commit is hidden from the new voter; 0 until appended
 }
 
 const (
-	leaderlessMax = 5 * s // after a loss
-	changeMax     = 2 * s // until the change has come to its moment
+	leaderlessMax = 5 * s // deadline for an election after a loss
+	changeMax     = 2 * s // deadline for the change to reach the chosen stage
 )
 
-// loseOne loses a follower and has another one replaced, if no node is lost and no change under way.
+// loseOne disconnects one follower and starts replacing the other, unless a node is already lost or
+// a change is in progress.
 func (w *World) loseOne() {
 	id := w.traps.partitions[w.rng.IntN(len(w.traps.partitions))]
 	p, _ := w.leader(id)
@@ -82,14 +85,14 @@ func (w *World) loseOne() {
 			return
 		}
 		w.after(changeMax, func() {
-			if l := &w.traps.loss; l.partition != 0 && l.change == 0 { // it has not come so far
+			if l := &w.traps.loss; l.partition != 0 && l.change == 0 { // the stage was not reached
 				w.loseLeader()
 			}
 		})
 	})
 }
 
-// loseLeader lets the follower come back, and loses the leader for long.
+// loseLeader reconnects the follower, and disconnects the leader for leaderlessMax.
 func (w *World) loseLeader() {
 	l := &w.traps.loss
 	w.trace.line("node %d is back, node %d is lost", l.node, l.leader)
@@ -103,7 +106,7 @@ func (w *World) loseLeader() {
 	})
 }
 
-// mustBeLed fails if nobody leads a partition with the promises of a majority.
+// mustBeLed checks that a partition has a leader with a valid lease.
 func (w *World) mustBeLed(id kv.PartitionID) {
 	for _, m := range w.machines {
 		if p := m.alive(); p != nil && !w.phase.calm {
@@ -117,7 +120,7 @@ func (w *World) mustBeLed(id kv.PartitionID) {
 	}
 }
 
-// appended waits for the change of the configuration in whose middle the leader goes.
+// appended watches for the configuration change during which the leader is to be lost.
 func (l *loss) appended(w *World, p *process, a *replication.Append) {
 	if l.at == anytime || l.change != 0 || a.Partition() != l.partition || p.m.id != l.leader {
 		return
@@ -131,14 +134,16 @@ func (l *loss) appended(w *World, p *process, a *replication.Append) {
 		if l.at == entering && joint || l.at == leaving && len(cc.GetChanges()) == 0 {
 			l.change = e.Index
 			w.trace.line("p%d: node %d does not hear that entry %d is committed", l.partition, l.add, e.Index)
-			w.net.slow(l.drop, l.leader, 300*ms, 20*ms) // so that the new voter has more than the old one when it is committed
+			// Make the new voter's log longer than the old voter's when the change commits.
+			w.net.slow(l.drop, l.leader, 300*ms, 20*ms)
 			w.after(300*ms, w.loseLeader)
 			return
 		}
 	}
 }
 
-// drops reports whether a message is lost: all of a node that is, and what would tell the new voter of the change.
+// drops reports whether to drop a message. It drops all traffic of the lost node, and messages that
+// would tell the new voter that the change is committed.
 func (l *loss) drops(from, to kv.NodeID, m *node.Message) bool {
 	switch {
 	case l.node == 0 || from == to:

@@ -8,20 +8,20 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// operations are what workloads are made of: each sends a request through the session and
-// writes into the history what came of it. then is called with the operation as it was
-// written down, whatever came.
+// This file holds the operations from which workloads are built. Each operation sends requests
+// through the session, records the result in the history, and passes that record to the callback
+// then, even after a failure.
 
-// readOpts say how a read is done.
+// readOpts holds the options of a read or scan.
 type readOpts struct {
-	at      kv.Timestamp // 0: strong, or drawn by the leader
-	past    bool         // the client chose the timestamp, so real time says nothing
-	node    kv.NodeID    // ask this node first, whoever leads
+	at      kv.Timestamp // 0 for a strong read, or to let the leader allocate a timestamp
+	past    bool         // the client chose the timestamp, so real-time order does not apply
+	node    kv.NodeID    // if set, receives the first attempt instead of the leader
 	timeout ns
-	told    []check.Seen // what the client has been told of
-	stale   kv.Stale     // who may answer, and from which state
-	claim   kv.Age       // of a transaction that is about to write the keys
-	alone   bool         // a scan: nobody reads more at its timestamp
+	told    []check.Seen // versions that the client learned of out of band
+	stale   kv.Stale     // which replicas may respond, and how stale they may be
+	claim   kv.Age       // age of a transaction that is about to write the keys
+	alone   bool         // no further reads will use this scan's timestamp
 }
 
 // read reads keys of one partition.
@@ -40,8 +40,8 @@ func (c *client) read(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	}}, c.timeout(o.timeout))
 }
 
-// ask reads one key from one node, and takes no for an answer: a client that follows hints
-// ends up with the leader that everybody believes in.
+// ask reads one key from one node, without retries. A client that followed redirects would end up
+// at the current leader, and would rarely test a stale leader.
 func (c *client) ask(to kv.NodeID, k kv.Key, timeout ns, then func(*check.Op)) {
 	w := c.w
 	place, ok := c.s.Map.Find(k, false)
@@ -68,7 +68,7 @@ func (c *client) ask(to kv.NodeID, k kv.Key, timeout ns, then func(*check.Op)) {
 	w.after(timeout, func() { end(nil, kv.Errorf(kv.Timeout, "node %d has not answered for %d ms", to, timeout/ms)) })
 }
 
-// seen is what a response says of the keys that were asked for.
+// seen matches the rows of a response to the requested keys.
 func seen(keys []kv.Key, r *kv.Response) []check.Seen {
 	rows := r.Rows
 	all := make([]check.Seen, len(keys))
@@ -100,7 +100,7 @@ func (c *client) scan(span kv.Span, o readOpts, then func(*check.Op)) {
 	c.page(op, span, span, o, then)
 }
 
-// page reads what is left of the span of a scan. The second page is asked for at the first one's timestamp.
+// page scans the rest of a span. Later pages use the timestamp of the first page.
 func (c *client) page(op *check.Op, whole, left kv.Span, o readOpts, then func(*check.Op)) {
 	c.askPage(op, whole, left, &kv.Scan{Timestamp: o.at, Stale: o.stale}, o, then, func(r *kv.Response, next kv.Span) {
 		c.w.followed(o, r)
@@ -116,7 +116,8 @@ func (c *client) page(op *check.Op, whole, left kv.Span, o readOpts, then func(*
 	})
 }
 
-// askPage adds the rows of one page to a scan, and says what is left of its span. If the page cannot be had the scan ends.
+// askPage adds one page of rows to a scan, and passes the remaining span to then. If the request
+// fails, it ends the scan.
 func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOpts, end func(*check.Op), then func(r *kv.Response, next kv.Span)) {
 	reverse := op.Client%2 == 1
 	q.Span, q.Keys, q.Reverse = left, 1+c.w.rng.IntN(40), reverse
@@ -132,14 +133,14 @@ func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOp
 			end(op)
 			return
 		}
-		done := k.machine.Request().Scan.Span // a session cuts a span to the partition
+		done := k.machine.Request().Scan.Span // the session clamps the span to the partition
 		addRows(op, whole, r.Rows)
 		then(r, rest(left, done, r.Resume, reverse))
 	}
 	c.do(target, k, c.timeout(o.timeout))
 }
 
-// rest is what is left to read of left, after a page over done that ended at resume.
+// rest returns the unread part of left, after a request for the span done has stopped at resume.
 func rest(left, done kv.Span, resume kv.Key, reverse bool) kv.Span {
 	switch {
 	case reverse && resume != nil:
@@ -171,7 +172,7 @@ func (c *client) finishScan(op *check.Op, then func(*check.Op)) {
 	then(op)
 }
 
-// change is a commit that a client wants to make.
+// change describes a commit and how the client sends it.
 type change struct {
 	writes  []kv.Write
 	reads   []check.Seen
@@ -179,17 +180,17 @@ type change struct {
 	start   kv.Timestamp
 	node    kv.NodeID
 	timeout ns
-	forget  bool // the client stops waiting for good: the outcome stays unknown
-	once    ns   // copyTimeout, 0 = any
-	delay   ns   // before the client asks for the outcome
-	resend  bool // it does not ask, but sends the same commit again
+	forget  bool // leave an ambiguous outcome unknown
+	once    ns   // timeout per attempt; 0 means random
+	delay   ns   // wait before querying an ambiguous outcome
+	resend  bool // resend the commit instead of querying its outcome
 	age     kv.Age
-	told    []check.Seen    // what the client has been told of
-	heard   func(*kv.Error) // if set, is told how it ended, before the history has it
+	told    []check.Seen    // versions that the client learned of out of band
+	heard   func(*kv.Error) // if set, receives the result before it is recorded
 }
 
-// commit makes a change. If its outcome stays unknown the client asks for the outcome until
-// it knows, unless it is one that forgets.
+// commit commits a change. If the result is ambiguous, it finds out the outcome, unless x.forget is
+// set.
 func (c *client) commit(x change, then func(*check.Op)) {
 	q := c.parted(&x)
 	var op *check.Op
@@ -199,7 +200,7 @@ func (c *client) commit(x change, then func(*check.Op)) {
 		if op != nil && op.ID == m.ID {
 			return
 		}
-		if op != nil { // the session has given the old name up for dead
+		if op != nil { // the session retries under a new ID, so the old ID cannot commit
 			op.Result, op.Return = check.Refused, c.w.now
 		}
 		sent = m
@@ -232,13 +233,13 @@ func (c *client) commit(x change, then func(*check.Op)) {
 	c.do(session.Op{Key: x.writes[0].Key, Split: c.w.splits(), Request: kv.Request{Commit: q}}, k, c.timeout(x.timeout))
 }
 
-// anchor is the partition that the name of the call's commit was drawn for.
+// anchor returns the partition for which the commit's ID was generated.
 func (k *clientCall) anchor() kv.PartitionID {
 	_, p := k.machine.Commit()
 	return p
 }
 
-// resolve finds out what became of a commit.
+// resolve finds out the outcome of an ambiguous commit.
 func (c *client) resolve(op *check.Op, m *kv.Commit, anchor kv.PartitionID, resend bool, then func(*check.Op)) {
 	if !resend {
 		c.outcome(op, m, anchor, then)

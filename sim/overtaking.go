@@ -55,7 +55,8 @@ func (l *lane[T]) next(p *process, queue *[]T, start func(T), wake func()) (batc
 
 func (l *lane[T]) finish() { l.large, l.due = nil, l.line.Finish() }
 
-// treatAsLarge makes about one in every so many entries, and applies of that many sizes, large.
+// treatAsLarge classifies a fraction of about 1/every of the log appends and applies as large,
+// based on their index and size.
 func (p *process) treatAsLarge(every int) {
 	p.log.large.line = overtake.Line[*replication.Append]{
 		Size: func(*replication.Append) int64 { return 0 },

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// The scenarios of parallel commit (transactions.md, P): those of transactions over several partitions,
-// with nodes that commit in parallel, and traps for what is between the two rounds.
+// This file tests parallel commit (the P rules of transactions.md). Its scenarios run
+// cross-partition transactions with traps between the two rounds, Prepare and Stage.
 
 // inParallel makes a scenario's nodes commit in parallel.
 func inParallel(name, about string, c *Scenario, traps ...Trap) *Scenario {
@@ -28,28 +28,28 @@ func inParallel(name, about string, c *Scenario, traps ...Trap) *Scenario {
 
 // Traps of parallel commit.
 var (
-	heldStages = Trap{"stages", 0}   // second rounds that come late, after changes of the leader
-	terms      = Trap{"terms", 0}    // second rounds that come when another one leads, and has locked too
-	killer     = Trap{"murders", 0}  // coordinators that crash when they have asked for something
-	promises   = Trap{"promises", 0} // coordinators that are replaced, do not know it, and go on counting
+	heldStages = Trap{"stages", 0}   // delay Stage requests, sometimes past a leader change
+	terms      = Trap{"terms", 0}    // delay a Stage until a new leader has also taken the lock
+	killer     = Trap{"murders", 0}  // crash coordinators just after they send a request
+	promises   = Trap{"promises", 0} // let stale coordinators keep counting acknowledgments
 	gathers    = Trap{"gather", 2 * time.Second}
 )
 
-// trapGather has one node lead all: there transactions commit in parallel, until a leader goes elsewhere.
+// trapGather moves all leaders to one node, where transactions commit in parallel until a leader
+// moves away.
 func trapGather(w *World, _ kv.PartitionID, _, y, _ kv.NodeID) {
 	for _, id := range w.traps.partitions {
 		w.transfer(id, y)
 	}
 }
 
-// rounds is what these traps remember.
+// rounds is the state of the parallel commit traps.
 type rounds struct {
-	locks map[kv.TxID][]callCopy // copies of first rounds
-	lost  map[kv.TxID]callCopy   // second rounds that are lost until somebody recovers them, the newest copy
+	locks map[kv.TxID][]callCopy // saved Prepares
+	lost  map[kv.TxID]callCopy   // the newest Stage that is withheld until recovery
 	next  ns                     // when the next coordinator may be cut off
 }
 
-// parallelScenarios are the scenarios of parallel commit.
 func parallelScenarios() []*Scenario {
 	mixed := inParallel("parallel-mixed", "nodes of which each start draws anew whether it commits in parallel", twoPhase("crossing"), heldStages)
 	mixed.Node = inParallelNowAndThen
@@ -88,7 +88,7 @@ func inParallelNowAndThen(n *node.Config) {
 	}
 }
 
-// twoPhase is a scenario of two-phase commit, made anew.
+// twoPhase returns a new instance of the named cross-partition scenario.
 func twoPhase(name string) *Scenario {
 	for _, c := range append(append(crossings(), callScenarios()...), followers()) {
 		if c.Name == name {
@@ -98,8 +98,8 @@ func twoPhase(name string) *Scenario {
 	return nil
 }
 
-// held looks at each call that leaves a node, and keeps some of the second rounds back: it reports whether the
-// call is lost, or delivered later.
+// held intercepts outgoing requests between partitions. It reports whether a trap has dropped the
+// request or will deliver it later.
 func (t *traps) held(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) bool {
 	if w.phase.calm || q == nil || q.Prepare == nil && q.Stage == nil && q.Resolve == nil {
 		return false
@@ -110,7 +110,8 @@ func (t *traps) held(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) bo
 	}
 	x := callCopy{from, to, w.machine(to).process, q.Partition, raw, w.now}
 	switch {
-	case q.Prepare != nil && t.byEvent["ahead"] && w.rng.IntN(10) == 0: // about when the client's copy is given up
+	case q.Prepare != nil && t.byEvent["ahead"] && w.rng.IntN(10) == 0:
+		// Deliver it at about the time when the client's early Prepare expires.
 		w.after(w.between(480*ms, 700*ms), x.again)
 		return true
 	case q.Prepare != nil && q.Prepare.InMemory && (t.byEvent["stages"] || t.byEvent["terms"]):
@@ -133,7 +134,7 @@ func (t *traps) held(w *World, from, to kv.NodeID, raw []byte, q *kv.Request) bo
 	return true
 }
 
-// locksKept bounds the transactions whose first rounds are kept.
+// locksKept limits the number of transactions whose Prepares are saved.
 const locksKept = 500
 
 func (t *traps) keepLock(x callCopy, id kv.TxID) {
@@ -143,7 +144,7 @@ func (t *traps) keepLock(x callCopy, id kv.TxID) {
 	t.calls.rounds.locks[id] = append(t.calls.rounds.locks[id], x)
 }
 
-// holdStage delivers a second round late, some of them in another term.
+// holdStage delays a Stage request, sometimes into another term.
 func (t *traps) holdStage(w *World, x callCopy, id kv.TxID) {
 	if w.rng.IntN(2) == 0 {
 		t.otherTerm(w, x, id)
@@ -164,8 +165,8 @@ func (t *traps) deliver(w *World, x callCopy, d ns) {
 	})
 }
 
-// otherTerm lets another node lead the participant before the second round comes, and get a copy of the first one
-// after a while, in which others write (rule P3).
+// otherTerm moves the participant's leadership before a Stage arrives. The new leader receives a
+// duplicate Prepare after a delay in which other transactions can write (rule P3).
 func (t *traps) otherTerm(w *World, x callCopy, id kv.TxID) {
 	d := w.between(150*ms, 800*ms)
 	w.transfer(x.partition, x.to%kv.NodeID(len(w.machines))+1)
@@ -182,8 +183,9 @@ func (t *traps) otherTerm(w *World, x callCopy, id kv.TxID) {
 	t.deliver(w, x, d)
 }
 
-// cutOff cuts a coordinator off from all but one participant, whose second rounds are lost until the coordinator's
-// successor has asked for them: that the answer was "never" is for ever (rule P7).
+// cutOff disconnects a coordinator from all nodes except one participant. Its Stage requests are
+// withheld until its successor starts recovery. A participant that has reported a transaction as
+// not staged must never stage it (rule P7).
 func (t *traps) cutOff(w *World, x callCopy, q *kv.Stage) bool {
 	r := &t.calls.rounds
 	lost, again := r.lost[q.ID]
@@ -212,7 +214,6 @@ func (t *traps) cutOff(w *World, x callCopy, q *kv.Stage) bool {
 	return true
 }
 
-// parallelMutants are those of parallel commit.
 func parallelMutants() []MutantCase {
 	any := []string{"parallel-crossing", "parallel-lists", "parallel-outcomes", "parallel-auto"}
 	return []MutantCase{

@@ -2,7 +2,7 @@ package sim
 
 import "testing"
 
-// TestParallelTrapsAreSprung: what the scenarios of parallel commit are there for happens in them.
+// TestParallelTrapsAreSprung checks that the parallel commit scenarios trigger their traps.
 func TestParallelTrapsAreSprung(t *testing.T) {
 	skipIfShort(t)
 	for name, trap := range map[string]string{

@@ -9,11 +9,12 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// placedFor is how long nothing may have to be done until a cluster counts as being at rest.
+// placedFor is how long placement must stay complete to count as settled.
 const placedFor = 3 * s
 
-// placed waits until splits, moves and repairs have come to rest, and fails if they do not. Then every partition has all its replicas,
-// as the core's map says, and nothing else is in any engine.
+// placed waits for splits, moves and repairs to finish, and reports a violation on a timeout. Every
+// partition must then have the replicas that the core's map lists, and the engines must contain no
+// other data.
 func (w *World) placed() {
 	if !w.splits() {
 		return
@@ -36,7 +37,7 @@ func (w *World) placed() {
 	}
 }
 
-// misplaced names something that is not as the core's map says, or not whole; "" if there is nothing.
+// misplaced describes an incomplete partition or a deviation from the core's map, or returns "".
 func (w *World) misplaced() string {
 	a := w.coreSays(&kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if a == nil {
@@ -66,7 +67,7 @@ func (w *World) misplaced() string {
 	return ""
 }
 
-// holds reports whether a machine runs a replica that has data, and a descriptor.
+// holds reports whether the machine runs an initialized replica that matches the descriptor.
 func (m *machine) holds(d *kv.Descriptor, id kv.ReplicaID) bool {
 	p := m.alive()
 	if p == nil {
@@ -77,7 +78,7 @@ func (m *machine) holds(d *kv.Descriptor, id kv.ReplicaID) bool {
 	return ok && term > 0 && st.Replica == id && st.Applied > 0 && st.Descriptor.Generation == d.Generation && bytes.Equal(st.Descriptor.Span.End, d.Span.End)
 }
 
-// coveredOnce fails unless each key of each keyspace is in one partition.
+// coveredOnce checks that the partitions cover each keyspace without gaps or overlaps.
 func (w *World) coveredOnce(t *kv.Topology) {
 	for _, k := range t.Keyspaces {
 		next := k.Span().Start
@@ -95,11 +96,12 @@ func (w *World) coveredOnce(t *kv.Topology) {
 	}
 }
 
-// noStrayRows fails if two replicas of an engine overlap, or if it holds anything between them.
+// noStrayRows checks that the replicas in an engine do not overlap, and that no data lies between
+// them.
 func (p *process) noStrayRows() {
 	all, err := p.applier.engine.Replicas()
 	if err != nil {
-		return // damage is for others to find
+		return // other checks detect corruption
 	}
 	slices.SortFunc(all, func(a, b mvcc.ReplicaState) int {
 		return bytes.Compare(a.Descriptor.Span.Start, b.Descriptor.Span.Start)
@@ -132,6 +134,7 @@ func (p *process) emptyIn(gap kv.Span) {
 	if k, _, ok, _ := r.NewestIn(gap, 0); ok {
 		_ = stray("a version", k)
 	}
-	_ = r.Locks(gap, func(l *mvcc.Lock) error { return stray("a lock", l.Key) }) // errStop, or damage
+	// The only possible errors are errStop and corruption.
+	_ = r.Locks(gap, func(l *mvcc.Lock) error { return stray("a lock", l.Key) })
 	_ = r.Records(gap, func(x *mvcc.Record) error { return stray("a record", x.Anchor) })
 }

@@ -6,26 +6,26 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// input is one event on its way into a node.
+// input delivers one event to a node.
 type input func(now kv.Instant)
 
-// source is where inputs come from. Those of one source are delivered in order; between
-// sources any order is possible.
+// source identifies the origin of inputs. Inputs from one source are delivered in order, and
+// different sources interleave arbitrarily.
 type source int
 
-// The sources of one process. Each request of a client is a source of its own: clients have
-// connections of their own, and replies to reads come from a pool.
+// The input sources of a process. Client requests and read completions are unordered, because
+// clients have separate connections and reads run in a pool.
 const (
 	fromTimer source = iota
 	fromLog
 	fromApplier
 	fromBulk
-	fromAnywhere // no order at all
-	fromLoops    // of the same process
-	fromNodes    // and two lanes for each node
+	fromAnywhere // unordered
+	fromLoops    // other loops of the same process
+	fromNodes    // the first of two lanes per node
 )
 
-// from is the source of messages from a node by a lane.
+// from returns the source for one lane of a node's messages.
 func (p *process) from(id kv.NodeID, lane int) source {
 	return fromNodes + source(2*int(id-1)+lane)
 }
@@ -45,17 +45,17 @@ type process struct {
 	threads   threads
 	requests  clientRequests
 	snapshots snapshots
-	flow      replication.Flow   // as the node is configured
-	scripts   map[*script]func() // those under way, with what ends them
+	flow      replication.Flow   // the node's flow control limits
+	scripts   map[*script]func() // running scripts and their stop functions
 	dead      bool
 }
 
-// pauses says what of the process is paused.
+// pauses records which parts of a process are paused.
 type pauses struct {
-	drawsLost ns   // until then none reaches the oracle
-	paused    ns   // all of it, until then
-	freeze    ns   // when > 0: the next turn's effects wait so long, as if the process had been stopped after it
-	stalled   bool // one of its loops, as loop 0 was told
+	drawsLost ns   // timestamp requests are dropped until this time
+	paused    ns   // the whole process is paused until this time
+	freeze    ns   // if positive, the length of a pause between the next turn and its effects
+	stalled   bool // loop 0 was told that another loop is stalled
 }
 
 // Costs of the event loop.
@@ -64,12 +64,12 @@ const (
 	turnDelayMax   = 40 * us
 	tickInterval   = 10 * ms
 	inputsPerTurn  = 64
-	resumeSpread   = 1 * ms // after a pause, threads come back one after the other
+	resumeSpread   = 1 * ms // threads resume within this time after a pause
 	messageTurnMax = 1 << 20
 )
 
-// later runs do on one of the process's threads, d from now: not while the process stands
-// still, and never once it is dead.
+// later runs do on a thread of the process after d. The call is deferred while the process is
+// paused, and dropped if the process dies.
 func (p *process) later(d ns, do func()) {
 	p.w.after(d, func() { p.resume(do) })
 }
@@ -84,7 +84,7 @@ func (p *process) resume(do func()) {
 	}
 }
 
-// pause stops the whole process, as SIGSTOP does; its disk and its network go on.
+// pause stops the whole process, as SIGSTOP does. Its disk and network keep working.
 func (p *process) pause(d ns) {
 	if p.dead {
 		return
@@ -94,7 +94,7 @@ func (p *process) pause(d ns) {
 	p.w.trace.line("node %d pauses for %dms", p.m.id, d/ms)
 }
 
-// receive takes a message off the network.
+// receive decodes a message and posts it to the responsible event loops.
 func (p *process) receive(from kv.NodeID, raw []byte) {
 	if p == nil || p.dead {
 		return
@@ -125,7 +125,7 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 	p.every(p.from(from, lane), deliver)
 }
 
-// kill ends the process between two events. What it had sent is still on its way.
+// kill ends the process between two events. Messages that it has sent stay in flight.
 func (p *process) kill() {
 	if p.dead {
 		return

@@ -11,20 +11,21 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// oneWay is how long every message takes in a quiet world. All that nodes do takes less than a hundredth of it, and a
-// tick of their timers half of it: whoever waits for one is seen.
+// oneWay is the latency of every message in a quiet cluster. Processing takes less than a hundredth
+// of it, and waiting for a timer tick takes half of it on average, so such waits are visible.
 const oneWay = 10 * ms
 
-// quietParts is how many partitions each keyspace of a quiet world has.
+// quietParts is the number of partitions in the range and hash keyspaces of a quiet cluster.
 const quietParts = 3
 
-// quiet is a cluster in which nothing fails and only messages take time, with its one client. That makes the requests of
-// the Go client, in the same order: client/router/newest.go, client/router/merge.go and client/txcommit.go. The other
-// clients of this package do not, since they are there to meet each other.
+// quiet is a cluster without faults, in which only messages take time. Its single client sends the
+// same requests in the same order as the Go client (client/router/newest.go, client/router/merge.go
+// and client/txcommit.go). The other simulated clients differ, because they are designed to
+// conflict.
 type quiet struct {
 	*client
 	t      *testing.T
-	oracle kv.NodeID // that leads the core
+	oracle kv.NodeID // the core's leader
 	events strings.Builder
 }
 
@@ -32,10 +33,11 @@ func newQuiet(t *testing.T, commit partition.CommitMode) *quiet {
 	const seed = 1
 	w := newWorld(&Scenario{
 		Shape: Shape{Nodes: 3, Partitions: quietParts, HashPartitions: quietParts, Revisioned: 1, Node: func(n *node.Config) {
-			n.Core.LeaderMovesMax, n.Core.Spread = -1, true // leaders stay where the test has them
+			n.Core.LeaderMovesMax, n.Core.Spread = -1, true // only the test moves leaders
 			n.Partition.Commit = commit
 		}},
-		Load:    Load{Ahead: commit != partition.Parallel}, // there a client finds out by its first commit that it is of no use
+		// With parallel commit, a real client stops sending early Prepares after its first commit.
+		Load:    Load{Ahead: commit != partition.Parallel},
 		Network: NetworkFaults{DelayMin: oneWay, DelayMax: oneWay},
 	}, Config{Seed: seed})
 	t.Cleanup(seedEntropy(seed))
@@ -52,13 +54,13 @@ func newQuiet(t *testing.T, commit partition.CommitMode) *quiet {
 	return q
 }
 
-// place has the partitions of each keyspace led by nodes, and the client know it.
+// place moves the leaders of each keyspace to the given nodes, and updates the client's map.
 func (q *quiet) place(leaders []kv.NodeID) {
 	at := func(i int) kv.NodeID { return leaders[i%quietParts] }
 	for i, id := range q.w.traps.partitions {
 		q.w.transfer(id, at(i))
 	}
-	q.w.run(q.w.now + 2*s) // all nodes have heard of it, and the core has
+	q.w.run(q.w.now + 2*s) // let the core and all nodes learn of the new leaders
 	for i, id := range q.w.traps.partitions {
 		if p, _ := q.w.leader(id); p == nil || p.m.id != at(i) {
 			q.t.Fatalf("node %d does not lead partition %d", at(i), id)
@@ -72,7 +74,7 @@ func (q *quiet) place(leaders []kv.NodeID) {
 	q.wait(func() bool { return known })
 }
 
-// wait lets events happen until something is so.
+// wait runs the simulation until the condition holds.
 func (q *quiet) wait(until func() bool) {
 	q.t.Helper()
 	for end := q.w.now + 10*s; !until(); {
@@ -82,7 +84,7 @@ func (q *quiet) wait(until func() bool) {
 	}
 }
 
-// call sends requests at once and waits for all answers.
+// call sends requests in parallel and waits for all responses.
 func (q *quiet) call(ops ...session.Op) []*kv.Response {
 	q.t.Helper()
 	answers, left := make([]*kv.Response, len(ops)), len(ops)
@@ -99,7 +101,8 @@ func (q *quiet) call(ops ...session.Op) []*kv.Response {
 	return answers
 }
 
-// callAll sends n parts of one read: one, which draws the timestamp, then all others at once.
+// callAll sends the n parts of a read. One part allocates the timestamp, and the others follow in
+// parallel.
 func (q *quiet) callAll(n int, part func(i int, at kv.Timestamp) session.Op) kv.Timestamp {
 	q.t.Helper()
 	first := q.s.Map.DrawsFirst(n, func(i int) kv.Key { return part(i, 0).Key })
@@ -114,7 +117,7 @@ func (q *quiet) callAll(n int, part func(i int, at kv.Timestamp) session.Op) kv.
 	return at
 }
 
-// get is a strong read.
+// get performs a strong read.
 func (q *quiet) get(k kv.Key) {
 	q.call(session.Op{Key: k, Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{k}}}})
 }
@@ -126,13 +129,14 @@ func (q *quiet) getPast(k kv.Key) {
 	q.call(session.Op{Key: k, Anywhere: true, Request: kv.Request{Read: read}})
 }
 
-// aFollower is the nearest replica of a partition, since the test wants to see one that does not lead.
+// aFollower picks a follower as the nearest replica, so that the test measures a follower read.
 func aFollower(p *session.Location, _ kv.Timestamp, _ []kv.NodeID) kv.NodeID {
 	i := slices.IndexFunc(p.Descriptor.Replicas, func(r kv.Replica) bool { return r.Node != p.Leader })
 	return p.Descriptor.Replicas[i].Node
 }
 
-// getMany reads the newest versions of keys of any partitions, and returns a timestamp at which they all held.
+// getMany reads the newest versions of keys in any partitions, and returns a timestamp at which all
+// were current.
 func (q *quiet) getMany(keys []kv.Key) kv.Timestamp {
 	groups, ok := q.byPartition(keys)
 	if !ok {
@@ -150,7 +154,7 @@ func (q *quiet) getMany(keys []kv.Key) kv.Timestamp {
 	return held.Until
 }
 
-// firstRead is getMany with the draw that fixes the state of a snapshot.
+// firstRead is like getMany, but also allocates the timestamp that fixes a snapshot.
 func (q *quiet) firstRead(keys []kv.Key) kv.Timestamp {
 	var drawn kv.Timestamp
 	q.draw(func(ts kv.Timestamp) {
@@ -167,7 +171,8 @@ func scanOp(s kv.Span, at kv.Timestamp) session.Op {
 	return session.Op{Key: s.Start, Request: kv.Request{Scan: &kv.Scan{Span: s, Timestamp: at}}}
 }
 
-// scanHash merges the rows of all buckets, so that it needs a page of each to begin with.
+// scanHash fetches the first page of every bucket, which a merged scan needs before it can return a
+// row.
 func (q *quiet) scanHash() {
 	q.callAll(quietParts, func(i int, at kv.Timestamp) session.Op {
 		start := kv.MakeHashKey(q.w.spaces.hash.ID, uint16(i), nil)
@@ -193,7 +198,7 @@ func (q *quiet) scanFew() {
 	}
 }
 
-// scanRange goes from one partition to the next.
+// scanRange scans the partitions sequentially.
 func (q *quiet) scanRange() {
 	whole, at := q.w.spaces.ranges.Span(), kv.Timestamp(0)
 	for _, p := range q.s.Map.Overlapping(whole) {
@@ -201,12 +206,12 @@ func (q *quiet) scanRange() {
 	}
 }
 
-// put is a transaction of one write.
+// put commits a single write.
 func (q *quiet) put(k kv.Key, expect kv.Expect) {
 	q.call(session.Op{Key: k, Request: kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: q.w.value(), Expect: expect}}}}})
 }
 
-// unused is a key beside another one that nobody has written.
+// unused returns a new key next to k.
 func (q *quiet) unused(k kv.Key) kv.Key { return append(slices.Clone(k), q.w.value()...) }
 
 // update reads keys and writes them all.
@@ -220,12 +225,12 @@ func (q *quiet) update(keys []kv.Key) {
 	q.call(session.Op{Key: c.Writes[0].Key, Split: true, Request: kv.Request{Commit: c}})
 }
 
-// revise asks the revisioned keyspace.
+// revise sends a request to the revisioned keyspace.
 func (q *quiet) revise(r *kv.Revised) *kv.RevisedAnswer {
 	return q.call(session.Op{Key: q.w.spaces.revised[0].FullKey(nil), Request: kv.Request{Revised: r}})[0].Revised
 }
 
-// guarded writes a key if it is as it was, as Kubernetes does.
+// guarded performs a conditional write, as Kubernetes does.
 func (q *quiet) guarded(_ []kv.Key) {
 	k := kv.Keys{Key: q.w.spaces.revised[0].name(0)}
 	q.revise(&kv.Revised{Transaction: &kv.Transaction{
@@ -235,7 +240,7 @@ func (q *quiet) guarded(_ []kv.Key) {
 	}})
 }
 
-// quietLease is a lease that is there for as long as the world.
+// quietLease is the ID of a lease that outlasts the test.
 const quietLease = 7
 
 func (q *quiet) renew(_ []kv.Key) {

@@ -11,23 +11,23 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// revisedName is the name of the first revisioned keyspace; others have a number behind it.
+// revisedName is the name prefix of the revisioned keyspaces, which are numbered.
 const revisedName = "simrevised"
 
-// revisedSpace is one revisioned keyspace, with what its clients were told.
+// revisedSpace is a revisioned keyspace with its history.
 type revisedSpace struct {
 	kv.Keyspace
 	partition kv.PartitionID
 	hist      revised.History
-	heard     kv.Revision  // the newest one that anybody was told of
-	compacted kv.Revision  // the newest one that anybody has asked to compact to
-	leases    []kv.LeaseID // those granted last
-	over      bool         // nobody writes any more
-	recorded  bool         // the recorder is at the end
-	unborn    bool         // nothing may be written before its import has begun
+	heard     kv.Revision  // the newest revision in any response
+	compacted kv.Revision  // the highest requested compaction
+	leases    []kv.LeaseID // the most recently granted leases
+	over      bool         // all writes have ended
+	recorded  bool         // the recorder has received all changes
+	unborn    bool         // no writes are allowed until its import starts
 }
 
-// keyspacesToMake are those of the scenario.
+// keyspacesToMake returns the requests that create the scenario's keyspaces.
 func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 	var splits [][]byte
 	for i := 1; i < w.cfg.Partitions; i++ {
@@ -52,7 +52,7 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 	return all
 }
 
-// revisedOf is the revisioned keyspace of an id, nil if it is none.
+// revisedOf returns the revisioned keyspace with the given ID, or nil.
 func (w *World) revisedOf(id kv.KeyspaceID) *revisedSpace {
 	for _, x := range w.spaces.revised {
 		if x.ID == id {
@@ -62,19 +62,19 @@ func (w *World) revisedOf(id kv.KeyspaceID) *revisedSpace {
 	return nil
 }
 
-// isRevised reports whether a partition is that of a revisioned keyspace.
+// isRevised reports whether a partition belongs to a revisioned keyspace.
 func (w *World) isRevised(id kv.PartitionID) bool {
 	return slices.ContainsFunc(w.spaces.revised, func(x *revisedSpace) bool { return x.partition == id })
 }
 
-// asking says how a question to a revisioned keyspace is asked.
+// asking holds the options of a request to a revisioned keyspace.
 type asking struct {
-	node    kv.NodeID // first, whoever leads
-	wait    ns        // the answer may take so long, because it was asked to
-	timeout ns        // 0 = any
+	node    kv.NodeID // if set, receives the first attempt instead of the leader
+	wait    ns        // duration of a long poll, which extends the timeouts
+	timeout ns        // 0 means random
 }
 
-// revise asks a revisioned keyspace, and writes into its history what came of it.
+// revise sends a request to a revisioned keyspace, and records the result in its history.
 func (c *client) revise(x *revisedSpace, q *kv.Revised, k asking, then func(*revised.Op)) {
 	w := c.w
 	op := &revised.Op{Client: c.id, Call: w.now, Return: check.Never, Asked: q}
@@ -141,13 +141,14 @@ func revisedKind(q *kv.Revised) string {
 	return "state"
 }
 
-// all are all keys of the keyspace.
+// all returns the range that covers the whole keyspace.
 func (x *revisedSpace) all() kv.Keys {
 	span := x.Span()
 	return kv.Keys{Key: span.Start, End: span.End}
 }
 
-// record follows all changes of a keyspace from its beginning to its end: by them the others are judged.
+// record watches all changes of a keyspace for the whole run. The other clients' responses are
+// checked against this log.
 func (w *World) record(x *revisedSpace, c *client) {
 	const wait = 500 * ms
 	q := &kv.Changes{Keys: x.all(), After: x.hist.End, Previous: true, Wait: time.Duration(wait)}
@@ -164,7 +165,7 @@ func (w *World) record(x *revisedSpace, c *client) {
 	})
 }
 
-// recorders start, one for each revisioned keyspace.
+// recorders starts a recorder for each revisioned keyspace that is not waiting for an import.
 func (w *World) recorders() {
 	for i, x := range w.spaces.revised {
 		if !x.unborn {
@@ -173,7 +174,7 @@ func (w *World) recorders() {
 	}
 }
 
-// probeRevised puts a key until that is acknowledged.
+// probeRevised retries a put until it is acknowledged.
 func (w *World) probeRevised(c *client, x *revisedSpace, end ns, then func()) {
 	put := kv.Operation{Put: &kv.RevisionPut{Key: x.FullKey([]byte("probe")), Value: w.value()}}
 	c.revise(x, &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{put}}}, asking{timeout: max(end-w.now, ms)}, func(o *revised.Op) {
@@ -185,10 +186,10 @@ func (w *World) probeRevised(c *client, x *revisedSpace, end ns, then func()) {
 	})
 }
 
-// leasesEndMax is how long leases may live on that nobody renews, once nothing fails.
+// leasesEndMax is how long a lease may survive without renewal after the faults end.
 const leasesEndMax = 2*leaseMax + 5*s
 
-// settleRevised lets all leases end, and the recorders come to the end.
+// settleRevised waits until all leases have expired and the recorders have caught up.
 func (w *World) settleRevised() {
 	if len(w.spaces.revised) == 0 || w.phase.broken != nil {
 		return
@@ -213,7 +214,7 @@ func (w *World) settleRevised() {
 	}
 }
 
-// awaitLeases asks for the leases until none is left, and then for the keys.
+// awaitLeases polls until no lease is left, and then checks the keys.
 func (w *World) awaitLeases(c *client, x *revisedSpace, end ns) {
 	c.revise(x, &kv.Revised{Lease: &kv.LeaseRequest{List: true}}, asking{}, func(o *revised.Op) {
 		switch {
@@ -227,7 +228,7 @@ func (w *World) awaitLeases(c *client, x *revisedSpace, end ns) {
 	})
 }
 
-// noKeysOfLeases looks at all keys: none may have a lease.
+// noKeysOfLeases checks that no key is still attached to a lease.
 func (w *World) noKeysOfLeases(c *client, x *revisedSpace) {
 	c.revise(x, &kv.Revised{Range: &kv.Range{Keys: x.all()}}, asking{timeout: 5 * s}, func(o *revised.Op) {
 		if o.Answer == nil {
@@ -243,7 +244,7 @@ func (w *World) noKeysOfLeases(c *client, x *revisedSpace) {
 	})
 }
 
-// versions is how many versions the leader of a keyspace has still.
+// versions returns the number of versions that the keyspace's leader still stores.
 func (w *World) versions(x *revisedSpace) int {
 	p, _ := w.leader(x.partition)
 	if p == nil {
@@ -251,7 +252,7 @@ func (w *World) versions(x *revisedSpace) int {
 	}
 	m, err := p.applier.engine.Measure(x.Span(), 0)
 	if err != nil {
-		return 0 // damage is for others to find
+		return 0 // other checks detect corruption
 	}
 	return int(m.Keys + m.Garbage)
 }

@@ -21,7 +21,7 @@ const (
 	gatewaySlots = 6 // fewer than it has clients, so that some wait
 )
 
-// gatewayOf returns the gateway of a client; nil: its writes have no ID.
+// gatewayOf returns a client's gateway, or nil if its writes carry no ID.
 func (w *World) gatewayOf(c *client) *gateway {
 	i := c.id / len(w.spaces.revised) % (gateways + 1)
 	if w.cfg.Limits.Budget.Judged { // only a write with an ID can be held to a budget of failures
@@ -89,7 +89,7 @@ func revisedOnce() *Scenario {
 	return c
 }
 
-// revisedForgetful keeps receipts for so short a time that clients come too late for them.
+// revisedForgetful discards receipts so quickly that clients' queries arrive too late.
 func revisedForgetful() *Scenario {
 	c := revisedOnce()
 	c.Name, c.About = "revised-forgetful", "revised-once, with receipts and old versions that are deleted after 20 ms"

@@ -7,16 +7,16 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// Times of leases.
+// The range of lease TTLs.
 const (
 	leaseMin = 2 * s
 	leaseMax = 4 * s
 )
 
-// leasesKept is how many of the newest leases all clients know of.
+// leasesKept is the number of recent leases that all clients share.
 const leasesKept = 8
 
-// someLease is a lease that may have ended, or none.
+// someLease picks a recent lease, which may have ended. It returns 0 if there is none.
 func (x *revisedSpace) someLease(c *client) kv.LeaseID {
 	if len(x.leases) == 0 {
 		return 0
@@ -24,7 +24,8 @@ func (x *revisedSpace) someLease(c *client) kv.LeaseID {
 	return x.leases[c.w.rng.IntN(len(x.leases))]
 }
 
-// lessee has a lease with keys, which it renews in time, but for the times at which it stands still.
+// lessee holds a lease and attaches keys to it. It renews the lease in time, except during
+// occasional pauses.
 func lessee(c *client, then func()) {
 	w, x := c.w, c.space()
 	next := func(*revised.Op) { then() }
@@ -89,7 +90,7 @@ func (c *client) grant(x *revisedSpace, then func()) {
 	})
 }
 
-// renew renews the client's own lease, and now and then one of somebody else in the same request.
+// renew renews the client's lease, and occasionally another client's lease in the same request.
 func (c *client) renew(x *revisedSpace, then func()) {
 	ids := []kv.LeaseID{c.lease}
 	if other := x.someLease(c); other != c.lease && c.w.rng.IntN(8) == 0 {

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// space is the revisioned keyspace that a client works on.
+// space returns the revisioned keyspace that the client uses.
 func (c *client) space() *revisedSpace {
 	x := c.w.spaces.revised[c.id%len(c.w.spaces.revised)]
 	if x.unborn {
@@ -17,10 +17,10 @@ func (c *client) space() *revisedSpace {
 	return x
 }
 
-// name is one of the keys; they are few, and all workloads share them.
+// name returns the ith key of the small set that all workloads share.
 func (x *revisedSpace) name(i int) kv.Key { return x.FullKey([]byte(fmt.Sprintf("k%03d", i))) }
 
-// someKeys is one key or several beside each other.
+// someKeys picks a key or a range of keys.
 func (c *client) someKeys(x *revisedSpace) kv.Keys {
 	i := c.someKey()
 	switch c.w.rng.IntN(6) {
@@ -32,7 +32,7 @@ func (c *client) someKeys(x *revisedSpace) kv.Keys {
 	return kv.Keys{Key: x.name(i)}
 }
 
-// someRevision is one that may still be read.
+// someRevision picks a revision that no client has asked to compact.
 func (c *client) someRevision(x *revisedSpace) kv.Revision {
 	oldest := max(x.compacted, 1)
 	if x.heard <= oldest {
@@ -43,7 +43,8 @@ func (c *client) someRevision(x *revisedSpace) kv.Revision {
 
 func one(op kv.Operation) []kv.Operation { return []kv.Operation{op} }
 
-// objects reads and writes keys as Kubernetes does: nothing is written that was not read, or found absent, just before.
+// objects accesses keys as Kubernetes does: it reads a key, and then writes it on condition that it
+// has not changed.
 func objects(c *client, then func()) {
 	w, x := c.w, c.space()
 	k := x.name(c.someKey())
@@ -67,19 +68,19 @@ func objects(c *client, then func()) {
 	})
 }
 
-// transactions of a revisioned keyspace have everything in them that they can have.
+// revise runs a random transaction, which may use every feature of a revisioned keyspace.
 func revise(c *client, then func()) {
 	x := c.space()
 	m := &maker{c: c, x: x, old: c.someRevision(x), free: c.w.rng.Perm(c.w.cfg.Load.Keys)}
 	c.revise(x, &kv.Revised{Transaction: m.transaction(0)}, asking{node: c.somewhere()}, func(*revised.Op) { then() })
 }
 
-// maker makes a transaction.
+// maker generates a random transaction.
 type maker struct {
 	c    *client
 	x    *revisedSpace
-	old  kv.Revision // at which all its ranges of the past read
-	free []int       // keys that it does not write yet: it may write each once
+	old  kv.Revision // the revision of all its historical reads
+	free []int       // keys not written yet; each may be written only once
 }
 
 func (m *maker) transaction(depth int) *kv.Transaction {
@@ -132,7 +133,7 @@ func (m *maker) operations(depth int) (ops []kv.Operation) {
 			if len(m.free) > 0 {
 				k := m.take().Key
 				ops = append(ops, kv.Operation{Put: m.put(k)})
-				if rng.IntN(60) == 0 { // twice, which is refused
+				if rng.IntN(60) == 0 { // a duplicate put, which must be rejected
 					ops = append(ops, kv.Operation{Put: m.put(k)})
 				}
 			}
@@ -141,7 +142,7 @@ func (m *maker) operations(depth int) (ops []kv.Operation) {
 	return ops
 }
 
-// take is a key that the transaction does not write yet, sometimes with the one after it.
+// take reserves a key that the transaction has not written yet, and sometimes also the next key.
 func (m *maker) take() kv.Keys {
 	i := m.free[0]
 	m.free = m.free[1:]
@@ -167,7 +168,8 @@ func (m *maker) put(k kv.Key) *kv.RevisionPut {
 	return p
 }
 
-// lookups are ranges of all kinds, at any replica, and of the past, and what else can be asked.
+// lookups sends range requests with random options, including local and historical reads. It also
+// queries digests and the keyspace's state.
 func lookups(c *client, then func()) {
 	w, x := c.w, c.space()
 	next := func(*revised.Op) { then() }
@@ -224,7 +226,8 @@ func (c *client) pages(x *revisedSpace, q *kv.Revised, k asking, then func()) {
 	})
 }
 
-// compact lets the past go, now and then up to a deletion: those who follow from there on must still see it.
+// compact compacts the keyspace, often exactly at a deletion. A watcher that starts at that
+// revision must still see the deletion.
 func compact(c *client, then func()) {
 	w, x := c.w, c.space()
 	w.after(w.upTo(3*s), func() {

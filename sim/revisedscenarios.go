@@ -9,10 +9,9 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// revisedMix is everything that clients do with revisioned keyspaces.
+// revisedMix is the default workload mix for revisioned keyspaces.
 var revisedMix = []Share{{"objects", 4}, {"revise", 4}, {"lookups", 3}, {"watch", 4}, {"lessee", 4}, {"compact", 1}}
 
-// revisedScenarios are those with revisioned keyspaces.
 func revisedScenarios() []*Scenario {
 	return []*Scenario{
 		revisedGeneral(), revisedQuorum(), revisedMoving(), revisedStorage(), revisedQuick(), revisedLed(), revisedLessees(), revisedStill(),
@@ -21,7 +20,7 @@ func revisedScenarios() []*Scenario {
 	}
 }
 
-// revisedGeneral is general with revisioned keyspaces beside the ordinary one.
+// revisedGeneral adds revisioned keyspaces to the general scenario.
 func revisedGeneral() *Scenario {
 	c := general()
 	c.Name, c.About = "revised", "general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
@@ -33,7 +32,7 @@ func revisedGeneral() *Scenario {
 	return c
 }
 
-// revisedQuorum is the same without leases of leaders.
+// revisedQuorum is like revisedGeneral, but uses quorum reads instead of leader leases.
 func revisedQuorum() *Scenario {
 	c := revisedGeneral()
 	c.Name, c.About = "revised-quorum", "revised, with --read-mode=quorum, and clocks that are no good at all"
@@ -49,7 +48,7 @@ func revisedMoving() *Scenario {
 	return c
 }
 
-// revisedStorage is machines that crash all the time, and disks that are slow, full or fail.
+// revisedStorage adds frequent crashes and slow, full or failing disks.
 func revisedStorage() *Scenario {
 	c := revisedGeneral()
 	s := storage()
@@ -63,7 +62,7 @@ func revisedStorage() *Scenario {
 	return c
 }
 
-// revisedAlone is one revisioned keyspace, and nothing that goes wrong.
+// revisedAlone returns a scenario with one revisioned keyspace and only the faults of base.
 func revisedAlone(name, about string) *Scenario {
 	c := base(name, about)
 	c.Partitions, c.Revisioned = 1, 1
@@ -73,13 +72,13 @@ func revisedAlone(name, about string) *Scenario {
 	return c
 }
 
-// forgetsSoon lets old versions go as soon as they may, and keeps so few changes in memory that watchers are told of them from there
-// and from the engine in turns.
+// forgetsSoon collects old versions as early as possible. It also keeps so few changes in memory
+// that watchers alternate between memory and the engine.
 func forgetsSoon(n *node.Config) {
 	n.RetainInterval, n.RecentBytesMax, n.ReceiptWindow = time.Second, 1<<10, 3*time.Second
 }
 
-// revisedQuick is clients that leave no time between a write and the next one, and engines that lag behind the log.
+// revisedQuick has clients write back to back while the engines lag behind the log.
 func revisedQuick() *Scenario {
 	c := revisedAlone("revised-quick", "a revisioned keyspace whose clients write without a pause, while applying and reading take long")
 	c.Load.Keys, c.Load.Think = 3, ms
@@ -109,7 +108,8 @@ func revisedLagging() *Scenario {
 	return c
 }
 
-// revisedLed is leaders that change all the time, and one watcher: many a leader writes before it is asked for changes.
+// revisedLed changes leaders constantly. It has only one watcher, so many leaders write before
+// their first request for changes.
 func revisedLed() *Scenario {
 	c := revisedAlone("revised-led", "leaders of a revisioned keyspace that change all the time, with many who write and one who follows")
 	c.Load.Mix, c.Load.Think = []Share{{"revise", 2}, {"objects", 1}}, ms
@@ -128,7 +128,7 @@ func revisedTailed() *Scenario {
 	return c
 }
 
-// revisedLessees is many who have leases, and leaders that change about as often as leases end.
+// revisedLessees has many lease holders, and changes leaders about as often as leases expire.
 func revisedLessees() *Scenario {
 	c := revisedAlone("revised-lessees", "many leases, and leaders that change about as often as leases end")
 	c.Load.Mix = []Share{{"lessee", 1}}
@@ -136,7 +136,8 @@ func revisedLessees() *Scenario {
 	return c
 }
 
-// revisedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and writers.
+// revisedRevoked ends leases whose keys the leader does not list (rule R14a), beside readers and
+// writers.
 func revisedRevoked() *Scenario {
 	c := revisedQuick()
 	c.Name, c.About = "revised-revoked", "leases with several keys end all the time, while applying and reading take long"
@@ -157,7 +158,8 @@ func revisedLarge() *Scenario {
 	return c
 }
 
-// revisedStill is a cluster that stands still as a whole, for longer than leases last: nobody could renew them meanwhile.
+// revisedStill pauses the whole cluster for longer than a lease's TTL, during which no client can
+// renew its lease.
 func revisedStill() *Scenario {
 	c := revisedAlone("revised-still", "all machines stand still at once, for longer than leases last")
 	c.Load.Mix = []Share{{"lessee", 4}, {"revise", 1}}
@@ -165,7 +167,7 @@ func revisedStill() *Scenario {
 	return c
 }
 
-// standStill pauses all machines, unless they stand still already.
+// standStill pauses all machines, unless they are already paused.
 func (w *World) standStill() {
 	if p := w.machines[0].alive(); p != nil && w.now < p.pauses.paused {
 		return
@@ -181,7 +183,8 @@ func (w *World) standStill() {
 	}
 }
 
-// revisedCut is leaders that are cut off, still believe in themselves, and are asked to renew leases which their successors end.
+// revisedCut isolates leaders. The stale leaders are asked to renew leases that their successors
+// expire.
 func revisedCut() *Scenario {
 	c := revisedAlone("revised-cut", "leaders that are cut off for longer than leases last, and do not know that others lead")
 	c.Load.Mix, c.Load.Anywhere = []Share{{"lessee", 5}, {"objects", 1}}, 0.5
@@ -199,7 +202,6 @@ func revisedCut() *Scenario {
 	return c
 }
 
-// revisedMutants are those of revisioned keyspaces.
 func revisedMutants() []MutantCase {
 	quick := []string{"revised-quick"}
 	once := []string{"revised-once"}

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// watcher is what a client follows, and how far it has come.
+// watcher holds the key range and position of a client's watch.
 type watcher struct {
 	in    *revisedSpace
 	keys  kv.Keys
@@ -19,7 +19,8 @@ type watcher struct {
 	declined bool
 }
 
-// watch follows some keys by long polls. It stops now and then, and goes on from its revision, at any node.
+// watch follows a key range with long polls. It occasionally pauses, and resumes from its revision
+// at any node.
 func watch(c *client, then func()) {
 	w, x := c.w, c.space()
 	if c.watches == nil || c.watches.in != x || w.rng.IntN(60) == 0 {
@@ -73,7 +74,8 @@ func (x *watcher) advance(w *World, q *kv.Changes, a *kv.RevisedAnswer) {
 	}
 }
 
-// beginning is where a watcher begins: now, some time ago, or with the oldest change that is not compacted.
+// beginning picks a watcher's start: the current revision, an earlier revision, or the oldest
+// uncompacted change.
 func (c *client) beginning(x *revisedSpace) kv.Revision {
 	switch c.w.rng.IntN(3) {
 	case 0:

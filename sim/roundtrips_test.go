@@ -16,18 +16,19 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// roundTripsPage has the table of how many round trips each request takes. Whoever changes a number changes it there.
+// roundTripsPage holds the expected number of round trips for each request. Update it when a count
+// changes.
 const roundTripsPage = "../docs/round-trips.md"
 
-// columns are those of the table: how many leaders of the partitions that a request needs are on the oracle's node.
+// columns names the table's columns: how many of a request's leaders are on the oracle's node.
 var columns = []string{"all", "one", "none"}
 
 // request is a row of the table.
 type request struct {
 	name       string
-	commit     partition.CommitMode // of the nodes, for several partitions; 0: the default
+	commit     partition.CommitMode // the mode for cross-partition commits; 0 is the default
 	partitions int
-	do         func(q *quiet, keys []kv.Key) // with a key in each partition
+	do         func(q *quiet, keys []kv.Key) // receives one key per partition
 }
 
 var counted = []request{
@@ -50,8 +51,8 @@ var counted = []request{
 	{"renewal of a lease", 0, 1, (*quiet).renew},
 }
 
-// TestRoundTrips counts the round trips of each request and compares them with the table. With -v it shows the messages
-// of each.
+// TestRoundTrips counts the round trips of each request and compares them with the table. With -v
+// it shows the messages of each.
 func TestRoundTrips(t *testing.T) {
 	table := readTable(t)
 	t.Run("default", func(t *testing.T) { countAll(t, 0, table) })
@@ -64,7 +65,7 @@ func TestRoundTrips(t *testing.T) {
 	}
 }
 
-// countAll counts the requests to nodes of one commit mode.
+// countAll counts the round trips of the requests for one commit mode.
 func countAll(t *testing.T, commit partition.CommitMode, table map[string][]string) {
 	q := newQuiet(t, commit)
 	there, a, b := q.oracle, q.oracle%3+1, (q.oracle+1)%3+1
@@ -75,7 +76,7 @@ func countAll(t *testing.T, commit partition.CommitMode, table map[string][]stri
 		}
 		for _, r := range counted {
 			if r.partitions == 1 && columns[column] == "one" || r.partitions > 1 && r.commit != commit {
-				continue // one of one is all, and has nothing to do with the mode
+				continue // for one partition, "one" equals "all", and the mode is irrelevant
 			}
 			t.Run(r.name+"/"+columns[column], func(t *testing.T) {
 				q.t = t
@@ -94,7 +95,7 @@ func countAll(t *testing.T, commit partition.CommitMode, table map[string][]stri
 	}
 }
 
-// readTable is the numbers of each request, by its name.
+// readTable returns the expected counts by request name.
 func readTable(t *testing.T) map[string][]string {
 	page, err := os.ReadFile(roundTripsPage)
 	if err != nil {
@@ -102,7 +103,7 @@ func readTable(t *testing.T) map[string][]string {
 	}
 	table := map[string][]string{}
 	for line := range strings.Lines(string(page)) {
-		cells := strings.Split(line, "|") // the first and the last one are outside of the table
+		cells := strings.Split(line, "|") // the first and last cells are outside the table
 		for i := range cells {
 			cells[i] = strings.TrimSpace(cells[i])
 		}
@@ -116,8 +117,9 @@ func readTable(t *testing.T) map[string][]string {
 	return table
 }
 
-// count is how many round trips a request takes, as the table has it, and its messages. It is the most of several times:
-// now and then a message that nobody waits for brings a timestamp which the request would have asked for.
+// count returns a request's round trips in the table's format, and its messages. It takes the
+// maximum of several runs, because a background message sometimes saves the request a timestamp
+// allocation.
 func (q *quiet) count(r request) (took, messages string) {
 	var keys []kv.Key
 	for i := range r.partitions {
@@ -125,7 +127,7 @@ func (q *quiet) count(r request) (took, messages string) {
 	}
 	most := 0.0
 	for range 16 {
-		q.w.run(q.w.now + 200*ms + q.w.upTo(300*ms)) // the one before is over, locks and all
+		q.w.run(q.w.now + 200*ms + q.w.upTo(300*ms)) // let the previous request release its locks
 		q.story(0)
 		began := q.w.now
 		r.do(q, keys)
@@ -137,7 +139,7 @@ func (q *quiet) count(r request) (took, messages string) {
 	if halves := math.Round(2 * most); math.Abs(halves/2-most) < 0.05 {
 		return strconv.FormatFloat(halves/2, 'f', -1, 64), messages
 	}
-	return fmt.Sprintf("%.2f", most), messages // it has waited for something else than messages: for a timer?
+	return fmt.Sprintf("%.2f", most), messages // the request also waited, probably for a timer
 }
 
 var (
@@ -145,9 +147,9 @@ var (
 	background  = regexp.MustCompile(`^(heartbeat|support|report|closed|retain|p\d+ MsgHeartbeat)`)
 )
 
-// story is the messages since it was last asked for, each with when it was sent, from whom and to whom.
+// story formats the messages since its last call, each with its send time, sender and receiver.
 func (q *quiet) story(began ns) string {
-	_ = q.w.trace.flush() // into memory
+	_ = q.w.trace.flush() // writing to memory cannot fail
 	var lines []string
 	for line := range strings.Lines(q.events.String()) {
 		m := messageLine.FindStringSubmatch(line)
@@ -158,7 +160,7 @@ func (q *quiet) story(began ns) string {
 		at, who := seconds*float64(s)-float64(began), m[2]
 		switch {
 		case m[3] != "":
-			at, who = at-float64(oneWay), "client>"+m[3] // the line is of its arrival
+			at, who = at-float64(oneWay), "client>"+m[3] // the trace has the arrival time
 		case m[4] != "":
 			who = m[4] + ">client"
 		}

@@ -26,7 +26,7 @@ var (
 	constant   = regexp.MustCompile(`Mutant\s*=\s*"(\w+)"`)
 )
 
-// named are the names of mutants that the rules give in brackets, with the file.
+// named maps the bracketed names of planted bugs in the design rules to their files.
 func named(t *testing.T) map[string]string {
 	t.Helper()
 	names := map[string]string{}
@@ -56,7 +56,7 @@ func read(t *testing.T, path string) string {
 	return string(b)
 }
 
-// planted are the mutants that change the code.
+// planted returns the names of the planted bugs that have a diff hunk.
 func planted(t *testing.T) map[string]bool {
 	t.Helper()
 	hunks, err := bugs.Hunks()
@@ -72,8 +72,8 @@ func planted(t *testing.T) map[string]bool {
 	return all
 }
 
-// TestRulesHaveMutants: each name in the rules is that of a planted bug, or it is said why it cannot be; and each planted
-// bug is looked for.
+// TestRulesHaveMutants checks that each name in the rules is a planted bug or is explained in
+// notPlanted, and that each planted bug is tested.
 func TestRulesHaveMutants(t *testing.T) {
 	cases := map[string]bool{}
 	for _, c := range Mutants() {
@@ -82,7 +82,9 @@ func TestRulesHaveMutants(t *testing.T) {
 		}
 		cases[string(c.Mutant)] = true
 	}
-	shown := map[string]bool{} // by tests of packages, where nothing simulated meets the bug: a view that is open while something is written, a link of TCP
+	// Package tests cover the bugs that the simulator cannot reach, such as bugs in TCP links or in
+	// views that stay open during a write.
+	shown := map[string]bool{}
 	for _, tests := range []string{
 		"../mvcc/mutants_test.go", "../host/internal/link/mutants_test.go", "../wal/mutant_test.go",
 		"../replication/mutants_test.go", "../etcdapi/mutants_test.go", "../client/kvtest/mutants_test.go", "../cmd/kvcli/backup/mutants_test.go",
@@ -117,7 +119,7 @@ func TestRulesHaveMutants(t *testing.T) {
 	}
 }
 
-// rules are those of transactions, with whether anything was found that shows them.
+// rules returns the IDs of the transaction rules, each marked as not yet covered.
 func rules(t *testing.T) map[string]bool {
 	t.Helper()
 	all := map[string]bool{}
@@ -139,7 +141,7 @@ func rules(t *testing.T) map[string]bool {
 	return all
 }
 
-// shown notes the rules of a line "Shows A1, B2."
+// shown marks the rules in a line such as "Shows A1, B2." as covered.
 func shown(t *testing.T, where, list string, all map[string]bool) {
 	t.Helper()
 	ids, ends := strings.CutSuffix(strings.TrimPrefix(list, " "), ".")
@@ -152,7 +154,7 @@ func shown(t *testing.T, where, list string, all map[string]bool) {
 	}
 }
 
-// inTests notes the rules that the tests of a file show, as they say in their comments.
+// inTests marks the rules that the test comments in a file list as covered.
 func inTests(t *testing.T, path string, all map[string]bool) {
 	t.Helper()
 	f, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.ParseComments|parser.SkipObjectResolution)
@@ -170,9 +172,10 @@ func inTests(t *testing.T, path string, all map[string]bool) {
 	}
 }
 
-// TestRulesHaveStories: each rule of transactions is shown by a story of package partition or by a test, that
-// says so in a line of its own: "# Shows A1, C5b." in a story, "// Shows A1, C5b." in the comment of a test. That it is true, the
-// planted bugs show: package partition has a test of that.
+// TestRulesHaveStories checks that each transaction rule is covered by a data-driven story of
+// package partition or by a test. A story declares this with a line such as "# Shows A1, C5b.", and
+// a test with the same line in its comment. A test in package partition verifies these claims with
+// planted bugs.
 func TestRulesHaveStories(t *testing.T) {
 	all := rules(t)
 	stories, err := filepath.Glob("../partition/testdata/*")
@@ -181,7 +184,7 @@ func TestRulesHaveStories(t *testing.T) {
 	}
 	for _, f := range stories {
 		if info, err := os.Stat(f); err != nil || info.IsDir() {
-			continue // of the fuzzers
+			continue // a fuzz corpus
 		}
 		for _, m := range storyShows.FindAllStringSubmatch(read(t, f), -1) {
 			shown(t, f, m[1], all)

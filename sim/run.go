@@ -11,30 +11,31 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Config says what to run.
+// Config describes a run.
 type Config struct {
 	Seed     uint64
 	Scenario *Scenario
-	Duration time.Duration // of the faults; 0: the scenario's
-	Nodes    int           // 0: the scenario's
-	LoopsMax int           // of a process; 0: the scenario's
-	Workload string        // only this one; "": the scenario's mix
-	Trace    io.Writer     // nil: none
-	story    [][]string    // the words of each topic of the story
+	Duration time.Duration // length of the fault phase; 0 means the scenario's default
+	Nodes    int           // 0 means the scenario's default
+	LoopsMax int           // event loops per process; 0 means the scenario's default
+	Workload string        // if set, replaces the scenario's workload mix
+	Trace    io.Writer     // if set, receives a line for each event
+	story    [][]string    // keywords for each topic of Result.Story
 }
 
-// Result is what came of a run. It is a function of the Config.
+// Result is the outcome of a run. It depends only on the Config.
 type Result struct {
-	Digest    uint64 // of all events and messages
+	Digest    uint64 // hash of all events and messages
 	Simulated time.Duration
 	Events    uint64
 	Ops       int
 	Counts    map[string]int
-	Violation *Violation // nil: nothing was found
-	Story     []string   // the events before the violation, as far as they have to do with it
+	Violation *Violation // nil if all checks passed
+	Story     []string   // relevant events that preceded the violation
 }
 
-// Run runs one seed. It must not run beside another one: see entropy.go.
+// Run simulates one seed. It must not be called concurrently, because it replaces
+// crypto/rand.Reader (see entropy.go).
 func Run(c Config) (*Result, error) {
 	if c.Scenario == nil {
 		return nil, kv.Errorf(kv.Invalid, "no scenario is named: choose one of %s", strings.Join(Names(), ", "))
@@ -87,8 +88,8 @@ func newWorld(cfg *Scenario, c Config) *World {
 	return w
 }
 
-// live is a whole run: the cluster forms, faults strike, faults end, everything is judged. A
-// panic of the node is a violation like others.
+// live executes a whole run: it forms the cluster, injects faults under load, ends the faults, and
+// runs all checks. A panic in a node is reported as a violation.
 func (w *World) live() {
 	defer func() {
 		if r := recover(); r != nil {
@@ -134,7 +135,7 @@ func (w *World) live() {
 	w.idle()
 }
 
-// stack is where a panic came from, without addresses: they differ from run to run.
+// stack returns the stack trace of a panic without addresses, which differ between runs.
 func stack() string {
 	var out []string
 	lines := strings.Split(string(debug.Stack()), "\n")
@@ -156,7 +157,7 @@ func stack() string {
 	return strings.Join(out[:min(len(out), framesMax)], "\n")
 }
 
-// close lets go of what the run holds.
+// close releases the resources of the run.
 func (w *World) close() {
 	for _, m := range w.machines {
 		if p := m.alive(); p != nil {
@@ -169,9 +170,9 @@ func (w *World) close() {
 	}
 }
 
-// abandon closes the engine of a process that is gone, and the readers that its end has cut short.
-// One that is left open lives as long as the test binary: with the build tag invariants Pebble's
-// finalizers end the whole binary because of it.
+// abandon closes the engine of a dead process, including its interrupted readers. An engine that
+// stayed open would leak, and with the build tag invariants, Pebble's finalizers would terminate
+// the test binary.
 func (p *process) abandon() {
 	e := p.applier.engine
 	if e == nil {
@@ -188,7 +189,7 @@ func (p *process) abandon() {
 	}
 }
 
-// place makes the map by which gaps are told apart.
+// place fetches the map that attributes writes to partitions for the check of write gaps.
 func (w *World) place() {
 	c := newClient(w, 0, 0)
 	ready := false
@@ -203,7 +204,7 @@ func (w *World) place() {
 	}
 }
 
-// Names are the names of all scenarios that this build can run.
+// Names returns the names of all scenarios that this build can run.
 func Names() []string {
 	var names []string
 	for _, c := range scenarios() {

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// Scenario is one kind of bad world: how often each fault strikes, and which traps are laid.
-// The zero value of a field means never.
+// Scenario describes a cluster, its workload, the frequency of each fault, and the traps. A fault
+// whose field is zero never occurs.
 type Scenario struct {
 	Name  string
 	About string
@@ -25,78 +25,82 @@ type Scenario struct {
 	Limits  Limits
 }
 
-// Script is a sequence of events that is written by hand, where chance would not find it.
+// Script is a fixed sequence of events that random faults would be unlikely to produce.
 type Script struct {
 	Act  func(w *World)    // called when the faults begin
-	Play func() *Violation // instead of a whole world: parts of it, driven by hand
+	Play func() *Violation // if set, drives single components instead of running a World
 }
 
-// Shape is the cluster of a scenario.
+// Shape describes the cluster of a scenario.
 type Shape struct {
 	Nodes, Partitions int
-	Founders          int    // nodes that found the cluster; a script lets the others join. 0: all
-	Zones             string // one letter for each node; "": each node has a zone of its own
-	HashPartitions    int    // of a second keyspace, 0 = none
-	Revisioned        int    // revisioned keyspaces beside them
-	Imports           bool   // the second revisioned keyspace is to take the history of the first one
-	Expiring          bool   // with the keyspaces of kvd's own for keys that expire, and their sweepers; then Revisioned is 1, for the leases
-	Locators          bool   // nodes also maintain the locators of the expiry index, and look up keys
+	Founders          int    // initial nodes, or 0 for all; a script adds the rest
+	Zones             string // one letter per node; by default, each has its own zone
+	HashPartitions    int    // partitions of the hash keyspace; 0 omits it
+	Revisioned        int    // number of additional revisioned keyspaces
+	Imports           bool   // the second revisioned keyspace imports the first
+	Expiring          bool   // run expiry sweepers; Revisioned must be 1, for the leases
+	Locators          bool   // nodes also maintain and query the expiry locators
 	ClockPPM          int64
 	QuorumReads       bool
-	LoopsMin          int // of a process: each start draws its own number, up to LoopsMax; 0 = one
+	LoopsMin          int // each start picks LoopsMin to LoopsMax event loops; 0 means 1
 	LoopsMax          int
-	Capacity          int                       // requests a second with which a loop uses all of its CPU; 0 = nobody measures that, and no leader moves for its load
-	Params            func(*replication.Params) // nil: the defaults
-	Node              func(*node.Config)
-	Upgrade           bool          // some machines start with an older program
-	Duration          time.Duration // of the faults, unless the caller says otherwise
+	// Capacity is the number of requests per second that saturates an event loop. If it is 0,
+	// utilization is not measured, and no leader moves because of load.
+	Capacity int
+	Params   func(*replication.Params) // if set, adjusts the defaults
+	Node     func(*node.Config)
+	Upgrade  bool          // some machines start with an older release
+	Duration time.Duration // default length of the fault phase
 
 	witnesses bool // nodes witness each other's logs
 }
 
-// LogDiskFaults strike one disk. Intervals are means.
+// LogDiskFaults configures faults of a log's disk. Intervals are the mean times between faults.
 type LogDiskFaults struct {
-	Stall    time.Duration // it does nothing for a while
+	Stall    time.Duration // the disk hangs for up to StallMax
 	StallMax time.Duration
 	SyncFail time.Duration // the next sync of the log fails, which ends the process
-	Full     time.Duration // it is full for a while
+	Full     time.Duration // the disk is full for up to StallMax
 }
 
-// ProcessFaults strike whole processes. Intervals are means.
+// ProcessFaults configures faults of whole processes. Intervals are the mean times between faults.
 type ProcessFaults struct {
-	Crash     time.Duration // one machine loses what it had not synced
-	CrashAll  time.Duration // all at once
-	DownMax   time.Duration // until it comes back; most come back much sooner
-	Pause     time.Duration // half of them hit a leader
-	LoopStall time.Duration // of one loop of a process, while all else goes on
+	Crash     time.Duration // one machine crashes and loses its unsynced data
+	CrashAll  time.Duration // all machines crash at once
+	DownMax   time.Duration // longest downtime; most restarts are much faster
+	Pause     time.Duration // a process pauses; half of the pauses target a leader
+	LoopStall time.Duration // one event loop stalls while its process continues
 	PauseMax  time.Duration
 	LogDiskFaults
 	Engine   EngineFaults
-	Flush    time.Duration // of an engine, beside those that the node asks for
-	Transfer time.Duration // of a leadership to a random voter
-	Move     time.Duration // of a replica to another node
-	Split    time.Duration // of a partition, at any key
+	Flush    time.Duration // an engine flushes without a request from the node
+	Transfer time.Duration // a leadership moves to a random voter
+	Move     time.Duration // a replica moves to another node
+	Split    time.Duration // a partition splits at a random key
 	Duty     time.Duration // a node is drained, or begins to leave, for a while
-	WallJump time.Duration // of a wall clock, to anywhere within an hour
+	WallJump time.Duration // a wall clock is set wrong by up to an hour
 
 	// Deprecated: Use LogDiskFaults.
 	DiskTroubles LogDiskFaults
 }
 
-// LinkFaults strike pairs of nodes, or all pairs of one node.
+// LinkFaults configures faults of the links between two nodes, or of all links of one node.
 type LinkFaults struct {
-	Cut    time.Duration // one pair or a whole node; one direction or both; all, or all but heartbeats
+	// Cut is the mean time between cuts. A cut affects a pair of nodes or a whole node, in one or
+	// both directions, and may spare heartbeats.
+	Cut    time.Duration
 	CutMax time.Duration
 	Slow   time.Duration
 	SlowBy time.Duration
 }
 
-// Limits are what must hold in a scenario, beside what must hold always.
+// Limits holds the bounds that a scenario checks in addition to the general invariants.
 type Limits struct {
-	Heal   time.Duration // after the end of all faults every partition takes writes within it
-	Wait   time.Duration // of one of the transactions that are there to want the same
-	Copies int           // whole snapshots that may be sent to one replica; 0 = not judged, noCopies = none
-	Gap    time.Duration // between two acknowledged writes to a partition, where no fault explains more; 0 = not judged
+	Heal   time.Duration // time until every partition accepts writes after the faults end
+	Wait   time.Duration // duration of a transaction in the contention workloads
+	Copies int           // snapshots per replica; 0 disables the check, noCopies allows none
+	Gap    time.Duration // time between a partition's acknowledged writes; 0 disables the check
 	Budget Budget
 	time   timeLimit
 }

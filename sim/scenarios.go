@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// base is a fast network, fast disks, and nothing that goes wrong.
+// base returns a scenario with a fast network and fast disks. Its only faults are occasional
+// delayed, lost or duplicated messages.
 func base(name, about string) *Scenario {
 	return &Scenario{
 		Name: name, About: about,
@@ -25,7 +26,7 @@ func base(name, about string) *Scenario {
 	}
 }
 
-// general is everything at random, all at once.
+// general combines random faults of all kinds.
 func general() *Scenario {
 	c := base("general", "everything at random, all at once, with all workloads")
 	c.HashPartitions = 2
@@ -41,14 +42,14 @@ func general() *Scenario {
 	return c
 }
 
-// looptraps is loops that stand still while the lease rests on them.
+// looptraps stalls an event loop on whose support a lease depends.
 func looptraps() *Scenario {
 	c := trapped("looptraps", "one loop of the follower that the lease rests on stands still, its node goes on", Trap{"loop", 3 * time.Second})
 	c.LoopsMin, c.Partitions = 3, 3
 	return c
 }
 
-// loops is machines that come back with another number of loops each time, and loops that stand still alone.
+// loops restarts machines with varying numbers of event loops, and stalls individual loops.
 func loops() *Scenario {
 	c := base("loops", "processes with one to three event loops, another number at each start, and loops that stand still alone")
 	c.LoopsMax, c.Partitions, c.HashPartitions = 3, 3, 3
@@ -79,8 +80,8 @@ func movingCore() *Scenario {
 	return c
 }
 
-// unordered is a network that keeps no order, and brings messages twice: nothing may rest on
-// the order of a stream (rule L8).
+// unordered reorders and duplicates messages. Correctness must not depend on the order within a
+// stream (rule L8).
 func unordered() *Scenario {
 	c := transactions()
 	c.Name, c.About = "unordered", "messages overtake each other, and some come twice"
@@ -89,8 +90,9 @@ func unordered() *Scenario {
 	return c
 }
 
-// hot is one key of one partition, which half of the clients write and half read, anywhere. Alone it
-// finds little (rule 72): the scenarios below are hot with one trap each.
+// hot has half of the clients write a single key and the other half read it, at random nodes.
+// Random faults alone find few bugs (rule L72), so several scenarios below combine this load with a
+// trap.
 func hot() *Scenario {
 	c := base("hot", "one key, writers and readers that ask any node, everything at random")
 	c.Partitions = 1
@@ -103,7 +105,7 @@ func hot() *Scenario {
 	return c
 }
 
-// trapped is hot with nothing but one trap.
+// trapped returns the hot scenario with one trap in place of its random process and link faults.
 func trapped(name, about string, t Trap) *Scenario {
 	c := hot()
 	c.Name, c.About = name, about
@@ -115,7 +117,7 @@ func trapped(name, about string, t Trap) *Scenario {
 	return c
 }
 
-// scenarios builds all scenarios anew.
+// scenarios returns new instances of all scenarios.
 func scenarios() []*Scenario {
 	all := []*Scenario{
 		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(), storage(), rolling(), transactions(),
@@ -142,7 +144,7 @@ func scenarios() []*Scenario {
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }
 
-// Find is the scenario of a name, nil if there is none.
+// Find returns the scenario with the given name, or nil.
 func Find(name string) *Scenario {
 	for _, c := range scenarios() {
 		if c.Name == name {
@@ -165,8 +167,8 @@ func xfer() *Scenario {
 	return c
 }
 
-// drifty has a long support on a fast network, so that the drift of the clocks is longer than
-// anything else.
+// drifty combines a long support duration with a fast network, so that clock drift exceeds all
+// other delays.
 func drifty() *Scenario {
 	c := trapped("drifty", "clocks at the two extremes, leaders that are cut off", Trap{"drift", time.Second})
 	c.Network = NetworkFaults{DelayMin: 20 * us, DelayMax: 60 * us}
@@ -182,7 +184,8 @@ func drifty() *Scenario {
 
 func paused() *Scenario {
 	c := trapped("paused", "leaders that stand still for longer than their lease, and so many slow clients that they do not all wait for them", Trap{"pause", 2500 * time.Millisecond})
-	// Several keys: a read of a key with a write under way waits for it, and is never answered.
+	// Use several keys, because a read would block behind an in-flight write of its key and never
+	// return.
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 12
 	c.Load.Mix = []Share{{"reader", 3}, {"writer", 1}}
 	return c
@@ -221,19 +224,19 @@ func joint() *Scenario {
 	return c
 }
 
-// regain cuts a leader off, and gives it the leadership back while it has still reads under way that it
-// began when it led no more.
+// regain isolates a leader, and restores its leadership while reads that it started as a stale
+// leader are still in flight.
 func regain() *Scenario {
 	c := trapped("regain", "reads take long, the leader is deposed and comes back meanwhile", Trap{"regain", 3 * time.Second})
 	c.Disk.ReadMax = 400 * ms
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 60
 	c.Load.Mix = []Share{{"reader", 8}, {"writer", 1}}
-	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // it believes in itself for long
+	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
 	c.Duration = 30 * time.Second
 	return c
 }
 
-// storage is disks that lose, tear, stall, and processes that die all the time.
+// storage combines frequent crashes with disks that stall, and that lose or tear writes.
 func storage() *Scenario {
 	c := base("storage", "crashes all the time, of one and of all, with slow disks and small logs")
 	c.Process.Crash, c.Process.CrashAll, c.Process.Stall = 900*time.Millisecond, 5*time.Second, 6*time.Second
@@ -246,7 +249,7 @@ func storage() *Scenario {
 	return c
 }
 
-// rolling is a log in which nearly every write goes to a new segment, and crashes in between.
+// rolling crashes nodes while nearly every log write starts a new segment.
 func rolling() *Scenario {
 	c := storage()
 	c.Name, c.About = "rolling", "writes so large that each goes to a new, recycled log segment, and crashes in the middle of that"
@@ -258,10 +261,10 @@ func rolling() *Scenario {
 	return c
 }
 
-// smallLog makes segments come round soon.
+// smallLog retains so little of the log that segments are recycled quickly.
 func smallLog(c *node.Config) { c.LogKeepBytes = 16 << 10 }
 
-// bitrot is storage with one machine whose disk damages what was synced.
+// bitrot is like storage, but one machine's disk corrupts synced data.
 func bitrot() *Scenario {
 	c := storage()
 	c.Name, c.About = "bitrot", "one machine's disk flips bits of the log, or goes back to an older state"
@@ -270,7 +273,7 @@ func bitrot() *Scenario {
 	return c
 }
 
-// rollback is bitrot without the flips: a log that goes back to an older state of itself.
+// rollback is like bitrot, but only reverts the log to older states, without flipping bits.
 func rollback() *Scenario {
 	c := bitrot()
 	c.Name, c.About = "rollback", "one machine's log goes back to what it was a while ago"
@@ -278,7 +281,7 @@ func rollback() *Scenario {
 	return c
 }
 
-// horizon is time that runs so fast that outcomes expire while clients still ask for them.
+// horizon advances the clocks so that commit outcomes expire while clients still query them.
 func horizon() *Scenario {
 	c := base("horizon", "clients that ask for the outcome of a commit after the outcome horizon has passed it")
 	c.Load.Mix = []Share{{"late", 6}, {"register", 1}, {"txn", 1}}
@@ -298,8 +301,8 @@ func horizon() *Scenario {
 	return c
 }
 
-// collected is time that runs so fast that versions are collected while clients still go back
-// to them.
+// collected advances the clocks so that versions are garbage collected while clients still use
+// them.
 func collected() *Scenario {
 	c := horizon()
 	c.Name, c.About = "collected", "clients that read, or build on, timestamps whose versions have been collected"
@@ -317,7 +320,7 @@ func collected() *Scenario {
 	return c
 }
 
-// window is a window of ids so short that copies come after it has passed.
+// window shortens the window of seen transaction IDs so that duplicates arrive after it has passed.
 func window() *Scenario {
 	c := transactions()
 	c.Name, c.About = "window", "copies of commits that come when their ids have left the window of seen ids"
@@ -328,7 +331,7 @@ func window() *Scenario {
 	return c
 }
 
-// transactions is many clients on few keys, and leaders that change.
+// transactions runs many clients on few keys while leaders change.
 func transactions() *Scenario {
 	c := base("transactions", "many clients on few keys, answers lost, leaders that change")
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 3, 8*ms

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// ns is virtual time or a span of it, in nanoseconds.
+// ns is an instant or a duration of virtual time, in nanoseconds.
 type ns = int64
 
 // Units of virtual time.
@@ -15,8 +15,8 @@ const (
 	s  = ns(time.Second)
 )
 
-// event is something that will happen. Events at one time happen in the order in which they
-// were made.
+// event is a scheduled callback. Events with the same time run in the order in which they were
+// scheduled.
 type event struct {
 	at  ns
 	seq uint64
@@ -25,26 +25,27 @@ type event struct {
 
 func (e *event) before(o *event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
 
-// scheduler is virtual time: a heap of events and the one source of randomness.
+// scheduler owns virtual time, the event heap and the run's source of randomness.
 type scheduler struct {
 	now    ns
 	seq    uint64
 	events []event
 	rng    *rand.Rand
-	ran    uint64 // events so far
+	ran    uint64 // number of events executed
 }
 
 func newScheduler(seed uint64) *scheduler {
 	return &scheduler{rng: rand.New(rand.NewPCG(seed, 0x6b7664))}
 }
 
-// after makes do happen d from now.
+// after schedules do to run after d.
 func (c *scheduler) after(d ns, do func()) {
 	c.seq++
 	c.push(event{c.now + max(d, 0), c.seq, do})
 }
 
-// step lets the next event happen; false if there is none up to the time until.
+// step runs the next event. If no event is due by until, it advances the time to until and returns
+// false.
 func (c *scheduler) step(until ns) bool {
 	if len(c.events) == 0 || c.events[0].at > until {
 		c.now = max(c.now, until)
@@ -96,7 +97,7 @@ func (c *scheduler) pop() event {
 	return top
 }
 
-// between is uniform in [lo, hi].
+// between returns a uniformly random value in [lo, hi].
 func (c *scheduler) between(lo, hi ns) ns {
 	if hi <= lo {
 		return lo
@@ -104,7 +105,7 @@ func (c *scheduler) between(lo, hi ns) ns {
 	return lo + c.rng.Int64N(hi-lo+1)
 }
 
-// upTo is uniform in [0, d).
+// upTo returns a uniformly random value in [0, d).
 func (c *scheduler) upTo(d ns) ns {
 	if d <= 0 {
 		return 0
@@ -112,10 +113,10 @@ func (c *scheduler) upTo(d ns) ns {
 	return c.rng.Int64N(d)
 }
 
-// chance is true with probability p.
+// chance returns true with probability p.
 func (c *scheduler) chance(p float64) bool { return p > 0 && c.rng.Float64() < p }
 
-// every lets do happen again and again, at intervals of mean on average, until the time end.
+// every runs do at exponentially distributed intervals until end. A mean of 0 disables it.
 func (c *scheduler) every(mean time.Duration, end ns, do func()) {
 	if mean <= 0 {
 		return
@@ -129,7 +130,7 @@ func (c *scheduler) every(mean time.Duration, end ns, do func()) {
 	})
 }
 
-// regularly is every with intervals that are never far from the mean.
+// regularly is like every, but its intervals are between 0.5 and 1.5 times the mean.
 func (c *scheduler) regularly(mean time.Duration, end ns, do func()) {
 	c.after(ns(mean)/2+c.upTo(ns(mean)), func() {
 		if c.now > end {

@@ -6,17 +6,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// script is code of a process that waits, as a goroutine does in the real world. Only one runs at a time, until it waits for something; it goes on
-// when that has come, unless its process stands still or has ended.
+// script is a coroutine that stands in for a goroutine of a process. Only one script runs at a
+// time, until it waits for an operation. It resumes when the operation completes, unless its
+// process is paused or dead.
 type script struct {
 	p    *process
 	wait func(question) bool
 }
 
-// question begins something, and calls answered at its end, once.
+// question starts an asynchronous operation, and calls answered once when it completes.
 type question func(answered func())
 
-// run begins a script. When the process ends, everything that it waits for fails from then on.
+// run starts a script. After the process ends, all of the script's waits fail.
 func (p *process) run(code func(*script)) {
 	x := &script{p: p}
 	next, stop := iter.Pull(func(yield func(question) bool) {
@@ -36,18 +37,19 @@ func (p *process) run(code func(*script)) {
 	goOn()
 }
 
-// endScripts lets all scripts run to their end, with nothing that they could still do.
+// endScripts runs all scripts to completion by making their waits fail.
 func (p *process) endScripts() {
-	for _, stop := range p.scripts { // none sees another one, nor the world
+	// Iteration order does not matter, because a stopped script has no visible effects.
+	for _, stop := range p.scripts {
 		stop()
 	}
 	clear(p.scripts)
 }
 
-// sleep is false if the process has ended.
+// sleep waits for d on the machine's clock. It returns false if the process has ended.
 func (x *script) sleep(d ns) bool {
 	return x.wait(func(answered func()) { x.p.w.after(x.p.m.clock.span(d), answered) })
 }
 
-// errEnded is what a script is told once its process has ended.
+// errEnded returns the error that a script receives after its process has ended.
 func errEnded() *kv.Error { return kv.Errorf(kv.Closed, "the process has ended") }

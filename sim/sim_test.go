@@ -12,8 +12,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// smoke is a few seconds of each kind of bad world: what every change should pass before
-// anybody looks at it.
+// smoke lists short runs of each kind of scenario, which every change should pass before review.
 var smoke = []struct {
 	scenario string
 	seeds    []uint64
@@ -105,8 +104,8 @@ var smoke = []struct {
 	{"time-slow", []uint64{1}, 20 * time.Second, 0},
 }
 
-// TestSeedsTwice runs each seed twice: nothing is found, and both runs are the same run. Most second
-// runs are in the subtest "long", which `make test` leaves to `make test-long`.
+// TestSeedsTwice checks that each seed passes, and that a second run is identical. Most second runs
+// are in the subtest "long", which `make test` leaves to `make test-long`.
 func TestSeedsTwice(t *testing.T) {
 	const repeatEvery, shortEvery = 6, 24
 	t.Run("all", func(t *testing.T) {
@@ -164,7 +163,7 @@ func mustRun(t *testing.T, c Config) *Result {
 	return r
 }
 
-// TestScripts runs what is staged by hand.
+// TestScripts runs the scripted scenarios.
 func TestScripts(t *testing.T) {
 	skipIfShort(t)
 	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "members"} {
@@ -174,7 +173,8 @@ func TestScripts(t *testing.T) {
 	}
 }
 
-// TestGrayFailures: slowness stays within its budget of failed requests and leader changes.
+// TestGrayFailures checks that slow components cause no more failed requests and leader changes
+// than their budget allows.
 func TestGrayFailures(t *testing.T) {
 	for _, c := range grayScenarios() {
 		if !c.Limits.Budget.Judged {
@@ -186,8 +186,8 @@ func TestGrayFailures(t *testing.T) {
 	}
 }
 
-// TestWorkIsDone sees to it that a clean seed is no empty one: clients of every workload got
-// answers, faults struck, and what was found consistent was not nothing.
+// TestWorkIsDone checks that a passing seed is not vacuous: it must complete enough operations and
+// elections, and the linearizability search must cover nearly all keys.
 func TestWorkIsDone(t *testing.T) {
 	r := mustRun(t, Config{Seed: 3, Scenario: Find("general"), Duration: 10 * time.Second})
 	if r.Violation != nil {
@@ -203,7 +203,8 @@ func TestWorkIsDone(t *testing.T) {
 	}
 }
 
-// TestRevisedWorkIsDone is the same for revisioned keyspaces, over a few seeds: some of it is rare.
+// TestRevisedWorkIsDone is like TestWorkIsDone, for revisioned keyspaces. It sums several seeds,
+// because some events are rare.
 func TestRevisedWorkIsDone(t *testing.T) {
 	skipIfShort(t)
 	counts := map[string]int{}
@@ -226,7 +227,7 @@ func TestRevisedWorkIsDone(t *testing.T) {
 	}
 }
 
-// TestExpiringWorkIsDone is the same for keys that expire.
+// TestExpiringWorkIsDone is like TestWorkIsDone, for expiring keys.
 func TestExpiringWorkIsDone(t *testing.T) {
 	skipIfShort(t)
 	r := mustRun(t, Config{Seed: 1, Scenario: Find("expiring")})
@@ -250,7 +251,8 @@ func TestDifferentSeedsDiffer(t *testing.T) {
 	}
 }
 
-// TestScenariosAreWhole: names are unique, and every scenario names known workloads and traps.
+// TestScenariosAreWhole checks that scenario names are unique, and that all referenced workloads,
+// traps and scenarios exist.
 func TestScenariosAreWhole(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range scenarios() {

@@ -11,10 +11,10 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// snapshotChunk is small, so that something can happen between two chunks.
+// snapshotChunk is small, so that faults can occur between the chunks of a snapshot.
 const snapshotChunk = 4 << 10
 
-// transfer is one snapshot on its way: a connection of its own, chunk after chunk.
+// transfer is a snapshot in flight. It is sent in chunks on its own connection.
 type transfer struct {
 	from, to *process
 	args     mvcc.SnapshotArgs
@@ -37,12 +37,12 @@ func (p *process) sendSnapshot(s *node.SendSnapshot) {
 	}
 	wait := p.m.disk.readTime()
 	if p.w.splits() {
-		wait += p.w.upTo(1500 * ms) // behind other copies: a cut may come meanwhile
+		wait += p.w.upTo(1500 * ms) // as if queued behind other snapshots; a split may intervene
 	}
 	p.later(wait, x.begin)
 }
 
-// begin takes the copy that is sent.
+// begin opens the snapshot and starts sending it.
 func (x *transfer) begin() {
 	if x.over {
 		return
@@ -54,7 +54,8 @@ func (x *transfer) begin() {
 	var err error
 	x.args.ChunkBytes = snapshotChunk
 	if x.source, err = x.from.applier.engine.NewSnapshotSource(x.args); err != nil {
-		if kv.KindOf(err) != kv.NotFound && !x.from.damaged(x.args.Partition, err) { // it was destroyed meanwhile
+		// NotFound means that the replica has been destroyed in the meantime.
+		if kv.KindOf(err) != kv.NotFound && !x.from.damaged(x.args.Partition, err) {
 			x.from.w.fatal(x.from, "copying a replica", err)
 			return
 		}
@@ -67,7 +68,8 @@ func (x *transfer) begin() {
 		return
 	}
 	x.from.w.hist.counts["snapshot"]++
-	if x.to.applier.full || x.to.snapshots.coming(x) { // a node with a full disk takes none, and a replica one at a time
+	if x.to.applier.full || x.to.snapshots.coming(x) {
+		// A node with a full disk rejects snapshots, and a replica accepts only one at a time.
 		x.refused()
 		return
 	}
@@ -120,7 +122,7 @@ func (x *transfer) arrive(chunk []byte) {
 		x.from.resume(x.next)
 		return
 	}
-	// Its message travels encoded like all others.
+	// The Raft message passes through the codec like any other message.
 	raw := node.AppendMessage(nil, &node.Message{Raft: &replication.Frame{Partition: x.args.Partition, Message: x.message}})
 	m, err := node.DecodeMessage(raw)
 	if err != nil {
@@ -131,7 +133,7 @@ func (x *transfer) arrive(chunk []byte) {
 		x.to.m.fillEngine(w.upTo(2 * s))
 	}
 	snap := &node.Snapshot{Partition: x.args.Partition, Message: m.Raft.Message, Sink: x.sink}
-	x.sink = nil // now the node's, until it is discarded
+	x.sink = nil // the node owns the sink until it discards the snapshot
 	to, from := x.to, x.from.m.id
 	to.snapshots.sinks = append(to.snapshots.sinks, snap)
 	l := to.at(snap.Partition)
@@ -141,7 +143,7 @@ func (x *transfer) arrive(chunk []byte) {
 	x.end(true)
 }
 
-// refused ends a snapshot that its receiver has no room for.
+// refused ends a transfer that the receiver has rejected, and checks that the sender backs off.
 func (x *transfer) refused() {
 	w := x.from.w
 	w.hist.counts["snapshot refused"]++
@@ -155,22 +157,22 @@ func (x *transfer) refused() {
 	x.end(false)
 }
 
-// refusal is who refused what to whom.
+// refusal identifies a series of rejected snapshots.
 type refusal struct {
 	from, to  kv.NodeID
 	partition kv.PartitionID
 	term      uint64
-	life      uint64 // of the sender
+	life      uint64 // the sender's incarnation
 }
 
-// refusalsMax is how many a second may follow the first one.
+// refusalsMax is the number of rejections that a series may have within one second.
 const refusalsMax = 5
 
 func (x *transfer) refusal() refusal {
 	return refusal{x.from.m.id, x.to.m.id, x.args.Partition, x.message.GetTerm(), x.from.m.incarnation}
 }
 
-// end tells the sender how it went, and frees what the transfer held.
+// end reports the result to the sender, and releases the transfer's resources.
 func (x *transfer) end(ok bool) {
 	if x.over {
 		return
@@ -193,14 +195,14 @@ func (x *transfer) end(ok bool) {
 	})
 }
 
-// snapshots are those that a process sends or receives, and those that its node has not done
-// with.
+// snapshots tracks a process's transfers in both directions, and the received snapshots that its
+// node still owns.
 type snapshots struct {
 	open  []*transfer
 	sinks []*node.Snapshot
 }
 
-// coming reports whether the receiver of a snapshot is being sent another one.
+// coming reports whether x's target replica is already receiving another snapshot.
 func (t *snapshots) coming(x *transfer) bool {
 	return slices.ContainsFunc(t.open, func(o *transfer) bool {
 		return o != x && o.sink != nil && o.to == x.to && o.args.Partition == x.args.Partition && o.replica == x.replica
@@ -211,7 +213,7 @@ func (t *snapshots) drop(x *transfer) {
 	t.open = slices.DeleteFunc(t.open, func(o *transfer) bool { return o == x })
 }
 
-// discard closes a received snapshot that the node has done with.
+// discard closes a received snapshot that the node no longer needs.
 func (t *snapshots) discard(s *node.Snapshot) {
 	n := len(t.sinks)
 	t.sinks = slices.DeleteFunc(t.sinks, func(o *node.Snapshot) bool { return o == s })
@@ -220,7 +222,7 @@ func (t *snapshots) discard(s *node.Snapshot) {
 	}
 }
 
-// close ends them all, as the death of the process does.
+// close aborts all transfers and closes all snapshots when the process dies.
 func (t *snapshots) close() {
 	for len(t.open) > 0 {
 		t.open[0].end(false)

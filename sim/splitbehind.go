@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// splitBehind is a leader that is the last to apply its own cut, and has its lease all the while.
+// splitBehind makes a leader the last replica to apply its own split entry, while it keeps its
+// lease.
 func splitBehind() *Scenario {
 	c := splitting("split-behind", "the new partition takes writes while the old leader has not applied the cut", trapped("", "", Trap{}))
 	c.Process.Split, c.Duration = time.Hour, 24*time.Second
@@ -25,8 +26,9 @@ func splitBehind() *Scenario {
 	return c
 }
 
-// splitBehind has a key split off while its leader neither applies anything nor reaches the oracle. One read waits there for its
-// timestamp from before the cut, another one comes after a write in the new partition.
+// splitBehind splits off a key while its leader can neither apply entries nor reach the oracle. One
+// read reaches that leader before the split and waits for a timestamp. A second read arrives after
+// a write in the new partition.
 func (c *client) splitBehind(key kv.Key) {
 	w := c.w
 	old, ok := c.s.Map.Find(key, false)
@@ -46,7 +48,7 @@ func (c *client) splitBehind(key kv.Key) {
 		writer := newClient(w, c.id+1000, w.rng.Uint64())
 		all, _ := oracle.applier.engine.Replicas()
 		for i := range all {
-			writer.s.Map.LearnDescriptor(&all[i].Descriptor) // sooner than anybody would tell it
+			writer.s.Map.LearnDescriptor(&all[i].Descriptor) // earlier than a real client could
 		}
 		writer.s.Observe(oracle.heard())
 		writer.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: key, Value: w.value()}}, timeout: 4 * s}, func(*check.Op) {

@@ -7,14 +7,15 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// splitGap is a client that hears of the lower half of a split before the core knows of the upper one (rule X10).
+// splitGap has a client learn of the lower half of a split before the core knows of the upper half
+// (rule X10).
 func splitGap() *Scenario {
 	c := splitting("split-gap", "reverse scans while the map lacks the last partition of their keyspace", trapped("", "", Trap{}))
 	c.Process.Split, c.Duration = time.Hour, 6*time.Second
 	c.Script.Act = func(w *World) {
 		for at := s; at < ns(c.Duration); at += s {
 			w.after(at, func() {
-				c := newClient(w, 2001+2*int(at/s), w.rng.Uint64()) // odd ones scan backwards
+				c := newClient(w, 2001+2*int(at/s), w.rng.Uint64()) // odd IDs scan in reverse
 				c.refresh("", 0, func(*kv.Error) { c.splitLast(w.key(w.cfg.Partitions-1, "zzz", 0)) })
 			})
 		}
@@ -22,7 +23,8 @@ func splitGap() *Scenario {
 	return c
 }
 
-// splitLast splits the last partition of the keyspace near a key, and scans from the keyspace's end as soon as the cut is applied.
+// splitLast splits the keyspace's last partition near a key, and scans from the end of the keyspace
+// as soon as the split entry is applied.
 func (c *client) splitLast(key kv.Key) {
 	w := c.w
 	span := kv.Span{Start: w.key(w.cfg.Partitions-1, "reg", 0), End: w.spaces.ranges.Span().End}
@@ -45,7 +47,7 @@ func (c *client) splitLast(key kv.Key) {
 	look()
 }
 
-// descriptorAtLeader is what the engine of a partition's leader has; nil if there is none.
+// descriptorAtLeader returns a partition's descriptor from its leader's engine, or nil.
 func (w *World) descriptorAtLeader(id kv.PartitionID) *kv.Descriptor {
 	p, _ := w.leader(id)
 	if p == nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// splitScenarios are other scenarios, with partitions that split all the time.
+// splitScenarios returns variants of other scenarios with frequent splits.
 func splitScenarios() []*Scenario {
 	all := splitting("splitting", "splits, moves, drains and repairs all the time, under all other faults and workloads", moving())
 	all.HashPartitions, all.Revisioned, all.Load.Cross, all.Load.Ahead, all.Load.Clients = 2, 1, 0.7, true, 28
@@ -55,12 +55,14 @@ func splitScenarios() []*Scenario {
 func splitting(name, about string, c *Scenario) *Scenario {
 	c.Name, c.About = name, about
 	c.Process.Split = 700 * time.Millisecond
-	c.Clients.Double = 0 // a commit that a split has turned away goes on under another name: no network brings it twice
+	// A commit that a split has rejected is retried under a new ID, so the network must not
+	// duplicate the original request.
+	c.Clients.Double = 0
 	c.configure(func(n *node.Config) { n.Core.OperatorPause = time.Second })
 	return c
 }
 
-// configure adds to what a scenario sets on all nodes.
+// configure adds a function that adjusts the configuration of every node.
 func (c *Scenario) configure(more func(*node.Config)) {
 	before := c.Node
 	c.Node = func(n *node.Config) {
@@ -74,7 +76,7 @@ func (c *Scenario) configure(more func(*node.Config)) {
 // splits reports whether partitions split in this run.
 func (w *World) splits() bool { return w.cfg.Process.Split != 0 }
 
-// askCore gives a request to whoever leads the core, once.
+// askCore sends a request to the core's leader, without retries.
 func (w *World) askCore(req *kv.AdminRequest) {
 	if p, _ := w.leader(kv.SystemPartition); p != nil {
 		p.admin(req, ignoreAnswer)
@@ -99,7 +101,8 @@ func (w *World) splitSomewhere() {
 	}
 }
 
-// splitAt goes a little nearer to the key each time: so keys in use change their partition again and again.
+// splitAt requests a split just before a key. The split point moves closer to the key over time, so
+// active keys change partitions repeatedly.
 func (w *World) splitAt(k kv.Keyspace, key []byte) {
 	if last := len(key) - 1; k.Scheme == kv.SchemeRange {
 		key = fmt.Appendf(slices.Clone(key[:last]), "%c~%06d", key[last]-1, w.now/ms)
@@ -108,7 +111,7 @@ func (w *World) splitAt(k kv.Keyspace, key []byte) {
 	w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: k.Name, Key: key}})
 }
 
-// noteBorn learns of a partition that was split off, when it has its first leader: from then on faults aim at it, too.
+// noteBorn makes a new partition a target for faults when it elects its first leader after a split.
 func (w *World) noteBorn(id kv.PartitionID) {
 	if w.splits() && w.phase.endOf != 0 && id > w.traps.partitions[0] && !slices.Contains(w.traps.partitions, id) {
 		w.traps.partitions = append(w.traps.partitions, id)
@@ -116,7 +119,8 @@ func (w *World) noteBorn(id kv.PartitionID) {
 	}
 }
 
-// relieve drains a node for a while. The last one is taken out instead: it may be gone before that is taken back.
+// relieve drains a random node for a while. The last node is told to leave instead, and may be
+// removed before that is canceled.
 func (w *World) relieve() {
 	id, duty := w.anyMachine(false).id, kv.DutyDrained
 	if int(id) == len(w.machines) {
@@ -128,7 +132,6 @@ func (w *World) relieve() {
 	w.after(w.upTo(10*s), func() { w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: id, Duty: kv.DutyActive}}) })
 }
 
-// splitMutants are those of splits.
 func splitMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.SplitServesOn, Scenarios: []string{"split-behind"}, Seeds: 3},

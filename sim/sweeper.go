@@ -9,16 +9,17 @@ import (
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
-// Times of sweepers, as package expiry has them.
+// The sweeper's intervals, as in package expiry.
 const (
 	sweepEvery = 500 * ms
 	askEvery   = 2
 )
 
-// firstSweeper is the client number of the first node's sweeper; others follow.
+// firstSweeper plus a node's ID is the client ID of its sweeper.
 const firstSweeper = 3000
 
-// sweeper removes keys that have expired, as package expiry does it: the decisions are the released ones, of package sweep.
+// sweeper deletes expired keys, like package expiry. Its decisions come from the production code in
+// package sweep.
 type sweeper struct {
 	p      *process
 	c      *client
@@ -87,7 +88,8 @@ func (x *sweeper) sweep(t *script, s *sweptShard) {
 	s.busy = false
 }
 
-// led are the shards that the node leads, and now and then any other one: two nodes may believe that they lead.
+// led returns the shards that the node leads. It occasionally adds other shards, because two nodes
+// may both believe that they lead.
 func (x *sweeper) led() (all []*sweptShard) {
 	for i := range x.shards {
 		s := &x.shards[i]
@@ -101,7 +103,7 @@ func (x *sweeper) led() (all []*sweptShard) {
 	return all
 }
 
-// sweeps is the simulated cluster for one sweep.
+// sweeps gives a sweep access to the simulated cluster.
 type sweeps struct {
 	*sweeper
 	*script
@@ -154,7 +156,7 @@ func (x sweeps) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
 	return rows, err
 }
 
-// Commit implements sweep.Cluster. Sometimes the time is over before anything has happened.
+// Commit implements sweep.Cluster. It sometimes times out almost immediately.
 func (x sweeps) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 	errs := make([]*kv.Error, len(all))
 	for i := range errs {

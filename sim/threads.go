@@ -26,7 +26,7 @@ type thread struct {
 	yield     func(struct{}) bool
 	then      func()
 
-	resumed int // how often; a timer from an earlier suspension has no effect
+	resumed int // number of resumptions, to ignore timers of earlier suspensions
 	// awaited is the number of applies to the partition that end the current suspension early. With
 	// spansOnly, only those count that create, split, replace or remove its replica.
 	awaited   int

@@ -10,12 +10,12 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// trace is what a run did: a digest over every event, and, if somebody listens, a line each.
+// trace computes a digest of all events of a run, and optionally formats them as lines.
 type trace struct {
 	sched  *scheduler
 	digest uint64
-	out    *bufio.Writer // nil: nobody reads it all
-	topics []topic       // the parts of the story, if one is wanted
+	out    *bufio.Writer // if set, receives every line
+	topics []topic       // filters that collect Result.Story
 	count  int           // number of lines so far
 	lines  bool
 }
@@ -50,7 +50,7 @@ func (t *trace) remember(words []string) {
 	t.topics, t.lines = append(t.topics, topic{words: words}), true
 }
 
-// note puts numbers into the digest; every event of the world notes itself.
+// note mixes the current time and the numbers that describe an event into the digest.
 func (t *trace) note(xs ...uint64) {
 	d := (t.digest ^ uint64(t.sched.now)) * fnvPrime
 	for _, x := range xs {
@@ -59,10 +59,11 @@ func (t *trace) note(xs ...uint64) {
 	t.digest = d
 }
 
-// bytes puts bytes into the digest.
+// bytes mixes b into the digest.
 func (t *trace) bytes(b []byte) { t.note(xxhash.Sum64(b)) }
 
-// line says what happens now. Callers ask t.lines first, so that nothing is formatted in vain.
+// line logs an event without affecting the digest. Callers with expensive arguments check t.lines
+// first.
 func (t *trace) line(format string, args ...any) {
 	if !t.lines {
 		return
@@ -81,7 +82,7 @@ func (t *trace) line(format string, args ...any) {
 	}
 }
 
-// story is the remembered lines, oldest first.
+// story returns the lines of all topics, oldest first.
 func (t *trace) story() []string {
 	var all []numberedLine
 	for _, p := range t.topics {

@@ -11,34 +11,35 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// stampedReads: a leader draws a timestamp for a read of one key too, if it is asked for one (kv.Read.Stamped). Where it
-// does not, such a read takes the key's neighbour with it.
+// stampedReads says that a leader allocates a timestamp even for a single-key read, on request
+// (kv.Read.Stamped). Otherwise such a read would have to include a neighboring key.
 const stampedReads = true
 
-// attemptsMax is how many times a client tries a transaction that meets others.
+// attemptsMax limits the attempts of a transaction that keeps conflicting.
 const attemptsMax = 6
 
-// plan is what a transaction does: it reads keys and then spans, all at one timestamp, and decides what to write.
+// plan describes a transaction. It reads keys and then spans at one timestamp, and calls decide to
+// choose the writes.
 type plan struct {
 	keys   []kv.Key
 	spans  []kv.Span
-	at     kv.Timestamp // that the reads are at, if they are to be of the past; 0: drawn
+	at     kv.Timestamp // timestamp of a historical read; 0 reads the current state
 	decide func(a *attempt)
 	told   []check.Seen
 }
 
-// attempt is one attempt of a transaction: what it has read, and what it has decided.
+// attempt holds the reads and writes of one attempt of a transaction.
 type attempt struct {
 	reads  *check.Op
-	start  kv.Timestamp // s
+	start  kv.Timestamp // the read timestamp
 	spans  []check.Scanned
-	marks  []check.Seen // what of the reads must still hold; nil: all
-	writes []kv.Write   // none: it was only to read
+	marks  []check.Seen // the reads to validate; nil means all
+	writes []kv.Write   // empty for a read-only transaction
 	micros []check.Micro
-	commit *check.Op // nil: nothing was to be written, or it came not so far
+	commit *check.Op // nil if the attempt was read-only or failed earlier
 }
 
-// seen is what the attempt has read of a key.
+// seen returns the attempt's read of a key.
 func (a *attempt) seen(k kv.Key) check.Seen {
 	i := slices.IndexFunc(a.reads.Reads, func(r check.Seen) bool { return r.Key == string(k) })
 	return a.reads.Reads[i]
@@ -48,11 +49,11 @@ func (a *attempt) put(k kv.Key, value []byte) {
 	a.writes = append(a.writes, kv.Write{Kind: kv.WritePut, Key: k, Value: value})
 }
 
-// transact brings a transaction to its end: one that met another is tried again, under a new id, of the same age, with
-// what it reads then (rules A7, I5). then is told of the last attempt.
+// transact runs a transaction. After a conflict, it retries with a new ID, the same age and fresh
+// reads (rules A7, I5). It passes the last attempt to then.
 func (c *client) transact(p plan, then func(*attempt)) { c.try(p, c.age(), 1, then) }
 
-// age is that of a transaction which begins now.
+// age returns the age of a transaction that starts now.
 func (c *client) age() (a kv.Age) {
 	id := c.s.NewID()
 	binary.BigEndian.PutUint64(a[:], uint64(c.w.now))
@@ -65,7 +66,7 @@ func (c *client) try(p plan, age kv.Age, n int, then func(*attempt)) {
 	a := &attempt{}
 	call := w.now
 	claim := kv.Age{}
-	if n%2 == 0 { // in the order of the plan: transactions may wait for each other
+	if n%2 == 0 { // keys are claimed in plan order, so transactions may wait for each other
 		claim = age
 	}
 	c.snapshot(p, a, claim, func(ok bool) {
@@ -101,7 +102,7 @@ func (c *client) try(p plan, age kv.Age, n int, then func(*attempt)) {
 	})
 }
 
-// listed writes an attempt down for those who judge transactions over lists, if it has to do with lists.
+// listed records an attempt for check.Lists, if it has accessed any lists.
 func (w *World) listed(c *client, call ns, a *attempt, r check.Result) *check.Transaction {
 	t := &check.Transaction{Result: r, Call: call, Return: check.Never, Micros: a.micros}
 	if r == check.Done {
@@ -114,7 +115,7 @@ func (w *World) listed(c *client, call ns, a *attempt, r check.Result) *check.Tr
 	return t
 }
 
-// snapshot reads what a plan reads, for an attempt that claims it or does not.
+// snapshot performs the reads of a plan. It also claims the keys, unless claim is zero.
 func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) {
 	first := readOpts{at: p.at, past: p.at != 0, told: p.told, claim: claim}
 	if len(p.keys) == 0 {
@@ -151,7 +152,7 @@ func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) 
 	})
 }
 
-// scanAll scans spans at a timestamp that is drawn already.
+// scanAll scans spans at a timestamp that has already been allocated.
 func (c *client) scanAll(spans []kv.Span, at kv.Timestamp, a *attempt, then func(ok bool)) {
 	if len(spans) == 0 {
 		then(true)
@@ -167,8 +168,9 @@ func (c *client) scanAll(spans []kv.Span, at kv.Timestamp, a *attempt, then func
 	})
 }
 
-// readAll reads keys of any partitions as they were at one time. Without a timestamp most clients read the newest versions;
-// others have the leader of the first partition draw one, and read one partition after the other.
+// readAll reads a consistent snapshot of keys in any partitions. Without a given timestamp, it
+// usually reads the newest versions. Otherwise it reads the partitions sequentially, and the first
+// leader allocates the timestamp if necessary.
 func (c *client) readAll(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	op := c.w.begin(c, check.Read)
 	op.Past, op.Told = o.past, o.told
@@ -191,7 +193,7 @@ func (c *client) readAll(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	})
 }
 
-// byPartition parts keys; false if the map does not know where one of them is.
+// byPartition groups keys by partition. It returns false if the map does not cover all of them.
 func (c *client) byPartition(keys []kv.Key) (groups [][]kv.Key, ok bool) {
 	at := map[kv.PartitionID]int{}
 	for _, k := range keys {
@@ -236,29 +238,31 @@ func (c *client) readGroups(op *check.Op, groups [][]kv.Key, o readOpts, then fu
 	}}, c.timeout(o.timeout))
 }
 
-// anchorShare is the share of transactions of several writes whose anchor is any of them: which one it is is the client's choice
-// (rule H1).
+// anchorShare is the fraction of transactions that pick a random write as their anchor. The client
+// is free to choose the anchor (rule H1).
 const anchorShare = 0.3
 
-// anchored is writes in an order in which, now and then, any of them is the anchor.
+// anchored sometimes moves a random write to the front, which makes it the anchor.
 func (w *World) anchored(writes []kv.Write) []kv.Write {
 	if len(writes) < 2 || !w.chance(anchorShare) {
 		return writes
 	}
-	all := slices.Clone(writes) // the workload may still look at its own
+	all := slices.Clone(writes) // the workload may still use the original
 	i := w.rng.IntN(len(all))
 	all[0], all[i] = all[i], all[0]
 	return all
 }
 
-// parted is a change as a commit, addressed to the partition of its first write: what it reads and writes in others
-// goes into parts. The writes of the change are put into the order of the commit's, in which sums come.
+// parted builds a commit for the partition of the first write. Reads and writes in other partitions
+// go into its parts. It reorders x.writes to match the commit, because sums are returned in that
+// order.
 func (c *client) parted(x *change) *kv.Commit {
 	q := &kv.Commit{Start: x.start, Age: x.age}
 	anchor, known := c.s.Map.Find(x.writes[0].Key, false)
 	part := func(k kv.Key) *kv.Part {
 		p, ok := c.s.Map.Find(k, false)
-		if !known || !ok || p == anchor || c.w.splits() { // then the session parts it, again and again
+		if !known || !ok || p == anchor || c.w.splits() {
+			// In these cases the session divides the commit itself, at every attempt.
 			return nil
 		}
 		id := p.Descriptor.Partition

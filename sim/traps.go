@@ -12,40 +12,40 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// Trap is a sequence of faults that is aimed at one rule. It is sprung every so often, or, with no
-// interval, by what happens in the cluster.
+// Trap is a sequence of faults that targets one design rule. It fires periodically or, if it has no
+// interval, in response to events in the cluster.
 type Trap struct {
 	Name  string
 	Every time.Duration
 }
 
-// traps is what the traps of a run know and share with the workloads.
+// traps is the state of a run's traps, which the workloads also read.
 type traps struct {
-	hold       ns        // no new writes until then
+	hold       ns        // writers pause until this time
 	carrying   ns        // trapCarry cuts links until then
-	avoid      kv.NodeID // writers do not ask this node
+	avoid      kv.NodeID // writers avoid this node until avoidUntil
 	avoidUntil ns
-	partitions []kv.PartitionID // of data
+	partitions []kv.PartitionID // the data partitions
 	replicas   map[member]kv.ReplicaID
-	victim     kv.NodeID          // the machine whose disk may be damaged, 0 = not chosen yet
-	flipped    map[kv.NodeID]bool // machines whose disk was damaged
-	byEvent    map[string]bool    // traps that are sprung by what happens
-	refusals   map[refusal][]ns   // of snapshots, since the last one that was taken
-	copies     map[member]copies  // to the newest replica there
+	victim     kv.NodeID          // the machine whose disk may be corrupted, or 0
+	flipped    map[kv.NodeID]bool // machines whose disk was corrupted
+	byEvent    map[string]bool    // enabled traps that events trigger
+	refusals   map[refusal][]ns   // rejections since the last accepted snapshot
+	copies     map[member]copies  // snapshots sent to each member's newest replica
 	calls      callTraps
 	loss       loss
 	divergence *divergence                    // nil unless replicas are compared in the background
-	onChange   func(*process, kv.PartitionID) // if set, hears of each change of a configuration that a process appends
+	onChange   func(*process, kv.PartitionID) // if set, called for each appended membership change
 }
 
-// member is a replica by its place.
+// member identifies a replica by its partition and node.
 type member struct {
 	partition kv.PartitionID
 	node      kv.NodeID
 }
 
-// aimed springs one trap at the leader x of a partition with two followers: y, which its lease will rest
-// on, and z.
+// aimed is a trap for a partition with the leader x and the followers y and z. By convention, x's
+// lease comes to depend on y.
 type aimed func(w *World, id kv.PartitionID, x, y, z kv.NodeID)
 
 var aimedTraps = map[string]aimed{
@@ -54,7 +54,7 @@ var aimedTraps = map[string]aimed{
 	"ghost": trapGhost, "stale": trapStale, "deaf": trapDeaf, "lastwords": trapLastWords, "unreadable": trapUnreadable, "gather": trapGather,
 }
 
-// setTraps lays the scenario's traps.
+// setTraps schedules or enables the scenario's traps.
 func (w *World) setTraps(end ns) {
 	for _, t := range w.cfg.Traps {
 		if strike := diskTraps[t.Name]; strike != nil {
@@ -70,7 +70,7 @@ func (w *World) setTraps(end ns) {
 	}
 }
 
-// aim finds a leader with two followers.
+// aim fires a trap at a random partition, if that has a leader and two followers.
 func (w *World) aim(spring aimed) {
 	id := w.traps.partitions[w.rng.IntN(len(w.traps.partitions))]
 	p, _ := w.leader(id)
@@ -90,10 +90,10 @@ func (w *World) aim(spring aimed) {
 	spring(w, id, p.m.id, others[k], others[1-k])
 }
 
-// trapIso: the lease rests on y alone, y crashes and is back at once, and z can reach y.
+// trapIso makes x's lease depend on y alone, and then restarts y immediately, while z can reach y.
 func trapIso(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	d := 700*ms + w.upTo(s)
-	w.traps.hold = w.now + d + 20*ms // z's log must not be too old to win
+	w.traps.hold = w.now + d + 20*ms // z's log must stay recent enough to win an election
 	w.net.cutBoth(x, z, d, false)
 	w.after(620*ms+w.upTo(d-620*ms), func() {
 		w.machine(y).crash(w.upTo(5 * ms))
@@ -101,8 +101,8 @@ func trapIso(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapMark: y becomes leader, and its messages never reach z, whose node supports it all the
-// same; then y loses x.
+// trapMark makes y the leader and drops its Raft messages to z, whose node still supports y. It
+// then disconnects y from x.
 func trapMark(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cut(y, z, 2500*ms, true)
 	w.transfer(id, y)
@@ -118,7 +118,8 @@ func faultAfter(w *World, delay ns, inject func()) {
 	})
 }
 
-// trapSlowAcks: answers to x take 450 ms; then x is heard no more, while the last answers are under way.
+// trapSlowAcks delays responses to x by 450 ms. It then drops x's outgoing messages while the last
+// responses are in flight.
 func trapSlowAcks(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.slow(y, x, 2500*ms, 450*ms)
 	w.net.slow(z, x, 2500*ms, 450*ms)
@@ -128,7 +129,7 @@ func trapSlowAcks(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapDrift: node 1, whose clock is the slowest, leads and is cut off.
+// trapDrift makes node 1, which has the slowest clock, the leader, and isolates it.
 func trapDrift(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	if x != 1 {
 		w.transfer(id, 1)
@@ -139,7 +140,8 @@ func trapDrift(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cutBoth(x, z, d, false)
 }
 
-// trapEpoch: y's support lapses and comes back while its replica hears nothing; then x loses z.
+// trapEpoch lets y's support expire and resume while its replica receives no Raft messages. It then
+// disconnects x from z.
 func trapEpoch(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	d := 620*ms + w.upTo(300*ms)
 	w.net.cutBoth(x, y, d, false)
@@ -147,7 +149,7 @@ func trapEpoch(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 	faultAfter(w, d+w.upTo(150*ms), func() { w.net.cutBoth(x, z, 1500*ms, false) })
 }
 
-// trapSticky: x's lease rests on y, and y gets a late rejection of a pre-vote, of a higher term.
+// trapSticky makes x's lease depend on y, and sends y a late pre-vote rejection with a higher term.
 func trapSticky(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	w.net.cutBoth(x, z, 4*s, false)
 	w.traps.hold, w.traps.avoid, w.traps.avoidUntil = w.now+2800*ms, x, w.now+3100*ms
@@ -165,23 +167,24 @@ func trapSticky(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapPause: x stands still until others have led for a while.
+// trapPause pauses x until another node has led for a while.
 func trapPause(w *World, _ kv.PartitionID, x, _, _ kv.NodeID) {
 	if p := w.machine(x).alive(); p != nil {
 		p.pause(900*ms + w.upTo(900*ms))
 	}
 }
 
-// trapLoop: x's lease rests on y, of which the loop with the replica stands still, alone, until its promise is
-// over; z, whose log is as new, asks it for its vote before x hears of that, since y's answers are late. The group sleeps
-// meanwhile, so that x does not miss y's raft messages, and nothing of x binds y again.
+// trapLoop makes x's lease depend on y, and stalls only the event loop of y's replica until its
+// promise expires. y's responses are delayed, so z, whose log is equally recent, requests y's vote
+// before x notices. The group sleeps meanwhile, so x expects no Raft messages from y and sends none
+// that would bind y again.
 func trapLoop(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
-	const asleep = 250 * ms // without writes
+	const asleep = 250 * ms // time without writes, so that the group sleeps
 	d := 900*ms + w.upTo(300*ms)
 	w.traps.hold = w.now + asleep + d + 20*ms
 	w.after(asleep, func() {
 		p := w.machine(y).alive()
-		if p == nil || p.at(id).index == 0 { // when loop 0 stands still, nothing can be confused
+		if p == nil || p.at(id).index == 0 { // a stall of loop 0 cannot expose this bug
 			return
 		}
 		w.net.cutBoth(x, z, d+s, false)
@@ -191,27 +194,27 @@ func trapLoop(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	})
 }
 
-// trapRegain: x is cut off until another one leads, and then leads again, while it has reads under
-// way that came when it had no lease.
+// trapRegain isolates x until another node leads. It then makes x the leader again, while reads
+// that x received without a lease are still in flight.
 func trapRegain(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	d := 1500*ms + w.upTo(500*ms)
 	w.net.cutBoth(x, y, d, false)
 	w.net.cutBoth(x, z, d, false)
-	w.traps.avoid, w.traps.avoidUntil = x, w.now+d // a write under way would hold all reads of its key
+	w.traps.avoid, w.traps.avoidUntil = x, w.now+d // an in-flight write would block reads of its key
 	for _, late := range []ns{5 * ms, 30 * ms, 100 * ms} {
 		w.after(d+late, func() { w.transfer(id, x) })
 	}
 }
 
-// sent looks at each raft message that leaves a node: it learns who is who, and springs the
-// traps that wait for one.
+// sent inspects each outgoing Raft message. It records the sender's replica ID, and fires the traps
+// that the message triggers.
 func (t *traps) sent(w *World, from, to kv.NodeID, f *replication.Frame) {
 	t.replicas[member{f.Partition, from}] = kv.ReplicaID(f.Message.GetFrom())
 	if w.phase.calm {
 		return
 	}
 	if f.Message.GetType() == raftpb.MsgTimeoutNow && t.byEvent["xfer"] {
-		// The old leader hears nothing more; clients still reach it.
+		// The old leader stops receiving from its peers, but clients still reach it.
 		d := w.upTo(1500 * ms)
 		for _, m := range w.machines {
 			w.net.cut(m.id, from, d, w.rng.IntN(2) == 0)
@@ -219,8 +222,8 @@ func (t *traps) sent(w *World, from, to kv.NodeID, f *replication.Frame) {
 	}
 }
 
-// appended looks at each log write: a leader that has just appended a change of the
-// configuration is cut off about when it commits it.
+// appended passes each log write to the traps. The trap "joint" isolates a leader at about the time
+// when it commits a configuration change.
 func (t *traps) appended(w *World, p *process, a *replication.Append) {
 	t.raised(w, p, a)
 	t.loss.appended(w, p, a)

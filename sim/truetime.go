@@ -12,18 +12,19 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// Outages and wall clocks that jump, judged against true time (docs/design/time.md).
+// This file compares cluster time with true time under outages and wall clock jumps
+// (docs/design/time.md).
 
-// timeLimit says how far a scenario's timestamps and TTLs are compared with true time.
+// timeLimit specifies how strictly a scenario's timestamps and TTLs are compared with true time.
 type timeLimit int
 
 const (
 	// timeByDefault is timeAdmitted if no wall clock was changed and the monotonic clocks keep the
 	// assumption of rule L3. Otherwise nothing is compared.
 	timeByDefault timeLimit = iota
-	timeAdmitted            // timestamps may be wrong where the cluster says so
+	timeAdmitted            // timestamps may be wrong in periods marked as unverified
 	timeExact               // timestamps are never wrong
-	timeVerified            // and the cluster never doubts them
+	timeVerified            // like timeExact, and no period is marked as unverified
 )
 
 // askTime asks the core's leader for cluster time.
@@ -33,7 +34,7 @@ func (w *World) askTime(then func(*kv.ClusterTime)) {
 	})
 }
 
-// timeLimit resolves timeByDefault, which is then left only if nothing is to be compared.
+// timeLimit returns the effective limit. The result is timeByDefault only if no comparison applies.
 func (w *World) timeLimit() timeLimit {
 	changed := slices.ContainsFunc(w.machines, func(m *machine) bool { return m.clock.wall != m.clock.skew })
 	if w.cfg.Limits.time == timeByDefault && !changed && w.cfg.ClockPPM <= w.params().ClockRateErrorPPM {
@@ -85,7 +86,7 @@ func timed(c *client, then func()) { c.putExpiring(0, then) }
 
 func (w *World) moveCore() { w.transfer(kv.SystemPartition, kv.NodeID(1+w.rng.IntN(len(w.machines)))) }
 
-// wrongBy is the error of a wrong clock: seconds, hours or a year, in either direction.
+// wrongBy picks a clock error of up to ten seconds, an hour or a year, in either direction.
 func (w *World) wrongBy() ns {
 	d := w.between(2*s, []ns{10 * s, 3600 * s, 365 * 24 * 3600 * s}[w.rng.IntN(3)])
 	return d * ns(1-2*w.rng.IntN(2))
@@ -147,7 +148,8 @@ func timeJumps() *Scenario {
 					w.after(lasts, func() { m.clock.wall -= by })
 				}
 			}
-			if len(w.machines) > 1 { // it must take cluster time from the others, not from their wall clocks
+			if len(w.machines) > 1 {
+				// A restarted node must adopt its peers' cluster time, not their wall clocks.
 				w.after(w.upTo(lasts), func() { w.anyMachine(true).crash(w.upTo(s)) })
 			}
 			w.after(lasts+w.between(3*s, 6*s), jump)
@@ -156,8 +158,9 @@ func timeJumps() *Scenario {
 	})
 }
 
-// timeSteps sets all clocks for good. A step forward is longer than the retention, and must end
-// neither a TTL nor a snapshot. After a step back, cluster time must meet the clocks again.
+// timeSteps steps all wall clocks permanently. A forward step exceeds the retention, and must
+// expire neither a TTL nor a snapshot. After a backward step, cluster time must converge with the
+// clocks.
 func timeSteps() *Scenario {
 	c := timeStage("time-steps", "all wall clocks jump for good, and cluster time follows after five minutes", timeAdmitted, func(w *World) {
 		by := 20 * 60 * s

@@ -8,36 +8,39 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// The scenarios in which a participant confirms what it must not: the anchor forgets the commit while a lock of it is
-// there, and nobody sees that before the version that is the outcome is gone (rules H7, I9).
+// The scenarios in this file detect a participant that confirms a Resolve prematurely. The anchor
+// then deletes the commit record while a lock remains. That becomes visible only after the version
+// that proves the outcome has been garbage collected (rules H7, I9).
 
-// forgetting is what both have in common: the participant is silent until outcomes of that time are forgotten, and the
-// clients of the workload oneway do nothing meanwhile but at first, when they write over the anchors.
+// forgetting is the state that these scenarios share. The participant stays silent until the
+// outcomes have expired. The clients of the workload "oneway" first overwrite the anchor keys, and
+// then stay idle.
 type forgetting struct {
-	sprung     bool  // once in a run
-	idle       [2]ns // from, until
-	readsUntil ns    // and then nobody writes: a half that is lost must be seen
+	sprung     bool  // the trap has fired, which it does once per run
+	idle       [2]ns // start and end of the clients' idle period
+	readsUntil ns    // end of the read-only period that exposes partial commits
 	silent     map[kv.PartitionID]ns
-	silentAt   kv.NodeID      // here alone; 0: everywhere
-	deaf       kv.PartitionID // no Resolve reaches its leader
-	old        []oldCommit    // of the workload oneway, while deaf
+	silentAt   kv.NodeID      // the only silenced node; 0 means all nodes
+	deaf       kv.PartitionID // Resolve requests to its leader are dropped
+	old        []oldCommit    // commits of "oneway" while deaf was set
 }
 
-// oldCommit is a commit to which somebody will come back at a node that has not heard what became of it.
+// oldCommit is a commit that will later be read at a node that has missed its outcome.
 type oldCommit struct {
 	key kv.Key
 	at  kv.Timestamp
 }
 
-// Times of a silence: until the versions that are the outcomes are overwritten, and from then on two of the intervals in
-// which a node looks what can be forgotten: in one the GC threshold moves, in the next one the versions below it go.
+// A silence lasts until the versions that prove the outcomes are overwritten, plus two GC
+// intervals. The first interval advances the GC threshold, and the second deletes the versions
+// below it.
 const (
 	overwritten = 3 * s
 	confirmTime = overwritten + 62*s
-	readsOnly   = 3 * s // and the partition has a leader again
+	readsOnly   = 3 * s // long enough for the partition to elect a leader
 )
 
-// forget silences a participant: all its raft messages are lost.
+// forget drops all Raft messages of a participant until the current outcomes have expired.
 func (w *World) forget(id kv.PartitionID) {
 	f := &w.traps.calls.forgetting
 	w.silence(id, 0, confirmTime)
@@ -46,14 +49,14 @@ func (w *World) forget(id kv.PartitionID) {
 	w.after(overwritten, w.jumpAll)
 }
 
-// jumpAll lets all wall clocks jump by more than outcomes and versions are kept.
+// jumpAll advances all wall clocks by more than the retention of outcomes and versions.
 func (w *World) jumpAll() {
 	for _, m := range w.machines {
 		m.clock.wall += 11 * 60 * s
 	}
 }
 
-// silence loses the raft messages of a group, those of one node, or of all if it is 0.
+// silence drops a group's Raft messages to and from one node for d, or all of them if at is 0.
 func (w *World) silence(id kv.PartitionID, at kv.NodeID, d ns) {
 	f := &w.traps.calls.forgetting
 	f.silent, f.silentAt = map[kv.PartitionID]ns{id: w.now + d}, at
@@ -66,7 +69,7 @@ func (t *traps) silenced(w *World, from, to kv.NodeID, f *replication.Frame) boo
 	return w.now < x.silent[f.Partition] && !w.phase.calm && (x.silentAt == 0 || x.silentAt == from || x.silentAt == to)
 }
 
-// loses reports whether a call is lost on its way.
+// loses reports whether to drop a request because it is a Resolve for the deaf partition's leader.
 func (t *traps) loses(w *World, to kv.NodeID, q *kv.Request) bool {
 	if q == nil || q.Resolve == nil || q.Partition != t.calls.forgetting.deaf || w.phase.calm {
 		return false
@@ -75,8 +78,9 @@ func (t *traps) loses(w *World, to kv.NodeID, q *kv.Request) bool {
 	return p != nil && p.m.id == to
 }
 
-// trapConfirm: a participant's leader, at node x, is told to resolve; nothing that it proposes leaves it, it crashes, and its
-// partition has no leader until outcomes as old as that one are forgotten (rule H7).
+// trapConfirm fires when a Resolve is sent to a participant's leader on node x. The leader's
+// proposals are dropped, it crashes, and the partition has no leader until the outcome has expired
+// (rule H7).
 func trapConfirm(w *World, id kv.PartitionID, from, x kv.NodeID) {
 	p := w.machine(x).alive()
 	if w.traps.calls.forgetting.sprung || from == x || p == nil || w.rng.IntN(20) > 0 || w.now > w.phase.endOf-confirmTime-readsOnly-s {
@@ -90,16 +94,17 @@ func trapConfirm(w *World, id kv.PartitionID, from, x kv.NodeID) {
 	w.after(20*ms, func() { p.m.crash(confirmTime) })
 }
 
-// unproved is a run of the scenario of that name: a participant whose old leader, at x, does not know of the new one, and
-// two nodes that lead the anchor, v at first and in the end, and u in between.
+// unproved is the state of the scenario "unproved". Node x is a stale leader of the participant.
+// The anchor's leadership moves from v to u and back to v.
 type unproved struct {
 	w            *World
 	anchor, part kv.PartitionID
 	x, u, v      kv.NodeID
 }
 
-// pickUnproved takes two partitions of which the one is led where the other has no replica, and has another replica at such
-// a place, and lets the clients write to these two.
+// pickUnproved picks an anchor and a participant such that the anchor's leader and one of its
+// followers are on nodes without a replica of the participant. It directs the clients to these two
+// partitions.
 func (w *World) pickUnproved() {
 	at := func(id kv.PartitionID, n kv.NodeID) bool { return w.traps.replicas[member{id, n}] != 0 }
 	for i, a := range w.traps.partitions {
@@ -121,7 +126,8 @@ func (w *World) pickUnproved() {
 	w.traps.calls.forgetting.idle = [2]ns{w.now, w.phase.endOf}
 }
 
-// depose: v has learned by now that x leads the participant. Before it learns of another leader u leads the anchor.
+// depose moves the anchor's leadership to u, and disconnects x from its followers. v has cached x
+// as the participant's leader, and does not learn of its successor.
 func (t *unproved) depose() {
 	w := t.w
 	w.transfer(t.anchor, t.u)
@@ -136,11 +142,14 @@ func (t *unproved) depose() {
 				w.net.cutBoth(t.x, m.id, 5*s, false)
 			}
 		}
-		w.after(1250*ms, t.goBack) // more than a call waits, and less than until placement lets v lead again
+		// This delay exceeds the request timeout, but ends before placement makes v the leader
+		// again.
+		w.after(1250*ms, t.goBack)
 	})
 }
 
-// goBack: u has learned of the new leader. It does not get through with what it has to resolve there, and v takes over.
+// goBack runs once u knows the participant's new leader. It drops u's Resolve requests, and returns
+// the anchor's leadership to v.
 func (t *unproved) goBack() {
 	w := t.w
 	z, _ := w.leader(t.part)
@@ -157,8 +166,9 @@ func (t *unproved) goBack() {
 	})
 }
 
-// lag: the locks of a participant stay for a while, timestamps are closed, and then one of its followers hears of nothing
-// any more. When it is asked for what was committed then, the anchor has forgotten it (rule G5).
+// lag keeps a participant's locks unresolved while timestamps are closed, and then silences one of
+// its followers. By the time clients read those commits at the follower, the anchor has forgotten
+// them (rule G5).
 func (w *World) lag() {
 	id := w.traps.partitions[1]
 	x, _ := w.leader(id)
@@ -174,20 +184,22 @@ func (w *World) lag() {
 	})
 }
 
-// again reads what was committed long ago, at the node that did not hear of it.
+// again reads an old commit at the node that has missed its outcome.
 func (c *client) again(f *forgetting, then func(*check.Op)) {
 	x := f.old[c.w.rng.IntN(len(f.old))]
 	c.readAll([]kv.Key{x.key}, readOpts{at: x.at, past: true, node: f.silentAt, stale: kv.Stale{Follower: true}}, then)
 }
 
-// confirmScenario is what both have in common.
+// confirmScenario returns the common base of the scenarios in this file.
 func confirmScenario(name, about string) *Scenario {
 	c := horizon()
 	c.Name, c.About = name, about
 	c.Script.Act, c.Process = nil, ProcessFaults{Flush: c.Process.Flush}
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Clients = []Share{{"oneway", 1}}, 0.5, 8, 16
-	c.Clients.Cancel = 1 // or those who wait for the silent partition would hold the locks in the other one
+	// Without cancellation, requests that wait for the silent partition would keep their locks in
+	// the other partition.
+	c.Clients.Cancel = 1
 	c.Load.TimeoutMin, c.Load.TimeoutMax, c.Load.CopyTimeout = 200*ms, 800*ms, 300*ms
 	return c
 }
@@ -198,7 +210,7 @@ func confirms() []*Scenario {
 
 	deposed := confirmScenario("unproved", "a deposed leader is told to resolve what its successor has locked, and outcomes of that time are forgotten before anybody sees it")
 	deposed.Nodes, deposed.Partitions, deposed.Duration = 5, 4, 75*time.Second
-	deposed.Params = func(p *replication.Params) { p.ElectionTicks = 100 } // a leader believes in itself for long
+	deposed.Params = func(p *replication.Params) { p.ElectionTicks = 100 } // stale leaders last longer
 	deposed.Script.Act = func(w *World) { w.after(s, w.pickUnproved) }
 
 	lagging := confirmScenario("lagging", "a follower with locks of transactions that are over, and long forgotten, is asked for what they wrote")

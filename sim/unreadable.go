@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// unreadable is a disk that loses old log entries under a running leader, while a follower is away that will ask for
-// them: one replica stops, and its process goes on (rule 56).
+// unreadable corrupts old log entries of a running leader, which a disconnected follower will need.
+// The replica must stop, and its process must continue (rule 56).
 func unreadable() *Scenario {
 	c := base("unreadable", "old log entries rot under a running leader, and a follower that was away needs them")
 	c.Load.Think = 10 * ms
@@ -24,7 +24,7 @@ func unreadable() *Scenario {
 	return c
 }
 
-// trapUnreadable: z hears nothing for a while; meanwhile the disk of x, which leads, loses an entry that z lacks.
+// trapUnreadable isolates z, and corrupts an entry that z needs on the disk of the leader x.
 func trapUnreadable(w *World, id kv.PartitionID, x, y, z kv.NodeID) {
 	if w.traps.victim == 0 {
 		w.traps.victim = x

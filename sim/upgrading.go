@@ -7,18 +7,20 @@ import (
 	"github.com/kvd-db/kvd/node"
 )
 
-// A machine of an upgraded cluster runs programs of all releases in turn. An older program is this
-// code limited to an older version, and the checks here look for anything that it must not meet.
-// These functions also stand in for the link handshake and host/version.go in the simulated network.
+// During an upgrade, a machine runs programs of different releases. An older program is simulated
+// by limiting the current code to an older cluster version, and this file checks that it never
+// encounters a newer version. These functions also stand in for the link handshake and
+// host/version.go.
 
-// program is what a machine runs, and what its store says of versions.
+// program holds the version that a machine's binary supports, and the versions recorded in its
+// store.
 type program struct {
 	speaks kv.Version
 	store  node.Versions // durable
 	back   back
 }
 
-// back is whether a machine was made to go back to the older program when the version had risen.
+// back tracks the forced downgrade of a machine after the cluster version has risen.
 type back int
 
 const (
@@ -40,7 +42,7 @@ func upgrading() *Scenario {
 	return c
 }
 
-// firstProgram is what machines run from the beginning, and for ever where nothing is upgraded.
+// firstProgram returns the program with which machines start. It changes only in upgrade scenarios.
 func (w *World) firstProgram() program {
 	if w.cfg.Upgrade {
 		return program{speaks: kv.VersionOldest}
@@ -51,7 +53,8 @@ func (w *World) firstProgram() program {
 	return program{speaks: kv.VersionNewest, store: node.Versions{Marked: kv.VersionNewest, Reached: kv.VersionNewest}}
 }
 
-// choose takes the program for the next start. An older one does not open a store that is marked.
+// choose picks the program for the next start. A program cannot open a store that is marked for a
+// newer version.
 func (m *machine) choose() {
 	p := &m.program
 	if !m.w.cfg.Upgrade {
@@ -71,7 +74,7 @@ func (m *machine) choose() {
 	m.w.trace.line("node %d runs a program that speaks version %d", m.id, p.speaks)
 }
 
-// mark makes durable what a store has to know of versions, and tells the node.
+// mark durably records versions in the store, and notifies the node.
 func (m *machine) mark(v node.Versions) {
 	now := m.program.store.Join(v)
 	if now == m.program.store {
@@ -84,8 +87,9 @@ func (m *machine) mark(v node.Versions) {
 	}
 }
 
-// understood reports whether a message between two machines can be sent: neither is older than the
-// other's store is marked for, and both speak its version. Who greets a marked node marks its own store.
+// understood reports whether a message can pass between two machines. Each must support the version
+// of the other's store and of the message. The handshake also marks both stores with the higher
+// version.
 func (w *World) understood(from, to *machine, m *node.Message) bool {
 	a, b := &from.program, &to.program
 	if a.speaks < b.store.Oldest() || b.speaks < a.store.Oldest() {
@@ -97,8 +101,8 @@ func (w *World) understood(from, to *machine, m *node.Message) bool {
 	return m.Since() <= min(a.speaks, b.speaks)
 }
 
-// compatible checks that no program meets a version that it does not speak. Once the version has risen, whoever can
-// still go back does.
+// compatible checks that the node supports its cluster's version. After the version has risen, it
+// downgrades every machine whose store still allows that.
 func (l *eventLoop) compatible() {
 	w, v := l.p.w, l.node.Version()
 	if speaks := l.p.m.program.speaks; v > speaks {
@@ -115,7 +119,8 @@ func (l *eventLoop) compatible() {
 	}
 }
 
-// upgradeMax is how long the cluster may take to reach the new version once all nodes run the new program.
+// upgradeMax is how long the cluster may take to reach the new version once all nodes run the new
+// program.
 const upgradeMax = 20 * s
 
 // upgraded starts the new program everywhere and waits for the new version.

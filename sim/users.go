@@ -16,7 +16,7 @@ func usersScenario() *Scenario {
 	return c
 }
 
-// userChanges gives each new user one grant, and takes every second one away again.
+// userChanges gives each new user one grant, and revokes every second grant.
 type userChanges struct {
 	w      *World
 	etcd   *etcdUserChanges
@@ -24,7 +24,8 @@ type userChanges struct {
 	known  uint64 // the serial of the newest policy that was fetched
 }
 
-// grantLife has the serials with which the changes of a grant were acknowledged; 0: not yet.
+// grantLife holds the policy serials at which a grant and its revocation were acknowledged, or 0
+// until then.
 type grantLife struct {
 	user             string
 	stays            bool
@@ -51,7 +52,7 @@ func (u *userChanges) begin() {
 	u.change(g, kv.UserAdd)
 }
 
-// change takes a grant's next step, and the one after it if that is acknowledged.
+// change sends one step of a grant's life cycle, and continues with the next step on success.
 func (u *userChanges) change(g *grantLife, action kv.UserAction) {
 	p, _ := u.w.leader(kv.SystemPartition)
 	if p == nil {
@@ -77,7 +78,7 @@ func (u *userChanges) change(g *grantLife, action kv.UserAction) {
 	})
 }
 
-// fetch asks any node, so also leaders that do not know yet that they are deposed.
+// fetch requests the policy from a random node, which may be a stale leader.
 func (u *userChanges) fetch() {
 	p, known := u.w.anyMachine(false).alive(), u.known
 	if p == nil {
@@ -97,7 +98,7 @@ func (u *userChanges) fetch() {
 	})
 }
 
-// check insists that a policy has all changes that were acknowledged with its serial or a lower one.
+// check verifies that a policy contains all changes that were acknowledged up to its serial.
 func (u *userChanges) check(p *kv.Policy) {
 	for _, g := range u.grants {
 		user, _ := p.User(g.user)

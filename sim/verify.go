@@ -12,9 +12,10 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// gaps watches how long partitions take no writes. A client that probes knows nothing of faults.
+// gaps measures the longest time between acknowledged writes in each partition. It takes a client's
+// view, and makes no allowance for faults.
 type gaps struct {
-	since map[kv.PartitionID]ns // of the newest acknowledged write
+	since map[kv.PartitionID]ns // time of the last acknowledged write
 	worst map[kv.PartitionID]ns
 	place func(key string) kv.PartitionID
 }
@@ -30,10 +31,9 @@ func (g *gaps) acknowledged(w *World, key string) {
 	g.since[p] = w.now
 }
 
-// reset begins to watch anew.
 func (g *gaps) reset() { g.since, g.worst = map[kv.PartitionID]ns{}, map[kv.PartitionID]ns{} }
 
-// judgeGaps fails if a partition took no writes for longer than the scenario allows.
+// judgeGaps checks that no partition went without writes for longer than Limits.Gap.
 func (w *World) judgeGaps() {
 	limit := ns(w.cfg.Limits.Gap)
 	if limit == 0 || w.phase.broken != nil {
@@ -51,7 +51,7 @@ func (w *World) judgeGaps() {
 	}
 }
 
-// heal waits until every partition takes writes again, and fails if that takes too long.
+// heal checks that every partition accepts writes again within Limits.Heal.
 func (w *World) heal() {
 	within := ns(w.cfg.Limits.Heal)
 	end := w.now + within
@@ -63,7 +63,8 @@ func (w *World) heal() {
 	}
 }
 
-// probes writes to every partition until each has acknowledged one.
+// probes retries a write to every partition until it is acknowledged. It returns a counter of the
+// outstanding writes.
 func (w *World) probes(end ns) *int {
 	left := new(int)
 	var keys []kv.Key
@@ -79,7 +80,8 @@ func (w *World) probes(end ns) *int {
 		var try func()
 		try = func() {
 			put := []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}
-			// The most patient client of the scenario: another one may give up each copy before a slow disk has answered.
+			// Use the scenario's longest timeout per attempt. With a shorter timeout, every attempt
+			// might expire before a slow disk responds.
 			c.commit(change{writes: put, timeout: max(end-w.now, ms), once: w.cfg.Load.CopyTimeout}, func(o *check.Op) {
 				if o.Result == check.Done {
 					*left--
@@ -97,7 +99,7 @@ func (w *World) probes(end ns) *int {
 	return left
 }
 
-// hashKey is some key of a bucket.
+// hashKey returns a key in the given bucket.
 func (w *World) hashKey(bucket int) kv.Key {
 	for i := 0; ; i++ {
 		u := []byte(fmt.Sprintf("probe%d", i))
@@ -107,7 +109,7 @@ func (w *World) hashKey(bucket int) kv.Key {
 	}
 }
 
-// settle lets the clients finish what they have begun.
+// settle stops the clients and waits for their operations in flight.
 func (w *World) settle() {
 	w.phase.stopped = true
 	end := w.now + opTimeoutMax + 5*s
@@ -127,14 +129,14 @@ func (w *World) busy() bool {
 	return false
 }
 
-// quiesceMax is how long replicas may take to be equal once nobody writes.
+// quiesceMax is how long replicas may take to converge after the last write.
 const quiesceMax = 10 * s
 
-// drainMax is longer than any request may wait for anything in a node.
+// drainMax exceeds the longest time for which a request may wait in a node.
 const drainMax = 30 * s
 
-// drained waits until every request that a node has admitted is answered or was canceled, and
-// fails if one is forgotten: it would hold memory for ever.
+// drained checks that every admitted request is eventually answered or canceled. A forgotten
+// request would leak memory.
 func (w *World) drained() {
 	end := w.now + drainMax
 	open := func() (n int, who *process) {
@@ -159,7 +161,8 @@ func (w *World) drained() {
 	}
 }
 
-// resolved waits until nothing is left of any transaction over several partitions, and fails if something stays.
+// resolved checks that all locks and records of cross-partition transactions are eventually
+// removed.
 func (w *World) resolved() {
 	end := w.now + drainMax
 	for w.phase.broken == nil {
@@ -175,7 +178,8 @@ func (w *World) resolved() {
 	}
 }
 
-// unresolvedIn is a partition that has a lock or a record, or no leader to tell; 0: there is none.
+// unresolvedIn returns a partition that has unfinished transactions or no leader, with a
+// description. It returns 0 if there is none.
 func (w *World) unresolvedIn(partitions []kv.PartitionID) (kv.PartitionID, string) {
 	for _, id := range partitions {
 		p, _ := w.leader(id)
@@ -187,7 +191,7 @@ func (w *World) unresolvedIn(partitions []kv.PartitionID) (kv.PartitionID, strin
 		}
 		r, err := p.applier.engine.NewReader()
 		if err != nil {
-			continue // damage is for others to find
+			continue // other checks detect corruption
 		}
 		what := ""
 		if st, ok, err := r.ReplicaState(id); ok && err == nil {
@@ -196,7 +200,8 @@ func (w *World) unresolvedIn(partitions []kv.PartitionID) (kv.PartitionID, strin
 				return errStop
 			})
 			if err == nil {
-				_ = r.Records(st.Descriptor.Span, func(x *mvcc.Record) error { // errStop, or damage
+				// The only possible errors are errStop and corruption.
+				_ = r.Records(st.Descriptor.Span, func(x *mvcc.Record) error {
 					what = fmt.Sprintf("the record of %s", x.ID)
 					return errStop
 				})
@@ -210,7 +215,7 @@ func (w *World) unresolvedIn(partitions []kv.PartitionID) (kv.PartitionID, strin
 	return 0, ""
 }
 
-// idle lets the nodes tidy up, and looks at what they keep then.
+// idle gives the nodes time to clean up, and then checks their queues and the size of their logs.
 func (w *World) idle() {
 	if w.phase.broken != nil {
 		return
@@ -224,10 +229,11 @@ func (w *World) idle() {
 	}
 }
 
-// idleTime is longer than a node waits before it looks at what its log holds.
+// idleTime exceeds the interval at which a node considers truncating its log.
 const idleTime = 5 * s
 
-// logBytesMax is what a log may hold in a run that keeps little of it on purpose.
+// logBytesMax limits the final size of a log. Simulated nodes are configured to retain little of
+// it.
 const logBytesMax = 4 << 20
 
 func (p *process) withinLimits() {
@@ -239,11 +245,11 @@ func (p *process) withinLimits() {
 	}
 }
 
-// repairMax is how long damaged replicas may take to be replaced, once nothing else goes wrong.
+// repairMax is how long the replacement of corrupt replicas may take after the faults end.
 const repairMax = 60 * s
 
-// repaired waits until the core knows of nothing that is wrong with any partition. It has
-// something to repair only where disks were damaged.
+// repaired waits until the core reports all partitions as healthy. It applies only to runs that
+// have corrupted a disk.
 func (w *World) repaired() {
 	if len(w.traps.flipped) == 0 || w.phase.broken != nil {
 		return
@@ -270,16 +276,18 @@ func (w *World) repaired() {
 	}
 }
 
-// lostMachine reports whether a machine is out for good.
+// lostMachine reports whether any machine is permanently lost.
 func (w *World) lostMachine() bool {
 	return slices.ContainsFunc(w.machines, func(m *machine) bool { return m.dead })
 }
 
-// replicasEqual asks every partition's leader for a comparison, and fails if it is not equal.
+// replicasEqual has the leader of every partition compare its replicas, and checks that they are
+// equal.
 func (w *World) replicasEqual() {
 	c := &comparison{w: w, equal: map[kv.PartitionID]bool{}}
 	patience := quiesceMax
-	if w.lostMachine() || w.hist.counts["rot"]+w.hist.counts["older image"] > 0 { // its replicas do not answer: the comparison waits for them, and goes on without
+	if w.lostMachine() || w.hist.counts["rot"]+w.hist.counts["older image"] > 0 {
+		// The comparison must time out on the lost replicas before it continues without them.
 		patience += 70 * s
 	}
 	for asked, end := 0, w.now; w.phase.broken == nil && len(c.equal) < len(w.traps.partitions); {
@@ -298,16 +306,16 @@ func (w *World) replicasEqual() {
 	}
 }
 
-// comparison is the comparison of all replicas of all partitions.
+// comparison tracks the final comparison of the replicas of all partitions.
 type comparison struct {
 	w     *World
 	equal map[kv.PartitionID]bool
 }
 
-// askAgain is when a comparison that ended without all replicas is asked for once more.
+// askAgain is the delay before retrying an incomplete comparison.
 const askAgain = 500 * ms
 
-// ask repeats until all replicas have answered; one that differs is a violation.
+// ask retries a comparison until all replicas have responded. Any difference is a violation.
 func (c *comparison) ask(id kv.PartitionID) {
 	w := c.w
 	again := func() { w.after(askAgain, func() { c.ask(id) }) }
@@ -329,8 +337,8 @@ func (c *comparison) ask(id kv.PartitionID) {
 	})
 }
 
-// awaitLeaders lets time pass while a partition changes its leader, which the core may ask for at any
-// moment, and while a partition that has just been split off has none.
+// awaitLeaders runs the simulation until every partition has a leader. The core may move a leader
+// at any time, and a newly split partition starts without a leader.
 func (w *World) awaitLeaders() {
 	led := func() bool {
 		var spans []kv.Span
@@ -352,15 +360,15 @@ func (w *World) awaitLeaders() {
 	}
 }
 
-// ledger reads all versions of all keys that anybody has touched, or that are there, from the
-// engine of each partition's leader.
+// ledger reads all versions of all accessed or existing keys from the engine of each partition's
+// leader.
 func (w *World) ledger() *check.Ledger {
 	w.awaitLeaders()
 	l := check.NewLedger()
 	touched, _ := check.Accesses(&w.hist.ops)
 	for _, id := range w.traps.partitions {
 		if w.isRevised(id) {
-			continue // its versions are no timestamps
+			continue // its versions are revisions, not timestamps
 		}
 		p, _ := w.leader(id)
 		if p == nil {
@@ -402,7 +410,7 @@ func (p *process) read(id kv.PartitionID, touched []string, l *check.Ledger) err
 		}
 		left.Start = resume
 	}
-	for k, here := range keys { // each key by itself: no order is seen
+	for k, here := range keys { // keys are independent, so iteration order does not matter
 		if !here {
 			continue
 		}
@@ -426,8 +434,8 @@ func versions(r *mvcc.Reader, k kv.Key, l *check.Ledger) error {
 	return nil
 }
 
-// judge runs all checks over the history, and the search last: it takes very long where something is wrong, which
-// the others have found then.
+// judge runs all checks on the history. The linearizability search runs only if the other checks
+// pass, because it is very slow on an invalid history.
 func (w *World) judge() {
 	l := w.ledger()
 	if w.phase.broken != nil {

@@ -10,22 +10,22 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// workload is what one client does over and over; then goes on to the next operation.
+// workload runs one operation of a client, and calls then when the operation has finished.
 type workload func(c *client, then func())
 
-// Load says how many clients do what.
+// Load describes the clients and their workloads.
 type Load struct {
 	Clients     int
 	Mix         []Share
-	Think       ns  // on average, between two operations of a client
-	Keys        int // of each kind, per partition
-	CopyTimeout ns  // at most, for one copy of a request
-	TimeoutMin  ns  // for an operation
+	Think       ns  // mean pause between a client's operations
+	Keys        int // keys of each kind per partition
+	CopyTimeout ns  // longest timeout for one attempt of a request
+	TimeoutMin  ns  // shortest timeout for a whole operation
 	TimeoutMax  ns
-	Anywhere    float64 // share of operations that ask any node first, whoever leads
-	ValueBytes  int     // values are filled up to so many bytes
-	Cross       float64 // share of transactions over several partitions
-	Ahead       bool    // clients send copies of the Prepares beside their commits
+	Anywhere    float64 // fraction of operations that try a random node first
+	ValueBytes  int     // values are padded to a random size up to this
+	Cross       float64 // fraction of transactions that span partitions
+	Ahead       bool    // clients send early Prepares with their commits
 
 	// Deprecated: Use CopyTimeout, TimeoutMin and TimeoutMax.
 	CopyPatience, PatienceMin, PatienceMax ns
@@ -37,7 +37,6 @@ type Share struct {
 	Weight int
 }
 
-// workloads by name.
 var workloads = map[string]workload{
 	"register": register,
 	"reader":   hotReader,
@@ -87,15 +86,15 @@ var workloads = map[string]workload{
 	"timed":    timed,
 }
 
-// bankTotal is what the accounts of each bank hold together.
+// bankTotal is the sum of a bank's accounts, and bankOpening is the initial balance of each.
 const bankTotal, bankOpening = 1000, 100
 
-// key is a full key in the range keyspace: kind and number, in the given partition.
+// key returns the full key of a kind and number in a partition of the range keyspace.
 func (w *World) key(partition int, kind string, n int) kv.Key {
 	return w.spaces.ranges.FullKey([]byte(fmt.Sprintf("p%d/%s%03d", partition, kind, n)))
 }
 
-// span is all keys of a kind in a partition.
+// span returns the span of all keys of a kind in a partition.
 func (w *World) span(partition int, kind string) kv.Span {
 	start := w.spaces.ranges.FullKey([]byte(fmt.Sprintf("p%d/%s", partition, kind)))
 	return kv.Span{Start: start, End: kv.PrefixEnd(start)}
@@ -110,7 +109,7 @@ func (c *client) somewhere() kv.NodeID {
 	return 0
 }
 
-// value is unlike all others, so that a read names the write that it saw.
+// value returns a unique value, so that a read identifies the write that it saw.
 func (w *World) value() []byte {
 	w.hist.values++
 	v := strconv.AppendUint([]byte("v"), w.hist.values, 10)
@@ -120,7 +119,7 @@ func (w *World) value() []byte {
 	return v
 }
 
-// register gets, puts, deletes and compares single keys.
+// register runs gets, puts, deletes and compare-and-swaps on single keys.
 func register(c *client, then func()) {
 	w := c.w
 	k := w.key(c.somePartition(), "reg", c.someKey())
@@ -143,7 +142,8 @@ func register(c *client, then func()) {
 	}
 }
 
-// expectation is that a key is still as it was seen, by one of the ways to say so.
+// expectation returns a condition that a key is unchanged since the read s, by version, value or
+// absence.
 func expectation(c *client, s check.Seen) kv.Expect {
 	switch {
 	case !s.Found:
@@ -154,7 +154,7 @@ func expectation(c *client, s check.Seen) kv.Expect {
 	return kv.Expect{Kind: kv.ExpectValue, Value: []byte(s.Value)}
 }
 
-// hashRegister is register without deletes in a keyspace whose partitions are hash buckets.
+// hashRegister gets and puts single keys in the hash keyspace.
 func hashRegister(c *client, then func()) {
 	w := c.w
 	k := w.spaces.hash.FullKey([]byte(fmt.Sprintf("h%03d", c.someKey())))
@@ -165,15 +165,15 @@ func hashRegister(c *client, then func()) {
 	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value()}}}, func(*check.Op) { then() })
 }
 
-// hotReader reads one key of a few from any node, and gives up late: whoever believes in its
-// lease answers. A reader that only asks the leader never meets a stale one.
+// hotReader reads a hot key at a random node with a long timeout, so that any node that believes it
+// has a lease responds. Reading only at the current leader would never expose a stale leader.
 func hotReader(c *client, then func()) {
 	k := c.w.key(c.somePartition(), "hot", c.someKey())
 	c.ask(kv.NodeID(c.w.rng.IntN(len(c.w.machines))+1), k, 4*s, func(*check.Op) { then() })
 }
 
-// hotWriter puts one key of a few, and gives up soon: else all writers wait on the node that has
-// just been cut off, and its successor writes nothing that a stale read could miss.
+// hotWriter puts a hot key with a short timeout. Otherwise all writers would wait at an isolated
+// leader, and its successor would write nothing that a stale read could miss.
 func hotWriter(c *client, then func()) {
 	w := c.w
 	if w.now < w.traps.hold {
@@ -199,8 +199,8 @@ func counter(c *client, then func()) {
 	c.commit(change{writes: []kv.Write{{Kind: kv.WriteAdd, Key: k, Delta: 1 + w.rng.Int64N(3)}}, node: c.somewhere()}, func(*check.Op) { then() })
 }
 
-// transaction reads some keys at one timestamp, and writes some of them and some others if nothing
-// that it read has changed.
+// transaction reads several keys of a partition at one timestamp, and writes some of them if none
+// has changed.
 func transaction(c *client, then func()) {
 	w := c.w
 	p := c.somePartition()
@@ -211,7 +211,7 @@ func transaction(c *client, then func()) {
 			keys = append(keys, k)
 		}
 	}
-	if w.rng.IntN(4) == 0 { // blind
+	if w.rng.IntN(4) == 0 { // a blind write
 		c.commit(change{writes: w.puts(keys)}, func(*check.Op) { then() })
 		return
 	}
@@ -240,7 +240,7 @@ func (w *World) puts(keys []kv.Key) []kv.Write {
 	return ws
 }
 
-// bank moves money between the accounts of a partition, and now and then counts it all.
+// bank scans all accounts of a partition, and usually moves money between two of them.
 func bank(c *client, then func()) {
 	w := c.w
 	span := w.span(c.somePartition(), "acc")
@@ -251,7 +251,7 @@ func bank(c *client, then func()) {
 		}
 		rows := o.Scanned[0].Rows
 		x := change{start: o.Timestamp}
-		if len(rows) == 0 { // open the bank: all accounts at once, if there are none still
+		if len(rows) == 0 { // create all accounts at once, if the span is still empty
 			for i := range bankTotal / bankOpening {
 				x.writes = append(x.writes, kv.Write{Kind: kv.WritePut, Key: append(slices.Clone(span.Start), []byte(fmt.Sprintf("%03d", i))...), Value: []byte(strconv.Itoa(bankOpening))})
 			}
@@ -269,7 +269,7 @@ func bank(c *client, then func()) {
 	})
 }
 
-// moved is money moved from one account to another.
+// moved returns the writes that move n from account a to account b.
 func moved(a, b check.Seen, n int) []kv.Write {
 	had, has := atoi(a.Value), atoi(b.Value)
 	return []kv.Write{
@@ -279,11 +279,11 @@ func moved(a, b check.Seen, n int) []kv.Write {
 }
 
 func atoi(v string) int {
-	n, _ := strconv.Atoi(v) // the checkers see what is no number
+	n, _ := strconv.Atoi(v) // the checkers detect malformed values
 	return n
 }
 
-// scan reads spans of all kinds, also over partitions.
+// scan scans the keys of other workloads, sometimes across partitions.
 func scan(c *client, then func()) {
 	w := c.w
 	kinds := []string{"reg", "txn", "sum", "set"}
@@ -307,8 +307,8 @@ func set(c *client, then func()) {
 	c.commit(change{writes: []kv.Write{{Kind: kv.WritePut, Key: k, Value: w.value(), Expect: kv.Expect{Kind: kv.ExpectAbsent}}}}, func(*check.Op) { then() })
 }
 
-// outcomeAsker gives up on a commit after one short wait and asks for the outcome at once, while copies of
-// it may be anywhere.
+// outcomeAsker times out quickly on a commit and immediately queries its outcome, while the commit
+// may still be in flight.
 func outcomeAsker(c *client, then func()) {
 	w := c.w
 	k := w.key(c.somePartition(), "out", c.someKey())
@@ -320,7 +320,7 @@ func outcomeAsker(c *client, then func()) {
 	c.commit(x, func(*check.Op) { then() })
 }
 
-// late forgets a commit for a long time and asks for its outcome then, or sends it once more.
+// late times out on a commit. Much later, it queries the outcome or resends the commit.
 func late(c *client, then func()) {
 	w := c.w
 	k := w.key(c.somePartition(), "late", c.someKey())
@@ -329,9 +329,8 @@ func late(c *client, then func()) {
 	c.commit(x, func(*check.Op) { then() })
 }
 
-// old puts a key, reads it with another one, and deletes it; much later it comes back to the
-// timestamp of the read, when what was there may have been collected: to read once more, or to
-// write as if nothing had changed since.
+// old puts a key, reads it together with a second key, and deletes it. Much later, when the
+// versions may have been garbage collected, it reuses the read's timestamp in comeBack.
 func old(c *client, then func()) {
 	w := c.w
 	w.hist.values++
@@ -347,7 +346,7 @@ func old(c *client, then func()) {
 	})
 }
 
-// comeBack does something at the timestamp of a read of long ago.
+// comeBack repeats an old read at its timestamp, or commits a transaction that depends on it.
 func (c *client) comeBack(o *check.Op, write kv.Key) {
 	if c.w.rng.IntN(2) == 0 {
 		var keys []kv.Key
@@ -360,7 +359,8 @@ func (c *client) comeBack(o *check.Op, write kv.Key) {
 	c.commit(change{writes: c.w.puts([]kv.Key{write}), reads: o.Reads[:1], start: o.Timestamp}, func(*check.Op) {})
 }
 
-// sideband writes, and hands the timestamp to somebody who reads at it, or writes after it.
+// sideband writes a key and passes the commit timestamp to another client, which reads at it or
+// writes after it.
 func sideband(c *client, then func()) {
 	w := c.w
 	p := c.somePartition()

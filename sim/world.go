@@ -26,29 +26,28 @@ type World struct {
 	phase    phase
 }
 
-// keyspaces are the keyspaces of the run.
 type keyspaces struct {
 	ranges, hash kv.Keyspace
-	expiry       kv.Keyspace // the index of keys that expire; without ID: there is none
+	expiry       kv.Keyspace // the expiry index; its ID is 0 if the run has none
 	revised      []*revisedSpace
 	gateways     [gateways]gateway
-	dropping     *dropping // nil: no keyspace is dropped
+	dropping     *dropping // nil unless the scenario drops keyspaces
 }
 
-// phase is how far the run is.
+// phase tracks the progress of the run.
 type phase struct {
-	calm    bool       // faults are over
-	endOf   ns         // faults, at the latest
-	stopped bool       // clients begin nothing new
-	swept   bool       // nobody sweeps any more
-	broken  *Violation // the first thing that went wrong
+	calm    bool       // faults are disabled
+	endOf   ns         // when the fault phase ends
+	stopped bool       // clients start no new operations
+	swept   bool       // the sweepers have stopped
+	broken  *Violation // the first violation
 }
 
-// Violation is a promise that was broken.
+// Violation describes a failed check.
 type Violation struct {
 	At    ns
-	Check string // the name of the check that saw it
-	Key   string // the key, if it is about one
+	Check string // the name of the check
+	Key   string // the affected key, if any
 	Text  string
 }
 
@@ -56,7 +55,7 @@ func (v *Violation) String() string {
 	return fmt.Sprintf("%s at %.6fs: %s", v.Check, float64(v.At)/1e9, v.Text)
 }
 
-// violate notes the first violation; the run ends at once.
+// violate records the first violation, which ends the run.
 func (w *World) violate(check, key, format string, args ...any) {
 	if w.phase.broken == nil {
 		w.phase.broken = &Violation{At: w.now, Check: check, Key: key, Text: fmt.Sprintf(format, args...)}
@@ -66,7 +65,7 @@ func (w *World) violate(check, key, format string, args ...any) {
 
 func (w *World) machine(id kv.NodeID) *machine { return w.machines[id-1] }
 
-// faults are those in force now.
+// faults returns the fault settings that currently apply.
 func (w *World) faults() *Scenario {
 	if w.phase.calm {
 		return &calm
@@ -76,7 +75,7 @@ func (w *World) faults() *Scenario {
 
 var calm Scenario
 
-// params are the timing constants of the cluster.
+// params returns the cluster's replication timing parameters.
 func (w *World) params() replication.Params {
 	params := replication.DefaultParams()
 	if w.cfg.Params != nil {
@@ -85,7 +84,7 @@ func (w *World) params() replication.Params {
 	return params
 }
 
-// nodeConfig is the configuration of every node.
+// nodeConfig returns the configuration for an event loop of p.
 func (w *World) nodeConfig(p *process) node.Config {
 	c := node.Config{
 		Replication: w.params(), QuorumReads: w.cfg.QuorumReads, Seed: w.rng.Uint64(),
@@ -99,8 +98,8 @@ func (w *World) nodeConfig(p *process) node.Config {
 	return c
 }
 
-// elected checks rule 74: whoever was elected in this turn, no older leader of the group may
-// still have a lease on its own clock.
+// elected checks rule L74 for each election won in this turn: no earlier leader of the group may
+// still hold a lease according to its own clock.
 func (w *World) elected(l *eventLoop) {
 	p := l.p
 	for _, e := range l.node.Elections() {
@@ -123,12 +122,13 @@ func (w *World) elected(l *eventLoop) {
 	}
 }
 
-// fatal is an error after which a store must not go on: the process ends. Unless a fault of
-// this run explains it, it is a violation.
+// fatal ends a process after an unrecoverable error. The error is a violation unless an injected
+// fault explains it.
 func (w *World) fatal(p *process, what string, err error) {
 	w.trace.line("node %d: %s: %v", p.m.id, what, err)
 	switch {
-	case kv.KindOf(err) == kv.Corruption && w.traps.flipped[p.m.id]: // damage where no replica can be named
+	case kv.KindOf(err) == kv.Corruption && w.traps.flipped[p.m.id]:
+		// The corruption cannot be attributed to one replica, so the whole machine is lost.
 		p.kill()
 		p.abandon()
 		p.m.dead = true
@@ -137,7 +137,7 @@ func (w *World) fatal(p *process, what string, err error) {
 		p.m.crash(w.between(50*ms, 500*ms))
 		return
 	}
-	if p.m.disk.broken { // fatal for the store by contract: the process ends, and comes back
+	if p.m.disk.broken { // a failed sync is fatal by contract, so restart the process
 		p.m.mendLog()
 		p.m.crash(w.between(50*ms, 500*ms))
 		return
@@ -147,12 +147,13 @@ func (w *World) fatal(p *process, what string, err error) {
 	w.violate("no fatal errors", "", "node %d, %s: %v", p.m.id, what, err)
 }
 
-// unstartable is a store that cannot be opened: a machine whose disk was damaged is out for good.
+// unstartable handles a store that cannot be opened. A machine with a corrupt disk is permanently
+// lost.
 func (w *World) unstartable(p *process, err error) {
 	w.trace.line("node %d cannot start: %v", p.m.id, err)
 	p.kill()
 	p.abandon()
-	if p.m.disk.broken { // the sync that was to fail has failed
+	if p.m.disk.broken { // the cause is an injected sync failure
 		p.m.mendLog()
 		p.m.restartLater(w.between(50*ms, 500*ms))
 		return
@@ -163,7 +164,7 @@ func (w *World) unstartable(p *process, err error) {
 	}
 }
 
-// faulty is a replica that its node gave up as damaged.
+// faulty handles a replica that its node has declared corrupt. An injected fault must explain it.
 func (w *World) faulty(p *process, what string) {
 	w.trace.line("node %d: faulty: %s", p.m.id, what)
 	w.hist.counts["faulty"]++
@@ -172,8 +173,8 @@ func (w *World) faulty(p *process, what string) {
 	}
 }
 
-// leader is the process that leads a partition in the newest term, as far as the processes
-// themselves believe.
+// leader returns the process with the highest term among those that consider themselves the
+// partition's leader, or nil.
 func (w *World) leader(id kv.PartitionID) (best *process, term kv.Term) {
 	for _, m := range w.machines {
 		p := m.alive()
@@ -187,14 +188,14 @@ func (w *World) leader(id kv.PartitionID) (best *process, term kv.Term) {
 	return best, term
 }
 
-// So many events, and so many more a second, are a storm of messages, in which a run would never end. Runs of all
-// scenarios have a third of that at most.
+// More than stormEvents events plus stormRate per simulated second indicate a message storm, in
+// which a run would never end. Normal runs reach at most a third of that.
 const (
 	stormEvents = 2 << 20
 	stormRate   = 50_000
 )
 
-// run lets events happen until the time end, or until something is broken.
+// run executes events until the time end or the first violation.
 func (w *World) run(end ns) {
 	for w.phase.broken == nil && w.step(end) {
 		if w.ran%(1<<20) == 0 && w.ran > stormEvents+stormRate*uint64(w.now/s) {

@@ -54,7 +54,7 @@ func TestClocksRunAtTheirRate(t *testing.T) {
 	}
 }
 
-// quietWorld is a world whose machines run nothing: what is sent can be looked at.
+// quietWorld returns a World without nodes, so that tests can inspect the delivered messages.
 func quietWorld(f NetworkFaults) *World {
 	c := base("quiet", "for tests")
 	c.Network = f
@@ -120,7 +120,7 @@ func TestCutsAndBreaks(t *testing.T) {
 	w.net.breakStreams(2, 3)
 	for w.step(20 * ms) {
 	}
-	if w.arrived(3, 2, 1) != 1 || w.arrived(2, 3, 1) != 1 { // the news that the stream is gone, and nothing else
+	if w.arrived(3, 2, 1) != 1 || w.arrived(2, 3, 1) != 1 { // only the PeerLost notifications
 		t.Fatalf("after a break %d and %d inputs arrive", w.arrived(3, 2, 1), w.arrived(2, 3, 1))
 	}
 	w.net.send(1, 2, orderDone())
@@ -131,7 +131,8 @@ func TestCutsAndBreaks(t *testing.T) {
 	}
 }
 
-// Calls and their answers are lost, doubled and overtaken like all that is not a heartbeat.
+// TestCallsTravelLikeTheRest checks that requests and responses between partitions are dropped and
+// duplicated like other non-urgent messages.
 func TestCallsTravelLikeTheRest(t *testing.T) {
 	call := func(i int) *node.Message {
 		return &node.Message{RemoteRequest: &node.RemoteRequest{Number: uint64(i + 1), Request: &kv.Request{Partition: 1, Resolve: &kv.Resolve{ID: kv.TxID{byte(i)}}}}}
@@ -164,7 +165,8 @@ func TestCallsTravelLikeTheRest(t *testing.T) {
 	}
 }
 
-// A write that a crash cuts short is there in part, in all parts that a device can leave.
+// TestTornWrites checks that an interrupted write sometimes survives and is sometimes lost, and
+// that synced records always survive.
 func TestTornWrites(t *testing.T) {
 	seen := map[int]bool{}
 	for changes := range 6 {

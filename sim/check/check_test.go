@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// story makes histories that a correct system could have made: operations take effect one at
-// a time in the order of timestamps, at some moment between call and return.
+// story generates valid histories. Operations take effect one at a time in timestamp order, at some
+// moment between call and return.
 type story struct {
 	rng  *rand.Rand
 	now  Time
@@ -20,7 +20,7 @@ type story struct {
 	h    *History
 	l    *Ledger
 	seq  uint64
-	done []*Op // commits that happened
+	done []*Op // commits that took effect
 }
 
 func newStory(seed uint64) *story {
@@ -34,7 +34,7 @@ func (s *story) id() kv.TxID {
 	return id
 }
 
-// op gives an operation its time around now; they overlap.
+// op adds an operation with a random interval around now, so that operations overlap.
 func (s *story) op(k Kind) *Op {
 	s.now += 1 + s.rng.Int64N(10)
 	o := &Op{Client: s.rng.IntN(5), Kind: k, Result: Done, Call: s.now - s.rng.Int64N(30), Return: s.now + s.rng.Int64N(30)}
@@ -63,7 +63,8 @@ func (s *story) read(k string) *Op {
 	return o
 }
 
-// newest is a read without a draw: it says the earliest timestamp at which all was as it is now.
+// newest adds a read that allocates no timestamp. It reports the earliest timestamp at which all
+// its versions were current.
 func (s *story) newest(keys ...string) *Op {
 	o := s.op(Read)
 	o.Newest, o.Timestamp = true, 1
@@ -112,7 +113,7 @@ func insert(k, v string) kv.Write {
 	return w
 }
 
-// step is one random operation.
+// step adds a random operation.
 func (s *story) step() {
 	key := func(p string) string { return fmt.Sprintf("%s%d", p, s.rng.IntN(3)) }
 	value := fmt.Sprintf("v%d", s.seq+1)
@@ -136,7 +137,7 @@ func (s *story) step() {
 	case 8:
 		s.scan([]string{"cas", "set", "sum"}[s.rng.IntN(3)])
 	}
-	if n := len(s.done); n > 0 && s.rng.IntN(20) == 0 { // an answer is lost
+	if n := len(s.done); n > 0 && s.rng.IntN(20) == 0 { // lose a response
 		s.done[n-1].Result, s.done[n-1].Return, s.done[n-1].Timestamp, s.done[n-1].Change.Sums = Unknown, Never, 0, nil
 	}
 }
@@ -163,7 +164,7 @@ func TestRightHistoriesPass(t *testing.T) {
 	}
 }
 
-// wrong is one way to break a right history, and the checks that must see it.
+// wrong is a way to corrupt a valid history, with the checks that must detect it.
 type wrong struct {
 	name   string
 	spoil  func(s *story)
@@ -313,7 +314,8 @@ func TestTotals(t *testing.T) {
 	}
 }
 
-// A strong read must not be ordered before one that ended earlier and saw more.
+// TestStrongReadsDoNotGoBack checks that a strong read may not see an older state than a read that
+// ended before it began.
 func TestStrongReadsDoNotGoBack(t *testing.T) {
 	s := newStory(1)
 	slow := s.commit(nil, put("x", "1"))
@@ -335,7 +337,8 @@ func TestStrongReadsDoNotGoBack(t *testing.T) {
 	}
 }
 
-// TestCollectedReadsAreJudgedByCommits: below the GC threshold the ledger knows nothing any more.
+// TestCollectedReadsAreJudgedByCommits covers reads below the GC threshold, where the ledger is
+// incomplete.
 func TestCollectedReadsAreJudgedByCommits(t *testing.T) {
 	commit := func(at kv.Timestamp, k kv.WriteKind) *Op {
 		return &Op{Kind: Commit, Result: Done, Timestamp: at, Change: &Change{Writes: []kv.Write{{Kind: k, Key: kv.Key("k")}}}}
@@ -354,7 +357,7 @@ func TestCollectedReadsAreJudgedByCommits(t *testing.T) {
 		{read(10, 0), false},
 		{read(15, 0), false},
 		{read(25, 10), false},
-		{read(200, 10), true}, // above what was collected: the ledger's business
+		{read(200, 10), true}, // Serial checks reads above the GC threshold
 	} {
 		h.Ops = append(h.Ops[:2], c.read)
 		if found := Collected(h, 100); (len(found) == 0) != c.ok {

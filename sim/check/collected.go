@@ -8,11 +8,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Collected judges what the ledger no longer can, since the versions are collected: reads at or
-// below complete, by what clients were told of commits alone. A read at r that saw a version, or
-// none, is wrong if an acknowledged commit wrote the key above that version and not above r.
+// Collected checks reads at or below complete, whose versions may be missing from the ledger, using
+// only acknowledged commits. A read at timestamp r is wrong if such a commit wrote the key after
+// the version that the read saw, and at or before r.
 func Collected(h *History, complete kv.Timestamp) []Finding {
-	written := map[string][]*Op{} // acknowledged commits by key, in the order of their timestamps
+	written := map[string][]*Op{} // acknowledged commits by key, in timestamp order
 	for _, o := range h.Ops {
 		if o.Kind == Commit && o.Result == Done {
 			for _, w := range o.Change.Writes {
@@ -20,7 +20,7 @@ func Collected(h *History, complete kv.Timestamp) []Finding {
 			}
 		}
 	}
-	for _, ops := range written { // each by itself: no order is seen
+	for _, ops := range written { // keys are independent, so iteration order does not matter
 		slices.SortStableFunc(ops, func(a, b *Op) int { return int(int64(a.Timestamp) - int64(b.Timestamp)) })
 	}
 	var findings []Finding
@@ -45,7 +45,7 @@ func Collected(h *History, complete kv.Timestamp) []Finding {
 	return findings
 }
 
-// deletes reports whether what a commit left of a key is nothing.
+// deletes reports whether a commit deletes the key.
 func deletes(o *Op, key string) bool {
 	for _, w := range o.Change.Writes {
 		if string(w.Key) == key {

@@ -6,33 +6,33 @@ import (
 	"strings"
 )
 
-// anomaly is a class of cycles by the relations that are in it.
+// anomaly is a class of cycles, defined by the relations that they may contain.
 type anomaly struct {
 	name string
 	set  relation
 }
 
-// The classes of cycles (Adya, 1999), the worst first. Each is looked for only among those that are strongly
-// connected without being in a cycle of a worse class.
+// anomalies lists the classes of cycles (Adya, 1999), most severe first. A class is searched for
+// only in strongly connected components that have no cycle of a more severe class.
 var anomalies = [...]anomaly{
 	{"G0", writeWrite},
 	{"G1c", writeWrite | writeRead},
-	{"G-single", writeWrite | writeRead | readWrite}, // with one readWrite
+	{"G-single", writeWrite | writeRead | readWrite}, // exactly one readWrite edge
 	{"G2", writeWrite | writeRead | readWrite},
 }
 
-// single is the position of G-single.
+// single is the index of G-single in anomalies.
 const single = 2
 
-// cycles finds the cycles of each class, and those of them that exist only in real time: these are of no
-// interest if there is one of the same class, or a worse one, without.
+// cycles reports the dependency cycles. A cycle that needs real-time edges is reported only if it
+// is more severe than all cycles without them.
 func (g *dependencies) cycles() {
 	worst := g.classify(0, len(anomalies), "")
 	g.classify(realTime, worst, " in real time")
 }
 
-// classify reports one cycle for each strongly connected component, of its worst class, of the first so many
-// classes. It returns the worst of all classes found.
+// classify reports the most severe cycle of each strongly connected component, considering only
+// anomalies[:classes]. It returns the most severe class found, or classes if there is none.
 func (g *dependencies) classify(more relation, classes int, suffix string) (worst int) {
 	worst = classes
 	whole := g.components(writeWrite|writeRead|readWrite|more, nil)
@@ -41,7 +41,7 @@ func (g *dependencies) classify(more relation, classes int, suffix string) (wors
 		return worst
 	}
 	s := newSearch(g)
-	done := make([]bool, len(whole)) // a cycle of the component is known, or nobody wants to know
+	done := make([]bool, len(whole)) // the component was reported, or findingsMax was reached
 	for class := range classes {
 		a := anomalies[class]
 		name, parts, inside := a.name+suffix, whole, in
@@ -63,7 +63,7 @@ func (g *dependencies) classify(more relation, classes int, suffix string) (wors
 	return worst
 }
 
-// search reports a shortest cycle of a class in a component; false if there is none.
+// search reports a shortest cycle of a class in a component. It returns false if there is none.
 func (g *dependencies) search(s *search, class int, nodes []int32, set relation, in []int32, component int32, name string) bool {
 	var c []dependency
 	if class == single {
@@ -80,7 +80,7 @@ func (g *dependencies) search(s *search, class int, nodes []int32, set relation,
 	return true
 }
 
-// membership is the component of each node, -1 if it is in none.
+// membership returns the component index of each node, or -1 for nodes outside all components.
 func (g *dependencies) membership(components [][]int32) []int32 {
 	in := make([]int32, len(g.time))
 	for i := range in {
@@ -94,7 +94,7 @@ func (g *dependencies) membership(components [][]int32) []int32 {
 	return in
 }
 
-// report writes a cycle down, without its waypoints.
+// report records a cycle as a finding, omitting its waypoints.
 func (g *dependencies) report(name string, cycle []dependency) {
 	var steps []dependency
 	for _, d := range cycle {

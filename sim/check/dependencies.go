@@ -6,33 +6,34 @@ import (
 	"slices"
 )
 
-// relation is why one transaction comes before another. Relations are bits, so that a set of them is a number.
+// relation is the reason why a transaction A precedes a transaction B. Relations are bit flags, so
+// they can be combined into sets.
 type relation uint8
 
 const (
-	writeWrite relation = 1 << iota // it appended before the other did (ww)
-	writeRead                       // the other read what it appended (wr)
-	readWrite                       // it read before the other appended (rw)
-	realTime                        // it ended before the other began (rt)
-	onward                          // a waypoint is left; no relation by itself
+	writeWrite relation = 1 << iota // A appended before B appended (ww)
+	writeRead                       // B read an element that A appended (wr)
+	readWrite                       // A read before B appended (rw)
+	realTime                        // A ended before B began (rt)
+	onward                          // an edge out of a waypoint, not a real dependency
 )
 
-// dependency says that one transaction comes before another, and why. Either end may be a waypoint.
+// dependency is an edge that orders two transactions. Either end may be a waypoint.
 type dependency struct {
 	from, to      int32
 	relation      relation
 	key           int32
-	before, after Element // of the key: what was there, and what came after it
+	before, after Element // the elements of the key that establish the order
 }
 
-// dependencies is the graph. Its nodes are the transactions, and behind them waypoints: nodes that are no
-// transactions, by which many can come before many others without an edge for each pair. It costs 1 to
-// reach a waypoint, and nothing to leave it.
+// dependencies is the dependency graph. Its nodes are the transactions, followed by waypoints. A
+// waypoint is an auxiliary node that orders two sets of transactions without an edge for each pair.
+// Entering a waypoint from a transaction costs 1, and leaving it costs 0.
 type dependencies struct {
 	l     *lists
 	edges []dependency // sorted by from
-	start []int32      // the edges of node n are those from start[n] up to start[n+1]
-	time  []Time       // of each node: about where it is in the history
+	start []int32      // node n has the edges from start[n] up to start[n+1]
+	time  []Time       // approximate time of each node
 }
 
 func newDependencies(l *lists) *dependencies {
@@ -54,7 +55,7 @@ func newDependencies(l *lists) *dependencies {
 	return g
 }
 
-// waypoint makes a new one.
+// waypoint adds a waypoint and returns its node.
 func (g *dependencies) waypoint(at Time) int32 {
 	g.time = append(g.time, at)
 	return int32(len(g.time) - 1)
@@ -66,16 +67,16 @@ func (g *dependencies) add(d dependency) {
 	}
 }
 
-// end is what a key's order becomes: those who have committed in it, and those whose appends nobody has seen,
-// which can only come after all others.
+// end indexes the committed appends in a key's version order. It also tracks the unseen appends,
+// which no read has returned and which must therefore follow all others.
 type end struct {
-	previous []int32         // of each position the newest committed append below it, -1 if there is none
-	next     []int32         // of each position the first committed append at or after it, -1 if there is none
-	unseen   map[int32]int32 // the position of each transaction among the unseen
-	up, down []int32         // waypoints to all unseen from a position on, and to all up to it
+	previous []int32         // by position: the last committed append before it, or -1
+	next     []int32         // by position: the first committed append at or after it, or -1
+	unseen   map[int32]int32 // each transaction's index among the unseen appends
+	up, down []int32         // waypoints to the unseen appends from, and up to, each index
 }
 
-// versions adds the edges between those who appended to a key.
+// versions adds the write-write edges of a key.
 func (g *dependencies) versions(key int32) *end {
 	l, o := g.l, &g.l.orders[key]
 	n := len(o.appends)
@@ -103,7 +104,8 @@ func (g *dependencies) versions(key int32) *end {
 	return e
 }
 
-// unseen adds the edges to those whose appends nobody has seen, and the waypoints by which readers reach them.
+// unseen adds the edges to transactions with unseen appends, and the waypoints through which
+// readers reach them.
 func (g *dependencies) unseen(key int32, e *end) {
 	l, o := g.l, &g.l.orders[key]
 	if len(o.unseen) == 0 {
@@ -127,7 +129,7 @@ func (g *dependencies) unseen(key int32, e *end) {
 	}
 }
 
-// element is what an unseen append appended: the first of its transaction to the key.
+// element returns the element of the unseen append n, which is its transaction's first for the key.
 func (l *lists) element(n, key int32) Element {
 	for i, m := range l.txs[l.appends[n].tx].Micros {
 		at := appended{l.keyOf[int(l.first[l.appends[n].tx])+i], m.Append}
@@ -138,7 +140,7 @@ func (l *lists) element(n, key int32) Element {
 	return 0
 }
 
-// reads adds the edges from and to a transaction because of what it read.
+// reads adds the write-read and read-write edges that follow from a transaction's reads.
 func (g *dependencies) reads(tx int32, ends []*end) {
 	l, t := g.l, g.l.txs[tx]
 	for i, m := range t.Micros {
@@ -147,7 +149,7 @@ func (g *dependencies) reads(tx int32, ends []*end) {
 		}
 		before, own := t.known(i)
 		if before != nil {
-			continue // the first read has said it
+			continue // the first read of the key has added the edges
 		}
 		key := l.keyOf[int(l.first[tx])+i]
 		o, e := &l.orders[key], ends[key]
@@ -156,7 +158,7 @@ func (g *dependencies) reads(tx int32, ends []*end) {
 			g.add(dependency{l.appends[o.appends[p]].tx, tx, writeRead, key, o.elements[p], 0})
 		}
 		if len(own) > 0 {
-			continue // it appended to what it read itself
+			continue // its own append already orders it before later writers
 		}
 		var read Element
 		if n > 0 {
@@ -170,7 +172,8 @@ func (g *dependencies) reads(tx int32, ends []*end) {
 	}
 }
 
-// readEnd is for a read of all that anybody has seen of a key: it comes before all that nobody has seen.
+// readEnd orders a read of a key's longest known list before the unseen appends of all other
+// transactions.
 func (g *dependencies) readEnd(tx, key int32, read Element, e *end) {
 	if len(e.up) == 0 {
 		return
@@ -188,8 +191,9 @@ func (g *dependencies) readEnd(tx, key int32, read Element, e *end) {
 	}
 }
 
-// realTime adds a chain of waypoints, one for each instant at which transactions ended: one that began
-// later is reached from there. So the whole of the order costs three edges for each transaction.
+// realTime adds a chain of waypoints, one for each instant at which transactions ended, with edges
+// to the transactions that began later. The whole real-time order thus takes three edges per
+// transaction.
 func (g *dependencies) realTime() {
 	var ended, began []int32
 	for i, t := range g.l.txs {
@@ -223,7 +227,7 @@ func (g *dependencies) realTime() {
 	}
 }
 
-// sort puts the edges of each node together.
+// sort groups the edges by source node.
 func (g *dependencies) sort() {
 	g.start = make([]int32, len(g.time)+1)
 	for _, d := range g.edges {
@@ -241,13 +245,13 @@ func (g *dependencies) sort() {
 	g.edges = sorted
 }
 
-// of are the edges of a node.
+// of returns the outgoing edges of a node.
 func (g *dependencies) of(n int32) []dependency { return g.edges[g.start[n]:g.start[n+1]] }
 
-// transaction reports whether a node is one.
+// transaction reports whether a node is a transaction rather than a waypoint.
 func (g *dependencies) transaction(n int32) bool { return int(n) < len(g.l.txs) }
 
-// why says in words why one transaction comes before another.
+// why formats the explanation of a dependency.
 func (g *dependencies) why(d dependency) string {
 	l, key := g.l, ""
 	if d.relation != realTime {

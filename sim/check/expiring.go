@@ -7,30 +7,33 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Lifetime says when a value goes by itself: once its TTL is over, or its lease has ended. 0 = never.
+// Lifetime specifies when a value expires: after its TTL, or when its lease ends. A zero field does
+// not apply.
 type Lifetime struct {
 	TTL   time.Duration
 	Lease kv.LeaseID
-	Lost  bool // the client died before it could say when the value is due: it goes, but late
+	Lost  bool // the client died before correcting the index entry, so expiry may be late
 }
 
-// Ends reports whether a value goes at all; nil is that of one that stays.
+// Ends reports whether the value ever expires. A nil Lifetime never does.
 func (f *Lifetime) Ends() bool { return f != nil && (f.TTL != 0 || f.Lease != 0) }
 
-// Over reports whether the time of a value is over that was written at a timestamp. Ended says from when on a lease may have ended.
+// Over reports whether a value with the timestamp written may have expired by now. The function
+// ended returns the timestamp after which a lease may have ended.
 func (f *Lifetime) Over(written, now kv.Timestamp, ended func(kv.LeaseID) kv.Timestamp) bool {
 	return f.TTL != 0 && written+kv.MakeTimestamp(f.TTL.Milliseconds(), 0) <= now || f.Lease != 0 && ended(f.Lease) < now
 }
 
-// Expiring is what there is to know of keys that expire.
+// Expiring is the input for the checks of key expiry.
 type Expiring struct {
-	Keyspace kv.KeyspaceID               // of these keys
-	Lives    map[string]*Lifetime        // by value, each unlike all others; a value that is not there stays
-	Alive    map[kv.LeaseID]kv.Timestamp // leases with a timestamp that was drawn before they were last known to live
-	Removals map[kv.TxID]bool            // the commits of those who remove what has expired
+	Keyspace kv.KeyspaceID               // the keyspace of the expiring keys
+	Lives    map[string]*Lifetime        // by unique value; other values never expire
+	Alive    map[kv.LeaseID]kv.Timestamp // a timestamp at which each lease had not ended yet
+	Removals map[kv.TxID]bool            // the sweepers' commits
 }
 
-// Expired judges that nothing was removed before its time, nor what was written again.
+// Expired checks that sweepers deleted no value before it expired, including values that overwrote
+// an expiring value.
 func Expired(x *Expiring, l *Ledger) []Finding {
 	var findings []Finding
 	for _, key := range l.Keys() {

@@ -9,17 +9,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Feed is what a client was told of the changes of some spans: everything after one timestamp, up to another.
+// Feed records the changes that a client received for some spans in the interval (After, Upto].
 type Feed struct {
 	Client      int
 	Spans       []kv.Span
 	After, Upto kv.Timestamp
-	Told        [][]kv.Changed // by transaction, in the order in which it came
-	Previous    bool           // each change has what was there before
+	Told        [][]kv.Changed // grouped by transaction, in order of arrival
+	Previous    bool           // each change includes the previous value
 }
 
-// Feeds judges what feeds have told: exactly the transactions between their two timestamps, whole, in the order of their commits. What
-// the ledger no longer has, since it was collected, is not judged.
+// Feeds checks that each feed delivered exactly the transactions in its interval, complete and in
+// commit order. It skips changes that may have been garbage collected from the ledger.
 func Feeds(feeds []*Feed, l *Ledger) []Finding {
 	var findings []Finding
 	for _, f := range feeds {
@@ -53,7 +53,7 @@ func (f *Feed) String() string {
 	return fmt.Sprintf("the feed of client %d from %d to %d", f.Client, uint64(f.After), uint64(f.Upto))
 }
 
-// feed is what a feed must have told, as far as the ledger has it.
+// feed returns the transactions in the ledger that f must have delivered.
 func (l *Ledger) feed(f *Feed) [][]kv.Changed {
 	var all []kv.Changed
 	for key, versions := range l.keys { // sorted below
@@ -85,7 +85,7 @@ func (l *Ledger) feed(f *Feed) [][]kv.Changed {
 	return transactions
 }
 
-// describe says all of a transaction that must be right.
+// describe formats every field of a transaction's changes that Feeds compares.
 func describe(changes []kv.Changed) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "at %d:", uint64(changes[0].Version))

@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestFeedsAreExact: what is left out, told twice, parted, late, or told with another value is found.
+// TestFeedsAreExact checks that missing, duplicated, partial, out-of-range and altered transactions
+// are detected.
 func TestFeedsAreExact(t *testing.T) {
 	l := NewLedger()
 	l.Put("a", Version{At: 5, Value: "0"}, Version{At: 10, Value: "1"}, Version{At: 20, Deleted: true})

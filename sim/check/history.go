@@ -11,27 +11,27 @@ import (
 // Time is the virtual time of the simulation in nanoseconds.
 type Time = int64
 
-// Never is the Return of an operation whose answer never came.
+// Never is the Return time of an operation that received no response.
 const Never Time = math.MaxInt64
 
-// Kind says what an operation was.
+// Kind is the type of an operation.
 type Kind uint8
 
 // The kinds of operation.
 const (
 	Read   Kind = iota + 1 // Reads at Timestamp, or one strong read
 	Scan                   // Scanned at Timestamp
-	Commit                 // Writes at Timestamp, given that Reads and Scanned, seen at Start, still hold
+	Commit                 // Writes at Timestamp, if Reads and Scanned are unchanged since Start
 )
 
-// Result is what the client was told in the end.
+// Result is the final outcome of an operation, as reported to the client.
 type Result uint8
 
 // The results.
 const (
-	Unknown Result = iota // it may have happened
+	Unknown Result = iota // the operation may have taken effect
 	Done
-	Refused // final: it has not happened and never will
+	Refused // the operation had no effect and never will
 )
 
 // Seen is one row as a client saw it.
@@ -42,53 +42,54 @@ type Seen struct {
 	Found   bool
 }
 
-// Scanned is a span as a client saw it: Rows are all that it holds, in key order.
+// Scanned is a span as a client saw it. Rows holds all of its rows in key order.
 type Scanned struct {
 	Span kv.Span
 	Rows []Seen
 }
 
-// Op is one operation of one client. A commit that was tried under several ids is as many
-// operations.
+// Op is one operation of one client. A commit that was retried under several IDs has one Op per ID.
 type Op struct {
 	Client       int
 	Kind         Kind
 	Result       Result
 	Call, Return Time
-	ID           kv.TxID      // Commit
-	Timestamp    kv.Timestamp // Commit: c. Read, Scan: r
-	Strong       bool         // Read of one key at no timestamp: the version says what was read
-	Newest       bool         // Read, Scan of newest versions without a draw: they were so at Timestamp, and stayed so until Call at least
-	FixedAt      Time         // Read: when its first part returned, if that fixed the state (rule D13)
-	Latest       kv.Timestamp // with FixedAt: the latest timestamp that the snapshot may get
-	Past         bool         // Read, Scan at a timestamp that the client chose: real time says nothing
-	Reads        []Seen
-	Scanned      []Scanned
-	Told         []Seen  // versions that somebody has told the client of, beside the database, before Call
-	Change       *Change // Commit
+	ID           kv.TxID      // set for a Commit
+	Timestamp    kv.Timestamp // the commit timestamp or read timestamp
+	Strong       bool         // a Read of one key without a timestamp, placed by its version
+	// Newest marks a Read or Scan that allocated no timestamp. Its versions were the newest at
+	// Timestamp, and remained so at least until Call.
+	Newest  bool
+	FixedAt Time         // when a Read's first part returned, if that fixed it (rule D13)
+	Latest  kv.Timestamp // with FixedAt: the latest timestamp that the snapshot may get
+	Past    bool         // the client chose Timestamp, so real-time order does not apply
+	Reads   []Seen
+	Scanned []Scanned
+	Told    []Seen  // versions that the client learned of out of band before Call
+	Change  *Change // set for a Commit
 }
 
-// Change is what a commit wants to do.
+// Change holds the writes of a commit.
 type Change struct {
-	Start  kv.Timestamp // s of Reads and Scanned, 0 if there are none
+	Start  kv.Timestamp // the timestamp of Reads and Scanned, or 0 if there are none
 	Writes []kv.Write
 	Sums   []int64 // results of the adds, in order, if Done
 }
 
-// History is all operations, in the order in which they were written down.
+// History holds all operations in the order in which they were recorded.
 type History struct{ Ops []*Op }
 
-// Finding is one contradiction.
+// Finding is a violation found in a history.
 type Finding struct {
 	Check string // the name of the check that failed
-	Key   string // the key it is about, if it is about one
+	Key   string // the affected key, if any
 	Text  string
-	Ops   []*Op // those that contradict each other
+	Ops   []*Op // the operations that contradict each other
 }
 
 func (f Finding) String() string { return f.Check + ": " + f.Story() }
 
-// Story is what contradicts what.
+// Story formats the finding's text, followed by its operations.
 func (f Finding) Story() string {
 	var b strings.Builder
 	b.WriteString(f.Text)
@@ -98,7 +99,7 @@ func (f Finding) Story() string {
 	return b.String()
 }
 
-// String prints an operation on one line.
+// String formats an operation as one line.
 func (o *Op) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "[%s..%s] client %d ", clock(o.Call), clock(o.Return), o.Client)
@@ -173,7 +174,7 @@ func clock(t Time) string {
 	return fmt.Sprintf("%.6fs", float64(t)/1e9)
 }
 
-// printable is a key without the binary prefix of its keyspace and bucket.
+// printable strips the binary keyspace and bucket prefix from a key.
 func printable(k string) string {
 	i := strings.IndexFunc(k, func(r rune) bool { return r >= 'a' && r <= 'z' })
 	if i < 0 {

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// whole are the reads of all of some keys at one timestamp, each with what it saw, in the order of the keys. Those that
-// found nothing at all are left out: what the keys hold was not made yet.
+// whole yields each snapshot read that covers all the keys, with its rows in the order of keys. It
+// skips reads that found none of the keys, because these precede the creation of the data.
 func whole(h *History, keys []string) func(yield func(*Op, []Seen) bool) {
 	return func(yield func(*Op, []Seen) bool) {
 		for _, o := range h.Ops {
@@ -34,16 +34,16 @@ func whole(h *History, keys []string) func(yield func(*Op, []Seen) bool) {
 	}
 }
 
-// number is the number that a value begins with. What comes after a space only makes values unlike each other, so that
-// Zones and Linear have it easy.
+// number parses the number at the start of a value. The suffix after a space only makes values
+// unique, for the benefit of Zones and Linear.
 func (s Seen) number() (int64, error) {
 	n, _, _ := strings.Cut(s.Value, " ")
 	return strconv.ParseInt(n, 10, 64)
 }
 
-// Bank judges reads of all accounts of all banks, between which money is moved: none may see it made or lost, or an
-// account that is overdrawn. Transfers move what is there only. A bank opens with all of its accounts at once, which
-// hold total then.
+// Bank checks that every read of all accounts sees the correct sum and no negative balance.
+// Transfers may cross banks, and never overdraw an account. The accounts of a bank are created
+// atomically, and initially add up to total.
 func Bank(h *History, banks [][]string, total int64) []Finding {
 	var findings []Finding
 	found := func(key, text string, o *Op) {
@@ -75,7 +75,8 @@ func Bank(h *History, banks [][]string, total int64) []Finding {
 	return findings
 }
 
-// Twins judges reads of two counters at one timestamp to which everybody adds the same in one transaction.
+// Twins checks that both counters of each pair are equal in every snapshot. Every transaction adds
+// the same amount to both.
 func Twins(h *History, twins [][2]string) []Finding {
 	var findings []Finding
 	for _, pair := range twins {
@@ -88,8 +89,8 @@ func Twins(h *History, twins [][2]string) []Finding {
 	return findings
 }
 
-// Ring judges reads of all keys of a ring, of which each names the position of the next one: whoever takes links out
-// and puts them back elsewhere leaves one ring of all of them.
+// Ring checks that the keys form a single cycle in every snapshot. Each value is the index of the
+// next key, and transactions only reorder the ring.
 func Ring(h *History, keys []string) []Finding {
 	var findings []Finding
 	for o, all := range whole(h, keys) {
@@ -111,8 +112,8 @@ func Ring(h *History, keys []string) []Finding {
 	return findings
 }
 
-// Predicates judges commits that found all of some spans empty and put something into one of them, where nobody ever
-// deletes: of those that looked at the same spans only one can have committed.
+// Predicates checks commits that found a set of spans empty and inserted a key into one of them.
+// Such keys are never deleted, so at most one commit per set of spans may succeed.
 func Predicates(h *History) []Finding {
 	var findings []Finding
 	first := map[string]*Op{}
@@ -140,9 +141,10 @@ func Predicates(h *History) []Finding {
 	return findings
 }
 
-// Sideband judges operations of clients whom somebody has told of a version, in a key that is never deleted: a
-// snapshot that was asked for afterwards is not older than that version, a commit is newer, and whoever reads the
-// key at the version's timestamp or later sees it, or a newer one.
+// Sideband checks operations whose client had learned of a version out of band, for a key that is
+// never deleted. A later snapshot must not be older than that version, and a later commit must be
+// newer. A read of the key at or after the version's timestamp must return that version or a newer
+// one.
 func Sideband(h *History) []Finding {
 	var findings []Finding
 	for _, o := range h.Ops {
@@ -158,7 +160,7 @@ func Sideband(h *History) []Finding {
 	return findings
 }
 
-// missed says what an operation should have seen of a version, "" if it is all right.
+// missed describes how an operation contradicts a version that its client knew of, or returns "".
 func (o *Op) missed(told Seen) string {
 	switch {
 	case o.Kind == Commit && o.Timestamp <= told.Version:
@@ -167,7 +169,7 @@ func (o *Op) missed(told Seen) string {
 		return ""
 	case !o.Strong && !o.Newest && o.Timestamp < told.Version:
 		if o.Past {
-			return "" // it chose to look at what was before
+			return "" // the client chose an earlier timestamp
 		}
 		return fmt.Sprintf("it read at %d, and its client had been told of %s before", uint64(o.Timestamp), told)
 	}

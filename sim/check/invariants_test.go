@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// sees is a read of keys at a timestamp, given as key, value, key, value; a value of "-" is none.
+// sees builds a read at a timestamp from alternating keys and values. The value "-" means absent.
 func sees(at kv.Timestamp, pairs ...string) *Op {
 	o := &Op{Kind: Read, Result: Done, Timestamp: at}
 	for i := 0; i < len(pairs); i += 2 {
@@ -165,7 +165,7 @@ func TestSideband(t *testing.T) {
 	}
 }
 
-// TestInvariantsAreBounded: a check tells the first findings only.
+// TestInvariantsAreBounded checks that each check stops at findingsMax findings.
 func TestInvariantsAreBounded(t *testing.T) {
 	h := &History{}
 	for i := range 40 {

@@ -12,19 +12,19 @@ import (
 // Version is one version of one key as a replica holds it.
 type Version struct {
 	At      kv.Timestamp
-	ID      kv.TxID // of the commit that wrote it
+	ID      kv.TxID // the commit that wrote it
 	Value   string
 	Deleted bool
 }
 
-// Ledger is all versions of all keys: what has really happened.
+// Ledger holds all stored versions of all keys. It is the ground truth for the checks.
 type Ledger struct {
 	keys map[string][]Version // oldest first
 	// Complete is the timestamp above which no version has been collected as garbage.
 	Complete kv.Timestamp
 }
 
-// NewLedger is an empty ledger.
+// NewLedger returns an empty ledger.
 func NewLedger() *Ledger { return &Ledger{keys: map[string][]Version{}} }
 
 // Put adds the versions of a key, in any order.
@@ -34,8 +34,8 @@ func (l *Ledger) Put(key string, vs ...Version) {
 	l.keys[key] = all
 }
 
-// Name gives every version without an id the id of the version at the same timestamp that has
-// one: only the first version of a commit carries it.
+// Name copies each transaction ID to all versions with the same timestamp. The engine stores the ID
+// only with the first version of a commit.
 func (l *Ledger) Name() {
 	ids := map[kv.Timestamp]kv.TxID{}
 	for _, vs := range l.keys {
@@ -54,10 +54,10 @@ func (l *Ledger) Name() {
 	}
 }
 
-// Versions are those of a key, oldest first.
+// Versions returns the versions of a key, oldest first.
 func (l *Ledger) Versions(key string) []Version { return l.keys[key] }
 
-// Keys are all keys, sorted.
+// Keys returns all keys in sorted order.
 func (l *Ledger) Keys() []string {
 	ks := make([]string, 0, len(l.keys))
 	for k := range l.keys {
@@ -67,13 +67,13 @@ func (l *Ledger) Keys() []string {
 	return ks
 }
 
-// upTo is the number of versions of the key at or below ts.
+// upTo returns the number of versions of the key at or below ts.
 func (l *Ledger) upTo(key string, ts kv.Timestamp) int {
 	vs := l.keys[key]
 	return sort.Search(len(vs), func(i int) bool { return vs[i].At > ts })
 }
 
-// at is the newest version of the key at or below ts.
+// at returns the newest version of the key at or below ts.
 func (l *Ledger) at(key string, ts kv.Timestamp) (Version, bool) {
 	n := l.upTo(key, ts)
 	if n == 0 {
@@ -82,13 +82,13 @@ func (l *Ledger) at(key string, ts kv.Timestamp) (Version, bool) {
 	return l.keys[key][n-1], true
 }
 
-// before is the newest version of the key below ts.
+// before returns the newest version of the key below ts.
 func (l *Ledger) before(key string, ts kv.Timestamp) Version {
 	v, _ := l.at(key, ts-1)
 	return v
 }
 
-// next is the timestamp of the first version of the key above ts, or the largest there is.
+// next returns the timestamp of the key's first version above ts, or the maximum timestamp.
 func (l *Ledger) next(key string, ts kv.Timestamp) kv.Timestamp {
 	if n := l.upTo(key, ts); n < len(l.keys[key]) {
 		return l.keys[key][n].At
@@ -96,7 +96,7 @@ func (l *Ledger) next(key string, ts kv.Timestamp) kv.Timestamp {
 	return 1<<63 - 1
 }
 
-// rows are the keys in the span with a value at ts, in key order.
+// rows returns the rows of the span at ts, in key order.
 func (l *Ledger) rows(sorted []string, s kv.Span, ts kv.Timestamp) []Seen {
 	var rows []Seen
 	i, _ := slices.BinarySearch(sorted, string(s.Start))
@@ -108,7 +108,7 @@ func (l *Ledger) rows(sorted []string, s kv.Span, ts kv.Timestamp) []Seen {
 	return rows
 }
 
-// after is the value that a write leaves on top of a version.
+// after returns the result of applying a write to a version.
 func after(w kv.Write, before Version) (value string, deleted bool, ok bool) {
 	switch w.Kind {
 	case kv.WriteDelete:

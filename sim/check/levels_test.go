@@ -7,11 +7,11 @@ import (
 	"slices"
 )
 
-// level is a kind of system: how it runs transactions over lists. Each function may be nil.
+// level implements an isolation level for transactions on lists. begin and step may be nil.
 type level struct {
 	clean  bool // a transaction reads each key once, before it appends to it
 	begin  func(x *execution, r *running)
-	step   func(x *execution, r *running, i int) // of each micro-operation
+	step   func(x *execution, r *running, i int) // called for each micro-operation
 	commit func(x *execution, r *running) bool
 }
 
@@ -20,29 +20,30 @@ type execution struct {
 	rng   *rand.Rand
 	now   Time
 	next  Element
-	keys  int // at a time
-	epoch int // transactions until other keys are taken
+	keys  int // number of keys in use at a time
+	epoch int // number of transactions per set of keys
 	txs   []*Transaction
 	level level
-	state []map[string][]Element // of each site; only appended to
-	late  [][]*running           // commits on their way to each site
+	state []map[string][]Element // the append-only lists of each site
+	late  [][]*running           // commits in flight to each site
 	old   []map[string]int       // lengths of the lists at site 0, after each commit
 }
 
-// running is a transaction under way.
+// running is a transaction in progress.
 type running struct {
 	t    *Transaction
-	at   int            // of the next micro-operation
+	at   int            // index of the next micro-operation
 	site int            // where it runs
 	seen map[string]int // lengths of the lists when it began
 }
 
-// execute runs so many transactions over few keys at a time, and reads every key in the end.
+// execute runs transactions on a few keys at a time, and finally reads every key.
 func execute(seed uint64, transactions int, l level) []*Transaction {
 	return executeOver(seed, transactions, l, 8, 3, 100)
 }
 
-// executeOver runs transactions of so many clients over so many keys at a time, others after each so many transactions.
+// executeOver is like execute, with the given numbers of clients and keys. It switches to new keys
+// after every epoch transactions.
 func executeOver(seed uint64, transactions int, l level, clients, keys, epoch int) []*Transaction {
 	x := &execution{rng: rand.New(rand.NewPCG(seed, 3)), level: l, keys: keys, epoch: epoch, old: []map[string]int{{}}, late: make([][]*running, 2)}
 	x.state = []map[string][]Element{{}, {}}
@@ -63,7 +64,7 @@ func executeOver(seed uint64, transactions int, l level, clients, keys, epoch in
 	return x.txs
 }
 
-// turn lets one client do one thing.
+// turn advances a random client by one step.
 func (x *execution) turn(clients []*running, more bool) {
 	x.now += 1 + x.rng.Int64N(3)
 	if x.rng.IntN(4) == 0 {
@@ -86,7 +87,7 @@ func (x *execution) turn(clients []*running, more bool) {
 	}
 }
 
-// start draws a transaction. Keys are given up after a while, so that lists stay short.
+// start generates a transaction. Keys are retired after a while, so that lists stay short.
 func (x *execution) start() *running {
 	t := &Transaction{Name: fmt.Sprintf("T%d", len(x.txs)), Call: x.now, Return: Never}
 	x.txs = append(x.txs, t)
@@ -112,7 +113,7 @@ func (x *execution) start() *running {
 	return r
 }
 
-// end commits a transaction. Now and then its client is not told, or it has never reached the system.
+// end commits a transaction. Occasionally the request or the response is lost.
 func (x *execution) end(r *running) {
 	lost := x.rng.IntN(30)
 	if lost == 0 {
@@ -143,7 +144,7 @@ func (x *execution) view(t *Transaction, list func(key string) []Element) {
 	}
 }
 
-// apply appends what a transaction appends to the lists of a site.
+// apply applies a transaction's appends at a site.
 func (x *execution) apply(r *running, site int) {
 	for _, m := range r.t.Micros {
 		if m.Append != 0 {
@@ -159,7 +160,7 @@ func (x *execution) apply(r *running, site int) {
 	}
 }
 
-// deliver brings the oldest commit to a site that has not heard of it.
+// deliver applies the oldest commit in flight to a random site.
 func (x *execution) deliver() {
 	site := x.rng.IntN(2)
 	if late := x.late[site]; len(late) > 0 {
@@ -168,7 +169,7 @@ func (x *execution) deliver() {
 	}
 }
 
-// snapshot lets a transaction see what its site holds now.
+// snapshot serves a transaction's reads from the current state of a site.
 func (x *execution) snapshot(r *running, site int) {
 	x.view(r.t, func(k string) []Element {
 		r.seen[k] = len(x.state[site][k])
@@ -179,7 +180,8 @@ func (x *execution) snapshot(r *running, site int) {
 	}
 }
 
-// first reports whether nobody has appended to what a transaction appends to since it began.
+// first reports whether the keys that a transaction writes are unchanged since it began (first
+// committer wins).
 func (x *execution) first(r *running, site int) bool {
 	return !slices.ContainsFunc(r.t.Micros, func(m Micro) bool { return m.Append != 0 && len(x.state[site][m.Key]) != r.seen[m.Key] })
 }
@@ -208,13 +210,13 @@ var levels = map[string]level{
 			return true
 		},
 	},
-	// Two sites, each with a snapshot isolation of its own; what one has committed reaches the other later.
+	// Each of two sites provides snapshot isolation, and replicates its commits asynchronously.
 	"parallel snapshot": {
 		begin: func(x *execution, r *running) { x.snapshot(r, r.site) },
 		commit: func(x *execution, r *running) bool {
 			other := 1 - r.site
 			for _, late := range [][]*running{x.late[0], x.late[1]} {
-				for _, o := range late { // not yet everywhere: the key is taken
+				for _, o := range late { // a commit reserves its keys until it is replicated
 					for _, m := range o.t.Micros {
 						if m.Append != 0 && slices.ContainsFunc(r.t.Micros, func(n Micro) bool { return n.Append != 0 && n.Key == m.Key }) {
 							return false
@@ -242,7 +244,7 @@ var levels = map[string]level{
 			return true
 		},
 	},
-	// Serializable: who only reads may read an older state.
+	// This level is serializable, but read-only transactions may see an older state.
 	"stale reads": {commit: func(x *execution, r *running) bool {
 		if r.t.reader() {
 			back := len(x.old) - min(len(x.old), x.rng.IntN(10))
@@ -260,7 +262,7 @@ var levels = map[string]level{
 		x.apply(r, 0)
 		return true
 	}},
-	// Everybody sees everything at once, also what is refused later.
+	// Appends are visible immediately, even if their transaction aborts later.
 	"dirty reads": {
 		clean: true,
 		step: func(x *execution, r *running, i int) {

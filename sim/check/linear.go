@@ -9,22 +9,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Limits of the search in Linear. A key beyond them is left to Serial and Zones, which are
-// exact and take no search.
+// Limits of the search in Linear. A key that exceeds them is left to Serial and Zones, which are
+// exact and need no search.
 const (
 	UnknownPerKeyMax  = 10
 	AccessesPerKeyMax = 6000
-	// RepeatedPerKeyMax is the same for a key to which the same values are put again and again: a read does not name
-	// the write that it saw, and the search has too many ways to go.
+	// RepeatedPerKeyMax limits the accesses of a key whose values repeat. A read then does not
+	// identify the write that it saw, which greatly enlarges the search space.
 	RepeatedPerKeyMax = 200
 )
 
-// searchMax is the real time that one key may take; it is reached only by histories that the
-// limits above should have excluded, and such a key counts as skipped.
+// searchMax is the real-time timeout for one key, after which the key counts as skipped. The limits
+// above should exclude all histories that would reach it.
 const searchMax = 20 * time.Second
 
-// Linear judges each key by itself with porcupine: is there an order of its operations that
-// agrees with real time and explains every value? It returns how many keys it left out.
+// Linear checks the linearizability of each key with porcupine, which searches for an order of
+// operations that respects real time and explains every value. It also returns the number of
+// skipped keys.
 func Linear(h *History) (findings []Finding, skipped int) {
 	keys, byKey := Accesses(h)
 	for _, k := range keys {
@@ -53,7 +54,7 @@ func Linear(h *History) (findings []Finding, skipped int) {
 	return findings, skipped
 }
 
-// repeated reports whether one value in four, or more, was put before.
+// repeated reports whether more than a quarter of the puts repeat an earlier value.
 func repeated(all []Access) bool {
 	puts, again, before := 0, 0, map[string]bool{}
 	for _, a := range all {
@@ -75,18 +76,18 @@ var registers = porcupine.Model{
 	},
 }
 
-// culprits shortens an illegal history: the shortest prefix that is still illegal, and of that
-// the end, which is where the contradiction shows.
+// culprits returns the last operations of the shortest illegal prefix of a history, where the
+// contradiction appears.
 func culprits(all []Access) []*Op {
-	lo, hi := 0, len(all) // the prefix of lo is legal, that of hi is not
+	lo, hi := 0, len(all) // all[:lo] is legal, and all[:hi] is not
 	for hi-lo > 1 {
 		mid := (lo + hi) / 2
 		var ops []porcupine.Operation
 		for _, a := range all[:mid] {
 			ops = append(ops, porcupine.Operation{ClientId: a.Client, Input: a, Call: a.Call, Return: a.Return})
 		}
-		// A read may be explained by a write that was called later but is left out here: that
-		// only makes the prefix longer than needed.
+		// The prefix may omit a later write that explains one of its reads. That only affects which
+		// operations are shown.
 		if porcupine.CheckOperationsTimeout(registers, ops, searchMax) == porcupine.Illegal {
 			hi = mid
 		} else {

@@ -6,28 +6,29 @@ import (
 	"strings"
 )
 
-// Element is one element of a list. Nobody appends the same one to a key twice; 0 is none.
+// Element is an element of a list. Elements are unique per key, and are never 0.
 type Element uint64
 
 // Micro is one micro-operation of a transaction over append-only lists.
 type Micro struct {
 	Key    string
-	Append Element   // 0: it reads
+	Append Element   // 0 for a read
 	Read   []Element // the whole list, as it was read
 }
 
-// Transaction is what one transaction did to append-only lists, in the order in which it did it. One of
-// unknown outcome counts as committed if a committed one has seen any of it. A refused one has not happened.
+// Transaction holds a transaction's operations on append-only lists, in program order. A
+// transaction with an unknown outcome counts as committed if a committed transaction has read any
+// of its appends. A refused transaction must have no effect.
 type Transaction struct {
-	Name         string // unique, for people
+	Name         string // unique; used in findings
 	Result       Result
 	Call, Return Time // Return is Never if the outcome is unknown
 	Micros       []Micro
 }
 
-// Names of what Lists finds beside the cycles (cycles.go).
+// Names of the anomalies that Lists reports, other than cycles (see cycles.go).
 const (
-	appendedTwice     = "appended once" // of the history itself: elements must be unique
+	appendedTwice     = "appended once" // the history itself is invalid, as elements must be unique
 	internal          = "internal"
 	abortedRead       = "G1a"
 	intermediateRead  = "G1b"
@@ -38,21 +39,24 @@ const (
 	incompatibleOrder = "incompatible order"
 )
 
-// Lists judges transactions over append-only lists (Kingsbury and Alvaro, "Elle", VLDB 2020). A list that was
-// read tells the order of all that was ever appended to it, so the dependencies between transactions follow from
-// what clients saw alone. It finds:
+// Lists checks transactions on append-only lists (Kingsbury and Alvaro, "Elle", VLDB 2020). Each
+// read reveals the order of all earlier appends to its key, so the dependencies between
+// transactions follow from the clients' observations alone. It detects these anomalies:
 //
-//   - internal: a transaction does not see what itself read or appended before;
-//   - G1a: what a refused transaction appended was read; dirty update: others built on it;
-//   - G1b: a list was read as it was between two appends of one transaction;
-//   - garbage, duplicates: elements that nobody appended, or that are there twice;
-//   - lost append: an acknowledged element that no read has, though one began after it was acknowledged;
-//   - incompatible order: two reads of a key, of which neither is the beginning of the other;
-//   - G0, G1c, G-single, G2: cycles of dependencies, which no serial order explains, the worst first;
-//   - the same "in real time": cycles in which a transaction comes before one that began after its end.
+//   - internal: a transaction contradicts its own earlier reads or appends.
+//   - G1a: a read returns an element of a refused transaction.
+//   - dirty update: a transaction appends after such an element.
+//   - G1b: a read returns the state between two appends of another transaction.
+//   - garbage, duplicates: an element was never appended, or appears twice.
+//   - lost append: no read returns an acknowledged element, although a read began after the
+//     acknowledgment.
+//   - incompatible order: neither of two reads of a key is a prefix of the other.
+//   - G0, G1c, G-single, G2: dependency cycles that rule out a serial order, most severe first.
+//   - the same "in real time": cycles that also depend on the real-time order of transactions.
 //
-// Without findings the history is strictly serializable as far as dependencies were seen. It takes time linear in
-// what was read, but for cycles, whose search is bounded: what is reported then may not be the very shortest.
+// A history without findings is strictly serializable with respect to the observed dependencies.
+// The running time is linear in the size of the reads, except for the cycle search. That search is
+// bounded, so a reported cycle may not be the shortest.
 func Lists(txs []*Transaction) []Finding {
 	l := newLists(txs)
 	l.settle()
@@ -67,17 +71,17 @@ func Lists(txs []*Transaction) []Finding {
 	return l.findings
 }
 
-// lists is what is known of a history over lists. Transactions, keys and appends are numbered.
+// lists is the state of the Lists check. It refers to transactions, keys and appends by index.
 type lists struct {
 	txs       []*Transaction
 	committed []bool
 	keys      []string
-	first     []int32            // the number of the first micro-operation of each transaction
-	keyOf     []int32            // of each micro-operation
-	bad       []bool             // of each micro-operation: a read that says nothing of the order
-	numbers   map[appended]int32 // of appends
+	first     []int32            // index of each transaction's first micro-operation
+	keyOf     []int32            // key of each micro-operation
+	bad       []bool             // by micro-operation: an invalid read, which implies no order
+	numbers   map[appended]int32 // indexes into appends
 	appends   []origin
-	orders    []order // of each key
+	orders    []order // by key
 	findings  []Finding
 	counts    map[string]int
 }
@@ -88,20 +92,20 @@ type appended struct {
 	e   Element
 }
 
-// origin is where an element comes from, and where it stands.
+// origin records an element's writer and position.
 type origin struct {
-	tx    int32 // -1: nobody appended it
-	at    int32 // in the order of its key; -1: nobody has seen it
-	final bool  // the transaction appended nothing to the key after it
+	tx    int32 // -1 if no transaction appended it
+	at    int32 // position in the key's order, or -1 if it was never read
+	final bool  // it is the transaction's last append to the key
 }
 
-// order is the versions of a key: the longest list that anybody has read.
+// order is the version order of a key, taken from the longest list that was read.
 type order struct {
 	elements []Element
-	appends  []int32 // the same, as numbers
-	reader   int32   // who read it; -1: nobody
-	latest   int32   // of those who read the key the one that began last; -1: nobody
-	unseen   []int32 // committed appends that nobody has read, one for each transaction
+	appends  []int32 // the elements as indexes into lists.appends
+	reader   int32   // the transaction that read this list, or -1
+	latest   int32   // the key's reader that began last, or -1
+	unseen   []int32 // committed appends that were never read, one per transaction
 }
 
 func newLists(txs []*Transaction) *lists {
@@ -129,7 +133,7 @@ func newLists(txs []*Transaction) *lists {
 	return l
 }
 
-// introduce gives an append its number.
+// introduce assigns an index to an append.
 func (l *lists) introduce(tx int32, i int, m Micro) {
 	at := appended{l.keyOf[int(l.first[tx])+i], m.Append}
 	if n, ok := l.numbers[at]; ok {
@@ -141,7 +145,7 @@ func (l *lists) introduce(tx int32, i int, m Micro) {
 	l.appends = append(l.appends, origin{tx: tx, at: -1, final: !later})
 }
 
-// found notes a finding with the transactions that it is about.
+// found records a finding with the transactions involved.
 func (l *lists) found(check, key, text string, txs ...int32) {
 	if l.counts[check]++; l.counts[check] > findingsMax {
 		return
@@ -156,7 +160,6 @@ func (l *lists) found(check, key, text string, txs ...int32) {
 	l.findings = append(l.findings, Finding{Check: check, Key: key, Text: b.String()})
 }
 
-// name is a transaction's, or nobody's.
 func (l *lists) name(tx int32) string {
 	if tx < 0 {
 		return "nobody"
@@ -164,7 +167,7 @@ func (l *lists) name(tx int32) string {
 	return l.txs[tx].Name
 }
 
-// String prints a transaction on one line.
+// String formats a transaction as one line.
 func (t *Transaction) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s [%s..%s] %s:", t.Name, clock(t.Call), clock(t.Return), [...]string{"unknown", "committed", "aborted"}[t.Result])
@@ -181,7 +184,7 @@ func (t *Transaction) String() string {
 	return b.String()
 }
 
-// shortened is a list with its newest elements only.
+// shortened formats the last few elements of a list.
 func shortened(list []Element) string {
 	const shown = 6
 	if len(list) <= shown {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// written parses transactions, one each: "T1 done 0-9: x+1 x=1,2 y=" appends 1 to x, reads x as 1, 2, and y as empty.
+// written parses one transaction per line. For example, "T1 done 0-9: x+1 x=1,2 y=" appends 1 to x,
+// reads x as [1 2], and reads y as empty.
 func written(t *testing.T, lines ...string) []*Transaction {
 	t.Helper()
 	var txs []*Transaction
@@ -44,7 +45,7 @@ func written(t *testing.T, lines ...string) []*Transaction {
 	return txs
 }
 
-// checks are the names of what was found, each once, sorted.
+// checks returns the sorted, distinct check names of the findings.
 func checks(fs []Finding) []string {
 	var names []string
 	for _, f := range fs {
@@ -57,7 +58,7 @@ func checks(fs []Finding) []string {
 func TestListsHandWritten(t *testing.T) {
 	for _, c := range []struct {
 		about string
-		want  string // what is found, sorted, with commas
+		want  string // expected check names, sorted and comma-separated
 		txs   []string
 	}{
 		{"nothing", "", nil},
@@ -128,7 +129,7 @@ func TestListsHandWritten(t *testing.T) {
 	}
 }
 
-// TestListsTellTheStory: a finding says which transactions come before which, and why.
+// TestListsTellTheStory checks that a finding explains each dependency in its cycle.
 func TestListsTellTheStory(t *testing.T) {
 	for _, c := range []struct{ txs, want []string }{
 		{
@@ -160,9 +161,9 @@ func TestListsTellTheStory(t *testing.T) {
 	}
 }
 
-// TestListsFindTheShortest: the cycle that is told is a shortest one of the component.
+// TestListsFindTheShortest checks that the reported cycle is a shortest cycle of its component.
 func TestListsFindTheShortest(t *testing.T) {
-	// A < B < C < D < A by appends to keys of their own, and C < B by two keys.
+	// Each edge of A < B < C < D < A has its own key. The key cb adds the edge C < B.
 	fs := Lists(written(t,
 		"A done 0-9: ab+1 da+1", "B done 0-9: ab+2 bc+2 cb+2", "C done 0-9: bc+3 cd+3 cb+3", "D done 0-9: cd+4 da+4",
 		"R done 20-29: ab=1,2 bc=2,3 cd=3,4 da=4,1 cb=3,2"))
@@ -171,7 +172,7 @@ func TestListsFindTheShortest(t *testing.T) {
 	}
 }
 
-// TestListsAreBounded: findings of one kind are told up to a number of times.
+// TestListsAreBounded checks that at most findingsMax findings of one kind are reported.
 func TestListsAreBounded(t *testing.T) {
 	var lines []string
 	for i := range 40 {
@@ -182,7 +183,7 @@ func TestListsAreBounded(t *testing.T) {
 	}
 }
 
-// TestListsAreDeterministic: the same history gives the same findings, in the same order.
+// TestListsAreDeterministic checks that a history always gives the same findings in the same order.
 func TestListsAreDeterministic(t *testing.T) {
 	txs := execute(7, 400, levels["read committed"])
 	first := fmt.Sprint(Lists(txs))
@@ -193,13 +194,14 @@ func TestListsAreDeterministic(t *testing.T) {
 	}
 }
 
-// TestListsByLevel: each kind of system shows what it allows, and nothing that is worse.
+// TestListsByLevel checks that each isolation level shows the anomalies that it allows, and no
+// others.
 func TestListsByLevel(t *testing.T) {
 	for _, c := range []struct {
 		level  string
 		must   []string
 		may    []string
-		allOf  bool // every seed must show what must be shown
+		allOf  bool // every seed must show all anomalies in must
 		length int
 	}{
 		{"serial", nil, nil, false, 300},
@@ -228,7 +230,7 @@ func TestListsByLevel(t *testing.T) {
 	}
 }
 
-// TestListsNeverBlameTheSerial: executions that are right are right, of any length and with any number of keys.
+// TestListsNeverBlameTheSerial checks that serial executions of various lengths have no findings.
 func TestListsNeverBlameTheSerial(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -248,7 +250,7 @@ func BenchmarkLists(b *testing.B) {
 				}
 			})
 		}
-		// Many clients on the same keys all the time: what is wrong is in few components, which are large.
+		// With many clients on a fixed set of keys, the cycles lie in a few large components.
 		b.Run(level+"/100000/same keys", func(b *testing.B) {
 			txs := executeOver(1, 100_000, levels[level], 300, 4000, 1_000_000)
 			for b.Loop() {

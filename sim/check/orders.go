@@ -5,7 +5,8 @@ import (
 	"slices"
 )
 
-// settle finds out who has committed, and the order of each key, both from what the committed have read.
+// settle infers the set of committed transactions and the version order of each key from the reads
+// of committed transactions.
 func (l *lists) settle() {
 	var queue []int32
 	for i, t := range l.txs {
@@ -31,7 +32,8 @@ func (l *lists) settle() {
 	}
 }
 
-// read takes what a transaction read for the order of the key; false if it says nothing of the order.
+// read extends a key's version order with a read. It returns false if the read is inconsistent with
+// any order.
 func (l *lists) read(tx, key int32, m Micro, seen func(int32)) bool {
 	o := &l.orders[key]
 	if o.latest < 0 || l.txs[tx].Call > l.txs[o.latest].Call {
@@ -63,7 +65,7 @@ func (l *lists) read(tx, key int32, m Micro, seen func(int32)) bool {
 	return true
 }
 
-// number finds the appends of what was read from a position on; false if an element is there twice.
+// number returns the append indexes of m.Read[from:]. It returns false if an element appears twice.
 func (l *lists) number(tx, key int32, m Micro, from int) (tail []int32, ok bool) {
 	if from == len(m.Read) {
 		return nil, true
@@ -89,7 +91,7 @@ func (l *lists) number(tx, key int32, m Micro, from int) (tail []int32, ok bool)
 	return tail, true
 }
 
-// within judges what a transaction may know by itself, and the state in which it found each key.
+// within checks a transaction's internal consistency, and that it read no intermediate state.
 func (l *lists) within(tx int32) {
 	t := l.txs[tx]
 	for i, m := range t.Micros {
@@ -115,7 +117,8 @@ func (l *lists) within(tx int32) {
 	}
 }
 
-// found1b judges the append that was the newest when a transaction found a key.
+// found1b checks the newest append in a transaction's initial view of a key. It must be the final
+// append of another transaction.
 func (l *lists) found1b(tx int32, m Micro, newest int32) {
 	p := l.appends[newest]
 	switch {
@@ -126,8 +129,8 @@ func (l *lists) found1b(tx int32, m Micro, newest int32) {
 	}
 }
 
-// known is what a transaction knows of a key before its micro-operation i: what it read of it, nil if it has not,
-// and what it has appended since.
+// known returns the transaction's previous read of the key of micro-operation i, or nil, and its
+// own appends to that key since then.
 func (t *Transaction) known(i int) (read, own []Element) {
 	key := t.Micros[i].Key
 	for j := i - 1; j >= 0; j-- {
@@ -144,7 +147,8 @@ func (t *Transaction) known(i int) (read, own []Element) {
 	return nil, own
 }
 
-// judgeOrders judges the versions of each key by themselves, and finds the appends that nobody has seen.
+// judgeOrders checks each key's version order for dirty updates, and collects the appends that were
+// never read.
 func (l *lists) judgeOrders() {
 	for k := range l.orders {
 		l.dirty(int32(k))
@@ -161,7 +165,7 @@ func (l *lists) judgeOrders() {
 	}
 }
 
-// dirty looks for what was appended to what a refused transaction had left.
+// dirty reports an append that follows an element of a refused transaction.
 func (l *lists) dirty(key int32) {
 	refused := int32(-1)
 	for _, n := range l.orders[key].appends {
@@ -177,7 +181,8 @@ func (l *lists) dirty(key int32) {
 	}
 }
 
-// unseen takes note of an append that no read has.
+// unseen records an append if no read contains it, and reports it as lost if a read began after its
+// commit.
 func (l *lists) unseen(tx, key int32, m Micro) {
 	n := l.numbers[appended{key, m.Append}]
 	if p := l.appends[n]; p.at >= 0 || p.tx != tx {

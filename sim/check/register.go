@@ -7,20 +7,20 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Access is what one operation did to one key: it saw a value, or left one, or both.
+// Access is one operation's read or write of one key, or both.
 type Access struct {
 	Client       int
 	Call, Return Time
-	Unknown      bool // it may not have happened
+	Unknown      bool // the operation may not have taken effect
 	Saw          *Seen
 	Write        *kv.Write
 	Sum          *int64 // result of an add
 	Op           *Op
 }
 
-// Accesses takes a history apart into keys, sorted, each with what was done to it in the
-// order of the calls. What holds for the whole holds for each key; refused commits and
-// reads of the past say nothing.
+// Accesses splits a history by key. It returns the sorted keys, and each key's accesses in call
+// order. If the history is linearizable, so is each key. Refused commits and historical reads add
+// no constraints, and are omitted.
 func Accesses(h *History) (keys []string, byKey map[string][]Access) {
 	byKey = map[string][]Access{}
 	add := func(k string, a Access) {
@@ -75,7 +75,7 @@ func accesses(o *Op, base Access) func(yield func(string, Access) bool) {
 	}
 }
 
-// writeOf is what a commit does to a key, with the sum that it was told.
+// writeOf returns a commit's write to a key and, for an add, the sum in the response.
 func (o *Op) writeOf(key string) (*kv.Write, *int64) {
 	if o.Change == nil {
 		return nil, nil
@@ -96,14 +96,14 @@ func (o *Op) writeOf(key string) (*kv.Write, *int64) {
 	return nil, nil
 }
 
-// cell is the state of one key for those who know no timestamps.
+// cell is the state of one key in the model without timestamps.
 type cell struct {
 	found bool
 	value string
 }
 
-// step runs an access on a cell; ok is false if the access cannot have happened there. One of unknown
-// fate can happen anywhere: where its conditions fail, it does nothing.
+// step applies an access to the cell, and reports whether the access is legal in this state. An
+// access with an unknown outcome is always legal, and has no effect if its conditions fail.
 func (c cell) step(a Access) (next cell, ok bool) {
 	if a.Saw != nil && (a.Saw.Found != c.found || c.found && a.Saw.Value != c.value) {
 		return c, a.Unknown

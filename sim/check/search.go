@@ -7,11 +7,12 @@ import (
 	"slices"
 )
 
-// stepsMax bounds the search for the shortest cycle of one component: edges that are looked at.
+// stepsMax limits the edges that are visited in the search for a component's shortest cycle.
 const stepsMax = 20_000_000
 
-// components are the strongly connected components of more than one node among the relations of a set, and inside
-// of the given components, if any are given (Tarjan, 1972, without recursion).
+// components returns the strongly connected components with more than one node, using only the
+// relations in set. If in is not nil, it only subdivides those components. It uses an iterative
+// form of Tarjan's algorithm (1972).
 func (g *dependencies) components(set relation, in []int32) [][]int32 {
 	t := &tarjan{g: g, set: set | onward, in: in, index: make([]int32, len(g.time)), low: make([]int32, len(g.time)), open: make([]bool, len(g.time))}
 	for n := range g.time {
@@ -23,19 +24,19 @@ func (g *dependencies) components(set relation, in []int32) [][]int32 {
 	return t.found
 }
 
-// tarjan is one search for components.
+// tarjan is the state of one run of Tarjan's algorithm.
 type tarjan struct {
 	g          *dependencies
 	set        relation
 	in         []int32
-	index, low []int32 // index is 0 for those not yet visited
-	open       []bool  // it is on the stack
+	index, low []int32 // index is 0 for unvisited nodes
+	open       []bool  // the node is on the stack
 	stack      []int32
 	visited    int32
 	found      [][]int32 // each sorted
 }
 
-// walkStep is how far the walk is at a node.
+// walkStep is a frame of the depth-first search: a node and its next edge.
 type walkStep struct{ node, next int32 }
 
 func (t *tarjan) enter(n int32) walkStep {
@@ -90,8 +91,8 @@ func (t *tarjan) close(n int32) {
 	}
 }
 
-// topological sorts the nodes of the component by the relations of the set, which make no cycle; those that nothing
-// orders, by time, so that few dependencies go against it.
+// topological sorts the component's nodes by the relations in s.set, which must be acyclic. It
+// breaks ties by time, so that few other edges point backward.
 func (s *search) topological(nodes []int32) []int32 {
 	for _, n := range nodes {
 		for _, d := range s.g.of(n) {
@@ -142,20 +143,20 @@ func (h *byTime) Pop() any {
 	return n
 }
 
-// search looks for paths inside of one component at a time, among the relations of a set. There may be many
-// components: what it knows of each node is made once for all.
+// search finds paths within one component at a time, using only the relations in set. There may be
+// many components, so they share the per-node arrays.
 type search struct {
 	g         *dependencies
 	set       relation
 	in        []int32
 	component int32
-	steps     int     // edges looked at in this component
-	round     int32   // of the present path
+	steps     int     // edges visited in this component
+	round     int32   // number of the current path search
 	visited   []int32 // the round in which a node was reached
 	distance  []int32
 	came      []int32 // the edge by which it was reached
-	at        []int32 // the place of a node in the topological order of its component
-	waits     []int32 // how many must come before a node that are not sorted yet
+	at        []int32 // a node's position in its component's topological order
+	waits     []int32 // number of a node's predecessors that are not sorted yet
 }
 
 func newSearch(g *dependencies) *search {
@@ -163,7 +164,7 @@ func newSearch(g *dependencies) *search {
 	return &search{g: g, visited: make([]int32, n), distance: make([]int32, n), came: make([]int32, n), at: make([]int32, n), waits: make([]int32, n)}
 }
 
-// enter turns to another component.
+// enter switches the search to another component.
 func (s *search) enter(set relation, in []int32, component int32) {
 	s.set, s.in, s.component, s.steps = set|onward, in, component, 0
 }
@@ -172,7 +173,7 @@ func (s *search) allows(d dependency) bool {
 	return d.relation&s.set != 0 && s.in[d.to] == s.component
 }
 
-// shortest is a shortest cycle in the component.
+// shortest returns a shortest cycle in the component.
 func (s *search) shortest(nodes []int32) []dependency {
 	var best []dependency
 	length := int32(1 << 30)
@@ -190,9 +191,9 @@ func (s *search) shortest(nodes []int32) []dependency {
 	return best
 }
 
-// shortestSingle is a shortest cycle with one readWrite in it and otherwise the relations of the set, which alone make
-// none; nil if there is none. All readWrites that go against a topological order of the others are tried, 64 at
-// a time, those first that go back the least.
+// shortestSingle returns a shortest cycle with exactly one readWrite edge, or nil. The other edges
+// come from s.set, which must be acyclic. It tries the readWrite edges that point backward in
+// topological order, 64 at a time and shortest first.
 func (s *search) shortestSingle(nodes []int32) []dependency {
 	sorted, at := s.topological(nodes), s.at
 	var back []dependency
@@ -221,7 +222,8 @@ func (s *search) shortestSingle(nodes []int32) []dependency {
 	return best
 }
 
-// reach tells for each of at most 64 dependencies whether a path leads from its end to its beginning.
+// reach returns a bit for each of up to 64 edges, which is set if the edge's source is reachable
+// from its target.
 func (s *search) reach(batch []dependency, sorted []int32, reached []uint64) (hits uint64) {
 	at := s.at
 	low, high := int32(len(sorted)), int32(0)
@@ -247,11 +249,12 @@ func (s *search) reach(batch []dependency, sorted []int32, reached []uint64) (hi
 	return hits
 }
 
-// path is a shortest path of at most so many steps; from one node to itself, it is a cycle. A waypoint costs
-// nothing to leave: such an edge goes to the head of the queue, all others to the end of it.
+// path returns a shortest path and its length, or nil if the length would exceed most. If from
+// equals to, the path is a cycle. This is a 0-1 breadth-first search, in which edges out of a
+// waypoint cost 0.
 func (s *search) path(from, to, most int32) ([]dependency, int32) {
 	s.round++
-	queue := [2][]int32{{from}, nil} // those at the present distance, and at the next
+	queue := [2][]int32{{from}, nil} // nodes at the current and the next distance
 	s.came[to] = -1
 	s.visited[from], s.distance[from], s.came[from] = s.round, 0, -1
 	for at := int32(0); at <= most && len(queue[0]) > 0; at++ {
@@ -259,7 +262,7 @@ func (s *search) path(from, to, most int32) ([]dependency, int32) {
 			n := queue[0][len(queue[0])-1]
 			queue[0] = queue[0][:len(queue[0])-1]
 			if s.distance[n] < at {
-				continue // it was reached again by a shorter way
+				continue // already reached by a shorter path
 			}
 			if n == to && s.came[n] >= 0 {
 				return s.trace(from, to), at
@@ -274,7 +277,7 @@ func (s *search) path(from, to, most int32) ([]dependency, int32) {
 				if !s.g.transaction(n) {
 					cost = 0
 				}
-				back := d.to == to && s.came[to] < 0 // a cycle comes back to where it began
+				back := d.to == to && s.came[to] < 0 // a cycle may revisit its start
 				if !back && s.visited[d.to] == s.round && s.distance[d.to] <= at+cost {
 					continue
 				}
@@ -287,7 +290,7 @@ func (s *search) path(from, to, most int32) ([]dependency, int32) {
 	return nil, 0
 }
 
-// trace is the way by which the end of a path was reached.
+// trace reconstructs the path that the last search has found.
 func (s *search) trace(from, to int32) []dependency {
 	var path []dependency
 	for n := to; len(path) == 0 || n != from; {

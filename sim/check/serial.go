@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// findingsMax bounds what one check reports: the first contradictions tell the story.
+// findingsMax limits the findings of one check. The first few are enough to diagnose a bug.
 const findingsMax = 5
 
 // serial replays a history in timestamp order against the ledger.
@@ -17,13 +17,12 @@ type serial struct {
 	l        *Ledger
 	sorted   []string
 	byID     map[kv.TxID]*Op
-	placed   map[kv.TxID]kv.Timestamp // where the ledger has each id
+	placed   map[kv.TxID]kv.Timestamp // the timestamp of each ID in the ledger
 	findings []Finding
 }
 
-// Serial judges strict serializability: what every client was told must be what happens when
-// the commits in the ledger are run one at a time in the order of their timestamps, and that
-// order must agree with real time.
+// Serial checks strict serializability. Every response must match a serial execution of the
+// ledger's commits in timestamp order, and that order must agree with real time.
 func Serial(h *History, l *Ledger) []Finding {
 	s := &serial{h: h, l: l, sorted: l.Keys(), byID: map[kv.TxID]*Op{}, placed: map[kv.TxID]kv.Timestamp{}}
 	for _, o := range h.Ops {
@@ -49,14 +48,14 @@ func (s *serial) found(check, key, text string, ops ...*Op) {
 	}
 }
 
-// ledger judges the versions: each was asked for by somebody who was not told that it had
-// failed, once, and no two commits have one timestamp.
+// ledger checks that every version belongs to a client's commit, that no commit was applied twice,
+// and that no two commits share a timestamp.
 func (s *serial) ledger() {
 	at := map[kv.Timestamp]kv.TxID{}
 	for _, k := range s.sorted {
 		for _, v := range s.l.keys[k] {
 			if v.ID.IsZero() && v.At <= s.l.Complete {
-				continue // the version that carried the id is collected
+				continue // the version that carried the ID has been garbage collected
 			}
 			o := s.byID[v.ID]
 			if o == nil {
@@ -74,7 +73,7 @@ func (s *serial) ledger() {
 	}
 }
 
-// commit judges one commit.
+// commit checks a commit's reported result against the ledger.
 func (s *serial) commit(o *Op) {
 	c, applied := s.placed[o.ID]
 	switch {
@@ -101,7 +100,7 @@ func (s *serial) commit(o *Op) {
 			continue
 		}
 		if len(sums) == 0 {
-			break // told by Outcome: no sums
+			break // the response to an outcome query has no sums
 		}
 		if v, _ := s.l.at(string(w.Key), c); fmt.Sprint(sums[0]) != v.Value {
 			s.found("sums", string(w.Key), fmt.Sprintf("the client was told the sum %d, the version at %d is %s", sums[0], uint64(c), v.Value), o)
@@ -110,7 +109,7 @@ func (s *serial) commit(o *Op) {
 	}
 }
 
-// validated judges that what a transaction had read still held when it committed.
+// validated checks that a transaction's reads were still valid at its commit timestamp.
 func (s *serial) validated(o *Op, c kv.Timestamp) {
 	for _, r := range o.Reads {
 		if v := s.l.before(r.Key, c); !v.Deleted != r.Found || r.Found && v.At != r.Version {
@@ -141,7 +140,7 @@ func (s *serial) write(o *Op, w kv.Write, c kv.Timestamp) {
 	}
 }
 
-// read judges what a read or a scan saw.
+// read checks the result of a read or scan against the ledger.
 func (s *serial) read(o *Op) {
 	if o.Strong {
 		s.strong(o)
@@ -177,7 +176,8 @@ func shown(k string, v Version) Seen {
 	return Seen{Key: k, Value: v.Value, Version: v.At, Found: !v.Deleted}
 }
 
-// place is a position in the serial order: a commit at c stands at 2c, a read at r at 2r+1.
+// place is a position in the serial order: 2c for a commit at timestamp c, and 2r+1 for a read at
+// r.
 type place uint64
 
 // edge is the call or the return of an operation.
@@ -187,9 +187,9 @@ type edge struct {
 	o    *Op
 }
 
-// realTime judges that an operation that ended before another began stands before it. A
-// strong read may stand anywhere between the version that it read and the next one: it is
-// put as early as possible, which leaves the most room to all others.
+// realTime checks that an operation that ended before another began also precedes it in the serial
+// order. A strong read may lie anywhere between the version that it returned and the next version.
+// It is placed as early as possible, which constrains the other operations least.
 func (s *serial) realTime() {
 	var edges []edge
 	for _, o := range s.h.Ops {
@@ -206,7 +206,7 @@ func (s *serial) realTime() {
 	})
 	type bound struct {
 		p place
-		o *Op // who set it
+		o *Op // the operation that set the bound
 	}
 	var floor bound
 	places := map[*Op]place{}
@@ -245,12 +245,12 @@ func (s *serial) aboutKey(o *Op) string {
 	return ""
 }
 
-// room is the first place at or after floor where an operation can stand, if any is left; ok is
-// false if it has not happened.
+// room returns the interval of places that an operation may take. If there are several, it prefers
+// the first that reaches floor. ok is false if the operation had no effect.
 func (s *serial) room(o *Op, floor place) (lo, hi place, ok bool) {
 	switch {
 	case o.Kind == Commit && o.Result == Done && len(o.Change.Writes) == 0:
-		// Only its reads were validated: it stands where they held, right after c.
+		// A commit without writes only validates its reads, so it is placed like a read.
 		return place(2*o.Timestamp + 1), place(2*o.Timestamp + 1), true
 	case o.Kind == Commit:
 		c, ok := s.placed[o.ID]
@@ -269,8 +269,8 @@ func (s *serial) room(o *Op, floor place) (lo, hi place, ok bool) {
 	return lo, hi, true
 }
 
-// roomNewest is the last place at which all was as a read without a draw has seen it: it may stand after what its client
-// had not heard of (rule D11).
+// roomNewest returns the last place at which all versions of a Newest read were current. The read
+// may be ordered after commits that its client had not observed (rule D11).
 func (s *serial) roomNewest(o *Op) place {
 	end := kv.Timestamp(1<<63 - 1)
 	for _, r := range o.Reads {
@@ -285,8 +285,8 @@ func (s *serial) roomNewest(o *Op) place {
 	return place(2*end - 1)
 }
 
-// roomAbsent is the room of a strong read that found nothing: the first time at or after
-// floor at which the key was absent, or the last one.
+// roomAbsent returns the interval for a strong read that found no value: the key's first period of
+// absence that reaches floor, or else its last.
 func (s *serial) roomAbsent(r Seen, floor place) (lo, hi place) {
 	lo, hi = 1, place(2*s.l.next(r.Key, 0)-1)
 	if hi >= floor {

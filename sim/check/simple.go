@@ -8,9 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Counters judges keys that are only read and added to, all deltas being positive: no sum is
-// told twice, and every value lies between what was surely added before and all that can
-// have been added until then.
+// Counters checks keys that are only read and incremented by positive deltas. No two adds may
+// return the same sum. Every value must lie between the sum of the adds acknowledged before the
+// call and the sum of the adds started before the return.
 func Counters(h *History) []Finding {
 	var findings []Finding
 	keys, byKey := Accesses(h)
@@ -49,7 +49,7 @@ func counter(key string, all []Access) *Finding {
 	return nil
 }
 
-// counted is the value of the counter that an access was told.
+// counted returns the counter value that an access has observed.
 func (a Access) counted() (int64, bool) {
 	switch {
 	case a.Sum != nil:
@@ -63,12 +63,12 @@ func (a Access) counted() (int64, bool) {
 	return v, err == nil
 }
 
-// tally knows what was added when.
+// tally holds the prefix sums of the adds, by call time and by return time.
 type tally struct{ called, returned []step }
 
 type step struct {
 	at  Time
-	sum int64 // of this and all before
+	sum int64 // includes all earlier steps
 }
 
 func newTally(all []Access) tally {
@@ -102,8 +102,8 @@ func upTo(s []step, at Time) int64 {
 func (t tally) surely(before Time) int64  { return upTo(t.returned, before) }
 func (t tally) possibly(until Time) int64 { return upTo(t.called, min(until, Never-1)+1) }
 
-// Sets judges scans over keys that are inserted once and written by nobody else: what was
-// surely inserted before is there, what was inserted later is not.
+// Sets checks scans of keys that are inserted once and never written again. A scan must contain the
+// keys acknowledged before its call, and no key inserted after its return.
 func Sets(h *History) []Finding {
 	inserts, sorted := insertsOf(h)
 	var findings []Finding
@@ -130,7 +130,7 @@ func Sets(h *History) []Finding {
 	return findings
 }
 
-// insertsOf are the keys that one operation inserts and no other one writes.
+// insertsOf returns the keys whose only write is an insert.
 func insertsOf(h *History) (inserts map[string]*Op, sorted []string) {
 	inserts = map[string]*Op{}
 	writers := map[string]int{}
@@ -156,8 +156,8 @@ func insertsOf(h *History) (inserts map[string]*Op, sorted []string) {
 	return inserts, sorted
 }
 
-// Totals judges scans over accounts between which money is moved: no scan may see it made or
-// lost. spans are the banks, total what each holds; a bank that is still empty is let pass.
+// Totals checks that every scan of a bank's accounts adds up to total. Each span is one bank. Scans
+// of a bank that is still empty are ignored.
 func Totals(h *History, spans []kv.Span, total int64) []Finding {
 	var findings []Finding
 	for _, o := range h.Ops {

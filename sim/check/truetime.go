@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TrueTime is what the simulator knows about the time of day, and what the cluster said about it.
+// TrueTime holds the true time of day, and the cluster's own report on its time.
 type TrueTime struct {
 	// Epoch is the time of day at virtual time 0, in ms since 1970.
 	Epoch int64
@@ -16,7 +16,8 @@ type TrueTime struct {
 	Shifts []Shift
 	// Tolerance is the permitted error of a timestamp.
 	Tolerance time.Duration
-	// Told excuses the errors that the cluster admits to; nil: none is excused.
+	// Told excuses errors in periods that the cluster reports as unverified. If it is nil, no error
+	// is excused.
 	Told *kv.ClusterTime
 }
 

@@ -9,23 +9,23 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// zone is the operations on one value of one register: first is the earliest return of any of
-// them, last the latest call.
+// zone summarizes the operations on one value of a register. first is their earliest return, and
+// last is their latest call.
 type zone struct {
 	value       string
 	first, last Time
-	called      Time // of the write
+	called      Time // call time of the write
 	written     bool
 	reads       int
 	firstOp     *Op
 	lastOp      *Op
 }
 
-// Zones decides linearizability exactly for keys that are only put and read, with values
-// that are all different (Gibbons and Korach, 1997): a value's zone is the time that it must
-// have been the register's; the zones of values that were there for sure must not overlap, and none of the
-// others may lie inside one. It takes n log n where a search, faced with many writes of
-// unknown outcome, may not end.
+// Zones decides linearizability exactly for keys that are only read and put with unique values
+// (Gibbons and Korach, 1997). A forward zone is an interval throughout which the register must have
+// held a value. Forward zones must not overlap, and must not contain the zone of another value. The
+// check takes O(n log n) time, whereas a search may not finish if many writes have unknown
+// outcomes.
 func Zones(h *History) []Finding {
 	var findings []Finding
 	keys, byKey := Accesses(h)
@@ -41,7 +41,8 @@ func Zones(h *History) []Finding {
 	return findings
 }
 
-// zonesOf sorts the accesses of a key by value; ok is false if the key is not a register of unique values.
+// zonesOf groups the accesses of a key by value. ok is false unless the key is a register with
+// unique values.
 func zonesOf(all []Access) (zones []*zone, ok bool) {
 	byValue := map[string]*zone{}
 	get := func(v string) *zone {
@@ -53,7 +54,7 @@ func zonesOf(all []Access) (zones []*zone, ok bool) {
 		}
 		return z
 	}
-	absent := get("") // written before everything
+	absent := get("") // the initial state
 	absent.written, absent.first, absent.last, absent.called = true, math.MinInt64, math.MinInt64, math.MinInt64
 	for _, a := range all {
 		if a.Write != nil {
@@ -99,7 +100,7 @@ func judge(key string, zones []*zone) *Finding {
 		case z.reads > 0 && z.first < z.called:
 			return &Finding{Check: "registers", Key: key, Text: fmt.Sprintf("%q was read from key %s before it was written", z.value, printable(key)), Ops: ops(z.firstOp, z.lastOp)}
 		case z.reads == 0 && z.first == Never:
-			// unknown and never seen
+			// The write has an unknown outcome and was never read.
 		case z.first < z.last:
 			forward = append(forward, z)
 		default:

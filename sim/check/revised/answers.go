@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// answer judges what one answer says of the state that it names.
+// answer checks a response against the model at the response's revision.
 func (j *judge) answer(o *Op) {
 	r := o.Answer.Revision
 	if r > j.m.newest {
@@ -37,14 +37,14 @@ func (j *judge) answer(o *Op) {
 	}
 }
 
-// digest judges that all replicas have the same at a revision, once the same is compacted.
+// digest checks that all digests for the same revision and compaction are equal.
 func (j *judge) digest(o *Op) {
 	at := [2]kv.Revision{o.Answer.Revision, o.Answer.Compacted}
 	if q := o.Asked.Digest; q.Revision != 0 {
 		at[0] = q.Revision
 	}
 	if o.Asked.Digest.Stable {
-		at[1] = ^kv.Revision(0) // whatever is compacted
+		at[1] = ^kv.Revision(0) // a stable digest is independent of compaction
 	}
 	if other := j.digests[at]; other != nil && other.Answer.Digest != o.Answer.Digest {
 		j.found("replicas are equal", fmt.Sprintf("at revision %d, compacted %d, there are the digests %x and %x", at[0], o.Answer.Compacted, other.Answer.Digest, o.Answer.Digest), other, o)
@@ -52,7 +52,8 @@ func (j *judge) digest(o *Op) {
 	j.digests[at] = o
 }
 
-// changes judges one piece of a watcher's stream: it must be the log, from where the watcher was to where it is told to be.
+// changes checks that a watch response matches the log between the request's revision and the
+// response's revision.
 func (j *judge) changes(o *Op) {
 	q, got := o.Asked.Changes, o.Answer.Changes
 	if o.Answer.Revision < q.After && q.After <= j.m.newest {
@@ -83,7 +84,7 @@ func (j *judge) changes(o *Op) {
 	}
 }
 
-// expectedChanges are those of the log that a response must have, in its order.
+// expectedChanges returns the changes from the log that a response must contain, in order.
 func (j *judge) expectedChanges(q *kv.Changes, a *kv.RevisedAnswer) (want []kv.Change) {
 	span, after := q.Span(), min(q.After, j.m.newest)
 	if a.Result.Resume != nil {
@@ -104,7 +105,7 @@ func (j *judge) expectedChanges(q *kv.Changes, a *kv.RevisedAnswer) (want []kv.C
 	return want
 }
 
-// oversized judges a response by the bounds that its request has set.
+// oversized describes how a response violates the bounds of its request, or returns "".
 func oversized(q *kv.Changes, a *kv.RevisedAnswer) string {
 	size := 0
 	for _, c := range a.Changes {
@@ -123,7 +124,7 @@ func oversized(q *kv.Changes, a *kv.RevisedAnswer) string {
 	return ""
 }
 
-// previous judges what a change says of the state before it.
+// previous describes an error in a change's previous value, or returns "".
 func (j *judge) previous(o *Op, c *kv.Change) string {
 	was, there := j.m.get(string(c.Key), c.ModRevision-1)
 	switch {
@@ -139,7 +140,8 @@ func (j *judge) previous(o *Op, c *kv.Change) string {
 	return ""
 }
 
-// refusal judges why a transaction was refused: some state that there was meanwhile must explain it.
+// refusal checks that a transaction's rejection is justified by some state between its call and its
+// return.
 func (j *judge) refusal(o *Op) {
 	t := o.Asked.Transaction
 	if t == nil || o.Refused != kv.NotFound && o.Refused != kv.Invalid {
@@ -154,7 +156,7 @@ func (j *judge) refusal(o *Op) {
 	j.found("refusals have a reason", fmt.Sprintf("from revision %d to %d it could be done", least, most), o)
 }
 
-// during is the revisions that were the newest one at some time during an operation.
+// during returns the range of revisions that may have been current during an operation.
 func (j *judge) during(o *Op) (least, most kv.Revision) {
 	least = before(j.known, o.Call)
 	for most = least; most < j.m.newest; most++ {
@@ -165,16 +167,17 @@ func (j *judge) during(o *Op) (least, most kv.Revision) {
 	return least, most
 }
 
-// before is the newest revision that somebody had heard of before a time.
+// before returns the newest revision that any client had observed before t.
 func before(when []check.Time, t check.Time) kv.Revision {
 	heard := sort.Search(len(when), func(i int) bool { return when[i] >= t })
 	return max(kv.Revision(heard), first+1) - 1
 }
 
-// place is a position in the order of everything: a writer of revision r stands at 2r, who has read it at 2r+1.
+// place is a position in the serial order: 2r for the writer of revision r, and 2r+1 for its
+// readers.
 type place uint64
 
-// realTime judges that who began after somebody else had ended stands after it.
+// realTime checks that no operation is ordered before an operation that ended before it began.
 func (j *judge) realTime() {
 	type bound struct {
 		place
@@ -227,7 +230,7 @@ func (o *Op) place() place {
 	return place(2*o.Answer.Revision + 1)
 }
 
-// newest reports whether an answer must be of the newest state.
+// newest reports whether a response must reflect the newest state.
 func (o *Op) newest() bool {
 	q := o.Asked
 	return o.Answer != nil && !q.Local && (q.Range != nil && q.Range.Revision == 0 || q.Transaction != nil)

@@ -8,10 +8,10 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// automatic bounds what a keyspace may have compacted by itself (rules R37 and R38).
+// automatic computes an upper bound for a keyspace's automatic compaction (rules R37 and R38).
 type automatic struct {
 	h     *History
-	reads []*Op // of the newest revision, in the order of their calls
+	reads []*Op // reads of the newest revision, in call order
 	holds []*Op
 }
 
@@ -29,7 +29,7 @@ func newAutomatic(h *History) *automatic {
 	return a
 }
 
-// least is the shortest true time in which a node's clock can advance by d.
+// least returns the shortest true time in which a node's clock can advance by d.
 func (a *automatic) least(d time.Duration) check.Time {
 	return check.Time(float64(d) * (1 - a.h.Drift))
 }
@@ -45,7 +45,7 @@ func (a *automatic) most(at check.Time) kv.Revision {
 		}
 	}
 	sampled, committed := at-a.least(a.h.Keep.Age), a.h.End
-	// A read that began later saw at least what was committed then.
+	// A read that began later bounds the revision that was committed at that time.
 	if i := sort.Search(len(a.reads), func(i int) bool { return a.reads[i].Call > sampled }); i < len(a.reads) {
 		committed = a.reads[i].Answer.Revision
 	}

@@ -7,8 +7,9 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// compactions judges who may read what: nothing below a compaction that was answered, and everything else. Who follows changes may be
-// told by somebody who leads no more, and has not heard of a compaction: what was committed stays true.
+// compactions checks that revisions below an acknowledged compaction are rejected, and that
+// uncompacted revisions are readable. A watcher may still be served by a stale leader that has
+// missed a compaction, because committed changes remain correct.
 func (j *judge) compactions() {
 	var all []*Op
 	for _, o := range j.h.Ops {
@@ -29,18 +30,18 @@ func (j *judge) compactions() {
 	}
 }
 
-// readable judges whether an operation on an old revision was rightly done, or refused.
+// readable checks that a request for the old revision r was correctly served or rejected.
 func (j *judge) readable(o *Op, r, least, most kv.Revision) {
-	needs := r // the oldest revision that must be there still
+	needs := r // the oldest revision that must still exist
 	switch {
 	case o.Asked.Changes != nil:
 		needs = r + 1
 	case o.Asked.Compact != nil:
-		needs = r - 1 // the second compaction to one revision is refused
+		needs = r - 1 // repeating a compaction is rejected
 	}
 	_, inGap := j.gaps.Around(r)
 	switch {
-	case inGap && o.Answer == nil: // it is compacted after the jump, and in the future before
+	case inGap && o.Answer == nil: // r is compacted after the jump, and in the future before it
 	case o.Answer != nil && needs < least && !o.Asked.Local && o.Asked.Changes == nil:
 		j.found("compaction is final", fmt.Sprintf("it was answered for revision %d, and what is below %d was gone", r, least), o)
 	case o.Refused == kv.TooOld && needs >= most:
@@ -50,7 +51,8 @@ func (j *judge) readable(o *Op, r, least, most kv.Revision) {
 	}
 }
 
-// compacted is below which revision everything was gone when an operation began, and may have been when it ended.
+// compacted returns a lower bound for the compacted revision at an operation's call, and an upper
+// bound at its return.
 func compacted(compactions []*Op, o *Op) (least, most kv.Revision) {
 	for _, c := range compactions {
 		r := c.Asked.Compact.Revision
@@ -64,8 +66,8 @@ func compacted(compactions []*Op, o *Op) (least, most kv.Revision) {
 	return least, most
 }
 
-// named are the old revisions that an operation is about. Of a transaction that was refused nobody knows which of its
-// lists was chosen: it has one old revision in all.
+// named returns the old revisions to which an operation refers. The branch of a rejected
+// transaction is unknown, so workloads use the same old revision in both branches.
 func (o *Op) named() []kv.Revision {
 	switch q := o.Asked; {
 	case o.Return == check.Never:

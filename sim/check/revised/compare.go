@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// These functions say how an answer differs from what the model has; "" if it does not.
+// The differs functions describe how a response differs from the model. They return "" if it
+// matches.
 
 func (r *run) differs(succeeded bool, results []kv.Result) string {
 	switch {
@@ -47,7 +48,7 @@ func (s *step) differs(got *kv.Result) string {
 	return ""
 }
 
-// rangeDiffers compares the answer to a range with all keys that lie in it.
+// rangeDiffers compares a range response with all of the model's rows in that range.
 func rangeDiffers(q *kv.Range, all []kv.KeyValue, got *kv.Result) string {
 	want := filtered(q, all)
 	found := len(want)
@@ -76,7 +77,7 @@ func rangeDiffers(q *kv.Range, all []kv.KeyValue, got *kv.Result) string {
 	return ""
 }
 
-// filtered are the rows that a range wants, in its order.
+// filtered applies the filters and sort order of a range request to rows.
 func filtered(q *kv.Range, all []kv.KeyValue) []kv.KeyValue {
 	within := func(r, least, most kv.Revision) bool { return r >= least && (most == 0 || r <= most) }
 	var want []kv.KeyValue
@@ -89,7 +90,7 @@ func filtered(q *kv.Range, all []kv.KeyValue) []kv.KeyValue {
 	return want
 }
 
-// inOrder compares two rows by what a range sorts by.
+// inOrder compares two rows in the sort order of a range request.
 func inOrder(q *kv.Range, a, b *kv.KeyValue) int {
 	order := 0
 	switch q.Sort {
@@ -110,7 +111,8 @@ func inOrder(q *kv.Range, a, b *kv.KeyValue) int {
 	return order
 }
 
-// sameRows compares what was found with the first n that are wanted. Those that sort alike may come in any order.
+// sameRows reports whether got equals the first n rows of want. Rows that sort equally may appear
+// in any order.
 func sameRows(q *kv.Range, want []kv.KeyValue, n int, got []kv.KeyValue) bool {
 	if len(got) != n {
 		return false
@@ -138,7 +140,7 @@ func sameRow(a, b kv.KeyValue) bool {
 		a.ModRevision == b.ModRevision && a.Version == b.Version && a.Lease == b.Lease
 }
 
-// sameChange compares what a change has made, and not what was there before.
+// sameChange compares two changes, ignoring their previous values.
 func sameChange(a, b kv.Change) bool {
 	return a.Deleted == b.Deleted && sameRow(a.KeyValue, b.KeyValue)
 }

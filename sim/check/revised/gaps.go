@@ -15,8 +15,8 @@ func (j *judge) noteJumps() {
 	}
 }
 
-// jump takes the model to a revision without any change, if a client has asked for that. Jumps with
-// no change between them count as one, because nobody can tell which of them happened.
+// jump advances the model to a revision without any change, if a client has requested that jump.
+// Consecutive jumps count as one, because the history does not show which of them took effect.
 func (j *judge) jump(to kv.Revision) {
 	if to <= j.m.newest || !j.jumps[to] {
 		return
@@ -37,7 +37,7 @@ func (j *judge) skipped(r kv.Revision) bool {
 	return inGap && !j.jumps[r]
 }
 
-// judgeGaps judges that no client is served a skipped revision, or continues from one.
+// judgeGaps checks that no client is served a skipped revision, or resumes from one.
 func (j *judge) judgeGaps() {
 	for _, o := range j.h.Ops {
 		if o.Answer == nil {

@@ -8,44 +8,45 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// Op is one request of one client, and what came of it.
+// Op is a client's request and its result.
 type Op struct {
 	Client       int
-	Call, Return check.Time // check.Never: no answer came
+	Call, Return check.Time // Return is check.Never if no response arrived
 	Asked        *kv.Revised
-	Answer       *kv.RevisedAnswer // nil: refused, or not known
-	Refused      kv.Kind           // nothing was done, and why; 0 without an Answer: nobody knows
+	Answer       *kv.RevisedAnswer // nil if the request was rejected or its outcome is unknown
+	Refused      kv.Kind           // the reason for a rejection; 0 without an Answer means unknown
 }
 
-// History is what clients of one keyspace did.
+// History records the operations on one keyspace.
 type History struct {
 	Ops []*Op
-	// Log is all changes that there ever were, in order, as somebody was told who has followed all keys from the beginning to
-	// the End.
+	// Log holds all changes in order, as received by a watcher of all keys from the first revision
+	// to End.
 	Log []kv.Change
 	End kv.Revision
-	// Imported is the revision up to which the Log was taken from elsewhere: nobody here has made it.
+	// Imported is the last revision that came from an import rather than from Ops.
 	Imported kv.Revision
-	// Drift is by which part of a time two clocks may differ about it.
+	// Drift is the maximum relative error of a clock's rate.
 	Drift float64
-	// Still are times at which the whole keyspace stood still, so that nobody could renew a lease: they do not count.
+	// Still lists the pauses of the whole cluster. No lease can be renewed during a pause, so
+	// pauses do not count toward TTLs.
 	Still []Pause
 	// Keep is the keyspace's automatic compaction.
 	Keep kv.AutoCompaction
 }
 
-// Pause is a time at which everything stood still.
+// Pause is an interval in which the whole cluster was paused.
 type Pause struct{ From, To check.Time }
 
-// Finding is one contradiction.
+// Finding is a violation found in a history.
 type Finding struct {
 	Check string // the name of the check that failed
-	Key   string // the key it is about, if it is about one
+	Key   string // the affected key, if any
 	Text  string
-	Ops   []*Op // those that contradict each other, or the Log
+	Ops   []*Op // the operations that contradict each other or the Log
 }
 
-// Story is what contradicts what.
+// Story formats the finding's text, followed by its operations.
 func (f Finding) Story() string {
 	var b strings.Builder
 	b.WriteString(f.Text)

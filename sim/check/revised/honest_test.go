@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// honest is a keyspace that keeps its promises, one operation at a time, while its clients overlap.
+// honest is a correct keyspace. It executes one operation at a time, while the clients' calls
+// overlap.
 type honest struct {
 	rng       *rand.Rand
 	m         *model
@@ -17,13 +18,13 @@ type honest struct {
 	now       check.Time
 	values    int
 	compacted kv.Revision
-	leases    map[kv.LeaseID]check.Time // their ends
+	leases    map[kv.LeaseID]check.Time // expiry times
 	last      kv.LeaseID
 }
 
 const leaseTime = 2 * time.Second
 
-// truth is a history of n operations in which nothing is wrong.
+// truth generates a valid history of n operations.
 func truth(seed uint64, n int) *History {
 	s := &honest{rng: rand.New(rand.NewPCG(seed, 1)), m: newModel(), h: &History{Drift: 0.01}, leases: map[kv.LeaseID]check.Time{}}
 	for range n {
@@ -34,11 +35,11 @@ func truth(seed uint64, n int) *History {
 		o.Return = s.now + s.rng.Int64N(int64(10*time.Millisecond))
 		o.Answer, o.Refused = s.answer(o.Asked)
 		if o.Asked.Transaction != nil && s.rng.IntN(10) == 0 {
-			o.Answer, o.Refused, o.Return = nil, 0, check.Never // the answer is lost
+			o.Answer, o.Refused, o.Return = nil, 0, check.Never // lose the response
 		}
 		s.h.Ops = append(s.h.Ops, o)
 	}
-	s.now += check.Time(time.Second) // and somebody sees it all
+	s.now += check.Time(time.Second) // a final read observes all keys
 	all := &kv.Revised{Range: &kv.Range{Keys: everything}}
 	o := &Op{Asked: all, Call: s.now, Return: s.now + 1}
 	o.Answer, _ = s.answer(all)
@@ -261,7 +262,7 @@ func (s *honest) expire() {
 	}
 }
 
-// results are the answers to what a transaction has done.
+// results builds the responses to a transaction's operations.
 func (r *run) results() []kv.Result {
 	all := make([]kv.Result, len(r.steps))
 	for i, s := range r.steps {

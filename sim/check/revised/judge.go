@@ -8,21 +8,21 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// findingsMax bounds what is reported: the first contradictions tell the story.
+// findingsMax limits the number of findings. The first few are enough to diagnose a bug.
 const findingsMax = 5
 
 // judge replays a history in the order of its revisions.
 type judge struct {
 	h        *History
 	m        *model
-	at       []int                 // for each revision where in the Log its changes end
+	at       []int                 // by revision: the end of its changes in the Log
 	claims   map[kv.Revision]*Op   // the transaction whose response named each revision
-	writers  map[kv.Revision]*Op   // the same, and those who were told nothing
-	suspects map[kv.Revision][]*Op // the transactions without an answer that would have made a revision
-	known    []check.Time          // for each revision when somebody was first told of it, or of a later one, by who must know
-	shown    []check.Time          // the same, by any replica
+	writers  map[kv.Revision]*Op   // claims, plus inferred writers that got no response
+	suspects map[kv.Revision][]*Op // unanswered transactions that could be each writer
+	known    []check.Time          // by revision: when a leader first returned it or a later one
+	shown    []check.Time          // like known, but for responses from any replica
 	leases   map[kv.LeaseID]*lease
-	digests  map[[2]kv.Revision]*Op // by revision, and what was compacted
+	digests  map[[2]kv.Revision]*Op // by revision and compacted revision
 	gaps     kv.RevisionGaps        // the runs of revisions that have no changes
 	jumps    map[kv.Revision]bool   // the targets of the jumps that may have happened
 	findings []Finding
@@ -35,7 +35,8 @@ func newJudge(h *History) *judge {
 	}
 }
 
-// Judge says what in a history contradicts the promises of a revisioned keyspace.
+// Judge checks a history against the guarantees of a revisioned keyspace, and returns the
+// violations.
 func Judge(h *History) []Finding {
 	j := newJudge(h)
 	j.claim()
@@ -43,7 +44,7 @@ func Judge(h *History) []Finding {
 	j.noteJumps()
 	j.replay()
 	if len(j.findings) > 0 {
-		return j.findings // what follows from a wrong order tells nothing
+		return j.findings // the remaining checks need a valid order
 	}
 	for _, o := range h.Ops {
 		if o.Answer != nil {
@@ -69,10 +70,10 @@ func (o *Op) wrote() bool {
 	return o.Answer != nil && o.Asked.Transaction != nil && wrote(o.Asked.Transaction, o.Answer.Succeeded, o.Answer.Results)
 }
 
-// unknown reports whether an operation may have written something of which its client was told nothing.
+// unknown reports whether the operation is a transaction with an unknown outcome.
 func (o *Op) unknown() bool { return o.Answer == nil && o.Refused == 0 && o.Asked.Transaction != nil }
 
-// claim notes who was told that it has written a revision.
+// claim records the acknowledged writer of each revision.
 func (j *judge) claim() {
 	for _, o := range j.h.Ops {
 		if !o.wrote() {
@@ -86,8 +87,8 @@ func (j *judge) claim() {
 	}
 }
 
-// hear notes when each revision was first heard of. What any replica may answer does not count: one that follows can hear of a
-// commit before its leader's own disk has it.
+// hear records when each revision was first observed. Local reads do not count toward known,
+// because a follower can learn of a commit before it is on the leader's disk.
 func (j *judge) hear() {
 	newest := max(j.h.End, first)
 	for _, o := range j.h.Ops {
@@ -112,7 +113,7 @@ func (j *judge) hear() {
 	}
 }
 
-// replay makes all revisions, one after the other.
+// replay checks the revisions of the Log in order, and applies them to the model.
 func (j *judge) replay() {
 	log := j.h.Log
 	j.at = make([]int, first+1)
@@ -145,7 +146,7 @@ func (j *judge) replay() {
 	}
 }
 
-// revision judges what one revision has changed.
+// revision checks the changes of one revision against the operation that caused them.
 func (j *judge) revision(r kv.Revision, changes []kv.Change) {
 	o := j.claims[r]
 	if o == nil {
@@ -165,7 +166,8 @@ func (j *judge) revision(r kv.Revision, changes []kv.Change) {
 	}
 }
 
-// explain looks for what has made a revision of which nobody was told: a transaction without an answer, or the end of a lease.
+// explain finds the cause of a revision without an acknowledged writer: a transaction that got no
+// response, or the end of a lease.
 func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 	var refused *Op
 	for _, o := range j.h.Ops {
@@ -179,7 +181,7 @@ func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 		}
 	}
 	explained := j.assign(r, map[*Op]bool{})
-	if changes[0].Deleted { // which of several deletions it was nobody can tell
+	if changes[0].Deleted { // deletions have no unique value that identifies the writer
 		delete(j.writers, r)
 	}
 	id, whole := j.ended(r, changes)
@@ -202,7 +204,7 @@ func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 	}
 }
 
-// repeated is an answered transaction that would have made a revision besides the one it was told of.
+// repeated returns an answered transaction whose second execution would explain revision r, or nil.
 func (j *judge) repeated(r kv.Revision, changes []kv.Change) *Op {
 	for _, o := range j.h.Ops {
 		if o.Asked.Transaction == nil || o.Answer == nil || o.Call > j.known[r] {
@@ -215,7 +217,7 @@ func (j *judge) repeated(r kv.Revision, changes []kv.Change) *Op {
 	return nil
 }
 
-// makes reports whether a transaction would have made a revision.
+// makes reports whether a transaction would have produced the changes of revision r.
 func (j *judge) makes(o *Op, r kv.Revision, changes []kv.Change) bool {
 	_, d := j.m.do(o.Asked.Transaction, r-1)
 	return d.refused == 0 && slices.EqualFunc(d.changes, changes, sameChange)
@@ -244,7 +246,7 @@ func (j *judge) assign(r kv.Revision, tried map[*Op]bool) bool {
 	return false
 }
 
-// written is the revision whose writer a transaction is.
+// written returns the revision that is assigned to a transaction.
 func (j *judge) written(o *Op) (kv.Revision, bool) {
 	for r, writer := range j.writers {
 		if writer == o {
@@ -254,7 +256,8 @@ func (j *judge) written(o *Op) (kv.Revision, bool) {
 	return 0, false
 }
 
-// ended is the lease whose end a revision looks like; whole, if all its keys went.
+// ended returns the lease whose keys a revision deletes, or 0 if it makes any other change. whole
+// reports whether it deletes all keys of the lease.
 func (j *judge) ended(r kv.Revision, changes []kv.Change) (id kv.LeaseID, whole bool) {
 	for _, c := range changes {
 		was, _ := j.m.get(string(c.Key), r-1)

@@ -17,8 +17,8 @@ func TestNothingWrong(t *testing.T) {
 	}
 }
 
-// lies are histories in which one thing is wrong, with the check that must see it. tell reports whether it found something
-// to lie about.
+// lies lists single faults in a history, each with the check that must detect it. tell injects the
+// fault, and reports whether it found a suitable operation.
 var lies = []struct {
 	about string
 	check string
@@ -182,7 +182,7 @@ var lies = []struct {
 	}},
 }
 
-// last is when a history ended.
+// last returns the time at which a history ended.
 func last(h *History) (t check.Time) {
 	for _, o := range h.Ops {
 		if o.Return != check.Never {
@@ -192,7 +192,7 @@ func last(h *History) (t check.Time) {
 	return t
 }
 
-// replayed is the keyspace after a history.
+// replayed returns the model after replaying a history.
 func replayed(h *History) *model {
 	j := newJudge(h)
 	j.claim()
@@ -212,7 +212,7 @@ func with(h *History, kind func(*Op) bool, change func(*Op)) bool {
 	return false
 }
 
-// watched is answers to watchers with so many changes at least.
+// watched returns a predicate for watch responses with at least the given number of changes.
 func watched(least int) func(*Op) bool {
 	return func(o *Op) bool { return o.Asked.Changes != nil && len(o.Answer.Changes) >= least }
 }
@@ -240,8 +240,8 @@ func TestLiesAreSeen(t *testing.T) {
 	}
 }
 
-// TestExpiryIsNoEarlierThanPromised: clocks may differ about the time of a lease by as much as the history says, and no more. Pauses do
-// not count.
+// TestExpiryIsNoEarlierThanPromised checks that a lease may expire early only by the history's
+// clock drift, and that pauses do not count toward its TTL.
 func TestExpiryIsNoEarlierThanPromised(t *testing.T) {
 	renew := &kv.Revised{Lease: &kv.LeaseRequest{Renew: []kv.LeaseID{1}}}
 	pause := Pause{From: check.Time(time.Second), To: check.Time(2 * time.Second)}
@@ -265,7 +265,7 @@ func TestExpiryIsNoEarlierThanPromised(t *testing.T) {
 	}
 }
 
-// TestLeaseEndsAtOnce: all keys of a lease go at one revision, and no others.
+// TestLeaseEndsAtOnce checks that the end of a lease must delete exactly its keys, in one revision.
 func TestLeaseEndsAtOnce(t *testing.T) {
 	put := func(r kv.Revision, k kv.Key, lease kv.LeaseID) *Op {
 		return &Op{

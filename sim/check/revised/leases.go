@@ -10,15 +10,15 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// lease is all that was said of one lease.
+// lease collects all observations of one lease.
 type lease struct {
 	granted *Op
 	ttl     time.Duration
-	lives   []*Op       // whose answers say that it is there
-	renewed []*Op       // those of them that gave it its whole time
-	dead    *Op         // the first answer that says that it is gone
-	ended   kv.Revision // that has deleted its keys
-	revoked check.Time  // when somebody first asked for its end
+	lives   []*Op       // operations that saw the lease alive
+	renewed []*Op       // operations that reset its TTL
+	dead    *Op         // the first operation that saw it ended
+	ended   kv.Revision // the revision that deleted its keys
+	revoked check.Time  // call time of the first revocation
 }
 
 func (j *judge) lease(id kv.LeaseID) *lease {
@@ -30,7 +30,8 @@ func (j *judge) lease(id kv.LeaseID) *lease {
 	return l
 }
 
-// judgeLeases judges that leases live for as long as was promised, end once, and hold nothing then.
+// judgeLeases checks that leases last for their TTL, never reappear after ending, and leave no keys
+// behind.
 func (j *judge) judgeLeases() {
 	for _, o := range j.h.Ops {
 		if q := o.Asked.Lease; q != nil && q.Grant != nil && o.Answer != nil {
@@ -64,7 +65,7 @@ func (j *judge) granted(o *Op, s *kv.LeaseState) {
 	l.lives, l.renewed = append(l.lives, o), append(l.renewed, o)
 }
 
-// said takes in what an answer about leases says of each.
+// said records the state of each lease that a lease request has observed.
 func (j *judge) said(o *Op, q *kv.LeaseRequest) {
 	if q.Revoke != 0 {
 		l := j.lease(q.Revoke)
@@ -105,7 +106,7 @@ func (j *judge) said(o *Op, q *kv.LeaseRequest) {
 	}
 }
 
-// looked judges which keys a lease is said to have.
+// looked checks the keys that a response lists for a lease.
 func (j *judge) looked(o *Op, s *kv.LeaseState) {
 	var keys []string
 	for _, k := range s.Keys {
@@ -116,14 +117,14 @@ func (j *judge) looked(o *Op, s *kv.LeaseState) {
 	}
 }
 
-// gone takes note of an answer that says that the lease is not there.
+// gone records a response that reports the lease as missing.
 func (l *lease) gone(o *Op) {
 	if l.granted != nil && l.granted.Return < o.Call && (l.dead == nil || o.Return < l.dead.Return) {
 		l.dead = o
 	}
 }
 
-// held takes in what a transaction says of the leases that it gives its keys to.
+// held records the state of the leases to which a transaction attaches keys.
 func (j *judge) held(o *Op) {
 	if o.Refused == kv.NoLease {
 		if ids := named(o.Asked.Transaction); len(ids) == 1 {
@@ -147,7 +148,7 @@ func (j *judge) held(o *Op) {
 	}
 }
 
-// named are the leases that a transaction names.
+// named returns the leases to which a transaction refers.
 func named(t *kv.Transaction) (ids []kv.LeaseID) {
 	for _, op := range slices.Concat(t.Then, t.Else) {
 		switch {
@@ -160,9 +161,9 @@ func named(t *kv.Transaction) (ids []kv.LeaseID) {
 	return ids
 }
 
-// lifetime judges when a lease ended.
+// lifetime checks that a lease neither expired early nor was seen alive after its end.
 func (j *judge) lifetime(id kv.LeaseID, l *lease) {
-	gone := check.Never // at the latest
+	gone := check.Never // upper bound for the end of the lease
 	if l.dead != nil {
 		gone = l.dead.Return
 	}
@@ -181,10 +182,11 @@ func (j *judge) lifetime(id kv.LeaseID, l *lease) {
 	}
 }
 
-// stillCounts is how much of a pause may count for leases all the same: whoever keeps their time is not told of it.
+// stillCounts is the part of a pause that may still count toward a TTL, because the leader is not
+// notified of pauses.
 const stillCounts = check.Time(200 * time.Millisecond)
 
-// still is how much of a time does not count for leases.
+// still returns the paused time within an interval that does not count toward TTLs.
 func (h *History) still(from, to check.Time) (sum check.Time) {
 	for _, p := range h.Still {
 		sum += max(0, min(to, p.To)-max(from, p.From)-stillCounts)

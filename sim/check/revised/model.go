@@ -7,17 +7,17 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// first is the revision of a keyspace in which nothing was ever written.
+// first is the revision of a new keyspace.
 const first kv.Revision = 1
 
-// model is a revisioned keyspace with every state that it was in.
+// model is a reference implementation of a revisioned keyspace, which retains every revision.
 type model struct {
 	newest kv.Revision
 	keys   map[string][]version // oldest first
-	sorted []string             // all keys that ever were
+	sorted []string             // all keys that ever existed
 }
 
-// version is a key from one revision on.
+// version is the state of a key from one revision on.
 type version struct {
 	kv.KeyValue
 	deleted bool
@@ -25,7 +25,7 @@ type version struct {
 
 func newModel() *model { return &model{newest: first, keys: map[string][]version{}} }
 
-// get is a key as it was at a revision.
+// get returns a key's row at a revision.
 func (m *model) get(key string, at kv.Revision) (kv.KeyValue, bool) {
 	vs := m.keys[key]
 	i := sort.Search(len(vs), func(i int) bool { return vs[i].ModRevision > at })
@@ -35,7 +35,7 @@ func (m *model) get(key string, at kv.Revision) (kv.KeyValue, bool) {
 	return vs[i-1].KeyValue, true
 }
 
-// rows are all keys of a range as they were at a revision.
+// rows returns the rows of a range at a revision.
 func (m *model) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 	span := k.Span()
 	var rows []kv.KeyValue
@@ -47,10 +47,10 @@ func (m *model) rows(k kv.Keys, at kv.Revision) []kv.KeyValue {
 	return rows
 }
 
-// everything is all keys.
+// everything is a range that covers all keys.
 var everything = kv.Keys{Key: kv.Key{}, End: kv.Key{0xff, 0xff, 0xff, 0xff, 0xff}}
 
-// attached are the keys of a lease at a revision.
+// attached returns the keys of a lease at a revision.
 func (m *model) attached(id kv.LeaseID, at kv.Revision) []string {
 	var keys []string
 	for _, row := range m.rows(everything, at) {
@@ -61,7 +61,7 @@ func (m *model) attached(id kv.LeaseID, at kv.Revision) []string {
 	return keys
 }
 
-// apply makes the next revision out of its changes.
+// apply adds the next revision with the given changes.
 func (m *model) apply(changes []kv.Change) {
 	m.newest++
 	for _, c := range changes {

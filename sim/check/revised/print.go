@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// String prints an operation on one line.
+// String formats an operation as one line.
 func (o *Op) String() string {
 	l := fmt.Sprintf("[%s..%s] client %d %s", clock(o.Call), clock(o.Return), o.Client, Asked(o.Asked))
 	switch {
@@ -27,7 +27,7 @@ func clock(t check.Time) string {
 	return fmt.Sprintf("%.6f", float64(t)/1e9)
 }
 
-// Asked is a question on one line.
+// Asked formats a request as one line.
 func Asked(q *kv.Revised) string {
 	local := ""
 	if q.Local {
@@ -128,7 +128,7 @@ func askedLease(q *kv.LeaseRequest) string {
 	return "list leases"
 }
 
-// Answered is an answer on one line.
+// Answered formats a response as one line.
 func Answered(a *kv.RevisedAnswer) string {
 	l := fmt.Sprintf("revision %d", a.Revision)
 	if a.Compacted != 0 {
@@ -198,7 +198,7 @@ func keys(k kv.Keys) string {
 	return user(k.Key) + "-" + user(k.End)
 }
 
-// user is the part of a full key that people read.
+// user quotes a full key without its keyspace prefix.
 func user(k kv.Key) string {
 	if len(k) < kv.KeyspacePrefixBytes {
 		return fmt.Sprintf("%q", []byte(k))

@@ -8,28 +8,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// run is a transaction that was done on the model: which of its two lists, and what each step of it met.
+// run is the result of a transaction on the model: the branch that it took, and the rows that each
+// step found.
 type run struct {
 	succeeded bool
 	steps     []step
 }
 
-// step is one operation that was done.
+// step is one executed operation.
 type step struct {
 	op    *kv.Operation
-	found []kv.KeyValue // what there was in its keys, in their order
-	inner *run          // of a transaction within the transaction
+	found []kv.KeyValue // the rows in its range, in key order
+	inner *run          // the result of a nested transaction
 }
 
-// draft is a transaction that is being done: a state, and what has changed on it so far.
+// draft is a transaction in progress: a base revision and the changes so far.
 type draft struct {
 	m       *model
 	base    kv.Revision
 	changes []kv.Change
-	refused kv.Kind // why nothing of it is done after all; 0: it is
+	refused kv.Kind // the reason for rejecting the transaction, or 0
 }
 
-// do runs a transaction on the state at a revision; what it changes belongs to the next one.
+// do evaluates a transaction at revision base. Its changes belong to the next revision.
 func (m *model) do(t *kv.Transaction, base kv.Revision) (*run, *draft) {
 	d := &draft{m: m, base: base}
 	return d.run(t), d
@@ -94,7 +95,7 @@ func (d *draft) put(p *kv.RevisionPut, found []kv.KeyValue) {
 	d.change(kv.Change{KeyValue: row, Previous: was})
 }
 
-// change takes a change. A key may change once in a revision.
+// change adds a change. A key may change only once per revision.
 func (d *draft) change(c kv.Change) {
 	if slices.ContainsFunc(d.changes, func(o kv.Change) bool { return bytes.Equal(o.Key, c.Key) }) {
 		d.refuse(kv.Invalid)
@@ -102,10 +103,10 @@ func (d *draft) change(c kv.Change) {
 	d.changes = append(d.changes, c)
 }
 
-// refuse notes why nothing is done; the first reason counts.
+// refuse rejects the transaction. The first reason takes precedence.
 func (d *draft) refuse(why kv.Kind) { d.refused = cmp.Or(d.refused, why) }
 
-// rows are all keys of a range as the transaction has made them so far.
+// rows returns the rows of a range, including the transaction's changes so far.
 func (d *draft) rows(k kv.Keys) []kv.KeyValue {
 	rows := d.m.rows(k, d.base)
 	for _, c := range d.changes {
@@ -123,8 +124,8 @@ func (d *draft) rows(k kv.Keys) []kv.KeyValue {
 	return rows
 }
 
-// holds judges a comparison by all keys that there are. Where there is none it is as if there were one with zeros, which
-// has no value.
+// holds reports whether a comparison is true for all rows. An empty range is treated as one row of
+// zeros, for which value comparisons fail.
 func holds(c *kv.Compare, rows []kv.KeyValue) bool {
 	if len(rows) == 0 {
 		return c.Target != kv.CompareValue && compared(c, &kv.KeyValue{})
@@ -157,8 +158,8 @@ func compared(c *kv.Compare, r *kv.KeyValue) bool {
 	return order != 0
 }
 
-// wrote reports whether a transaction has changed anything, by its answer alone: a put always does, and a deletion says
-// how many keys it has met.
+// wrote infers from a transaction's response whether it changed any key. A put always does, and a
+// delete returns the number of deleted keys.
 func wrote(t *kv.Transaction, succeeded bool, results []kv.Result) bool {
 	ops := chosen(t, succeeded)
 	for i, r := range results[:min(len(results), len(ops))] {
