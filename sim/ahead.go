@@ -48,8 +48,8 @@ func alone(req *kv.Request) *kv.Request {
 // is lost, the locks of its Prepares stay unclaimed.
 func aheadScenarios() []*Scenario {
 	apart := twoPhase("crossing")
-	apart.Name, apart.About = "ahead-crossing", "Prepares that clients send themselves, before, after and without their commits"
-	mixed := inParallel("ahead-parallel", "the same, with nodes of which each start draws anew whether it commits in parallel", twoPhase("crossing"), heldStages)
+	apart.Name, apart.About = "ahead-crossing", "early Prepares that arrive before, after or without their commits"
+	mixed := inParallel("ahead-parallel", "early Prepares, on nodes that pick a random commit mode at each start", twoPhase("crossing"), heldStages)
 	mixed.Node = inParallelNowAndThen
 	all := []*Scenario{apart, mixed}
 	for _, c := range all {

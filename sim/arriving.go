@@ -9,7 +9,7 @@ import (
 // arriving has a replica apply Prepares while it receives a snapshot that no longer contains their
 // locks.
 func arriving() *Scenario {
-	c := base("arriving", "replicas that go on applying what they find in their log while a snapshot arrives that has locks no more")
+	c := base("arriving", "replicas apply old Prepares while they receive a snapshot without those locks")
 	c.Partitions, c.Node, c.Duration = 3, smallLog, 11*time.Second
 	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Clients, c.Load.Think = []Share{{"oneway", 1}}, 0.8, 10, 12, 15*ms
 	c.Load.ValueBytes = 600

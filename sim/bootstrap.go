@@ -48,7 +48,7 @@ func (w *World) form() {
 		w.run(w.now + 5*s)
 	}
 	if !ready {
-		w.violate("the cluster forms", "", "after %d s the keyspaces are not there", bootMax/s)
+		w.violate("the cluster forms", "", "the keyspaces were not created within %d s", bootMax/s)
 	}
 }
 

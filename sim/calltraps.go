@@ -137,18 +137,18 @@ func trapGhost(w *World, _ kv.PartitionID, x, y, z kv.NodeID) {
 // callScenarios returns the scenarios in which requests between partitions are delayed, lost or
 // sent to a stale leader.
 func callScenarios() []*Scenario {
-	late := crossing("late", "prepares that come once more when all is over", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
+	late := crossing("late", "duplicate Prepares that arrive after their transactions have finished", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
 	late.Traps = []Trap{{"late", 0}}
 
-	twice := crossing("twice", "prepares that come twice at once, and take long to be applied", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
+	twice := crossing("twice", "duplicate Prepares in quick succession, with slow applies", Share{"handover", 2}, Share{"twins", 1}, Share{"append", 1})
 	twice.Traps, twice.Disk.ApplyMax = []Trap{{"twice", 0}}, 20*ms
 
-	volatile := crossing("volatile", "transactions that read where leaders change while they wait for others", Share{"skew", 1})
+	volatile := crossing("volatile", "leaders change in partitions that a waiting transaction has read", Share{"skew", 1})
 	volatile.Process, volatile.Links = ProcessFaults{Flush: volatile.Process.Flush, Transfer: 100 * time.Millisecond}, LinkFaults{}
 	volatile.Network.Spike, volatile.Network.SpikeMax = 0.05, 150*ms
 	volatile.Load.Keys, volatile.Load.Clients = 3, 24
 
-	ghost := crossing("ghost", "leaders that are cut off from their group alone, and are asked by others", Share{"append", 3}, Share{"handover", 1}, Share{"twins", 1})
+	ghost := crossing("ghost", "stale leaders, disconnected only from their own group, receive outcome queries", Share{"append", 3}, Share{"handover", 1}, Share{"twins", 1})
 	ghost.Nodes, ghost.Partitions, ghost.Load.Cross = 5, 4, 0.8
 	ghost.Load.CopyTimeout, ghost.Load.TimeoutMax = 200*ms, 3*s
 	ghost.Process, ghost.Links = ProcessFaults{Flush: ghost.Process.Flush}, LinkFaults{}
@@ -156,7 +156,7 @@ func callScenarios() []*Scenario {
 	ghost.Traps = []Trap{{"ghost", 3 * time.Second}}
 
 	below := collected()
-	below.Name, below.About = "below", "prepares that come once more when the retention passes their transactions"
+	below.Name, below.About = "below", "duplicate Prepares that arrive after the GC threshold has passed their transactions"
 	below.Script.Act = func(w *World) { w.regularly(4*time.Second, w.phase.endOf, w.jumpAll) }
 	below.Load.Mix, below.Load.Cross, below.Load.Keys = []Share{{"handover", 1}, {"twins", 1}}, 0.8, 100
 	below.Disk.ApplyMax, below.Process = 20*ms, ProcessFaults{Flush: below.Process.Flush}
@@ -164,7 +164,7 @@ func callScenarios() []*Scenario {
 
 	one := *below
 	raised := &one
-	raised.Name, raised.About = "raised", "prepares that come once more between the moment at which the retention is raised and that at which it is in force"
+	raised.Name, raised.About = "raised", "duplicate Prepares that arrive while a new GC threshold is proposed but not applied"
 	raised.Traps = []Trap{{"stale", 20 * time.Second}}
 	return append(confirms(), late, raised, twice, volatile, ghost, below, liveRivals())
 }
@@ -173,7 +173,7 @@ func callScenarios() []*Scenario {
 // without faults. Younger transactions must yield, so that no transaction waits long (rules F1,
 // F2).
 func liveRivals() *Scenario {
-	c := base("live-rivals", "transactions that want the same keys in opposite orders")
+	c := base("live-rivals", "transactions that write the same keys in opposite orders")
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Clients = ClientFaults{}
 	c.Load.Mix, c.Load.Cross, c.Load.Keys, c.Load.Think = []Share{{"rival", 1}}, 1, 3, 10*ms
@@ -195,7 +195,7 @@ func rival(c *client, then func()) {
 	limit, over := ns(w.cfg.Limits.Wait), false
 	w.after(limit, func() {
 		if !over && !w.phase.calm {
-			w.violate("waits end", string(keys[0]), "a transaction has waited for %d ms, and nothing is wrong but that others want its keys", limit/ms)
+			w.violate("waits end", string(keys[0]), "a transaction has waited for %d ms, under contention but without any fault", limit/ms)
 		}
 	})
 	writes := []kv.Write{{Kind: kv.WritePut, Key: keys[0], Value: w.value()}, {Kind: kv.WritePut, Key: keys[1], Value: w.value()}}

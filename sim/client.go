@@ -129,7 +129,7 @@ func (k *clientCall) send(a session.Action, id uint64) {
 func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 	w := c.w
 	if tried > 2*len(w.machines) {
-		done(kv.Errorf(kv.Unavailable, "no node has told the topology"))
+		done(kv.Errorf(kv.Unavailable, "no node returned the topology"))
 		return
 	}
 	to := kv.NodeID(w.rng.IntN(len(w.machines)) + 1)

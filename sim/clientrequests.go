@@ -144,7 +144,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	w := c.w
 	if p == nil || p.dead {
 		w.after(w.net.delay(), func() {
-			c.deliver(answer{err: kv.Errorf(kv.Unavailable, "nobody listens at node %d", c.to.id)})
+			c.deliver(answer{err: kv.Errorf(kv.Unavailable, "node %d is not running", c.to.id)})
 		})
 		return
 	}

@@ -17,7 +17,7 @@ import (
 )
 
 // ErrViolation is returned by the command when a check fails. It results in exit code 1.
-var ErrViolation = errors.New("a promise was broken")
+var ErrViolation = errors.New("a simulator check failed: see the report above")
 
 // gcPercent lets the heap grow to several times the live data. A World has little live data, and
 // most of its allocations are short-lived.
@@ -114,7 +114,7 @@ func (f *flags) config() (Config, error) {
 	case f.duration < 0:
 		return c, kv.Errorf(kv.Invalid, "the duration is %s: choose one above 0", f.duration)
 	case f.mutant != "" && !invariant.MutantsBuilt:
-		return c, kv.Errorf(kv.Invalid, "this binary has no planted bugs in it: `make mutants` builds one that has, bin/kvd-mutants")
+		return c, kv.Errorf(kv.Invalid, "this binary has no planted bugs: run `make mutants` and use bin/kvd-mutants")
 	}
 	if f.mutant == "" {
 		return c, nil
@@ -183,7 +183,7 @@ func explainFailure(c Config, r *Result) (*Result, error) {
 		again.Violation = r.Violation
 	}
 	if again.Digest != r.Digest {
-		again.Violation.Text += fmt.Sprintf("\nthe second run of this seed went another way (digest %016x, before %016x): the world is not deterministic", again.Digest, r.Digest)
+		again.Violation.Text += fmt.Sprintf("\nthe second run of this seed differs (digest %016x, previously %016x): the simulation is not deterministic", again.Digest, r.Digest)
 	}
 	return again, nil
 }

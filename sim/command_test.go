@@ -81,6 +81,6 @@ func TestCommandTellsTheStory(t *testing.T) {
 		}
 	}
 	if errors.Is(err, ErrViolation) || explained.Digest != r.Digest {
-		t.Errorf("telling the story changed it: %v, %016x, %016x", err, explained.Digest, r.Digest)
+		t.Errorf("collecting the events changed the run: %v, %016x, %016x", err, explained.Digest, r.Digest)
 	}
 }

@@ -11,7 +11,7 @@ import (
 // so slow that the logs are truncated several times during the snapshot transfer. In half of the
 // seeds, the leader also changes during the transfer.
 func copying() *Scenario {
-	c := base("copying", "a replica is copied while writers fill several logs, and leaders change")
+	c := base("copying", "a replica is rebuilt while logs are truncated and leaders change")
 	c.Nodes, c.Partitions, c.Duration = 4, 1, 24*time.Second
 	c.Node = func(n *node.Config) {
 		smallLog(n)
@@ -29,7 +29,7 @@ func copying() *Scenario {
 // returning restarts the whole cluster. The machine that stops first returns last. It has missed so
 // few writes that it must catch up without a snapshot.
 func returning() *Scenario {
-	c := base("returning", "all machines stop and start again, one of them sooner and later than the others")
+	c := base("returning", "all machines restart, and the first to stop is the last to return")
 	c.Partitions, c.Duration = 1, 14*time.Second
 	c.Node = func(n *node.Config) { n.LogKeepBytes = 1 << 10 } // truncate the log every second
 	c.Load.Mix, c.Load.Clients, c.Load.Think = []Share{{"register", 1}, {"counter", 1}}, 3, 100*ms

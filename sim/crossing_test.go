@@ -61,11 +61,11 @@ func TestCrossingsDoTheirWork(t *testing.T) {
 	}
 	for what, least := range map[string]int{"audits": 8, "rings": 10, "twins": 10, "told": 10, "predicates": 10, "appends": 100} {
 		if done[what] < least {
-			t.Errorf("%d %s, expected are %d at least: %v", done[what], what, least, done)
+			t.Errorf("%d %s, want at least %d: %v", done[what], what, least, done)
 		}
 	}
 	if w.hist.counts["transaction again"] == 0 {
-		t.Error("no transaction met another one")
+		t.Error("no transaction was retried after a conflict")
 	}
 }
 

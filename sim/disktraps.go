@@ -140,7 +140,7 @@ func (w *World) loseNewest(id kv.PartitionID, m *machine, leader kv.NodeID, trie
 
 // rejoin corrupts a replica's log at a moment when its vote would decide an election.
 func rejoin() *Scenario {
-	c := base("rejoin", "a replica loses what only it and its leader have, and the leader goes away")
+	c := base("rejoin", "corruption destroys entries that only a follower and its leader have, and the leader is lost")
 	c.Partitions = 4
 	c.Load.ValueBytes, c.Load.Think = 200, 10*ms
 	c.Load.Mix = []Share{{"register", 3}, {"counter", 2}, {"txn", 2}}
@@ -154,7 +154,7 @@ func rejoin() *Scenario {
 // goesBack is like rejoin, but rolls the log back instead of corrupting it.
 func goesBack() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "goesback", "a replica's log forgets what only it and its leader have, and the leader goes away"
+	c.Name, c.About = "goesback", "a log rollback removes entries that only a follower and its leader have, and the leader is lost"
 	c.Traps, c.Partitions, c.Duration = []Trap{{"goesback", 4 * time.Second}}, 2, 40*time.Second
 	return c
 }

@@ -25,7 +25,7 @@ func ahead(c *client, then func()) {
 
 // aheadOfTime mixes reads at unallocated timestamps with concurrent writes.
 func aheadOfTime() *Scenario {
-	c := base("ahead", "reads at timestamps that nobody has drawn yet, and writers who draw them a moment later")
+	c := base("ahead", "reads at timestamps that are not allocated yet, with concurrent writes")
 	c.Load.Mix = []Share{{"ahead", 3}, {"sideband", 2}, {"txn", 1}}
 	c.Load.Clients, c.Load.Think = 24, 5*ms
 	c.Process.Transfer, c.Process.Crash = 3*time.Second, 6*time.Second
@@ -35,7 +35,7 @@ func aheadOfTime() *Scenario {
 // staleGrants restarts a node while timestamp requests of its previous incarnation are in flight.
 // Support is short, so that both incarnations can become leaders.
 func staleGrants() *Scenario {
-	c := trapped("stalegrants", "grants that an earlier life of a node has asked for and that reach its next one", Trap{"grants", 2500 * time.Millisecond})
+	c := trapped("stalegrants", "timestamps that a node requested before a restart reach its next incarnation", Trap{"grants", 2500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 3, 3*ms
 	c.Load.Mix = []Share{{"register", 3}, {"txn", 2}, {"counter", 2}}
 	c.Params = func(p *replication.Params) {

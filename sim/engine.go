@@ -153,7 +153,7 @@ func (t *applier) report() {
 		all = append(all, node.Flushed{Partition: id, Applied: applied})
 	})
 	if err != nil {
-		p.w.fatal(p, "reading what is flushed", err)
+		p.w.fatal(p, "reading the flushed indexes", err)
 		return
 	}
 	p.every(fromApplier, func(n *node.Node, now kv.Instant) { n.Flushed(now, all) })

@@ -144,7 +144,7 @@ func (w *World) damageTable(note uint64, what string, harm func(m *machine, path
 
 // engineFull fills the engines' disks temporarily while replicas move to them.
 func engineFull() *Scenario {
-	c := base("enginefull", "the engines' disks are full for a while, also in the middle of taking a snapshot in")
+	c := base("enginefull", "the engines' disks fill up temporarily, also during snapshot ingestion")
 	c.Nodes = 5
 	c.Load.ValueBytes = 600
 	c.Node = smallLog
@@ -158,7 +158,7 @@ func engineFull() *Scenario {
 // engineFault injects I/O errors into the engines' disks, which end their processes.
 func engineFault() *Scenario {
 	c := engineFull()
-	c.Name, c.About = "enginefault", "writes and syncs of the engines' disks fail, and full disks and crashes besides"
+	c.Name, c.About = "enginefault", "I/O errors on the engines' disks, with full disks and crashes"
 	c.Process.Engine = EngineFaults{Fail: 900 * time.Millisecond, Full: 4 * time.Second, FullMax: time.Second, Check: 2 * time.Second}
 	c.Process.Crash = 5 * time.Second
 	return c
@@ -167,7 +167,7 @@ func engineFault() *Scenario {
 // engineRot flips bits in the tables of one machine.
 func engineRot() *Scenario {
 	c := engineFull()
-	c.Name, c.About = "enginerot", "one machine's tables lose bits: what is damaged is never served, and the replicas are replaced"
+	c.Name, c.About = "enginerot", "bits flip in one machine's tables; corrupt replicas must be replaced and never served"
 	c.Nodes, c.Disk.BlockBytes = 3, 512 // so that one corrupt block does not affect all data
 	c.Process.Engine = EngineFaults{}
 	c.Process.Move, c.Links.Cut = 0, 0 // do not move replicas to a machine that may be lost
@@ -179,7 +179,7 @@ func engineRot() *Scenario {
 // engineSectors is like engineRot, but the disk returns read errors instead of corrupt data.
 func engineSectors() *Scenario {
 	c := engineRot()
-	c.Name, c.About = "enginesectors", "one machine's disk cannot read some sectors of its tables any more: the replicas are replaced as with lost bits"
+	c.Name, c.About = "enginesectors", "sectors of one machine's tables become unreadable, and its replicas must be replaced"
 	c.Traps = []Trap{{"sector", 2 * time.Second}}
 	return c
 }

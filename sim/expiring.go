@@ -242,7 +242,7 @@ func (w *World) settleExpiring() {
 func (w *World) awaitGone(within ns, keys kv.Span, must func(check.Seen) bool) {
 	c := newClient(w, 1002, w.rng.Uint64())
 	end := w.now + within
-	done, left := false, "nobody answers"
+	done, left := false, "no response"
 	var look func()
 	look = func() {
 		c.scan(keys, readOpts{alone: true}, func(o *check.Op) {
@@ -262,7 +262,7 @@ func (w *World) awaitGone(within ns, keys kv.Span, must func(check.Seen) bool) {
 	for w.phase.broken == nil && !done && w.step(end) {
 	}
 	if !done {
-		w.violate("what has expired goes", "", "%d s after the end of all faults there is still: %s", within/s, left)
+		w.violate("what has expired goes", "", "expired data is not known to be deleted %d s after the end of all faults: %s", within/s, left)
 	}
 }
 
@@ -298,11 +298,11 @@ func (w *World) judgeExpiring(l *check.Ledger) []check.Finding {
 
 func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
-	quorum.Name, quorum.About = "expiring-quorum", "expiring, with --read-mode=quorum, and clocks that are no good at all"
+	quorum.Name, quorum.About = "expiring-quorum", "expiring, with --read-mode=quorum, and extreme clock drift"
 	quorum.QuorumReads, quorum.ClockPPM = true, 300_000
 	// This scenario has few clients and no faults, because leftover entries and restarted sweepers
 	// would make a sweep start from an earlier position.
-	late := base("expiring-late", "entries that are committed behind the place where the last sweep has ended")
+	late := base("expiring-late", "index entries that commit behind the position of the last sweep")
 	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
 	return []*Scenario{expiringAlone(), quorum, late, locatingScenario()}
 }

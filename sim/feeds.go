@@ -120,12 +120,12 @@ func feedScenarios() []*Scenario {
 		return c
 	}
 	feeds := watched(twoPhase("crossing"))
-	feeds.Name, feeds.About = "feeds", "transactions of all kinds, and clients that are told what changes"
+	feeds.Name, feeds.About = "feeds", "all transactional workloads, with change feeds"
 	quorum := watched(twoPhase("crossing"))
 	quorum.Name, quorum.About = "feeds-quorum", "feeds, with --read-mode=quorum"
 	quorum.QuorumReads = true
 	short := watched(collected())
-	short.Name, short.About = "feeds-collected", "feeds, and a retention that is over soon"
+	short.Name, short.About = "feeds-collected", "feeds, with versions that are garbage collected quickly"
 	short.Duration = 30 * time.Second
 	moved := watched(moving())
 	moved.Name, moved.About = "feeds-moving", "feeds, and replicas that move all the time, on disks that fail"

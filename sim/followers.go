@@ -111,7 +111,7 @@ func (w *World) followed(o readOpts, r *kv.Response) {
 		w.hist.counts["read of a follower"]++
 	}
 	if r.Timestamp < o.stale.NotBefore {
-		w.violate("not before", "", "a read not before %d was answered at %d", uint64(o.stale.NotBefore), uint64(r.Timestamp))
+		w.violate("not before", "", "a read with the staleness bound %d was served at %d", uint64(o.stale.NotBefore), uint64(r.Timestamp))
 	}
 }
 
@@ -126,7 +126,7 @@ func (o readOpts) next(c *client, at kv.Timestamp) readOpts {
 
 // followers mixes follower reads with many kinds of transactions.
 func followers() *Scenario {
-	c := crossing("followers", "reads at timestamps of the past, answered by any replica, beside transactions of many kinds",
+	c := crossing("followers", "follower reads at past timestamps, with many kinds of transactions",
 		Share{"stale", 8}, Share{"append", 2}, Share{"transfer", 3}, Share{"twins", 2}, Share{"txn", 2}, Share{"bank", 2}, Share{"register", 2}, Share{"counter", 1})
 	c.LoopsMax = 2
 	c.Load.Anywhere = 0
@@ -147,7 +147,7 @@ func closing() *Scenario {
 
 // deaf has stale leaders continue to close timestamps.
 func deaf() *Scenario {
-	c := trapped("deaf", "a leader that was replaced does not hear of it, and draws timestamps", Trap{"deaf", 4500 * time.Millisecond})
+	c := trapped("deaf", "a stale leader continues to request and close timestamps", Trap{"deaf", 4500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer
@@ -198,7 +198,7 @@ func (w *World) tellLate(id kv.PartitionID, y, z kv.NodeID, until ns) {
 
 // lastWords delivers a leader's last closed timestamp after its successor's first.
 func lastWords() *Scenario {
-	c := trapped("lastwords", "what a leader closed before it was replaced arrives late", Trap{"lastwords", 2500 * time.Millisecond})
+	c := trapped("lastwords", "a former leader's closed timestamps arrive late", Trap{"lastwords", 2500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
 	c.Duration = 20 * time.Second

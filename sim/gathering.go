@@ -29,7 +29,7 @@ func (l *eventLoop) measure(now kv.Instant) {
 // gathering tests the colocation of leaders with the oracle, at a round-trip time of 1 ms. At
 // first, one node lacks the capacity to serve all clients. Later its capacity is raised.
 func gathering() *Scenario {
-	c := base("gathering", "leaders go to the oracle's node while it has room, and clients go on")
+	c := base("gathering", "leaders move to the oracle's node under load, as far as its capacity allows")
 	c.Partitions, c.HashPartitions = 6, 2
 	c.Load.Clients, c.Load.Think = 40, 10*ms
 	c.Network.DelayMin, c.Network.DelayMax = 500*us, 600*us
@@ -64,7 +64,7 @@ func (w *World) hasRoom() {
 		}
 	}
 	if share := p.loops[0].usage.share; share > busyMax || leads == 0 {
-		w.violate("leaders gather where there is room", "", "the oracle's node leads %d partitions and is in use to %d thousandths", leads, share)
+		w.violate("leaders gather where there is room", "", "the oracle's node leads %d partitions and has a utilization of %d/1000", leads, share)
 	}
 }
 
@@ -73,7 +73,7 @@ func (w *World) gathered() {
 	p, _ := w.leader(kv.SystemPartition)
 	for _, id := range w.traps.partitions {
 		if l, _ := w.leader(id); l != nil && p != nil && l != p {
-			w.violate("leaders gather where there is room", "", "partition %d is led by node %d, the core by node %d, which has time for all", id, l.m.id, p.m.id)
+			w.violate("leaders gather where there is room", "", "partition %d is led by node %d, the core by node %d, which has capacity for all leaders", id, l.m.id, p.m.id)
 		}
 	}
 }

@@ -84,7 +84,7 @@ func (x *snapshot) renew() {
 		x.renewed = x.held()
 		x.answered = w.now
 		if oldest := a.admin.Hold.Oldest; x.renewed && !x.closed && oldest > x.at {
-			w.violate("held snapshots", "", "a hold of %d is refused: what is kept begins at %d", uint64(x.at), uint64(oldest))
+			w.violate("held snapshots", "", "a hold at %d was rejected: the oldest retained timestamp is %d", uint64(x.at), uint64(oldest))
 		}
 	})
 }
@@ -137,10 +137,10 @@ func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 	case err == nil && w.now-x.opened > 70*s:
 		w.hist.counts["snapshot read after the retention"]++
 	case err != nil && err.Kind == kv.TooOld && x.held():
-		w.violate("held snapshots", string(x.keys[0]), "the snapshot at %d is held since %d s, the newest hold was answered %d ms ago, and: %s",
+		w.violate("held snapshots", string(x.keys[0]), "the snapshot at %d has been held for %d s and was renewed %d ms ago, but a read failed: %s",
 			uint64(x.at), (w.now-x.opened)/s, (w.now-x.answered)/ms, err.Message)
 	case err != nil && err.Kind == kv.TooOld && err.Oldest <= x.at:
-		w.violate("held snapshots", string(x.keys[0]), "a read at %d is too old, and what can be read begins at %d", uint64(x.at), uint64(err.Oldest))
+		w.violate("held snapshots", string(x.keys[0]), "a read at %d was rejected as too old, but the oldest readable timestamp is %d", uint64(x.at), uint64(err.Oldest))
 	case err != nil && err.Kind == kv.TooOld:
 		w.hist.counts["snapshot lost"]++
 	}

@@ -116,7 +116,7 @@ func (w *World) final(id kv.TxID, f outcome) {
 		return
 	}
 	if old != f {
-		w.violate("one outcome", "", "commit %s was told %s and %s", id, old, f)
+		w.violate("one outcome", "", "commit %s was reported both as %s and as %s", id, old, f)
 	}
 }
 

@@ -178,7 +178,7 @@ func (w *World) leads(n kv.NodeID, id kv.PartitionID) bool {
 // shortened is like rejoin, but deletes the newest log segments.
 func shortened() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "shortened", "a replica's log loses its newest segments, with what only it and its leader have, and the leader goes away"
+	c.Name, c.About = "shortened", "a follower loses log segments with entries that only its leader also has, and the leader is lost"
 	c.Traps, c.Partitions = []Trap{{"shortened", 4 * time.Second}}, 2
 	return c
 }
@@ -186,7 +186,7 @@ func shortened() *Scenario {
 // older is like rejoin, but restores a follower from an older disk image.
 func older() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "older", "a machine comes back on a copy of its disks from before, and the leader that knows what is missing goes away"
+	c.Name, c.About = "older", "a follower restarts from an older disk image, and the leader that has the missing entries is lost"
 	c.Traps, c.Partitions = []Trap{{"older", 5 * time.Second}}, 1
 	return c
 }
@@ -194,14 +194,14 @@ func older() *Scenario {
 // forgetful is like older, but restores the leader.
 func forgetful() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "forgetful", "a leader comes back on a copy of its disks from before, and only one follower has what is missing"
+	c.Name, c.About = "forgetful", "a leader restarts from an older disk image, and only one follower has the missing entries"
 	c.Traps, c.Partitions = []Trap{{"forgetful", 2500 * time.Millisecond}}, 1
 	return c
 }
 
 // ancient restores a machine from old disk images while replicas move.
 func ancient() *Scenario {
-	c := base("ancient", "a machine comes back on disks from so long ago that its replicas were others")
+	c := base("ancient", "a machine restarts from a disk image that predates several replica moves")
 	c.Nodes = 5
 	c.Process, c.Links = ProcessFaults{Flush: 300 * time.Millisecond}, LinkFaults{}
 	c.Traps, c.Duration = []Trap{{"ancient", 12 * time.Second}}, 40*time.Second

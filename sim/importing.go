@@ -168,7 +168,7 @@ func (m *importer) finish(call ns) {
 
 // revisedImport imports a keyspace's history while leaders change and machines crash.
 func revisedImport() *Scenario {
-	c := revisedAlone("revised-import", "a revisioned keyspace takes the history of another one, while leaders are lost, pages come twice and late, and somebody else imports")
+	c := revisedAlone("revised-import", "an import into a revisioned keyspace, with lost leaders, late duplicate pages and a competing import")
 	c.Revisioned, c.Imports = 2, true
 	c.Process.Transfer, c.Process.Crash = 700*time.Millisecond, time.Second
 	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(0) }) }

@@ -75,7 +75,7 @@ func (w *World) drain() {
 			return
 		}
 		if w.now >= end {
-			w.violate("limits", "", "node %d still holds %d %s, %s after everybody has stopped; %d are allowed then",
+			w.violate("limits", "", "node %d still holds %d %s, %s after all clients stopped; the idle limit is %d",
 				who.m.id, left.Now, left.Name, time.Duration(idleTime+tidyMax), left.Idle)
 			return
 		}

@@ -38,7 +38,7 @@ func stage(name, about string, gap time.Duration, act func(w *World, id kv.Parti
 
 // liveUnheard drops all messages to the leader, but none from it. CheckQuorum must depose it.
 func liveUnheard() *Scenario {
-	return stage("live-unheard", "a leader that is heard and hears nobody", 4*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
+	return stage("live-unheard", "a leader that can send messages but receives none", 4*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
 		for _, m := range w.machines {
 			w.net.cut(m.id, x, 3600*s, false)
 		}
@@ -56,7 +56,7 @@ func liveBack() *Scenario {
 // liveDeaf transfers the leadership to a node that never receives the request. The leader gives up
 // its term, and its followers must let it start a new term.
 func liveDeaf() *Scenario {
-	return stage("live-deaf", "a transfer to a node that does not hear of it", 1100*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-deaf", "a transfer whose target never receives the request", 1100*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		y := x%kv.NodeID(len(w.machines)) + 1
 		w.net.cut(x, y, 1500*ms, true)
 		w.transfer(id, y)
@@ -82,7 +82,7 @@ func liveSilent() *Scenario {
 // transfer to that follower must stay in place, and a leader that shuts down must choose the other
 // follower.
 func liveRestarted() *Scenario {
-	return stage("live-restarted", "a transfer to a node that has only just started again", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-restarted", "a transfer to a node that has just restarted", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
 		i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.id != x && (core == nil || m.id != core.m.id) })
 		w.machines[i].crash(10 * ms)
@@ -139,7 +139,7 @@ func liveIdle() *Scenario {
 // liveLoop stalls the leader's event loop while loop 0 keeps running. The node must stop renewing
 // its support, so that the followers can elect a new leader (L9).
 func liveLoop() *Scenario {
-	c := stage("live-loop", "a leader whose loop stands still, in a node whose other loops do not", 1800*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-loop", "a leader's event loop stalls while the node's other loops run", 1800*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		if p := w.machine(x).alive(); p != nil {
 			p.at(id).stall(6 * s)
 		}
@@ -203,7 +203,7 @@ func liveStranger() *Scenario {
 // follower is elected and commits the change, it must step down and release the other replicas
 // (L23, L82).
 func liveDemoted() *Scenario {
-	c := stage("live-demoted", "a leader that commits the loss of its own vote", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-demoted", "a leader that commits its own demotion", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
 		p, changes := w.machine(x).alive(), 0
 		if core == nil {
@@ -236,7 +236,7 @@ func liveDemoted() *Scenario {
 // liveCore stalls an event loop other than loop 0 on the core's leader. Loop 0 must transfer the
 // core's leadership, because it cannot allocate timestamps without support (L9).
 func liveCore() *Scenario {
-	c := stage("live-core", "a loop that stands still on the node that leads the core", 1800*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+	c := stage("live-core", "an event loop stalls on the node that leads the core", 1800*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
 		if p, _ := w.leader(kv.SystemPartition); p != nil {
 			p.loops[1].stall(6 * s)
 		}
@@ -253,7 +253,7 @@ func liveLarge() *Scenario {
 		writes := []kv.Write{{Kind: kv.WritePut, Key: w.key(0, "large", 0), Value: make([]byte, 3<<20)}}
 		w.clients[0].commit(change{writes: writes, timeout: 9 * s}, func(op *check.Op) {
 			if _, now := w.leader(id); op.Result != check.Done || now != term {
-				w.violate("leaders stay", "", "a commit of 3 MiB came to %v, and partition %d is led in term %d after %d", op.Result, id, now, term)
+				w.violate("leaders stay", "", "a commit of 3 MiB had the result %v, and partition %d is in term %d, previously %d", op.Result, id, now, term)
 			}
 		})
 	})
@@ -264,7 +264,7 @@ func liveLarge() *Scenario {
 // liveBehind repeatedly requests a transfer to a restarted follower that needs a snapshot. The
 // leader must keep serving.
 func liveBehind() *Scenario {
-	c := stage("live-behind", "a leader that is told to hand over to a node that is sent a copy", 500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-behind", "a transfer to a node that is receiving a snapshot", 500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		away := x%kv.NodeID(len(w.machines)) + 1
 		w.machine(away).crash(3 * s)
 		for at := 3 * s; at < 6*s; at += 700 * ms {

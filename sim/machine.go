@@ -153,7 +153,7 @@ func (p *process) open(fresh bool) (node.Boot, error) {
 	return boot, err
 }
 
-var errStop = fmt.Errorf("enough")
+var errStop = fmt.Errorf("stop iterating")
 
 // crash kills the process, simulates a power loss, and restarts the machine after d.
 func (m *machine) crash(d ns) {

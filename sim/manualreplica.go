@@ -139,11 +139,11 @@ func playFrame() *Violation {
 		}
 		answered = true
 		if f.Tag != 0 {
-			return failed("promises belong to terms", "an answer of term 5 carries epoch %x, which was promised after the replica had voted in term 6", f.Tag)
+			return failed("promises belong to terms", "a response of term 5 carries epoch %x, which was promised after the replica had voted in term 6", f.Tag)
 		}
 	}
 	if !voted || !answered {
-		return failed("frame", "the script does not do what it should: voted %v, answered %v", voted, answered)
+		return failed("frame", "the script did not reach its intended state: voted %v, answered %v", voted, answered)
 	}
 	return nil
 }
@@ -174,14 +174,14 @@ func playJointUnion() *Violation {
 		h.disk()
 	}
 	if !h.group.Leads() || !h.group.Serves() || h.group.LeaseUntil() <= h.now {
-		return failed("jointunion", "the script does not do what it should: leads %v, serves %v, lease until %d", h.group.Leads(), h.group.Serves(), h.group.LeaseUntil())
+		return failed("jointunion", "the script did not reach its intended state: leads %v, serves %v, lease until %d", h.group.Leads(), h.group.Serves(), h.group.LeaseUntil())
 	}
 	for t := 101 * ms; t <= 901*ms; t += 100 * ms {
 		h.at(t)
 		promise(t, 2, 3)
 	}
 	if until := h.group.LeaseUntil(); until > h.now {
-		return failed("both halves promise", "the leader has a lease for %d ms more, and nobody of {4,5} promises anything", ns(until-h.now)/ms)
+		return failed("both halves promise", "the leader has a lease for %d ms more, although neither node 4 nor node 5 supports it", ns(until-h.now)/ms)
 	}
 	return nil
 }

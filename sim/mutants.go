@@ -198,12 +198,12 @@ func storageMutants() []MutantCase {
 // notPlanted explains the names in the design rules that have no planted bug. They are variants
 // that the model showed to be safe. The code implements them, so there is nothing to disable.
 var notPlanted = map[string]string{
-	"AwaitOnce":       "reads await what was under way when they came, and no more (D2)",
-	"GhostTerm":       "questions about a transaction are answered without a lease (E6); GhostNoTerm is the bug beside it",
-	"PipeKey":         "writers of a key follow each other before they are applied (C5b); PipeNoValidate and PipeEarly are the bugs beside it",
-	"ReplyAtCommit":   "clients are answered before their commit is applied (C6); ReplyEarly is the bug beside it",
-	"SeenSkipsLookup": "within the window no outcome is looked up (I8); WindowForgets is the bug beside it",
-	"SeenWindow":      "the ids seen are kept for a while only (I6); WindowForgets and WindowWaits are the bugs beside it",
+	"AwaitOnce":       "reads wait only for the writes that were in flight when they arrived (D2)",
+	"GhostTerm":       "outcome queries are answered without a lease (E6); GhostNoTerm is the related bug",
+	"PipeKey":         "writers of a key follow each other before they are applied (C5b); PipeNoValidate and PipeEarly are the related bugs",
+	"ReplyAtCommit":   "clients are answered before their commit is applied (C6); ReplyEarly is the related bug",
+	"SeenSkipsLookup": "within the window no outcome is looked up (I8); WindowForgets is the related bug",
+	"SeenWindow":      "the ids seen are kept for a while only (I6); WindowForgets and WindowWaits are the related bugs",
 	"StaleS":          "a transaction that writes reads at any timestamp already granted (K1)",
 }
 
@@ -217,7 +217,7 @@ func newestMutants() []MutantCase {
 		{Mutant: invariant.NewestGoesOn, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.BoundIgnored, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.BoundObserved, Scenarios: newest, Seeds: 10},
-		{Mutant: invariant.NewestCollected, Scenarios: []string{"collected"}, Seeds: 2, Harmless: "a node observes a new timestamp every second, so no answer ends where versions are collected; the stories of package partition show the bug"},
+		{Mutant: invariant.NewestCollected, Scenarios: []string{"collected"}, Seeds: 2, Harmless: "a node observes a new timestamp every second, so no response's validity ends below the GC threshold; the stories of package partition show the bug"},
 	}
 }
 
@@ -265,7 +265,7 @@ func (v Verdict) String() string {
 // until Hunt returns.
 func Hunt(c MutantCase, seed uint64) (Verdict, error) {
 	if !invariant.MutantsBuilt {
-		return Verdict{}, kv.Errorf(kv.Invalid, "this binary has no planted bugs in it: `make mutants` builds one that has, bin/kvd-mutants")
+		return Verdict{}, kv.Errorf(kv.Invalid, "this binary has no planted bugs: run `make mutants` and use bin/kvd-mutants")
 	}
 	invariant.Plant(c.Mutant)
 	defer invariant.Plant("")

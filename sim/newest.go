@@ -130,7 +130,7 @@ func (c *client) draw(then func(kv.Timestamp)) {
 			return
 		}
 		if x.response.Timestamp <= granted {
-			w.violate("draw", "", "client %d drew %d after %d had been granted", c.id, x.response.Timestamp, granted)
+			w.violate("draw", "", "client %d received timestamp %d after %d had been allocated", c.id, x.response.Timestamp, granted)
 		}
 		end(x.response.Timestamp)
 	})
@@ -144,7 +144,7 @@ const drawWaitMax = 500 * ms
 func (r *newestRead) ask(keys []kv.Key, then func([]check.Seen, session.Held)) {
 	groups, ok := r.c.byPartition(keys)
 	if !ok {
-		r.end(kv.Errorf(kv.Unavailable, "the map does not know where key %q is", keys[0]))
+		r.end(kv.Errorf(kv.Unavailable, "the map has no partition for key %q", keys[0]))
 		return
 	}
 	answers := make([]*kv.Response, len(groups))
@@ -186,7 +186,7 @@ func (r *newestRead) goOn() {
 	left, ok := r.c.byPartition(r.keys[done:])
 	switch {
 	case !ok:
-		r.end(kv.Errorf(kv.Unavailable, "the map does not know where key %q is", r.keys[done]))
+		r.end(kv.Errorf(kv.Unavailable, "the map has no partition for key %q", r.keys[done]))
 	case done == 0:
 		w.hist.counts["read with a draw after all"]++
 		r.c.readGroups(r.op, left, r.opts, r.then)
@@ -207,7 +207,7 @@ func (r *newestRead) goOn() {
 func (c *client) unchanged(keys []kv.Key, read, latest kv.Timestamp, then func(kv.Timestamp, *kv.Error)) {
 	groups, ok := c.byPartition(keys)
 	if !ok {
-		then(0, kv.Errorf(kv.Unavailable, "the map does not know where key %q is", keys[0]))
+		then(0, kv.Errorf(kv.Unavailable, "the map has no partition for key %q", keys[0]))
 		return
 	}
 	var next func(at kv.Timestamp)

@@ -15,7 +15,7 @@ import (
 // then, in the middle of the membership change, the leader. The remaining nodes must elect a leader
 // (rules L76, L77).
 func oneLost() *Scenario {
-	c := base("onelost", "replicas are replaced all the time, and always one node is lost: a follower, then the leader")
+	c := base("onelost", "a follower and then the leader become unreachable during membership changes")
 	c.Nodes = 4
 	c.Load.Think, c.Load.CopyTimeout = 4*ms, 300*ms
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}

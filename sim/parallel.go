@@ -51,34 +51,34 @@ type rounds struct {
 }
 
 func parallelScenarios() []*Scenario {
-	mixed := inParallel("parallel-mixed", "nodes of which each start draws anew whether it commits in parallel", twoPhase("crossing"), heldStages)
+	mixed := inParallel("parallel-mixed", "nodes that pick a random commit mode at each start", twoPhase("crossing"), heldStages)
 	mixed.Node = inParallelNowAndThen
 
-	auto := inParallel("parallel-auto", "leaders that meet at one node and part again, also in the middle of commits: some go in parallel, others in two phases", twoPhase("crossing"), heldStages, killer, gathers)
+	auto := inParallel("parallel-auto", "leaders are colocated and separated during commits, so both commit modes occur", twoPhase("crossing"), heldStages, killer, gathers)
 	auto.Node, auto.Process.Transfer = nil, 700*time.Millisecond
 
-	outcomes := inParallel("parallel-outcomes", "commits whose answer is lost now and then, late second rounds, and coordinators that crash", twoPhase("outcomes"), heldStages, killer)
+	outcomes := inParallel("parallel-outcomes", "parallel commits with lost responses, late Stage requests and crashing coordinators", twoPhase("outcomes"), heldStages, killer)
 
-	followed := inParallel("parallel-followers", "reads of the past at any replica, and second rounds that come late", twoPhase("followers"), heldStages)
+	followed := inParallel("parallel-followers", "follower reads, with late Stage requests", twoPhase("followers"), heldStages)
 
-	ghost := inParallel("parallel-ghost", "coordinators that were replaced and do not know it, and go on counting", twoPhase("ghost"))
+	ghost := inParallel("parallel-ghost", "stale coordinators that keep counting acknowledgments", twoPhase("ghost"))
 	ghost.Load.Mix = []Share{{"twins", 1}, {"handover", 1}}
 	ghost.Traps, ghost.Duration = []Trap{promises}, 60*time.Second
 
-	other := inParallel("parallel-terms", "second rounds that come in another term, after a copy of the first one", twoPhase("outcomes"), terms)
+	other := inParallel("parallel-terms", "Stage requests that arrive in a later term, after a duplicate Prepare", twoPhase("outcomes"), terms)
 	other.Load.Mix, other.Load.Cross, other.Load.Keys = []Share{{"twins", 1}, {"handover", 1}}, 0.9, 1
 	other.Process.Crash, other.Process.CrashAll, other.Process.Pause, other.Links = 0, 0, 0, LinkFaults{}
 
 	return append([]*Scenario{
-		inParallel("parallel-crossing", "transactions of all kinds, in parallel", twoPhase("crossing"), heldStages, killer),
-		inParallel("parallel-lists", "transactions that read and append to lists, in parallel", twoPhase("lists")),
-		inParallel("parallel-transfers", "money that is moved in parallel, and counted at one timestamp", twoPhase("transfers"), heldStages),
-		inParallel("parallel-skews", "transactions that read the same and write different things, in parallel", twoPhase("skews"), killer),
-		inParallel("parallel-handovers", "clients that tell others what they have written, in parallel", twoPhase("handovers"), heldStages),
+		inParallel("parallel-crossing", "all transactional workloads, with parallel commit", twoPhase("crossing"), heldStages, killer),
+		inParallel("parallel-lists", "transactions that read and append to lists, with parallel commit", twoPhase("lists")),
+		inParallel("parallel-transfers", "bank transfers and snapshot reads of all accounts, with parallel commit", twoPhase("transfers"), heldStages),
+		inParallel("parallel-skews", "transactions that provoke write skew, with parallel commit", twoPhase("skews"), killer),
+		inParallel("parallel-handovers", "clients that notify each other of their writes, with parallel commit", twoPhase("handovers"), heldStages),
 		outcomes, mixed, auto, followed, ghost, other,
-		inParallel("parallel-late", "first rounds that come once more when all is over", twoPhase("late"), heldStages),
-		inParallel("parallel-below", "first rounds that come once more when the retention passes their transactions", twoPhase("below")),
-		inParallel("parallel-rivals", "transactions that want the same keys in opposite orders, in parallel", twoPhase("live-rivals")),
+		inParallel("parallel-late", "duplicate Prepares that arrive after their parallel commits have finished", twoPhase("late"), heldStages),
+		inParallel("parallel-below", "duplicate Prepares that arrive after the GC threshold has passed their parallel commits", twoPhase("below")),
+		inParallel("parallel-rivals", "transactions that write the same keys in opposite orders, with parallel commit", twoPhase("live-rivals")),
 	}, turnScenarios()...)
 }
 

@@ -53,14 +53,14 @@ func (w *World) misplaced() string {
 		}
 		for _, r := range d.Replicas {
 			if held[r.Node]++; r.Role != kv.RoleVoter || !w.machine(r.Node).holds(d, r.ID) {
-				return fmt.Sprintf("node %d has not the whole of replica %d of partition %d", r.Node, r.ID, d.Partition)
+				return fmt.Sprintf("node %d has no complete, voting replica %d of partition %d", r.Node, r.ID, d.Partition)
 			}
 		}
 	}
 	for _, n := range t.Nodes {
 		if p := w.machine(n.ID).alive(); p != nil && !n.Replaced {
 			if all, err := p.applier.engine.Replicas(); err == nil && len(all) != held[n.ID] {
-				return fmt.Sprintf("node %d has %d replicas, by the map %d", n.ID, len(all), held[n.ID])
+				return fmt.Sprintf("node %d has %d replicas, but the map lists %d", n.ID, len(all), held[n.ID])
 			}
 		}
 	}

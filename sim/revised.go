@@ -210,7 +210,7 @@ func (w *World) settleRevised() {
 	for w.phase.broken == nil && !done() && w.step(end+5*s) {
 	}
 	if !done() {
-		w.violate("watchers see everything", "", "nobody can follow the changes to their end within %d s", 5)
+		w.violate("watchers see everything", "", "the recorder did not receive all changes within %d s", 5)
 	}
 }
 
@@ -221,7 +221,7 @@ func (w *World) awaitLeases(c *client, x *revisedSpace, end ns) {
 		case o.Answer != nil && len(o.Answer.Leases) == 0:
 			w.noKeysOfLeases(c, x)
 		case w.now >= end:
-			w.violate("leases end", "", "%d s after the last renewal there are leases still: %s", leasesEndMax/s, o)
+			w.violate("leases end", "", "%d s after the last renewal some leases still exist: %s", leasesEndMax/s, o)
 		default:
 			w.after(100*ms, func() { w.awaitLeases(c, x, end) })
 		}
@@ -237,7 +237,7 @@ func (w *World) noKeysOfLeases(c *client, x *revisedSpace) {
 		}
 		for _, r := range o.Answer.Result.Rows {
 			if r.Lease != 0 {
-				w.violate("leases end", string(r.Key), "there is no lease any more, and a key of one: %s", o)
+				w.violate("leases end", string(r.Key), "all leases have ended, but a key is still attached to a lease: %s", o)
 			}
 		}
 		x.over = true

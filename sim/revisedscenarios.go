@@ -35,7 +35,7 @@ func revisedGeneral() *Scenario {
 // revisedQuorum is like revisedGeneral, but uses quorum reads instead of leader leases.
 func revisedQuorum() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-quorum", "revised, with --read-mode=quorum, and clocks that are no good at all"
+	c.Name, c.About = "revised-quorum", "revised, with --read-mode=quorum, and extreme clock drift"
 	c.QuorumReads, c.ClockPPM = true, 300_000
 	return c
 }
@@ -52,7 +52,7 @@ func revisedMoving() *Scenario {
 func revisedStorage() *Scenario {
 	c := revisedGeneral()
 	s := storage()
-	c.Name, c.About = "revised-storage", "revised, with crashes all the time, of one and of all, slow disks and small logs"
+	c.Name, c.About = "revised-storage", "revised, with frequent crashes of one or all nodes, slow disks and small logs"
 	c.Process, c.Disk, c.Links = s.Process, s.Disk, s.Links
 	c.Process.Engine = EngineFaults{Full: 5 * time.Second, FullMax: 1500 * time.Millisecond, Fail: 10 * time.Second}
 	c.Node = func(n *node.Config) {
@@ -111,7 +111,7 @@ func revisedLagging() *Scenario {
 // revisedLed changes leaders constantly. It has only one watcher, so many leaders write before
 // their first request for changes.
 func revisedLed() *Scenario {
-	c := revisedAlone("revised-led", "leaders of a revisioned keyspace that change all the time, with many who write and one who follows")
+	c := revisedAlone("revised-led", "frequent leader changes in a revisioned keyspace, with many writers and one watcher")
 	c.Load.Mix, c.Load.Think = []Share{{"revise", 2}, {"objects", 1}}, ms
 	c.Process.Transfer = 250 * time.Millisecond
 	c.Node = nil
@@ -161,7 +161,7 @@ func revisedLarge() *Scenario {
 // revisedStill pauses the whole cluster for longer than a lease's TTL, during which no client can
 // renew its lease.
 func revisedStill() *Scenario {
-	c := revisedAlone("revised-still", "all machines stand still at once, for longer than leases last")
+	c := revisedAlone("revised-still", "all machines pause at once, for longer than a lease's TTL")
 	c.Load.Mix = []Share{{"lessee", 4}, {"revise", 1}}
 	c.Script.Act = func(w *World) { w.regularly(5*time.Second, w.phase.endOf, w.standStill) }
 	return c
@@ -186,7 +186,7 @@ func (w *World) standStill() {
 // revisedCut isolates leaders. The stale leaders are asked to renew leases that their successors
 // expire.
 func revisedCut() *Scenario {
-	c := revisedAlone("revised-cut", "leaders that are cut off for longer than leases last, and do not know that others lead")
+	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than a lease's TTL")
 	c.Load.Mix, c.Load.Anywhere = []Share{{"lessee", 5}, {"objects", 1}}, 0.5
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 60 }
 	c.Script.Act = func(w *World) {

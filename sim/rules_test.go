@@ -110,7 +110,7 @@ func TestRulesHaveMutants(t *testing.T) {
 	for _, f := range files {
 		for _, m := range constant.FindAllStringSubmatch(read(t, f), -1) {
 			if !cases[m[1]] && !shown[m[1]] {
-				t.Errorf("%s is in no list: nobody looks for it", m[1])
+				t.Errorf("%s is not listed in Mutants or in any package's test", m[1])
 			}
 			if !places[m[1]] {
 				t.Errorf("%s changes no code", m[1])

@@ -28,7 +28,7 @@ func base(name, about string) *Scenario {
 
 // general combines random faults of all kinds.
 func general() *Scenario {
-	c := base("general", "everything at random, all at once, with all workloads")
+	c := base("general", "random faults of all kinds, with the basic workloads")
 	c.HashPartitions = 2
 	c.Load.Mix = append(c.Load.Mix, Share{"hash", 2})
 	c.Load.Clients = 16
@@ -44,14 +44,14 @@ func general() *Scenario {
 
 // looptraps stalls an event loop on whose support a lease depends.
 func looptraps() *Scenario {
-	c := trapped("looptraps", "one loop of the follower that the lease rests on stands still, its node goes on", Trap{"loop", 3 * time.Second})
+	c := trapped("looptraps", "an event loop stalls on the follower on which the lease depends", Trap{"loop", 3 * time.Second})
 	c.LoopsMin, c.Partitions = 3, 3
 	return c
 }
 
 // loops restarts machines with varying numbers of event loops, and stalls individual loops.
 func loops() *Scenario {
-	c := base("loops", "processes with one to three event loops, another number at each start, and loops that stand still alone")
+	c := base("loops", "processes restart with one to three event loops, which stall independently")
 	c.LoopsMax, c.Partitions, c.HashPartitions = 3, 3, 3
 	c.Load.Clients = 18
 	c.Load.Mix = append(c.Load.Mix, Share{"hash", 2})
@@ -84,7 +84,7 @@ func movingCore() *Scenario {
 // stream (rule L8).
 func unordered() *Scenario {
 	c := transactions()
-	c.Name, c.About = "unordered", "messages overtake each other, and some come twice"
+	c.Name, c.About = "unordered", "messages are reordered and duplicated"
 	c.Network.Reorder, c.Network.Double, c.Network.DelayMax = true, 0.05, 3*ms
 	c.Links.Slow, c.Links.Cut = 2*time.Second, 4*time.Second
 	return c
@@ -94,7 +94,7 @@ func unordered() *Scenario {
 // Random faults alone find few bugs (rule L72), so several scenarios below combine this load with a
 // trap.
 func hot() *Scenario {
-	c := base("hot", "one key, writers and readers that ask any node, everything at random")
+	c := base("hot", "reads and writes of one key at random nodes, under random faults")
 	c.Partitions = 1
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 12, 1, 3*ms
 	c.Load.Mix = []Share{{"reader", 1}, {"writer", 1}}
@@ -121,18 +121,18 @@ func trapped(name, about string, t Trap) *Scenario {
 func scenarios() []*Scenario {
 	all := []*Scenario{
 		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(), storage(), rolling(), transactions(),
-		trapped("iso", "the lease rests on one follower, which crashes and is back at once", Trap{"iso", 2 * time.Second}),
+		trapped("iso", "the lease depends on one follower, which crashes and restarts immediately", Trap{"iso", 2 * time.Second}),
 		xfer(), drifty(), paused(), slowapply(), slowread(), joint(), spiky(),
-		trapped("marky", "a new leader's messages never reach one follower, whose node supports it all the same", Trap{"mark", 2500 * time.Millisecond}),
-		trapped("slowacks", "promises that arrive late, from a leader that is heard no more", Trap{"slowacks", 3 * time.Second}),
-		trapped("epochy", "support lapses and comes back while the replica hears nothing", Trap{"epoch", 3 * time.Second}),
+		trapped("marky", "a new leader's Raft messages never reach one follower, whose node still supports it", Trap{"mark", 2500 * time.Millisecond}),
+		trapped("slowacks", "delayed promises reach a leader whose own messages are dropped", Trap{"slowacks", 3 * time.Second}),
+		trapped("epochy", "support expires and resumes while the replica receives no Raft messages", Trap{"epoch", 3 * time.Second}),
 		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
 		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
 		unreadable(), oneLost(), copying(), returning(), gathering(), zones(), members(),
 		witnessed(), unsuspected(), unmounted(),
 		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
-		{Name: "frame", About: "an answer of an old term that leaves after a new promise was given", Script: Script{Play: playFrame}},
-		{Name: "jointunion", About: "a joint configuration of which one half promises nothing", Script: Script{Play: playJointUnion}},
+		{Name: "frame", About: "a response of an old term is sent after a new promise was given", Script: Script{Play: playFrame}},
+		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},
 	}
 	all = append(all, splitScenarios()...)
 	all = append(all, dropScenarios()...)
@@ -156,13 +156,13 @@ func Find(name string) *Scenario {
 
 func quorum() *Scenario {
 	c := general()
-	c.Name, c.About = "quorum", "general, with --read-mode=quorum, and clocks that are no good at all"
+	c.Name, c.About = "quorum", "general, with --read-mode=quorum, and extreme clock drift"
 	c.QuorumReads, c.ClockPPM = true, 300_000
 	return c
 }
 
 func xfer() *Scenario {
-	c := trapped("xfer", "leaders that hear nothing more once they have begun to hand over", Trap{"xfer", 0})
+	c := trapped("xfer", "leaders that stop receiving messages once they start a transfer", Trap{"xfer", 0})
 	c.Process.Transfer = 1500 * time.Millisecond
 	return c
 }
@@ -170,7 +170,7 @@ func xfer() *Scenario {
 // drifty combines a long support duration with a fast network, so that clock drift exceeds all
 // other delays.
 func drifty() *Scenario {
-	c := trapped("drifty", "clocks at the two extremes, leaders that are cut off", Trap{"drift", time.Second})
+	c := trapped("drifty", "isolated leaders, with the largest permitted clock drift", Trap{"drift", time.Second})
 	c.Network = NetworkFaults{DelayMin: 20 * us, DelayMax: 60 * us}
 	c.Disk = DiskFaults{SyncTime: 50 * us, ApplyMax: 100 * us, ReadMax: 100 * us, FlushTime: ms}
 	c.Params = func(p *replication.Params) {
@@ -183,7 +183,7 @@ func drifty() *Scenario {
 }
 
 func paused() *Scenario {
-	c := trapped("paused", "leaders that stand still for longer than their lease, and so many slow clients that they do not all wait for them", Trap{"pause", 2500 * time.Millisecond})
+	c := trapped("paused", "leaders pause for longer than their lease, with so many clients that some keep writing", Trap{"pause", 2500 * time.Millisecond})
 	// Use several keys, because a read would block behind an in-flight write of its key and never
 	// return.
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 12
@@ -212,7 +212,7 @@ func spiky() *Scenario {
 }
 
 func sticky() *Scenario {
-	c := trapped("sticky", "the follower that the lease rests on hears of a higher term from somebody who is no leader", Trap{"sticky", 3 * time.Second})
+	c := trapped("sticky", "the follower on which the lease depends learns of a higher term from another follower", Trap{"sticky", 3 * time.Second})
 	c.Load.Think, c.Duration = ms, 40*time.Second
 	return c
 }
@@ -238,7 +238,7 @@ func regain() *Scenario {
 
 // storage combines frequent crashes with disks that stall, and that lose or tear writes.
 func storage() *Scenario {
-	c := base("storage", "crashes all the time, of one and of all, with slow disks and small logs")
+	c := base("storage", "frequent crashes of one or all nodes, with slow disks and small logs")
 	c.Process.Crash, c.Process.CrashAll, c.Process.Stall = 900*time.Millisecond, 5*time.Second, 6*time.Second
 	c.Process.SyncFail, c.Process.Full = 5*time.Second, 5*time.Second
 	c.Process.Flush, c.Process.DownMax = 300*time.Millisecond, time.Second
@@ -276,7 +276,7 @@ func bitrot() *Scenario {
 // rollback is like bitrot, but only reverts the log to older states, without flipping bits.
 func rollback() *Scenario {
 	c := bitrot()
-	c.Name, c.About = "rollback", "one machine's log goes back to what it was a while ago"
+	c.Name, c.About = "rollback", "one machine's log reverts to an older state"
 	c.Traps = []Trap{{"rollback", time.Second}}
 	return c
 }
@@ -323,7 +323,7 @@ func collected() *Scenario {
 // window shortens the window of seen transaction IDs so that duplicates arrive after it has passed.
 func window() *Scenario {
 	c := transactions()
-	c.Name, c.About = "window", "copies of commits that come when their ids have left the window of seen ids"
+	c.Name, c.About = "window", "duplicate commits that arrive after their IDs have left the window of seen IDs"
 	c.Node = func(n *node.Config) { n.Partition.SeenWindow = 150 * time.Millisecond }
 	c.Load.Mix = []Share{{"register", 2}, {"counter", 2}, {"outcome", 4}, {"txn", 2}}
 	c.Process.Transfer, c.Process.Stall = 6*time.Second, 2*time.Second
@@ -333,7 +333,7 @@ func window() *Scenario {
 
 // transactions runs many clients on few keys while leaders change.
 func transactions() *Scenario {
-	c := base("transactions", "many clients on few keys, answers lost, leaders that change")
+	c := base("transactions", "many clients on few keys, with lost responses and leader changes")
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 3, 8*ms
 	c.Clients = ClientFaults{LoseRequest: 0.01, LoseAnswer: 0.06, Double: 0.06, DoubleLate: 3 * s, Cancel: 0.5}
 	c.Process.Transfer, c.Process.Pause, c.Process.Crash = 1500*time.Millisecond, 4*time.Second, 8*time.Second

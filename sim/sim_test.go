@@ -195,7 +195,7 @@ func TestWorkIsDone(t *testing.T) {
 	}
 	for what, least := range map[string]int{"commit": 200, "read": 100, "scan": 50, "election": 6} {
 		if r.Counts[what] < least {
-			t.Errorf("%d of %q happened, expected are %d at least: %v", r.Counts[what], what, least, r.Counts)
+			t.Errorf("%d of %q happened, want at least %d: %v", r.Counts[what], what, least, r.Counts)
 		}
 	}
 	if r.Counts["keys not searched"] > 3 {
@@ -222,7 +222,7 @@ func TestRevisedWorkIsDone(t *testing.T) {
 		"changes collected": 1, "revised changes too old": 1, "revised txn no lease": 1, "revised txn too old": 1, "revised txn invalid": 1,
 	} {
 		if counts[what] < least {
-			t.Errorf("%d of %q happened, expected are %d at least: %v", counts[what], what, least, counts)
+			t.Errorf("%d of %q happened, want at least %d: %v", counts[what], what, least, counts)
 		}
 	}
 }
@@ -236,7 +236,7 @@ func TestExpiringWorkIsDone(t *testing.T) {
 	}
 	for what, least := range map[string]int{"commit": 400, "expired keys removed": 100, "entries filed again": 5, "revised lease": 50, "election": 6} {
 		if r.Counts[what] < least {
-			t.Errorf("%d of %q happened, expected are %d at least: %v", r.Counts[what], what, least, r.Counts)
+			t.Errorf("%d of %q happened, want at least %d: %v", r.Counts[what], what, least, r.Counts)
 		}
 	}
 }

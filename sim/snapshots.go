@@ -115,7 +115,7 @@ func (x *transfer) arrive(chunk []byte) {
 		return
 	}
 	if err != nil {
-		w.fatal(x.to, "taking a snapshot in", err)
+		w.fatal(x.to, "ingesting a snapshot", err)
 		return
 	}
 	if !done {

@@ -10,7 +10,7 @@ import (
 // splitBehind makes a leader the last replica to apply its own split entry, while it keeps its
 // lease.
 func splitBehind() *Scenario {
-	c := splitting("split-behind", "the new partition takes writes while the old leader has not applied the cut", trapped("", "", Trap{}))
+	c := splitting("split-behind", "the new partition accepts writes before the old leader has applied the split entry", trapped("", "", Trap{}))
 	c.Process.Split, c.Duration = time.Hour, 24*time.Second
 	c.Load.Clients, c.Load.Mix, c.Load.Think = 1, []Share{{"reader", 1}}, 200*ms
 	c.Load.CopyTimeout = 30 * s

@@ -26,11 +26,11 @@ func splitScenarios() []*Scenario {
 	sizes.Load.Keys, sizes.Load.ValueBytes = 40, 1000
 	sizes.configure(func(n *node.Config) { n.Core.PartitionBytes = 8 << 10 })
 
-	births := splitting("split-births", "crashes while the engine has a new replica, and the slow log has not", storage())
+	births := splitting("split-births", "crashes while a new replica exists in the engine but not yet in the log", storage())
 	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
 	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
 
-	missed := splitting("split-missed", "nodes that are away for so long that they miss splits, and get copies", base("", ""))
+	missed := splitting("split-missed", "nodes that miss splits during an outage, and receive snapshots", base("", ""))
 	missed.Load.ValueBytes, missed.Load.Mix, missed.Process.Split, missed.Duration = 2500, []Share{{"register", 1}, {"txn", 1}}, 300*time.Millisecond, 15*time.Second
 	missed.configure(smallLog)
 	missed.Script.Act = func(w *World) {
@@ -39,7 +39,7 @@ func splitScenarios() []*Scenario {
 		}
 	}
 
-	lost := splitting("split-lost", "splits between a commit and the question what became of it", twoPhase("crossing"))
+	lost := splitting("split-lost", "splits between a commit and the query for its outcome", twoPhase("crossing"))
 	lost.Clients.LoseAnswer, lost.Network.Drop, lost.Process.Split = 0.3, 0.03, 300*time.Millisecond
 
 	return []*Scenario{
@@ -47,7 +47,7 @@ func splitScenarios() []*Scenario {
 		splitting("split-crossing", "splits under transactions over several partitions, and feeds", feedScenarios()[0]),
 		splitting("split-parallel", "splits under transactions that commit in parallel, and feeds", feedScenarios()[2]),
 		splitting("split-followers", "splits under reads at any replica", followers()),
-		splitting("split-rot", "splits, and a disk that damages what it holds", bitrot()),
+		splitting("split-rot", "splits, and a disk that corrupts its data", bitrot()),
 	}
 }
 

@@ -185,7 +185,7 @@ func (c *client) readAll(keys []kv.Key, o readOpts, then func(*check.Op)) {
 	}
 	c.refresh("", 0, func(*kv.Error) {
 		if groups, ok = c.byPartition(keys); !ok {
-			c.w.end(op, false, kv.Errorf(kv.Unavailable, "the map does not know where key %q is", keys[0]))
+			c.w.end(op, false, kv.Errorf(kv.Unavailable, "the map has no partition for key %q", keys[0]))
 			then(op)
 			return
 		}

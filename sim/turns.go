@@ -15,7 +15,7 @@ func turnScenarios() []*Scenario {
 	calm.Load.Mix, calm.Load.Clients, calm.Load.Think = []Share{{"hot", 1}}, 16, ms
 
 	faulty := twoPhase("outcomes")
-	faulty.Name, faulty.About = "turns", "additions to hot keys, while their leaders meet at one node, part and crash"
+	faulty.Name, faulty.About = "turns", "additions to hot keys, while their leaders are colocated, separated and crashed"
 	faulty.Load.Mix, faulty.Load.Keys = []Share{{"hot", 2}, {"twins", 1}}, 1
 	faulty.Traps = append(faulty.Traps, heldStages, gathers)
 	return []*Scenario{calm, faulty}

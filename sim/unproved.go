@@ -205,15 +205,15 @@ func confirmScenario(name, about string) *Scenario {
 }
 
 func confirms() []*Scenario {
-	confirm := confirmScenario("confirm", "a participant that goes away when it is told to resolve, and comes back when outcomes of that time are forgotten")
+	confirm := confirmScenario("confirm", "a participant fails during a Resolve, and returns after the outcome has expired")
 	confirm.Partitions, confirm.Traps, confirm.Duration = 2, []Trap{{"confirm", 0}}, 73*time.Second
 
-	deposed := confirmScenario("unproved", "a deposed leader is told to resolve what its successor has locked, and outcomes of that time are forgotten before anybody sees it")
+	deposed := confirmScenario("unproved", "a stale leader receives a Resolve for its successor's lock, and the outcome then expires")
 	deposed.Nodes, deposed.Partitions, deposed.Duration = 5, 4, 75*time.Second
 	deposed.Params = func(p *replication.Params) { p.ElectionTicks = 100 } // stale leaders last longer
 	deposed.Script.Act = func(w *World) { w.after(s, w.pickUnproved) }
 
-	lagging := confirmScenario("lagging", "a follower with locks of transactions that are over, and long forgotten, is asked for what they wrote")
+	lagging := confirmScenario("lagging", "reads at a follower that still holds locks of transactions whose outcomes have expired")
 	lagging.Partitions, lagging.Load.Keys, lagging.Duration = 2, 300, 71*time.Second
 	lagging.Script.Act = func(w *World) { w.after(s, w.lag) }
 	return []*Scenario{confirm, deposed, lagging}

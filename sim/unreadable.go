@@ -12,7 +12,7 @@ import (
 // unreadable corrupts old log entries of a running leader, which a disconnected follower will need.
 // The replica must stop, and its process must continue (rule 56).
 func unreadable() *Scenario {
-	c := base("unreadable", "old log entries rot under a running leader, and a follower that was away needs them")
+	c := base("unreadable", "a running leader's old log entries are corrupted, and a lagging follower needs them")
 	c.Load.Think = 10 * ms
 	c.Network = NetworkFaults{DelayMin: 100 * us, DelayMax: 400 * us}
 	c.Process.Flush = 0

@@ -31,7 +31,7 @@ const (
 
 // upgrading restarts machines with an old and a new program in any order, until all run the new one.
 func upgrading() *Scenario {
-	c := base("upgrading", "nodes go from an older program to a newer one and back, some come back late")
+	c := base("upgrading", "nodes are upgraded and downgraded, and some restart late")
 	c.Upgrade = true
 	c.Process.Crash, c.Process.DownMax, c.Process.Pause, c.Process.Transfer = 1800*time.Millisecond, 6*time.Second, 6*time.Second, 4*time.Second
 	c.Links.Cut = 5 * time.Second

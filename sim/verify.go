@@ -116,7 +116,7 @@ func (w *World) settle() {
 	for w.phase.broken == nil && w.busy() && w.step(end) {
 	}
 	if w.busy() {
-		w.violate("operations end", "", "a client's operation has no end %d s after the end of all faults", (w.now-w.phase.endOf)/s)
+		w.violate("operations end", "", "a client's operation has not finished %d s after the end of all faults", (w.now-w.phase.endOf)/s)
 	}
 }
 
@@ -153,7 +153,7 @@ func (w *World) drained() {
 			break
 		}
 		if w.now >= end {
-			w.violate("requests are answered", "", "%d requests have no answer %d s after the last one was sent, such as request %d at node %d",
+			w.violate("requests are answered", "", "%d requests have no response %d s after the last one was sent, such as request %d at node %d",
 				n, drainMax/s, slices.Min(slices.Collect(maps.Keys(who.requests.open))), who.m.id)
 			return
 		}
@@ -255,7 +255,7 @@ func (w *World) repaired() {
 		return
 	}
 	end := w.now + repairMax
-	last := "nobody answers"
+	last := "no response"
 	healthy := false
 	var look func()
 	look = func() {

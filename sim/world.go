@@ -199,7 +199,7 @@ const (
 func (w *World) run(end ns) {
 	for w.phase.broken == nil && w.step(end) {
 		if w.ran%(1<<20) == 0 && w.ran > stormEvents+stormRate*uint64(w.now/s) {
-			w.violate("no storms", "", "%d events in %v: nodes go on asking each other for ever", w.ran, time.Duration(w.now))
+			w.violate("no storms", "", "%d events in %v: the nodes appear to be in an endless message loop", w.ran, time.Duration(w.now))
 		}
 	}
 }

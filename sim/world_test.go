@@ -101,7 +101,7 @@ func TestStreamsKeepOrderAndHeartbeatsOvertake(t *testing.T) {
 		t.Fatalf("%d and %d of 200 arrived", w.arrived(2, 1, 0), w.arrived(2, 1, 1))
 	}
 	if !overtook {
-		t.Fatal("the two lanes are one")
+		t.Fatal("neither lane overtook the other")
 	}
 }
 
@@ -114,7 +114,7 @@ func TestCutsAndBreaks(t *testing.T) {
 	for w.step(5 * ms) {
 	}
 	if w.arrived(2, 1, 0) != 1 || w.arrived(2, 1, 1) != 0 || w.arrived(1, 2, 1) != 1 {
-		t.Fatal("a cut of one direction that spares heartbeats does something else")
+		t.Fatal("a one-way bulk cut must drop only the non-heartbeat messages in that direction")
 	}
 	w.net.send(2, 3, orderDone())
 	w.net.breakStreams(2, 3)
@@ -127,7 +127,7 @@ func TestCutsAndBreaks(t *testing.T) {
 	for w.step(40 * ms) {
 	}
 	if w.arrived(2, 1, 1) != 1 {
-		t.Fatal("a cut that is over still cuts")
+		t.Fatal("a message was dropped after the cut had ended")
 	}
 }
 
@@ -148,7 +148,7 @@ func TestCallsTravelLikeTheRest(t *testing.T) {
 		for w.step(s) {
 		}
 		if w.arrived(2, 1, 0) != 0 {
-			t.Error("it is urgent")
+			t.Error("the message used the urgent lane")
 		}
 		return w.arrived(2, 1, 1)
 	}

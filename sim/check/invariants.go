@@ -135,7 +135,7 @@ func Predicates(h *History) []Finding {
 		if other == nil {
 			first[spans.String()] = o
 		} else if len(findings) < findingsMax {
-			findings = append(findings, Finding{Check: "predicates", Key: string(o.Scanned[0].Span.Start), Text: "both found the same spans empty, and put something into them", Ops: ops(other, o)})
+			findings = append(findings, Finding{Check: "predicates", Key: string(o.Scanned[0].Span.Start), Text: "both commits found the same spans empty and inserted a key into them", Ops: ops(other, o)})
 		}
 	}
 	return findings

@@ -137,7 +137,7 @@ func newLists(txs []*Transaction) *lists {
 func (l *lists) introduce(tx int32, i int, m Micro) {
 	at := appended{l.keyOf[int(l.first[tx])+i], m.Append}
 	if n, ok := l.numbers[at]; ok {
-		l.found(appendedTwice, m.Key, fmt.Sprintf("%d was appended to %s twice: what was read of it cannot be told apart", m.Append, m.Key), l.appends[n].tx, tx)
+		l.found(appendedTwice, m.Key, fmt.Sprintf("%d was appended to %s twice: reads cannot identify its writer", m.Append, m.Key), l.appends[n].tx, tx)
 		return
 	}
 	later := slices.ContainsFunc(l.txs[tx].Micros[i+1:], func(o Micro) bool { return o.Append != 0 && o.Key == m.Key })

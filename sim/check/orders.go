@@ -52,7 +52,7 @@ func (l *lists) read(tx, key int32, m Micro, seen func(int32)) bool {
 		return false
 	}
 	if fork < n {
-		l.found(incompatibleOrder, m.Key, fmt.Sprintf("key %s was read as %s and as %s: they part after %s, and neither is the beginning of the other",
+		l.found(incompatibleOrder, m.Key, fmt.Sprintf("key %s was read as %s and as %s: they diverge after %s, and neither is a prefix of the other",
 			printable(m.Key), shortened(o.elements), shortened(m.Read), shortened(m.Read[:fork])), o.reader, tx)
 		return false
 	}
@@ -74,7 +74,7 @@ func (l *lists) number(tx, key int32, m Micro, from int) (tail []int32, ok bool)
 		at := appended{key, e}
 		n, known := l.numbers[at]
 		if !known {
-			l.found(garbageRead, m.Key, fmt.Sprintf("%s read %d in %s, which nobody has appended", l.name(tx), e, printable(m.Key)), tx)
+			l.found(garbageRead, m.Key, fmt.Sprintf("%s read %d in %s, which no transaction appended", l.name(tx), e, printable(m.Key)), tx)
 			n = int32(len(l.appends))
 			l.numbers[at] = n
 			l.appends = append(l.appends, origin{tx: -1, at: -1, final: true})
@@ -84,7 +84,7 @@ func (l *lists) number(tx, key int32, m Micro, from int) (tail []int32, ok bool)
 			return tail, false
 		}
 		if w := l.appends[n].tx; w >= 0 && l.txs[w].Result == Refused {
-			l.found(abortedRead, m.Key, fmt.Sprintf("%s read %d in %s, which %s had appended, that was refused", l.name(tx), e, printable(m.Key), l.name(w)), w, tx)
+			l.found(abortedRead, m.Key, fmt.Sprintf("%s read %d in %s, which the aborted transaction %s had appended", l.name(tx), e, printable(m.Key), l.name(w)), w, tx)
 		}
 		tail = append(tail, n)
 	}
@@ -123,9 +123,9 @@ func (l *lists) found1b(tx int32, m Micro, newest int32) {
 	p := l.appends[newest]
 	switch {
 	case p.tx == tx:
-		l.found(internal, m.Key, fmt.Sprintf("%s read what it appended to %s later", l.name(tx), printable(m.Key)), tx)
+		l.found(internal, m.Key, fmt.Sprintf("%s read its own later append to %s", l.name(tx), printable(m.Key)), tx)
 	case p.tx >= 0 && !p.final:
-		l.found(intermediateRead, m.Key, fmt.Sprintf("%s read %s as %s, as it was before %s had appended all that it appends", l.name(tx), printable(m.Key), shortened(m.Read), l.name(p.tx)), p.tx, tx)
+		l.found(intermediateRead, m.Key, fmt.Sprintf("%s read %s as %s, an intermediate state of %s", l.name(tx), printable(m.Key), shortened(m.Read), l.name(p.tx)), p.tx, tx)
 	}
 }
 
@@ -175,7 +175,7 @@ func (l *lists) dirty(key int32) {
 		case l.txs[w].Result == Refused:
 			refused = w
 		case refused >= 0:
-			l.found(dirtyUpdate, l.keys[key], fmt.Sprintf("%s appended to what %s had left in %s, that was refused", l.name(w), l.name(refused), printable(l.keys[key])), refused, w)
+			l.found(dirtyUpdate, l.keys[key], fmt.Sprintf("%s appended after an element of the aborted transaction %s in %s", l.name(w), l.name(refused), printable(l.keys[key])), refused, w)
 			return
 		}
 	}
@@ -190,7 +190,7 @@ func (l *lists) unseen(tx, key int32, m Micro) {
 	}
 	o := &l.orders[key]
 	if o.latest >= 0 && l.txs[o.latest].Call > l.txs[tx].Return {
-		l.found(lostAppend, m.Key, fmt.Sprintf("%s appended %d to %s, and %s, which began after its end, does not see it; nobody does", l.name(tx), m.Append, printable(m.Key), l.name(o.latest)), tx, o.latest)
+		l.found(lostAppend, m.Key, fmt.Sprintf("%s appended %d to %s, and %s, which began after its commit, does not see it, nor does any other read", l.name(tx), m.Append, printable(m.Key), l.name(o.latest)), tx, o.latest)
 	}
 	if len(o.unseen) == 0 || l.appends[o.unseen[len(o.unseen)-1]].tx != tx {
 		o.unseen = append(o.unseen, n)

@@ -84,7 +84,7 @@ func (s *serial) commit(o *Op) {
 		s.found("acknowledged writes survive", string(o.Change.Writes[0].Key), fmt.Sprintf("no version of the acknowledged commit %s is left", o.ID), o)
 		return
 	case o.Result == Done && applied && c != o.Timestamp:
-		s.found("told is applied", "", fmt.Sprintf("the client was told %d, applied was %d", uint64(o.Timestamp), uint64(c)), o)
+		s.found("told is applied", "", fmt.Sprintf("the client received timestamp %d, but the commit was applied at %d", uint64(o.Timestamp), uint64(c)), o)
 		return
 	case o.Result == Done && !applied:
 		c, applied = o.Timestamp, true
@@ -223,7 +223,7 @@ func (s *serial) realTime() {
 		}
 		places[e.o] = max(lo, floor.p)
 		if places[e.o] > hi {
-			s.found("real time", s.aboutKey(e.o), fmt.Sprintf("it stands at %d or below, after an operation that had ended before it began and stands at %d", uint64(hi/2), uint64(floor.p/2)), floor.o, e.o)
+			s.found("real time", s.aboutKey(e.o), fmt.Sprintf("the operation is ordered at or below %d, but an operation that ended before it began is ordered at %d", uint64(hi/2), uint64(floor.p/2)), floor.o, e.o)
 		}
 	}
 }

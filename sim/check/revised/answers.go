@@ -57,7 +57,7 @@ func (j *judge) digest(o *Op) {
 func (j *judge) changes(o *Op) {
 	q, got := o.Asked.Changes, o.Answer.Changes
 	if o.Answer.Revision < q.After && q.After <= j.m.newest {
-		j.found("watchers see everything", fmt.Sprintf("it was at %d already", q.After), o)
+		j.found("watchers see everything", fmt.Sprintf("the response precedes revision %d, which the watcher had already reached", q.After), o)
 		return
 	}
 	if x := oversized(q, o.Answer); x != "" {
@@ -70,7 +70,7 @@ func (j *judge) changes(o *Op) {
 			if len(got) > 0 {
 				text = change(&got[0])
 			}
-			j.found("watchers see everything", fmt.Sprintf("next is %s, it got %s", change(&c), text), o)
+			j.found("watchers see everything", fmt.Sprintf("the next change is %s, but the watcher received %s", change(&c), text), o)
 			return
 		}
 		if x := j.previous(o, &got[0]); x != "" {
@@ -117,7 +117,7 @@ func oversized(q *kv.Changes, a *kv.RevisedAnswer) string {
 	case a.Omitted != nil && !q.Bounded:
 		return "a revision is omitted, though the request was for whole ones"
 	case a.Result.Resume != nil && (!q.Piece || len(a.Changes) == 0):
-		return "it has a cursor, and is no piece or an empty one"
+		return "the response has a cursor, but is empty or not a piece"
 	case (q.Bounded || q.Piece) && q.Bytes > 0 && size > q.Bytes && len(a.Changes) > 1:
 		return fmt.Sprintf("%d changes have %d bytes, and the bound is %d", len(a.Changes), size, q.Bytes)
 	}
@@ -129,13 +129,13 @@ func (j *judge) previous(o *Op, c *kv.Change) string {
 	was, there := j.m.get(string(c.Key), c.ModRevision-1)
 	switch {
 	case !o.Asked.Changes.Previous && c.Previous != nil:
-		return "nobody has asked for what was before"
+		return "the previous value was not requested"
 	case !o.Asked.Changes.Previous, c.Previous == nil && (!there || c.ModRevision-1 < o.Answer.Compacted):
 		return ""
 	case c.Previous == nil:
-		return fmt.Sprintf("before there was %s, it got nothing", row(&was))
+		return fmt.Sprintf("the previous value was %s, but the watcher received none", row(&was))
 	case !there || !sameRow(was, *c.Previous):
-		return fmt.Sprintf("before there was %s, it got %s", row(&was), row(c.Previous))
+		return fmt.Sprintf("the previous value was %s, but the watcher received %s", row(&was), row(c.Previous))
 	}
 	return ""
 }
@@ -153,7 +153,7 @@ func (j *judge) refusal(o *Op) {
 			return
 		}
 	}
-	j.found("refusals have a reason", fmt.Sprintf("from revision %d to %d it could be done", least, most), o)
+	j.found("refusals have a reason", fmt.Sprintf("the rejection is not justified at any revision from %d to %d", least, most), o)
 }
 
 // during returns the range of revisions that may have been current during an operation.
@@ -208,7 +208,7 @@ func (j *judge) realTime() {
 			continue
 		}
 		if p < floor.place {
-			j.found("real time", fmt.Sprintf("it stands at revision %d, and began when somebody had been told of %d", p/2, floor.place/2), floor.o, o)
+			j.found("real time", fmt.Sprintf("the operation is ordered at revision %d, but began after a client had observed %d", p/2, floor.place/2), floor.o, o)
 		}
 	}
 }

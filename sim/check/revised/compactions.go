@@ -25,7 +25,7 @@ func (j *judge) compactions() {
 			j.readable(o, r, least, most)
 		}
 		if o.Asked.Changes != nil && o.Answer != nil && o.Answer.Compacted > most {
-			j.found("compaction keeps the rest", fmt.Sprintf("it says that what is below %d is gone, and nobody has let go more than what is below %d", o.Answer.Compacted, most), o)
+			j.found("compaction keeps the rest", fmt.Sprintf("the response reports a compaction at %d, but the highest possible compaction is at %d", o.Answer.Compacted, most), o)
 		}
 	}
 }
@@ -43,11 +43,11 @@ func (j *judge) readable(o *Op, r, least, most kv.Revision) {
 	switch {
 	case inGap && o.Answer == nil: // r is compacted after the jump, and in the future before it
 	case o.Answer != nil && needs < least && !o.Asked.Local && o.Asked.Changes == nil:
-		j.found("compaction is final", fmt.Sprintf("it was answered for revision %d, and what is below %d was gone", r, least), o)
+		j.found("compaction is final", fmt.Sprintf("revision %d was served after a compaction at %d", r, least), o)
 	case o.Refused == kv.TooOld && needs >= most:
-		j.found("compaction keeps the rest", fmt.Sprintf("it was refused for revision %d, and nobody has let go more than what is below %d", r, most), o)
+		j.found("compaction keeps the rest", fmt.Sprintf("revision %d was rejected as compacted, but the highest possible compaction is at %d", r, most), o)
 	case o.Refused == kv.Future && r <= before(j.shown, o.Call) && !o.Asked.Local:
-		j.found("what was seen stays", fmt.Sprintf("it was refused as if there were no revision %d yet", r), o)
+		j.found("what was seen stays", fmt.Sprintf("revision %d was rejected as a future revision after a client had observed it", r), o)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 func (r *run) differs(succeeded bool, results []kv.Result) string {
 	switch {
 	case succeeded != r.succeeded:
-		return fmt.Sprintf("its comparisons came to %t, and come to %t", succeeded, r.succeeded)
+		return fmt.Sprintf("its comparisons returned %t, want %t", succeeded, r.succeeded)
 	case len(results) != len(r.steps):
 		return fmt.Sprintf("it has %d results for %d operations", len(results), len(r.steps))
 	}
@@ -32,7 +32,7 @@ func (s *step) differs(got *kv.Result) string {
 	case op.Range != nil:
 		return rangeDiffers(op.Range, s.found, got)
 	case op.Transaction != nil && got.Transaction == nil:
-		return "it has no result of the transaction within it"
+		return "the result of the nested transaction is missing"
 	case op.Transaction != nil:
 		return s.inner.differs(got.Transaction.Succeeded, got.Transaction.Results)
 	case op.Delete != nil && got.Count != int64(len(s.found)):
@@ -43,7 +43,7 @@ func (s *step) differs(got *kv.Result) string {
 		want = s.found
 	}
 	if !slices.EqualFunc(want, got.Rows, sameRow) {
-		return fmt.Sprintf("it says that before there was %s, there was %s", shown(got.Rows), shown(want))
+		return fmt.Sprintf("the previous rows are %s, want %s", shown(got.Rows), shown(want))
 	}
 	return ""
 }
@@ -61,7 +61,7 @@ func rangeDiffers(q *kv.Range, all []kv.KeyValue, got *kv.Result) string {
 		return fmt.Sprintf("it counts %d keys, there are %s", got.Count, shown(all))
 	case q.CountOnly:
 		if len(got.Rows) > 0 {
-			return fmt.Sprintf("it was to count only, and has %s", shown(got.Rows))
+			return fmt.Sprintf("a count-only request returned %s", shown(got.Rows))
 		}
 		return ""
 	case got.Resume != nil && (len(got.Rows) == 0 || len(got.Rows) >= found || bytes.Compare(got.Resume, want[len(got.Rows)-1].Key) <= 0 || bytes.Compare(got.Resume, want[len(got.Rows)].Key) > 0):
@@ -69,7 +69,7 @@ func rangeDiffers(q *kv.Range, all []kv.KeyValue, got *kv.Result) string {
 	case got.Resume != nil:
 		found = len(got.Rows)
 	case got.More != more:
-		return fmt.Sprintf("it says that there is more: %t, of %s with a limit of %d", got.More, shown(want), q.Limit)
+		return fmt.Sprintf("More is %t for the rows %s with a limit of %d", got.More, shown(want), q.Limit)
 	}
 	if !sameRows(q, want, found, got.Rows) {
 		return fmt.Sprintf("it found %s, there are %s", shown(got.Rows), shown(want[:found]))

@@ -194,13 +194,13 @@ func (j *judge) explain(r kv.Revision, changes []kv.Change) {
 	case whole:
 		j.lease(id).ended = r
 	case refused != nil:
-		j.found("refused is final", fmt.Sprintf("the client was told that nothing was done, and it has made revision %d: %s", r, changed(changes)), refused)
+		j.found("refused is final", fmt.Sprintf("the transaction was rejected, but wrote revision %d: %s", r, changed(changes)), refused)
 	case repeated != nil:
 		j.found("writes happen once", fmt.Sprintf("it has also made revision %d: %s", r, changed(changes)), repeated)
 	case id != 0:
 		j.found("leases end at once", fmt.Sprintf("revision %d has deleted %s, of lease %d, which had %q", r, changed(changes), id, j.m.attached(id, r-1)))
 	default:
-		j.found("no ghosts", fmt.Sprintf("nobody has asked for revision %d: %s", r, changed(changes)))
+		j.found("no ghosts", fmt.Sprintf("no request explains revision %d: %s", r, changed(changes)))
 	}
 }
 

@@ -113,7 +113,7 @@ func (j *judge) looked(o *Op, s *kv.LeaseState) {
 		keys = append(keys, string(k))
 	}
 	if want := j.m.attached(s.ID, o.Answer.Revision); !slices.Equal(slices.Sorted(slices.Values(keys)), want) {
-		j.found("leases know their keys", fmt.Sprintf("lease %d has %q, at revision %d it has %q", s.ID, keys, o.Answer.Revision, want), o)
+		j.found("leases know their keys", fmt.Sprintf("lease %d was reported with the keys %q, but at revision %d it has %q", s.ID, keys, o.Answer.Revision, want), o)
 	}
 }
 
