@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// Story is two sessions side by side.
+// Story is a script of two interleaved kvcli sessions.
 type Story struct {
-	Keyspace string     // that the first command creates
-	Commands [][]string // of kvcli, before the sessions
+	Keyspace string     // created by the first command
+	Commands [][]string // kvcli commands that run before the sessions
 	Lines    []Line
-	Exits    map[string]int // by session
+	Exits    map[string]int // expected exit codes, by session
 }
 
-// Line is a line of one session's script, and what it prints.
+// Line is one input line of a session, with its expected output.
 type Line struct {
 	Session, Text string
 	Prints        []string
@@ -26,7 +26,7 @@ var (
 	exits = regexp.MustCompile(`^([AB]) exits ([0-9]+)$`)
 )
 
-// Parse reads a story.
+// Parse parses a story in the format that the package comment describes.
 func Parse(text string) (*Story, error) {
 	s := &Story{Exits: map[string]int{}}
 	for raw := range strings.Lines(text) {
@@ -59,11 +59,11 @@ func Parse(text string) (*Story, error) {
 	return s, nil
 }
 
-// version is what VERSION stands for.
+// version matches the output that the placeholder VERSION stands for.
 var version = regexp.MustCompile(`^[0-9]{18,19}$`)
 
-// Matches reports whether a line is as it should be: "..." stands for anything, and a line VERSION
-// for a version.
+// Matches reports whether got matches the expected line. In want, "..." matches any text, and the
+// line VERSION matches a version.
 func Matches(want, got string) bool {
 	if want == "VERSION" {
 		return version.MatchString(got)

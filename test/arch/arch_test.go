@@ -21,15 +21,15 @@ const (
 )
 
 type source struct {
-	path  string // slash path below the root
-	pkg   string // its folder
+	path  string // slash-separated path relative to root
+	pkg   string // directory of the file
 	test  bool
 	lines int
 	file  *ast.File
 	fset  *token.FileSet
 }
 
-// sources parses every Go file of the module that people write.
+// sources parses every hand-written Go file of the module.
 func sources(t *testing.T) []source {
 	t.Helper()
 	var out []source
@@ -126,7 +126,7 @@ func TestFloorsGoDown(t *testing.T) {
 	}
 }
 
-// bannedCalls are functions that bring the world into a package.
+// bannedCalls lists, by package, the functions that make their caller nondeterministic.
 var bannedCalls = map[string][]string{
 	"time": {"Now", "Since", "Until", "After", "AfterFunc", "Sleep", "Tick", "NewTimer", "NewTicker"},
 	"rand": {"Int", "IntN", "Int64", "Int64N", "Uint64", "Uint64N", "Float64", "Perm", "Shuffle", "N", "Read"},
@@ -142,7 +142,7 @@ func TestDeterministicPackages(t *testing.T) {
 			path, _ := strconv.Unquote(imp.Path.Value)
 			switch {
 			case path == "sync", path == "os", path == "net", path == "context", path == "google.golang.org/grpc",
-				path == "sync/atomic" && s.path != "replication/lease.go": // the one cell that readers outside the loop look at (L18)
+				path == "sync/atomic" && s.path != "replication/lease.go": // reads outside the event loop check the lease through one atomic (L18)
 				t.Errorf("%s imports %s: a deterministic package has no world", s.path, path)
 			}
 		}
@@ -224,8 +224,8 @@ func fields(s *ast.StructType) (n int) {
 	return n
 }
 
-// plainData are structs that only carry values from one place to another: parameters,
-// events, effects, errors.
+// plainData reports whether a struct's name marks it as a plain carrier of values, such as
+// parameters, events, effects or errors.
 func plainData(name string) bool {
 	for _, suffix := range []string{"Params", "Options", "Effects", "Error", "Response", "Config", "Apply", "Message", "Task"} {
 		if strings.HasSuffix(name, suffix) {
@@ -235,7 +235,7 @@ func plainData(name string) bool {
 	return false
 }
 
-// TestWords refuses package names that could hold anything.
+// TestWords rejects generic package names.
 func TestWords(t *testing.T) {
 	for _, s := range sources(t) {
 		for _, part := range strings.Split(s.pkg, "/") {
@@ -246,7 +246,7 @@ func TestWords(t *testing.T) {
 	}
 }
 
-// TestDocs insists that every package says what it owns.
+// TestDocs checks that every package has a package comment.
 func TestDocs(t *testing.T) {
 	documented := map[string]bool{}
 	for _, s := range sources(t) {
@@ -261,7 +261,8 @@ func TestDocs(t *testing.T) {
 	}
 }
 
-// TestPartitionStandsAlone: the code for one partition compiles without that for transactions over several.
+// TestPartitionStandsAlone checks that the single-partition code compiles without the code for
+// distributed transactions.
 func TestPartitionStandsAlone(t *testing.T) {
 	files, err := filepath.Glob(root + "/partition/*.go")
 	if err != nil {
@@ -280,8 +281,8 @@ func TestPartitionStandsAlone(t *testing.T) {
 	}
 }
 
-// TestKVDStandsWithoutEtcd: with etcdapi, cmd/kvd/internal/etcdport and their files in cmd/kvd gone, the rest compiles, tests too, and needs nothing
-// of etcd's API.
+// TestKVDStandsWithoutEtcd checks that cmd/kvd and its tests compile without etcdapi,
+// cmd/kvd/internal/etcdport and cmd/kvd/etcd*.go, and that no command then depends on etcd's API.
 func TestKVDStandsWithoutEtcd(t *testing.T) {
 	const api = "go.etcd.io/etcd/api/"
 	gone := map[string]string{} // an empty replacement deletes a file

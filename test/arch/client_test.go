@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// TestClientStandsAlone: the go.mod of a program that uses the client gets these modules. Its go.sum also gets those of the client's
-// tests, so these stay away from the engine too.
+// TestClientStandsAlone limits the modules that the client adds to an application's go.mod. The
+// dependencies of the client's tests end up in its go.sum, so those tests must not import the
+// storage engine either.
 func TestClientStandsAlone(t *testing.T) {
 	allowed := []string{"github.com/kvd-db/kvd", "github.com/cespare/xxhash", "github.com/google/btree", "google.golang.org/", "golang.org/x/"}
 	logger := []string{"github.com/hashicorp/go-hclog", "github.com/fatih/color", "github.com/mattn/go-"}

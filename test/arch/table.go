@@ -3,12 +3,12 @@
 // packages requires a change to the table in this file, which makes it visible in review.
 package arch
 
-// floors is the table of allowed imports inside the module. Imports go down only.
+// floors lists the layer and allowed imports of each package. No package imports a higher layer.
 var floors = []struct {
 	floor         int
 	pkg           string
 	imports       []string
-	deterministic bool // no goroutine, clock, ambient randomness, lock
+	deterministic bool // no goroutines, clocks, unseeded randomness or locks
 }{
 	{0, "kv/codec", nil, true},
 	{0, "kv", []string{"kv/codec"}, true},
@@ -96,11 +96,11 @@ var floors = []struct {
 	// The other packages below cmd, examples and test are on floor 7, and may import any package.
 }
 
-// Size ratchets: they may only shrink.
+// These size limits may only be lowered.
 const (
-	fileLinesMax     = 800 // no file over it
-	fileLinesGood    = 500 // files above it are counted, see largeFilesMax
+	fileLinesMax     = 800 // hard limit for any file
+	fileLinesGood    = 500 // at most largeFilesMax files may exceed this
 	largeFilesMax    = 0
 	functionLinesMax = 80
-	structFieldsMax  = 16 // in deterministic packages; a lower one makes people invent structs that mean nothing
+	structFieldsMax  = 16 // in deterministic packages; a lower limit encourages artificial structs
 )

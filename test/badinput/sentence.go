@@ -7,11 +7,11 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// Words that only a programmer understands: no sentence for users has them.
+// jargon lists implementation details that must not appear in an error message for users.
 var jargon = []string{"rpc error", "code =", "panic", "goroutine", "nil pointer", "%!", "context deadline exceeded", "0x0"}
 
-// judge says what is wrong with how a command refused: nil if it ended with the code and said
-// one sentence that has all the words.
+// judge checks that a command exited with the given code, and that its error message contains all
+// the words.
 func judge(r cluster.Result, code int, words ...string) error {
 	if r.Code != code {
 		return fmt.Errorf("exit code %d is wanted, with a sentence about %q:\n%s", code, words, r)
@@ -19,7 +19,8 @@ func judge(r cluster.Result, code int, words ...string) error {
 	return judgeSentence(r.Stderr, words...)
 }
 
-// judgeSentence judges what was said on standard error.
+// judgeSentence checks that the last line of standard error starts with the program's name,
+// contains all the words, and contains no jargon.
 func judgeSentence(said string, words ...string) error {
 	lines := strings.Split(strings.TrimRight(said, "\n"), "\n")
 	last := lines[len(lines)-1]

@@ -15,10 +15,11 @@ import (
 const (
 	bankSpace    = "bank"
 	bankAccounts = 16
-	bankEach     = 1000 // in every account at first
+	bankEach     = 1000 // initial balance of each account
 )
 
-// bank is accounts in several partitions. Transfers never change the sum, whoever looks.
+// bank transfers money between accounts in several partitions. Every snapshot must show the same
+// total.
 type bank struct {
 	x         *Transactions
 	transfers atomic.Int64
@@ -26,7 +27,7 @@ type bank struct {
 
 	mu       sync.Mutex
 	balances [bankAccounts]int64
-	doubtful int // transfers of which nobody knows: then no balance is known
+	doubtful int // transfers of unknown outcome, which make the balances unknown
 }
 
 func accountKey(i int) []byte { return fmt.Appendf(nil, "account-%02d", i) }
@@ -48,7 +49,7 @@ func newBank(x *Transactions) *bank {
 	return b
 }
 
-// transfer moves money between two accounts, mostly of different partitions.
+// transfer moves money between two random accounts, which are usually in different partitions.
 func (b *bank) transfer(w *worker) error {
 	from, to := w.rng.IntN(bankAccounts), w.rng.IntN(bankAccounts-1)
 	if to >= from {
@@ -79,7 +80,7 @@ func (b *bank) transfer(w *worker) error {
 	return err
 }
 
-// move is a transfer that reads what it changes.
+// move performs a transfer by reading and rewriting both balances.
 func move(ctx context.Context, tx *client.Tx, from, to int, amount int64) error {
 	for _, part := range []struct {
 		account int
@@ -98,7 +99,7 @@ func move(ctx context.Context, tx *client.Tx, from, to int, amount int64) error 
 	return nil
 }
 
-// audit looks at all accounts in one state, the newest one or an older one.
+// audit checks all accounts in one current or stale snapshot.
 func (b *bank) audit(w *worker) error {
 	var opts []client.SnapshotOption
 	if age := time.Duration(w.rng.Int64N(int64(2 * time.Second))); w.rng.IntN(3) == 0 && time.Since(b.x.began) > 10*time.Second {
@@ -115,7 +116,7 @@ func (b *bank) audit(w *worker) error {
 	return nil
 }
 
-// judge holds the balances of one state against what cannot change.
+// judge checks the number of accounts and their total in one snapshot.
 func (b *bank) judge(balances []int64) {
 	sum := int64(0)
 	for _, n := range balances {
@@ -126,7 +127,7 @@ func (b *bank) judge(balances []int64) {
 	}
 }
 
-// look is all balances in one state.
+// look reads all balances in one snapshot.
 func (b *bank) look(ctx context.Context, by *client.Client, opts ...client.SnapshotOption) (balances []int64, err error) {
 	err = by.In(bankSpace).View(ctx, func(ctx context.Context, s *client.Snapshot) error {
 		for p, err := range s.Scan(ctx, client.Prefix([]byte("account-"))) {
@@ -144,7 +145,7 @@ func (b *bank) look(ctx context.Context, by *client.Client, opts ...client.Snaps
 	return balances, err
 }
 
-// verify holds every balance against the transfers that are known to have happened.
+// verify checks every balance against the committed transfers.
 func (b *bank) verify() {
 	b.x.t.Helper()
 	var found []int64
@@ -153,7 +154,7 @@ func (b *bank) verify() {
 		return err
 	})
 	if b.doubtful > 0 {
-		return // that is a failure already
+		return // settle has already recorded a failure
 	}
 	if got, want := strings.Trim(fmt.Sprint(found), "[]"), strings.Trim(fmt.Sprint(b.balances), "[]"); got != want {
 		b.x.failf("the accounts hold %s at the end; the transfers that were acknowledged make %s", got, want)

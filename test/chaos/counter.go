@@ -10,13 +10,13 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// counter is a key to which many add 1.
+// counter is a key that several clients increment.
 type counter struct {
 	key   string
 	space int
 
 	mu       sync.Mutex
-	sums     map[int64]bool // that were returned
+	sums     map[int64]bool // results of acknowledged increments
 	happened int64
 	doubtful int64
 }
@@ -68,13 +68,14 @@ func (k *counter) verify(l *Load) {
 	}
 }
 
-// chain is a key that holds "n who", and goes from n to n+1 by compare-and-set.
+// chain is a key that clients advance from n to n+1 by compare-and-set. Its value holds n and the
+// name of the attempt that wrote it.
 type chain struct {
 	key   string
 	space int
 
 	mu       sync.Mutex
-	winner   map[int64]string // of the step to n
+	winner   map[int64]string // the attempt that wrote each n
 	steps    int64
 	doubtful int64
 }
@@ -112,7 +113,7 @@ func (k *chain) climb(l *Load, who string) error {
 	}
 	_, err = c.CompareAndSet(ctx, []byte(k.key), want, fmt.Appendf(nil, "%d %s", n+1, who))
 	if errors.Is(err, client.ErrCAS) {
-		return nil // another one was faster
+		return nil // another client won this step
 	}
 	f := l.settle(c, "a compare-and-set of "+k.key, err)
 	k.mu.Lock()

@@ -16,33 +16,33 @@ import (
 )
 
 const (
-	callTimeout    = 5 * time.Second // of one operation; its outcome is asked for afterwards
-	outcomeTimeout = time.Minute     // from the load's end on, until every outcome must be known
+	callTimeout    = 5 * time.Second // per operation; after a timeout, its outcome is queried
+	outcomeTimeout = time.Minute     // time after the load ends for resolving all outcomes
 )
 
-// crew is goroutines at work on a cluster until they are told to stop, and what they have in
-// common: how many writes came to which end, and what was found to be wrong.
+// crew runs the goroutines of a load until it is stopped. It counts their writes by outcome and
+// collects the violations that they find.
 type crew struct {
 	t       testing.TB
 	cluster *cluster.Cluster
 	stop    context.CancelFunc
 	ctx     context.Context
-	late    time.Time // after that no outcome is asked for any more; set before ctx ends
+	late    time.Time // deadline for outcome queries; set before ctx is canceled
 	group   sync.WaitGroup
 
-	committed       atomic.Int64 // writes known to have happened
-	unknown         atomic.Int64 // writes whose answer was lost
-	foundCommitted  atomic.Int64 // those of them that turned out to have happened
-	foundAborted    atomic.Int64 // and not to have happened
-	refused         atomic.Int64 // writes known not to have happened, by an error
+	committed       atomic.Int64 // writes known to have committed
+	unknown         atomic.Int64 // ambiguous writes, whose response was lost
+	foundCommitted  atomic.Int64 // ambiguous writes that proved to be committed
+	foundAborted    atomic.Int64 // ambiguous writes that proved to be aborted
+	refused         atomic.Int64 // writes that failed with a definite error
 	failuresNoticed atomic.Int64
 
 	mu       sync.Mutex
 	failures []string
 }
 
-// begin makes the crew's context; its end is the test's at the latest. What is wrong is told then, even
-// if the test ended early for another reason.
+// begin creates the crew's context. It registers a cleanup that stops the crew and reports
+// violations, even if the test ends early for another reason.
 func (c *crew) begin() {
 	c.ctx, c.stop = context.WithCancel(context.Background())
 	c.t.Cleanup(func() {
@@ -55,7 +55,7 @@ func (c *crew) run(f func()) { c.group.Go(f) }
 
 func (c *crew) stopped() bool { return c.ctx.Err() != nil }
 
-// end stops all and waits for them; what is under way is brought to its end.
+// end stops all goroutines, and waits while they resolve the outcomes of writes in flight.
 func (c *crew) end() {
 	if !c.stopped() {
 		c.late = time.Now().Add(outcomeTimeout)
@@ -64,7 +64,8 @@ func (c *crew) end() {
 	c.group.Wait()
 }
 
-// failf notes a broken promise. There may be thousands of one kind: the first few are told.
+// failf records a violation. It keeps only the first few messages, because one bug may cause
+// thousands.
 func (c *crew) failf(format string, args ...any) {
 	const failuresMax = 10
 	c.failuresNoticed.Add(1)
@@ -75,7 +76,7 @@ func (c *crew) failf(format string, args ...any) {
 	}
 }
 
-// report fails the test with what was found to be wrong, once.
+// report fails the test with each recorded violation that it has not reported before.
 func (c *crew) report() {
 	c.t.Helper()
 	c.mu.Lock()
@@ -86,20 +87,20 @@ func (c *crew) report() {
 	c.failures = nil
 }
 
-// fate is what became of a write.
+// fate is the final outcome of a write.
 type fate uint8
 
 const (
 	happened fate = iota + 1
 	didNot
-	unknown // and nobody can tell any more: the load ended first
+	unknown // still unresolved when the outcome queries ended
 )
 
-// refusals are the kinds with which a node may say, in the middle of faults, that a write did not
-// happen.
+// refusals lists the kinds of definite write failure that an injected fault can cause.
 var refusals = []kv.Kind{kv.Unavailable, kv.NotLeader, kv.Timeout, kv.Canceled, kv.StaleTerm, kv.Aborted}
 
-// settle finds out what became of a write, however long that takes.
+// settle determines the outcome of a write from its error. If the error is ambiguous, it queries
+// the cluster. An unexpected error or an unresolved outcome is a violation.
 func (c *crew) settle(by *client.Client, what string, err error) fate {
 	var ambiguous *client.AmbiguousError
 	switch {
@@ -128,7 +129,8 @@ func (c *crew) settle(by *client.Client, what string, err error) fate {
 	}
 }
 
-// outcome asks until it is told, by the id and by the token in turn.
+// outcome queries the outcome of a write, alternately by token and by ID, until it is known. Once
+// the load has stopped, it gives up at c.late or if the test has failed.
 func (c *crew) outcome(by *client.Client, of *client.AmbiguousError) (client.Outcome, error) {
 	for try := 0; ; try++ {
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
@@ -149,17 +151,17 @@ func (c *crew) outcome(by *client.Client, of *client.AmbiguousError) (client.Out
 		if c.stopped() && (c.t.Failed() || time.Now().After(c.late)) {
 			return o, err
 		}
-		time.Sleep(10 * time.Millisecond) // it may have failed at once
+		time.Sleep(10 * time.Millisecond) // avoid spinning on immediate failures
 	}
 }
 
-// call is the context of one operation. It ends when the load does, too: what is under way
-// then is as good a test as any.
+// call returns the context for one operation. Stopping the load also cancels it, which exercises
+// the cancellation of requests in flight.
 func (c *crew) call() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(c.ctx, callTimeout)
 }
 
-// rest lets others work between two operations, and longer after an error.
+// rest pauses between operations to let other goroutines run. It pauses longer after an error.
 func (c *crew) rest(err error) {
 	const pause, errorPause = time.Millisecond, 20 * time.Millisecond
 	if err != nil {
@@ -169,7 +171,7 @@ func (c *crew) rest(err error) {
 	time.Sleep(pause)
 }
 
-// Await waits until n more writes have happened, or a promise is found to be broken.
+// Await waits until n more writes have committed or a violation is found.
 func (c *crew) Await(n int64) {
 	c.t.Helper()
 	from := c.committed.Load()
@@ -181,5 +183,5 @@ func (c *crew) Await(n int64) {
 	})
 }
 
-// broken reports whether a promise was found to be broken.
+// broken reports whether a violation has been found.
 func (c *crew) broken() bool { return c.failuresNoticed.Load() > 0 }

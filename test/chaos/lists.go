@@ -16,16 +16,16 @@ import (
 const (
 	listSpace    = "lists"
 	listSlots    = 8  // lists that are in use at a time
-	listLenMax   = 40 // of elements, then a new list takes the slot
-	listStepsMax = 4  // of one transaction
+	listLenMax   = 40 // length at which a new list takes over the slot
+	listStepsMax = 4  // steps per transaction
 )
 
-// lists is transactions over lists to which is only appended, and the history of them for
-// sim/check, which finds out from what was read whether any order explains it.
+// lists runs transactions on append-only lists and records their history. Package sim/check
+// verifies that some serial order explains all reads.
 type lists struct {
 	x       *Transactions
 	element atomic.Uint64
-	ages    [listSlots]atomic.Int64 // how many lists the slot has had before
+	ages    [listSlots]atomic.Int64 // number of retired lists per slot
 
 	mu      sync.Mutex
 	history []*check.Transaction
@@ -33,7 +33,7 @@ type lists struct {
 
 func newLists(x *Transactions) *lists { return &lists{x: x} }
 
-// key is the list that is in a slot now. Neighbours are in different partitions.
+// key returns the key of a slot's current list. Adjacent slots are in different partitions.
 func (l *lists) key(slot int) string {
 	const partitions = 4
 	return fmt.Sprintf("%c-%d-%d", 'a'+slot%partitions, slot, l.ages[slot].Load())
@@ -51,13 +51,13 @@ func (l *lists) count() int {
 	return len(l.history)
 }
 
-// step is one thing that a transaction does.
+// step is one read or append in a transaction.
 type step struct {
 	slot   int
 	append bool
 }
 
-// transact runs one transaction, or reads without one every now and then.
+// transact runs one random transaction. A quarter of them are read-only snapshots.
 func (l *lists) transact(w *worker) error {
 	steps := make([]step, 1+w.rng.IntN(listStepsMax))
 	for i := range steps {
@@ -68,7 +68,7 @@ func (l *lists) transact(w *worker) error {
 	}
 	ctx, cancel := l.x.call()
 	defer cancel()
-	var last *check.Transaction // attempts before it were overtaken, and did not happen
+	var last *check.Transaction // the latest attempt; all earlier attempts aborted
 	_, err := w.client.In(listSpace).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
 		l.end(last, didNot)
 		last = l.begin(fmt.Sprintf("%d-%s", w.number, tx.ID()))
@@ -80,7 +80,7 @@ func (l *lists) transact(w *worker) error {
 		return nil
 	})
 	if last == nil {
-		return err // it ended before it began
+		return err // no attempt started
 	}
 	l.end(last, l.x.settle(w.client, "transaction "+last.Name, err))
 	return err
@@ -92,7 +92,7 @@ func (l *lists) begin(name string) *check.Transaction {
 	return t
 }
 
-// end notes what became of a transaction; nil is none.
+// end records the outcome of t. It does nothing if t is nil or the outcome is unknown.
 func (l *lists) end(t *check.Transaction, f fate) {
 	if t == nil || f == unknown {
 		return
@@ -108,7 +108,7 @@ type getter interface {
 	Get(ctx context.Context, key []byte) (client.Pair, error)
 }
 
-// do reads a list and appends to it, if it shall.
+// do reads a list, and appends to it if the step is an append.
 func (l *lists) do(ctx context.Context, tx *client.Tx, s step, t *check.Transaction) error {
 	key := l.key(s.slot)
 	text, list, err := l.read(ctx, tx, key, t)
@@ -116,7 +116,7 @@ func (l *lists) do(ctx context.Context, tx *client.Tx, s step, t *check.Transact
 		return err
 	}
 	if len(list) >= listLenMax {
-		l.ages[s.slot].Add(1) // others may do so as well: then a list is left out
+		l.ages[s.slot].Add(1) // concurrent increments only skip a list
 		return nil
 	}
 	e := check.Element(l.element.Add(1))
@@ -125,7 +125,7 @@ func (l *lists) do(ctx context.Context, tx *client.Tx, s step, t *check.Transact
 	return nil
 }
 
-// read reads a list and notes what it is.
+// read reads a list and records the read in t.
 func (l *lists) read(ctx context.Context, from getter, key string, t *check.Transaction) (text string, list []check.Element, err error) {
 	p, err := from.Get(ctx, []byte(key))
 	if err != nil && !errors.Is(err, client.ErrNotFound) {
@@ -155,7 +155,7 @@ func parseList(text string) ([]check.Element, error) {
 	return list, nil
 }
 
-// view reads lists of one state.
+// view reads the lists of the steps in one snapshot.
 func (l *lists) view(w *worker, steps []step) error {
 	ctx, cancel := l.x.call()
 	defer cancel()
@@ -176,7 +176,7 @@ func (l *lists) view(w *worker, steps []step) error {
 	return nil
 }
 
-// verify reads all lists once more, and has the history judged.
+// verify reads all lists a final time and checks the history.
 func (l *lists) verify() {
 	l.x.t.Helper()
 	var last *check.Transaction

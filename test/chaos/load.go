@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// Sizes of the load: enough to have every kind of operation under way at any moment, few
-// enough to leave a small machine's time to the nodes.
+// The load is large enough to keep every kind of operation in flight, and small enough to leave CPU
+// time for the nodes on a small machine.
 const (
 	writers       = 8
 	keysPerWriter = 4
@@ -23,10 +23,10 @@ const (
 	readers       = 2
 )
 
-// Load is clients at work on a cluster, and the books of what they were told.
+// Load runs single-key operations and scans on a cluster, and records the responses.
 type Load struct {
 	crew
-	clients []*client.Client // of the keyspaces under load
+	clients []*client.Client // alternating between the two keyspaces
 	reads   atomic.Int64
 
 	registers []*register
@@ -34,7 +34,7 @@ type Load struct {
 	climbs    []*chain
 }
 
-// StartLoad makes a hash keyspace and has clients work in it and in the default one.
+// StartLoad creates a hash keyspace, and starts the load on it and on the default keyspace.
 func StartLoad(t testing.TB, c *cluster.Cluster) *Load {
 	t.Helper()
 	const spread = "spread"
@@ -62,14 +62,14 @@ func StartLoad(t testing.TB, c *cluster.Cluster) *Load {
 	return l
 }
 
-// client is one of the clients that look at the same keyspace as number i.
+// client returns the client for worker i. The parity of i selects the keyspace.
 func (l *Load) client(i int) *client.Client { return l.clients[i%len(l.clients)] }
 
-// other is a client of another connection that looks at the same keyspace as number i.
+// other returns a client for the same keyspace as client(i), with separate connections.
 func (l *Load) other(i int) *client.Client { return l.clients[(i+2)%len(l.clients)] }
 
-// Verify stops the load, reads everything back from a cluster that is whole again, and
-// compares it with the books and the replicas with each other.
+// Verify stops the load and waits for the cluster to become healthy. It then checks all keys
+// against the recorded outcomes, and compares the replicas with each other.
 func (l *Load) Verify() {
 	l.t.Helper()
 	l.end()
@@ -88,7 +88,7 @@ func (l *Load) Verify() {
 	l.t.Logf("%d writes happened, %d were refused, of %d the answer was lost; %d reads", l.committed.Load(), l.refused.Load(), l.unknown.Load(), l.reads.Load())
 }
 
-// get reads a key for Verify; absent is no error.
+// get reads a key for Verify, with retries. An absent key is not an error.
 func (l *Load) get(c *client.Client, key string) (value []byte, found bool) {
 	l.t.Helper()
 	l.cluster.Eventually(l.t, "read "+key, func() error {

@@ -15,11 +15,11 @@ import (
 
 const (
 	markerSpace = "markers"
-	mirrorSpace = "mirrors" // the other partition of every marker, in another keyspace
+	mirrorSpace = "mirrors" // holds the second copy of every marker
 )
 
-// markers is transactions whose answers are given up at a random moment. Each writes a marker of
-// its own in two partitions: both or neither must be there, for ever, as the outcome says.
+// markers runs transactions that may be canceled at a random time. Each writes a unique marker to
+// two partitions. Both copies must exist if it committed, and neither may ever exist if it aborted.
 type markers struct {
 	x         *Transactions
 	number    atomic.Int64
@@ -33,8 +33,8 @@ func newMarkers(x *Transactions) *markers {
 	return &markers{x: x, fates: map[string]fate{}}
 }
 
-// A commit is called off after waitMin to waitMax, each power of ten being as likely: some have
-// not been sent by then, and some have been answered.
+// A commit is canceled after a log-uniform delay between waitMin and waitMax. Some commits have not
+// been sent by then, and others have already completed.
 const (
 	waitMin = 50 * time.Microsecond
 	waitMax = 300 * time.Millisecond
@@ -48,7 +48,7 @@ func (m *markers) write(w *worker) error {
 	callOff, read := w.rng.IntN(2) == 0, w.rng.IntN(3) == 0
 	wait := time.Duration(float64(waitMin) * math.Pow(float64(waitMax/waitMin), w.rng.Float64()))
 	_, err := w.client.In(markerSpace).Update(ctx, func(ctx context.Context, tx *client.Tx) error {
-		if read { // then it can be overtaken, too: others write this
+		if read { // other transactions write this key, so conflicts are possible
 			if _, err := tx.Get(ctx, []byte("newest")); err != nil && !errors.Is(err, client.ErrNotFound) {
 				return err
 			}
@@ -58,7 +58,7 @@ func (m *markers) write(w *worker) error {
 		tx.In(mirrorSpace).Put([]byte(name), []byte(name))
 		if callOff {
 			m.calledOff.Add(1)
-			time.AfterFunc(wait, cancel) // the commit is what follows
+			time.AfterFunc(wait, cancel) // races with the commit
 		}
 		return nil
 	})
@@ -70,12 +70,12 @@ func (m *markers) write(w *worker) error {
 		m.compare(w.other, name, f)
 	}
 	if kv.KindOf(err) == kv.Canceled || errors.Is(err, client.ErrAmbiguous) {
-		return nil // as was meant: nothing to rest for
+		return nil // expected, so skip the error pause
 	}
 	return err
 }
 
-// compare looks whether both markers are there or neither, as the outcome said.
+// compare reads both copies of a marker in one snapshot and checks them against the outcome.
 func (m *markers) compare(by *client.Client, name string, f fate) {
 	ctx, cancel := m.x.call()
 	defer cancel()
@@ -91,7 +91,7 @@ func (m *markers) compare(by *client.Client, name string, f fate) {
 	}
 }
 
-// judge holds what was seen of a marker against its outcome.
+// judge checks that the presence of a marker's two copies agrees with its outcome.
 func (m *markers) judge(name string, f fate, one, two bool) {
 	if f == unknown && one == two {
 		return
@@ -109,7 +109,7 @@ func there(ctx context.Context, s *client.Snapshot, name string) (bool, error) {
 	return err == nil && string(p.Value) == name, err
 }
 
-// verify holds all markers against all outcomes.
+// verify checks all stored markers against the recorded outcomes.
 func (m *markers) verify() {
 	m.x.t.Helper()
 	var found [2]map[string]bool

@@ -12,24 +12,25 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// register is a key with one writer. Its writes are numbered; number 0 is its absence.
+// register is a key with a single writer. Its writes are numbered, and 0 stands for the initial
+// absence of the key.
 type register struct {
 	key     string
-	space   int          // whose client sees it
-	known   atomic.Int64 // number of the newest write known to have happened
-	started atomic.Int64 // number of the newest write that was begun
+	space   int          // argument for Load.client
+	known   atomic.Int64 // number of the latest write known to have committed
+	started atomic.Int64 // number of the latest started write
 
 	mu       sync.Mutex
 	seen     map[int64]bool // numbers that were read
-	undone   map[int64]bool // numbers of writes that were said not to have happened
-	doubtful []int64        // numbers of writes of which nobody knows
+	undone   map[int64]bool // numbers of writes that were reported as failed
+	doubtful []int64        // numbers of writes with an unknown outcome
 }
 
-// isDelete reports whether a write removes the key: every seventh does, so that tombstones
-// are made, replicated and collected.
+// isDelete reports whether a write deletes the key. Every seventh write does, so that tombstones
+// are created, replicated and collected.
 func isDelete(number int64) bool { return number%7 == 0 }
 
-// value is what write number n of a key puts there; some values are large.
+// value returns the value for write n of a key. Some values are large.
 func value(key string, n int64) []byte {
 	size := 100
 	if n%50 == 1 {
@@ -66,7 +67,7 @@ func (l *Load) startWriter(i int) {
 	})
 }
 
-// write makes the next write of a register.
+// write performs the register's next write.
 func (r *register) write(l *Load) error {
 	ctx, cancel := l.call()
 	defer cancel()
@@ -82,7 +83,7 @@ func (r *register) write(l *Load) error {
 	return err
 }
 
-// settle books what became of a write.
+// settle determines and records the outcome of write n.
 func (r *register) settle(l *Load, c *client.Client, n int64, err error) {
 	f := l.settle(c, fmt.Sprintf("write %d of %s", n, r.key), err)
 	r.mu.Lock()
@@ -120,7 +121,8 @@ func (l *Load) writeBatch(i int, own []*register) {
 	l.rest(err)
 }
 
-// read books what a reader saw that began when the newest known write was from.
+// read checks and records the result of a read. from is the latest write that was known to have
+// committed when the read began.
 func (r *register) read(l *Load, from int64, v []byte, found bool) {
 	l.reads.Add(1)
 	to := r.started.Load()
@@ -146,7 +148,7 @@ func (r *register) read(l *Load, from int64, v []byte, found bool) {
 	}
 }
 
-// readForever gets registers, one after the other.
+// readForever reads the registers round-robin until the load stops.
 func (l *Load) readForever(i int) {
 	for k := i; !l.stopped(); k++ {
 		r := l.registers[k%len(l.registers)]
@@ -162,8 +164,8 @@ func (l *Load) readForever(i int) {
 	}
 }
 
-// scanForever scans all registers of a keyspace: one state, and no older one than what was known
-// when the scan began.
+// scanForever scans all registers of a keyspace until the load stops. Each scan must reflect every
+// write that was known to have committed when it began.
 func (l *Load) scanForever(i int) {
 	for round := i; !l.stopped(); round++ {
 		from := map[string]int64{}
@@ -189,7 +191,7 @@ func (l *Load) scan(ctx context.Context, space int, from map[string]int64) error
 		found[string(p.Key)] = p.Value
 	}
 	for _, r := range l.registers {
-		if (r.space-space)%2 == 0 { // of the same keyspace
+		if (r.space-space)%2 == 0 { // the register is in the scanned keyspace
 			v, ok := found[r.key]
 			r.read(l, from[r.key], v, ok)
 		}
@@ -197,7 +199,8 @@ func (l *Load) scan(ctx context.Context, space int, from map[string]int64) error
 	return nil
 }
 
-// verify reads the register back.
+// verify checks the register's final value, and that no read saw a write that was reported as
+// failed.
 func (r *register) verify(l *Load) {
 	l.t.Helper()
 	v, found := l.get(l.client(r.space), r.key)

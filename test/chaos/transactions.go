@@ -15,7 +15,7 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// Sizes of the load of transactions.
+// The number of goroutines for each transactional workload.
 const (
 	listWorkers   = 5
 	bankWorkers   = 3
@@ -23,20 +23,20 @@ const (
 	markerWorkers = 4
 )
 
-// Transactions is clients that run transactions over several partitions, and their books.
+// Transactions runs multi-partition transactions on a cluster and records their outcomes.
 type Transactions struct {
 	crew
 	seed    uint64
 	began   time.Time
 	clients []*client.Client
 
-	attemptsAgain atomic.Int64 // attempts that were overtaken by another transaction
+	attemptsAgain atomic.Int64 // attempts retried after a conflict or abort
 	lists         *lists
 	bank          *bank
 	markers       *markers
 }
 
-// StartTransactions makes keyspaces of several partitions each, and has clients work in them.
+// StartTransactions creates keyspaces with several partitions each, and starts the load on them.
 func StartTransactions(t testing.TB, c *cluster.Cluster, seed uint64) *Transactions {
 	t.Helper()
 	c.WaitHealthy(t)
@@ -79,10 +79,10 @@ type worker struct {
 	number int
 	rng    *rand.Rand
 	client *client.Client
-	other  *client.Client // of another connection
+	other  *client.Client // a second client, with separate connections
 }
 
-// forever has one more goroutine do something again and again.
+// forever starts a worker that calls do repeatedly until the load stops.
 func (x *Transactions) forever(number int, do func(*worker) error) {
 	w := &worker{number: number, rng: rand.New(rand.NewPCG(x.seed, uint64(number)))}
 	w.client, w.other = x.clients[number%len(x.clients)], x.clients[(number+1)%len(x.clients)]
@@ -93,10 +93,11 @@ func (x *Transactions) forever(number int, do func(*worker) error) {
 	})
 }
 
-// now is the time for histories.
+// now returns the current time for history entries.
 func (x *Transactions) now() check.Time { return int64(time.Since(x.began)) }
 
-// Verify stops the load and holds a cluster that is whole again against the books.
+// Verify stops the load, waits for the cluster to become healthy, and checks its data against the
+// recorded outcomes.
 func (x *Transactions) Verify() {
 	x.t.Helper()
 	x.end()
@@ -109,7 +110,7 @@ func (x *Transactions) Verify() {
 	x.t.Log(x.summary())
 }
 
-// summary is what has happened, in numbers.
+// summary formats the load's counters.
 func (x *Transactions) summary() string {
 	return fmt.Sprintf("%d transactions committed, %d attempts were overtaken and tried again, %d transactions were refused by an error; "+
 		"of %d the answer was lost: %d turned out to be committed, %d aborted; %d list transactions judged; %d transfers; %d audits; "+
@@ -118,7 +119,7 @@ func (x *Transactions) summary() string {
 		x.lists.count(), x.bank.transfers.Load(), x.bank.audits.Load(), x.markers.calledOff.Load(), x.failuresNoticed.Load())
 }
 
-// eventually does something that a whole cluster can do.
+// eventually retries an operation that must succeed on a healthy cluster.
 func (x *Transactions) eventually(what string, do func(ctx context.Context) error) {
 	x.t.Helper()
 	x.cluster.Eventually(x.t, what, func() error {

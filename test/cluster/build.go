@@ -16,15 +16,16 @@ import (
 
 // Binaries are the programs under test.
 type Binaries struct {
-	Dir        string // holds both, under their own names
+	Dir        string // the directory that contains both
 	KVD, KVCLI string
 }
 
-// BinariesVariable names a directory with ready-made binaries, to test those.
+// BinariesVariable is the environment variable that names a directory of prebuilt binaries to test.
 const BinariesVariable = "KVD_TEST_BINARIES"
 
-// Build makes the binaries from the tree that the test was built from, once a process. Test
-// processes share them: a second build finds that nothing is to be done. With -short the test is skipped.
+// Build builds the binaries from the test's source tree, once per process. Test processes share the
+// output directory, so later builds find the binaries up to date. With -short, Build skips the
+// test.
 func Build(t testing.TB) Binaries {
 	t.Helper()
 	skipIfShort(t)
@@ -35,7 +36,8 @@ func Build(t testing.TB) Binaries {
 	return b
 }
 
-// skipIfShort ends a test here that would take long: all that use this package start processes.
+// skipIfShort skips the test with -short. Every test that uses this package starts processes, which
+// is slow.
 func skipIfShort(t testing.TB) {
 	t.Helper()
 	if testing.Short() {
@@ -73,7 +75,7 @@ var build = sync.OnceValues(func() (Binaries, error) {
 	return binariesIn(dir), nil
 })
 
-// Root is the folder of the module.
+// Root returns the module's root directory.
 func Root() (string, error) {
 	out, err := exec.Command("go", "env", "GOMOD").Output()
 	if err != nil {
@@ -82,7 +84,7 @@ func Root() (string, error) {
 	return filepath.Dir(strings.TrimSpace(string(out))), nil
 }
 
-// Environment is this process' environment without what kvd and kvcli would take for settings.
+// Environment returns this process's environment without the variables that affect kvd and kvcli.
 func Environment() []string { return slices.DeleteFunc(os.Environ(), testenv.IsSetting) }
 
 func init() { testenv.RestoreSignals() }

@@ -16,19 +16,19 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Result is how a command ended.
+// Result holds the output and exit code of a command.
 type Result struct {
 	Command        string
 	Stdout, Stderr string
 	Code           int
 }
 
-// String shows all of it.
+// String formats the command, its output and its exit code.
 func (r Result) String() string {
 	return fmt.Sprintf("$ %s\n%s%s-> exit code %d", r.Command, r.Stdout, r.Stderr, r.Code)
 }
 
-// Run runs a program to its end with this process' environment but for KVD_*, and env on top.
+// Run runs a program to completion, with the variables of Environment plus env.
 func Run(t testing.TB, env []string, program string, args ...string) Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
@@ -52,7 +52,7 @@ func (c *Cluster) CLI(t testing.TB, args ...string) Result {
 	return Run(t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.Target()}, args...)...)
 }
 
-// MustCLI is CLI for a command that has to succeed; it returns what it printed.
+// MustCLI is like CLI, but fails the test unless the command succeeds. It returns standard output.
 func (c *Cluster) MustCLI(t testing.TB, args ...string) string {
 	t.Helper()
 	r := c.CLI(t, args...)
@@ -62,8 +62,8 @@ func (c *Cluster) MustCLI(t testing.TB, args ...string) string {
 	return r.Stdout
 }
 
-// Eventually calls f until it returns nil. The test fails if it never does, or if a node ends in
-// the meantime that nobody asked to.
+// Eventually calls f until it returns nil. It fails the test after Patience, or if a node exits
+// unexpectedly in the meantime.
 func (c *Cluster) Eventually(t testing.TB, what string, f func() error) {
 	t.Helper()
 	const pollEvery = 50 * time.Millisecond
@@ -83,7 +83,7 @@ func (c *Cluster) Eventually(t testing.TB, what string, f func() error) {
 	}
 }
 
-// Status is what kvcli status says.
+// Status is the output of kvcli status.
 type Status struct {
 	ClusterID string `json:"cluster_id"`
 	Healthy   bool   `json:"healthy"`
@@ -102,7 +102,7 @@ type Status struct {
 	Upgrade    string `json:"upgrade"`
 }
 
-// Status asks for the state of the cluster.
+// Status runs kvcli status.
 func (c *Cluster) Status(t testing.TB) (Status, error) {
 	t.Helper()
 	var s Status
@@ -132,7 +132,7 @@ func (c *Cluster) Partitions(t testing.TB) ([]Partition, error) {
 	})
 }
 
-// rows runs a command and hands on every line of what it prints.
+// rows runs kvcli with JSON Lines output and calls row for each line.
 func (c *Cluster) rows(t testing.TB, args []string, row func([]byte) error) error {
 	t.Helper()
 	r := c.CLI(t, append([]string{"-o", "jsonl"}, args...)...)
@@ -163,8 +163,8 @@ func (c *Cluster) WaitHealthy(t testing.TB) {
 	})
 }
 
-// Check has kvcli compare all replicas. A difference fails the test at once; a replica that does
-// not answer yet is waited for.
+// Check compares all replicas with kvcli check. A difference fails the test immediately. Other
+// errors, such as an unresponsive replica, are retried.
 func (c *Cluster) Check(t testing.TB) {
 	t.Helper()
 	const differs = 1
@@ -181,7 +181,7 @@ func (c *Cluster) Check(t testing.TB) {
 	})
 }
 
-// BusiestLeader is the running node that leads most partitions.
+// BusiestLeader returns the running node that leads the most partitions.
 func (c *Cluster) BusiestLeader(t testing.TB) *Node {
 	t.Helper()
 	var busiest *Node

@@ -12,25 +12,26 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// KeepVariable names a directory in which clusters are left after the test, to be looked at.
+// KeepVariable is the environment variable that names a directory in which the clusters' data and
+// logs are kept for inspection.
 const KeepVariable = "KVD_TEST_KEEP"
 
-// SmallFlags keep a node's files small, so that a short test goes over many of them.
+// SmallFlags keeps a node's files small, so that even a short test rotates through many files.
 var SmallFlags = []string{
 	"--log-segment-bytes", "4MiB", "--log-keep-bytes", "8MiB", "--reserve-bytes", "1MiB",
 	"--memtable-bytes", "4MiB", "--cache-bytes", "16MiB", "--entry-cache-bytes", "8MiB",
 }
 
-// Cluster is a list of nodes that know each other.
+// Cluster is a set of nodes that are configured to join each other.
 type Cluster struct {
 	Binaries    Binaries
 	Dir         string
 	Nodes       []*Node
 	Network     *Network      // nil: nodes reach each other directly
 	CA          *certstest.CA // nil until Secure
-	ClientCerts string        // the folder that CLI and Client use unless they are given another; "": none
+	ClientCerts string        // default certificate directory for CLI and Client; may be empty
 
-	flags []string // of all nodes
+	flags []string // flags for all nodes
 }
 
 // New prepares a cluster without starting anything. The flags come after SmallFlags.
@@ -45,10 +46,11 @@ func New(t testing.TB, nodes int, flags ...string) *Cluster {
 	return c
 }
 
-// NewBehindProxies is New for nodes that are reached through the proxies of Cluster.Network only.
+// NewBehindProxies is like New, but the nodes are reached only through the proxies of
+// Cluster.Network.
 func NewBehindProxies(t testing.TB, nodes int, flags ...string) *Cluster {
 	t.Helper()
-	network := newNetwork(t, nodes) // before the cluster, so that it ends after it
+	network := newNetwork(t, nodes) // created first, so that it is cleaned up last
 	c := New(t, nodes, flags...)
 	c.Network = network
 	for i, n := range c.Nodes {
@@ -66,7 +68,7 @@ func Start(t testing.TB, nodes int, flags ...string) *Cluster {
 	return c
 }
 
-// Restart starts all nodes that do not run, and waits until they serve.
+// Restart starts all nodes that are not running, and waits until they are ready.
 func (c *Cluster) Restart(t testing.TB) {
 	t.Helper()
 	var launched []*Node
@@ -81,7 +83,7 @@ func (c *Cluster) Restart(t testing.TB) {
 	}
 }
 
-// directory is where a cluster lives.
+// directory creates the directory for a cluster's data and logs.
 func directory(t testing.TB) string {
 	t.Helper()
 	keep := os.Getenv(KeepVariable)
@@ -96,7 +98,8 @@ func directory(t testing.TB) string {
 	return dir
 }
 
-// KeepLogs copies the nodes' logs into a new directory that outlives the test, and names it.
+// KeepLogs copies the nodes' logs into a new directory that outlives the test, and returns its
+// path.
 func (c *Cluster) KeepLogs(t testing.TB) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "kvd-logs-")
@@ -111,7 +114,7 @@ func (c *Cluster) KeepLogs(t testing.TB) string {
 	return dir
 }
 
-// end kills what runs. A process that was gone before is a failure, unless that was meant.
+// end kills all nodes. It fails the test if a node had already exited unexpectedly.
 func (c *Cluster) end(t testing.TB) {
 	for _, n := range c.Nodes {
 		if n.EndedByItself() {
@@ -130,19 +133,19 @@ func (c *Cluster) end(t testing.TB) {
 	}
 }
 
-// KillAll ends all processes with SIGKILL, as near to the same moment as can be.
+// KillAll sends SIGKILL to all nodes at nearly the same time, and waits for them to exit.
 func (c *Cluster) KillAll(t testing.TB) {
 	t.Helper()
 	for _, n := range c.Nodes {
 		n.process.asked.Store(true)
-		_ = n.process.Signal(syscall.SIGKILL) // and then for sure
+		_ = n.process.Signal(syscall.SIGKILL) // the loop below kills again and waits
 	}
 	for _, n := range c.Nodes {
 		n.process.kill()
 	}
 }
 
-// Target is the list of the nodes' addresses.
+// Target returns the nodes' addresses, separated by commas.
 func (c *Cluster) Target() string {
 	var list []string
 	for _, n := range c.Nodes {
@@ -151,7 +154,7 @@ func (c *Cluster) Target() string {
 	return strings.Join(list, ",")
 }
 
-// Client opens a client that the test's end closes.
+// Client opens a client, which is closed when the test ends.
 func (c *Cluster) Client(t testing.TB, opts ...client.Option) *client.Client {
 	t.Helper()
 	if c.ClientCerts != "" {

@@ -6,7 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lock waits for the lock of a file; it ends with the process.
+// lock blocks until it holds an exclusive lock on a file. The lock is also released if the process
+// exits.
 func lock(path string) (unlock func(), err error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {

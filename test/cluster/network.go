@@ -9,22 +9,22 @@ import (
 	"testing"
 )
 
-// Clients stands for all who are no node in a Way: clients, and nodes that make a single call, such
-// as to an administrator's door or to copy a replica.
+// Clients is the endpoint in a Way for all connections other than links between nodes. That
+// includes clients, and nodes that make a single call, such as an admin request or a replica copy.
 const Clients = -1
 
-// Way is a direction on the network, between nodes named by their index.
+// Way is one direction of traffic between two endpoints, each a node index or Clients.
 type Way struct{ From, To int }
 
-// Network is what lies between the nodes of a cluster, and between them and their clients: each
-// node has a proxy, whose address is the only one that others know.
+// Network carries the traffic between the nodes of a cluster, and between nodes and clients. Each
+// node has a proxy, and advertises only the proxy's address.
 //
 //	node 0 ──┐                          ┌── link of node 0:  0→2 forward, 2→0 back
 //	node 1 ──┼──► proxy of node 2 ──────┼── link of node 1:  1→2 forward, 2→1 back
 //	client ──┘                          └── call:            Clients→2,   2→Clients
 //
-// A way that is cut passes nothing, not even that a connection has ended, until it is healed; what was
-// sent in the meantime comes late. New connections are taken, and stall.
+// A Way that is cut forwards nothing, not even the closing of a connection. Data sent in the
+// meantime is delivered after Heal. New connections are accepted, but stall.
 type Network struct {
 	proxies []*net.TCPListener
 	group   sync.WaitGroup
@@ -32,11 +32,11 @@ type Network struct {
 	mu      sync.Mutex
 	closed  bool
 	cut     map[Way]bool
-	changed chan struct{} // closed at the next change of what is cut
+	changed chan struct{} // closed and replaced whenever cut changes
 	conns   map[*net.TCPConn]bool
 }
 
-// newNetwork makes a proxy for each node; they pass nothing before open.
+// newNetwork creates a proxy for each node. A proxy forwards nothing until open is called.
 func newNetwork(t testing.TB, nodes int) *Network {
 	t.Helper()
 	n := &Network{cut: map[Way]bool{}, changed: make(chan struct{}), conns: map[*net.TCPConn]bool{}}
@@ -51,26 +51,26 @@ func newNetwork(t testing.TB, nodes int) *Network {
 	return n
 }
 
-// address is that of a node's proxy.
+// address returns the address of a node's proxy.
 func (n *Network) address(node int) string { return n.proxies[node].Addr().String() }
 
-// open has a node's proxy pass connections on to where the node listens.
+// open starts forwarding connections from a node's proxy to target, the node's listen address.
 func (n *Network) open(node int, target string) {
 	n.group.Go(func() {
 		for {
 			in, err := n.proxies[node].AcceptTCP()
 			if err != nil {
-				return // closed
+				return // the listener was closed
 			}
 			n.group.Go(func() { n.serve(node, target, in) })
 		}
 	})
 }
 
-// Cut stops what is sent these ways.
+// Cut blocks traffic in the given directions.
 func (n *Network) Cut(ways ...Way) { n.set(true, ways) }
 
-// Heal lets pass what is sent these ways.
+// Heal unblocks traffic in the given directions.
 func (n *Network) Heal(ways ...Way) { n.set(false, ways) }
 
 func (n *Network) set(cut bool, ways []Way) {
@@ -83,7 +83,7 @@ func (n *Network) set(cut bool, ways []Way) {
 	n.changed = make(chan struct{})
 }
 
-// await waits until a way is open; false once the network is closed.
+// await blocks while w is cut. It returns false once the network is closed.
 func (n *Network) await(w Way) bool {
 	for {
 		n.mu.Lock()
@@ -110,7 +110,8 @@ func (n *Network) close() {
 	n.group.Wait()
 }
 
-// hold notes a connection, so that close ends it.
+// hold registers a connection for close. If the network is already closed, it closes the connection
+// and returns false.
 func (n *Network) hold(c *net.TCPConn) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -129,7 +130,7 @@ func (n *Network) drop(c *net.TCPConn) {
 	delete(n.conns, c)
 }
 
-// serve joins a connection to a node's proxy with one to the node, until both directions have ended.
+// serve forwards an incoming connection to the node until both directions have ended.
 func (n *Network) serve(node int, target string, in *net.TCPConn) {
 	if !n.hold(in) {
 		return
@@ -157,11 +158,12 @@ func (n *Network) serve(node int, target string, in *net.TCPConn) {
 	<-back
 }
 
-// linkMagic opens a link between nodes, whose first frame holds the address of the node that sends
-// (package host). A link carries messages one way, from who opened it.
+// linkMagic is the preamble of a link between nodes, whose first frame holds the sender's address
+// (see package host). A link carries messages only from the node that opened it.
 const linkMagic = "KVDX"
 
-// identify finds out who has opened a connection, and returns what it has read for that.
+// identify determines which endpoint opened a connection. It also returns the bytes that it
+// consumed.
 func (n *Network) identify(in io.Reader) (first []byte, from int, err error) {
 	const greetingMax = 4096
 	b := make([]byte, greetingMax)
@@ -184,7 +186,7 @@ func (n *Network) identify(in io.Reader) (first []byte, from int, err error) {
 	return nil, Clients, errors.New("a link between nodes names no node")
 }
 
-// pass copies one direction of a connection. When the source ends, the destination is told so.
+// pass copies one direction of a connection, and half-closes the destination when the source ends.
 func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
 	const chunkBytes = 32 << 10
 	b := append(make([]byte, 0, chunkBytes), first...)

@@ -20,25 +20,24 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Patience is how long a wait may take that usually takes a second or two.
+// Patience is the timeout for waits that usually take a second or two.
 const Patience = time.Minute
 
-// Node is one member of a cluster: a directory, an address, and mostly a process. Its
-// methods have one caller at a time.
+// Node is one member of a cluster, running or stopped. It is not safe for concurrent use.
 type Node struct {
-	Index   int      // in Cluster.Nodes
-	Address string   // under which all others reach it
+	Index   int      // index in Cluster.Nodes
+	Address string   // advertised address
 	Data    string   // the data directory
-	Flags   []string // of the next start, over those of all nodes
-	KVD     string   // the program of the next start; "": the cluster's
-	Certs   string   // the --certs of the next start; "": none
+	Flags   []string // flags for the next start, which override the cluster's
+	KVD     string   // binary for the next start; empty means the cluster's
+	Certs   string   // --certs for the next start, if any
 	AsEtcd  bool     // the next start runs kvd etcd, and Flags are those of etcd
 	ID      kv.NodeID
-	Admin   string // address of the admin port, as the last ready line says
+	Admin   string // address of the admin port, from the last ready line
 
 	cluster *Cluster
-	listen  string   // where the process listens: Address, unless a proxy is in between
-	process *process // the newest one
+	listen  string   // listen address; equals Address unless there is a proxy
+	process *process // the latest run
 	logPath string
 }
 
@@ -88,12 +87,12 @@ func (n *Node) Restart(t testing.TB) {
 	n.WaitReady(t)
 }
 
-// WaitReady waits until the process that was launched serves.
+// WaitReady waits until the launched process is ready.
 func (n *Node) WaitReady(t testing.TB) {
 	t.Helper()
 	line, err := n.process.WaitReady(context.Background(), Patience)
 	if errors.Is(err, child.ErrEnded) {
-		n.process.asked.Store(true) // this is the report
+		n.process.asked.Store(true) // reported below, so cleanup need not report it again
 	}
 	if err != nil {
 		t.Fatalf("node %d %v:\n%s", n.Index, err, n.LogTail())
@@ -105,18 +104,18 @@ func (n *Node) WaitReady(t testing.TB) {
 	n.ID, n.Admin = said.Node, said.Admin
 }
 
-// Running reports whether the node has a process.
+// Running reports whether the node's process is running.
 func (n *Node) Running() bool { return n.process != nil && n.process.Running() }
 
-// EndedByItself reports whether the node's process is gone although nobody asked it to end.
+// EndedByItself reports whether the node's process has exited unexpectedly.
 func (n *Node) EndedByItself() bool {
 	return n.process != nil && !n.process.Running() && !n.process.asked.Load()
 }
 
-// PID is the number of the node's newest process.
+// PID returns the ID of the node's latest process.
 func (n *Node) PID() int { return n.process.PID() }
 
-// Kill ends the process with SIGKILL, even a paused one, and waits until it is gone.
+// Kill sends SIGKILL, which also ends a paused process, and waits for the process to exit.
 func (n *Node) Kill(t testing.TB) {
 	t.Helper()
 	n.process.kill()
@@ -125,7 +124,7 @@ func (n *Node) Kill(t testing.TB) {
 // Pause stops the process with SIGSTOP.
 func (n *Node) Pause(t testing.TB) { n.signal(t, syscall.SIGSTOP) }
 
-// Continue lets a paused process go on, by SIGCONT.
+// Continue resumes a paused process with SIGCONT.
 func (n *Node) Continue(t testing.TB) { n.signal(t, syscall.SIGCONT) }
 
 // Hangup sends SIGHUP.
@@ -151,7 +150,7 @@ func (n *Node) Stop(t testing.TB) int {
 	return n.Wait(t)
 }
 
-// Wait waits until the process ends, and returns its exit code; -1 for a signal.
+// Wait waits for the process to exit and returns its exit code, which is -1 if a signal ended it.
 func (n *Node) Wait(t testing.TB) int {
 	t.Helper()
 	n.process.asked.Store(true)
@@ -162,7 +161,7 @@ func (n *Node) Wait(t testing.TB) int {
 	return code
 }
 
-// Wipe removes the data of a node that does not run.
+// Wipe removes the data of a stopped node.
 func (n *Node) Wipe(t testing.TB) {
 	t.Helper()
 	if n.Running() {
@@ -173,7 +172,7 @@ func (n *Node) Wipe(t testing.TB) {
 	}
 }
 
-// Log is all that the node's processes have said.
+// Log returns the log output of all the node's runs.
 func (n *Node) Log() string {
 	b, err := os.ReadFile(n.logPath)
 	if err != nil {
@@ -182,19 +181,19 @@ func (n *Node) Log() string {
 	return string(b)
 }
 
-// LogTail is the end of the log.
+// LogTail returns the last lines of the log.
 func (n *Node) LogTail() string {
 	const linesMax = 40
 	lines := strings.Split(strings.TrimRight(n.Log(), "\n"), "\n")
 	return strings.Join(lines[max(0, len(lines)-linesMax):], "\n")
 }
 
-// File is a path below the data directory.
+// File returns a path inside the data directory.
 func (n *Node) File(parts ...string) string {
 	return filepath.Join(append([]string{n.Data}, parts...)...)
 }
 
-// Move gives a node that does not run another address for its next start.
+// Move changes the address of a stopped node.
 func (n *Node) Move(t testing.TB, address string) {
 	t.Helper()
 	if n.Running() {
@@ -203,7 +202,8 @@ func (n *Node) Move(t testing.TB, address string) {
 	n.Address, n.listen = address, address
 }
 
-// Serving asks the admin port whether the node is ready, as a supervisor does. The error says what it waits for.
+// Serving queries /readyz on the admin port, as a supervisor does. If the node is not ready, the
+// error gives the reason.
 func (n *Node) Serving(ctx context.Context) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+n.Admin+"/readyz", http.NoBody)
 	if err != nil {

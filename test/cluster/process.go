@@ -11,10 +11,10 @@ import (
 // process is one run of kvd.
 type process struct {
 	*child.Process
-	asked atomic.Bool // somebody meant it to end, or waits for it to
+	asked atomic.Bool // the test expects the process to exit
 }
 
-// launch starts kvd; what it says is appended to the file at logPath.
+// launch starts kvd and appends its standard error to the file at logPath.
 func launch(binary string, args, env []string, logPath string) (*process, error) {
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(Environment(), env...)
@@ -22,13 +22,13 @@ func launch(binary string, args, env []string, logPath string) (*process, error)
 	return &process{Process: started}, err
 }
 
-// kill ends the process without warning, even a suspended one.
+// kill marks the exit as expected and kills the process, even if it is suspended.
 func (p *process) kill() {
 	p.asked.Store(true)
 	p.Kill()
 }
 
-// FreeAddresses are n addresses on the loopback interface on which nobody listens.
+// FreeAddresses returns n unused loopback addresses.
 func FreeAddresses(t testing.TB, n int) []string {
 	t.Helper()
 	free, err := child.FreeAddresses(n)

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// FirstRelease is the commit of the first release: what it said and stored is understood for ever.
+// FirstRelease is the commit of the first release, whose wire and storage formats must remain
+// readable.
 const FirstRelease = "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a"
 
 // SecondRelease is the commit of the second release, which speaks cluster version 8.
@@ -22,8 +23,8 @@ const ThirdRelease = "608f5775e3cf262ca4e4570b9edb83674f0de7ac"
 
 const modulePath = "github.com/kvd-db/kvd"
 
-// BuildReleased makes the binaries of a released commit: from the history, or from the module of that
-// version where a shallow clone has no history. Where neither can be had the test is skipped.
+// BuildReleased builds the binaries of a released commit. It takes the source from the Git history,
+// or downloads that module version in a shallow clone. It skips the test if both fail.
 func BuildReleased(t testing.TB, commit string) Binaries {
 	t.Helper()
 	skipIfShort(t)
@@ -41,7 +42,7 @@ func BuildReleased(t testing.TB, commit string) Binaries {
 	}
 	defer unlock()
 	b := binariesIn(dir)
-	if _, err := os.Stat(b.KVCLI); err == nil { // the last one that is made
+	if _, err := os.Stat(b.KVCLI); err == nil { // kvcli is built last
 		return b
 	}
 	source, err := releasedSource(t, root, commit)
@@ -58,7 +59,7 @@ func BuildReleased(t testing.TB, commit string) Binaries {
 	return b
 }
 
-// releasedSource is a folder with the tree of a commit.
+// releasedSource returns a directory with the source tree of a commit.
 func releasedSource(t testing.TB, root, commit string) (string, error) {
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "tree.tar")

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// StartSecure is Start for nodes that take encrypted connections only.
+// StartSecure is like Start, but the nodes accept only encrypted connections.
 func StartSecure(t testing.TB, nodes int, flags ...string) *Cluster {
 	t.Helper()
 	c := New(t, nodes, flags...)
@@ -16,7 +16,8 @@ func StartSecure(t testing.TB, nodes int, flags ...string) *Cluster {
 	return c
 }
 
-// Secure gives all nodes certificates for their next start, and makes CLI and Client the user admin.
+// Secure gives all nodes certificates for their next start, and makes CLI and Client authenticate
+// as the user admin.
 func (c *Cluster) Secure(t testing.TB) {
 	t.Helper()
 	c.CA = certstest.New(t)
@@ -26,5 +27,6 @@ func (c *Cluster) Secure(t testing.TB) {
 	}
 }
 
-// Certs makes a folder with the certificate of a user; for "" with none, as users of tokens have it.
+// Certs creates a directory with a certificate for user. If user is empty, the directory has no
+// client certificate, which suits a client that uses a token.
 func (c *Cluster) Certs(user string) string { return c.CA.Client(user) }

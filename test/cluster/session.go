@@ -12,16 +12,17 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// Session is a kvcli process that is given lines and answers on one stream, as in a terminal.
+// Session is a kvcli process that a test drives line by line. Its standard output and standard
+// error are merged, as in a terminal.
 type Session struct {
 	name    string
 	process *child.Process
 	in      io.WriteCloser
-	lines   chan string // of what it prints and says, in order; closed at its end
+	lines   chan string // output lines; closed when the output ends
 	printed strings.Builder
 }
 
-// Session starts kvcli for a script that is written while it runs. The test's end ends it.
+// Session starts a kvcli session, which is killed when the test ends.
 func (c *Cluster) Session(t testing.TB, args ...string) *Session {
 	t.Helper()
 	s := &Session{name: "kvcli " + strings.Join(args, " "), lines: make(chan string, 1024)}
@@ -31,11 +32,11 @@ func (c *Cluster) Session(t testing.TB, args ...string) *Session {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cmd.Stdout, cmd.Stderr = write, write // one file: the order of both is kept
+	cmd.Stdout, cmd.Stderr = write, write // a single pipe preserves their order
 	if s.in, err = cmd.StdinPipe(); err == nil {
 		s.process, err = child.Start(cmd, child.Options{})
 	}
-	_ = write.Close() // the process has its own
+	_ = write.Close() // the child has inherited a copy
 	if err != nil {
 		_ = out.Close()
 		t.Fatalf("%s: %v", s.name, err)
@@ -55,13 +56,13 @@ func (c *Cluster) Session(t testing.TB, args ...string) *Session {
 	}()
 	t.Cleanup(func() {
 		s.process.Kill()
-		for range s.lines { // what nobody has heard would keep the reader
+		for range s.lines { // unread lines would block the reader goroutine
 		}
 	})
 	return s
 }
 
-// Say gives it one line.
+// Say sends one line of input.
 func (s *Session) Say(t testing.TB, line string) {
 	t.Helper()
 	s.printed.WriteString("> " + line + "\n")
@@ -70,7 +71,7 @@ func (s *Session) Say(t testing.TB, line string) {
 	}
 }
 
-// Hear waits for the next line of its answer.
+// Hear waits for the next line of output and returns it.
 func (s *Session) Hear(t testing.TB) string {
 	t.Helper()
 	select {
@@ -86,10 +87,11 @@ func (s *Session) Hear(t testing.TB) string {
 	return ""
 }
 
-// End ends the script. The result's Stdout is what was not heard.
+// End closes the input and waits for kvcli to exit. The result's Stdout holds the output that Hear
+// has not consumed.
 func (s *Session) End(t testing.TB) Result {
 	t.Helper()
-	_ = s.in.Close() // it may have ended
+	_ = s.in.Close() // the process may have exited
 	r := Result{Command: s.name}
 	for {
 		select {

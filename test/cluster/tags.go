@@ -2,5 +2,5 @@
 
 package cluster
 
-// buildTags are those of the binaries: the test's own.
+// buildTags makes the binaries use the same build tags as the test.
 const buildTags = ""

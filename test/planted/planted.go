@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/invariant"
 )
 
-// Each fails for every bug with which its test passes.
+// Each runs each test with its bug enabled, and fails if the test passes.
 func Each(t *testing.T, shows map[invariant.Mutant]func(testing.TB)) {
 	t.Helper()
 	defer invariant.Plant("")
@@ -25,7 +25,7 @@ func Each(t *testing.T, shows map[invariant.Mutant]func(testing.TB)) {
 	}
 }
 
-// failure is what a test says with a planted bug; "" if it passes.
+// failure runs a test with bug m enabled, and returns its failure message, or "" if it passes.
 func failure(t *testing.T, m invariant.Mutant, test func(testing.TB)) (found string) {
 	invariant.Plant(m)
 	defer func() {
@@ -37,7 +37,7 @@ func failure(t *testing.T, m invariant.Mutant, test func(testing.TB)) (found str
 	return ""
 }
 
-// failing is a test that ends with its first error, and does not fail.
+// failing is a testing.TB that panics on the first error instead of failing the enclosing test.
 type failing struct{ testing.TB }
 
 func (failing) Error(args ...any)                 { panic(fmt.Sprint(args...)) }

@@ -70,7 +70,7 @@ func command(ctx context.Context, dir, name string, args ...string) error {
 	return cmd.Run()
 }
 
-// compare runs all scenarios with both binaries, some at a time, and counts those that differ.
+// compare runs all scenarios with both binaries, in parallel, and counts those that differ.
 func compare(ctx context.Context, before, now, seeds string) (differ int) {
 	names := make(chan string)
 	var mu sync.Mutex

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// pack writes the files below a folder into an archive.
+// pack writes the files under dir to a gzipped tar archive.
 func pack(dir, archive string) error {
 	f, err := os.Create(archive)
 	if err != nil {
@@ -29,7 +29,7 @@ func pack(dir, archive string) error {
 	return z.Close()
 }
 
-// unpack makes a folder of an archive of pack.
+// unpack extracts an archive written by pack into dir.
 func unpack(archive, dir string) error {
 	f, err := os.Open(archive)
 	if err != nil {

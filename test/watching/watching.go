@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/client"
 )
 
-// WriteTriples commits n transactions, each with one key below a, b and c, and returns what each must be told as.
+// WriteTriples commits n transactions, each of which writes one key under each of the prefixes a, b
+// and c. It returns the expected watch events by commit timestamp.
 func WriteTriples(ctx context.Context, t *testing.T, c *client.Client, n int) map[client.Timestamp]string {
 	commits := make(map[client.Timestamp]string)
 	for i := range n {
@@ -28,17 +29,19 @@ func WriteTriples(ctx context.Context, t *testing.T, c *client.Client, n int) ma
 	return commits
 }
 
-// Follower is a watch that breaks off now and then, and goes on from the last place.
+// Follower collects events over several watches, each of which resumes where the previous watch
+// ended.
 type Follower struct {
 	told  map[client.Timestamp]string
 	last  client.Timestamp
 	place client.ResumeToken
 }
 
-// NewFollower begins with what comes next.
+// NewFollower returns a Follower whose first watch starts at the current state.
 func NewFollower() *Follower { return &Follower{told: map[client.Timestamp]string{}} }
 
-// Follow goes on until a transaction has ended, and n were told in all.
+// Follow watches until it has received n transactions in total, and stops at a transaction
+// boundary.
 func (f *Follower) Follow(ctx context.Context, t *testing.T, c *client.Client, n int) {
 	for e, err := range c.Watch(ctx, client.All(), client.ResumeFrom(f.place)) {
 		if err != nil {
@@ -60,7 +63,7 @@ func (f *Follower) Follow(ctx context.Context, t *testing.T, c *client.Client, n
 	}
 }
 
-// Check compares what was told with what WriteTriples has returned.
+// Check compares the received events with the result of WriteTriples.
 func (f *Follower) Check(t *testing.T, want map[client.Timestamp]string) {
 	t.Helper()
 	got := f.told

@@ -10,13 +10,13 @@ import (
 	"strings"
 )
 
-// BinariesVariable names a directory with ready-made programs, to test those.
+// BinariesVariable is the environment variable that names a directory of prebuilt binaries to test.
 const BinariesVariable = "KVD_TEST_BINARIES"
 
-// program is one that tests run, and where it is built: a package of one of this tree's modules.
+// program names a binary that tests run, and the module and package from which it is built.
 type program struct{ name, module, pkg string }
 
-// Etcdctl is etcd's own command line, of the release that go.mod names.
+// Etcdctl builds etcdctl at the version in go.mod and returns its path.
 func Etcdctl(ctx context.Context) (path string, err error) {
 	return program{name: "etcdctl", module: "test/etcd", pkg: "go.etcd.io/etcd/etcdctl/v3"}.build(ctx)
 }
@@ -40,7 +40,7 @@ func (p program) build(ctx context.Context) (path string, err error) {
 	return path, nil
 }
 
-// root is the folder of kvd's own module.
+// root returns the directory of kvd's main module.
 func root(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/kvd-db/kvd").Output()
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Kind says whose members make up a store.
+// Kind selects the server implementation of a store.
 type Kind string
 
 // The kinds.
@@ -16,10 +16,10 @@ const (
 	Etcd Kind = "etcd"
 )
 
-// KindVariable names the environment's variable that says which kind is tested.
+// KindVariable is the environment variable that selects the Kind to test.
 const KindVariable = "KVD_TEST_STORE"
 
-// Chosen is the kind that the environment asks for.
+// Chosen returns the Kind that KindVariable selects. The default is KVD.
 func Chosen() (Kind, error) {
 	switch k := Kind(os.Getenv(KindVariable)); k {
 	case "":
@@ -31,7 +31,7 @@ func Chosen() (Kind, error) {
 	}
 }
 
-// program is what a member of this kind runs.
+// program returns the server binary for this kind.
 func (k Kind) program() program {
 	if k == Etcd {
 		return program{name: "etcdnode", module: "bench/etcd", pkg: "./etcdnode"}
@@ -39,7 +39,7 @@ func (k Kind) program() program {
 	return program{name: "kvd", module: ".", pkg: "./cmd/kvd"}
 }
 
-// arguments start member i of a store.
+// arguments returns the command-line arguments for member i.
 func (k Kind) arguments(members []*Member, i int, progress time.Duration) []string {
 	m := members[i]
 	var all []string

@@ -12,10 +12,10 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// readyMax is how long a member may take to serve after its start, on a machine with much else to do.
+// readyMax is the startup timeout of a member. It allows for a heavily loaded machine.
 const readyMax = time.Minute
 
-// Member is one process of a store. Its methods have one caller at a time.
+// Member is one process of a store. It is not safe for concurrent use.
 type Member struct {
 	Name    string
 	Address string // HOST:PORT where it serves etcd's clients
@@ -25,13 +25,13 @@ type Member struct {
 	dir     string
 	path    string
 	args    []string
-	process *child.Process // the newest run
+	process *child.Process // the latest run
 }
 
-// URL is where the member serves etcd's clients.
+// URL returns the member's URL for etcd clients.
 func (m *Member) URL() string { return "http://" + m.Address }
 
-// launch starts the process; waitReady waits until it serves.
+// launch starts the process without waiting for it to become ready.
 func (m *Member) launch() error {
 	cmd := exec.Command(m.path, m.args...)
 	cmd.Env = environment()
@@ -50,7 +50,7 @@ func (m *Member) waitReady(ctx context.Context) error {
 	return nil
 }
 
-// Kill ends the member with SIGKILL, also a paused one.
+// Kill ends the member with SIGKILL, even if it is paused.
 func (m *Member) Kill() { m.process.Kill() }
 
 // Terminate stops the member with SIGTERM, and waits until it has exited.
@@ -65,13 +65,13 @@ func (m *Member) Terminate() error {
 // Dir returns the member's data directory.
 func (m *Member) Dir() string { return m.dir }
 
-// Pause stops the member with SIGSTOP: it keeps its connections, and is silent.
+// Pause stops the member with SIGSTOP. Its connections stay open, but it does not respond.
 func (m *Member) Pause() error { return m.process.Signal(syscall.SIGSTOP) }
 
-// Continue lets a paused member go on.
+// Continue resumes a paused member.
 func (m *Member) Continue() error { return m.process.Signal(syscall.SIGCONT) }
 
-// Restart starts a killed member with the data that it has, and waits until it serves.
+// Restart starts a stopped member on its existing data, and waits until it is ready.
 func (m *Member) Restart(ctx context.Context) error {
 	if err := m.launch(); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (m *Member) Restart(ctx context.Context) error {
 
 func (m *Member) logPath() string { return m.dir + ".log" }
 
-// LogTail is the end of what the member has said.
+// LogTail returns the last lines of the member's log.
 func (m *Member) LogTail() string {
 	const linesMax = 40
 	b, err := os.ReadFile(m.logPath())
@@ -92,7 +92,8 @@ func (m *Member) LogTail() string {
 	return strings.Join(lines[max(0, len(lines)-linesMax):], "\n")
 }
 
-// environment is this process' without what kvd, etcd and etcdctl would take for settings.
+// environment returns this process's environment without the variables that configure kvd, etcd and
+// etcdctl.
 func environment() []string {
 	var env []string
 	for _, e := range os.Environ() {

@@ -7,20 +7,20 @@ import (
 	"os/exec"
 )
 
-// Etcdutl is etcd's own tool for the files of members.
+// Etcdutl builds etcdutl, etcd's tool for data files, and returns its path.
 func Etcdutl(ctx context.Context) (path string, err error) {
 	return program{name: "etcdutl", module: "bench/etcd", pkg: "go.etcd.io/etcd/etcdutl/v3"}.build(ctx)
 }
 
-// Kvcli is kvd's command line.
+// Kvcli builds kvcli and returns its path.
 func Kvcli(ctx context.Context) (path string, err error) {
 	return program{name: "kvcli", module: ".", pkg: "./cmd/kvcli"}.build(ctx)
 }
 
-// Peer is where other nodes, and kvd's own clients, reach the member.
+// Peer returns the address at which other nodes and kvd's native clients reach the member.
 func (m *Member) Peer() string { return m.peer }
 
-// Restore gives an etcd cluster of one member the data of a snapshot, in place of its own.
+// Restore replaces the data of a single-member etcd cluster with a snapshot, and restarts it.
 func (s *Store) Restore(ctx context.Context, snapshot string) error {
 	path, err := Etcdutl(ctx)
 	if err != nil {

@@ -14,14 +14,16 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// Options are what a store is started with.
+// Options configures Start.
 type Options struct {
 	Kind    Kind
 	Dir     string // an empty directory, for data and logs
-	Members int    // 0: three
-	// Progress is how often a watcher that asked for it is told how far an idle watch has come; 0: as the store does by itself.
+	Members int    // 0 means three
+	// Progress is the interval of progress notifications for idle watches that request them. 0
+	// selects the server's default.
 	Progress time.Duration
-	// Spaces is how many more keyspaces kvd serves, each as a whole, empty etcd: see Store.Space. Real etcd has none.
+	// Spaces is the number of additional keyspaces that kvd serves, each as a separate, empty etcd
+	// (see Store.Space). Real etcd does not support them.
 	Spaces int
 }
 
@@ -31,7 +33,7 @@ type Store struct {
 	Members []*Member
 }
 
-// Start starts a new store and returns when every member answers. Whoever calls it ends it with Stop.
+// Start starts a new store and waits until every member serves reads. The caller must call Stop.
 func Start(ctx context.Context, o Options) (*Store, error) {
 	path, err := o.Kind.program().build(ctx)
 	if err != nil {
@@ -77,7 +79,7 @@ func (s *Store) start(ctx context.Context) error {
 	return nil
 }
 
-// answers waits until a member answers a linearizable read, for which there must be a leader.
+// answers waits until a member serves a linearizable read, which requires a leader.
 func answers(ctx context.Context, m *Member) error {
 	ctx, cancel := context.WithTimeout(ctx, readyMax)
 	defer cancel()
@@ -98,7 +100,7 @@ func answers(ctx context.Context, m *Member) error {
 	}
 }
 
-// Stop ends all members without ceremony: nobody needs their data any more.
+// Stop kills all members. Their data is no longer needed, so it skips a graceful shutdown.
 func (s *Store) Stop() {
 	for _, m := range s.Members {
 		if m.process != nil {
@@ -107,7 +109,7 @@ func (s *Store) Stop() {
 	}
 }
 
-// Endpoints are the URLs of all members.
+// Endpoints returns the client URLs of all members.
 func (s *Store) Endpoints() []string {
 	var urls []string
 	for _, m := range s.Members {
@@ -116,7 +118,7 @@ func (s *Store) Endpoints() []string {
 	return urls
 }
 
-// Space are the URLs of all members for one of Options.Spaces.
+// Space returns the URLs at which the members serve keyspace i of Options.Spaces.
 func (s *Store) Space(i int) []string {
 	var urls []string
 	for _, m := range s.Members {
@@ -125,15 +127,15 @@ func (s *Store) Space(i int) []string {
 	return urls
 }
 
-// Open makes etcd's client of some endpoints.
+// Open returns an etcd client for the given endpoints.
 func Open(endpoints ...string) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{Endpoints: endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 }
 
-// ErrNoLeader is the error of Leader if no member that answers names one.
+// ErrNoLeader is returned by Leader if no member reports itself as the leader.
 var ErrNoLeader = errors.New("no member names a leader")
 
-// Leader is the member that leads, as members say that run.
+// Leader returns the running member that reports itself as the leader.
 func (s *Store) Leader(ctx context.Context) (*Member, error) {
 	client, err := Open(s.Endpoints()...)
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// updateWhileKilling lets all writers work, and kills the leader again and again meanwhile.
+// updateWhileKilling runs all writers while it repeatedly kills the leader.
 func (p *plane) updateWhileKilling(ctx context.Context) error {
 	working, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -16,7 +16,7 @@ func (p *plane) updateWhileKilling(ctx context.Context) error {
 	for w := range writers {
 		all.Go(func() {
 			if err := p.work(working, w, enough); err != nil {
-				cancel(err) // the first error ends all
+				cancel(err) // the first error stops all writers
 			}
 		})
 	}
@@ -29,7 +29,7 @@ func (p *plane) updateWhileKilling(ctx context.Context) error {
 	return err
 }
 
-// work updates one pod after the other until it is enough.
+// work updates the pods round-robin until enough is closed.
 func (p *plane) work(ctx context.Context, writer int, enough <-chan struct{}) error {
 	for i := writer; ; i++ {
 		select {
@@ -43,7 +43,8 @@ func (p *plane) work(ctx context.Context, writer int, enough <-chan struct{}) er
 	}
 }
 
-// killLeaders kills the node that leads, lets the others go on without it, and starts it again.
+// killLeaders repeatedly kills the leader, waits for the other members to serve updates, and
+// restarts it.
 func (p *plane) killLeaders(ctx context.Context) error {
 	for range kills {
 		if err := p.awaitUpdates(ctx); err != nil {
@@ -66,7 +67,7 @@ func (p *plane) killLeaders(ctx context.Context) error {
 	return p.awaitUpdates(ctx)
 }
 
-// awaitUpdates waits until some more updates are acknowledged.
+// awaitUpdates waits until updatesBetween more updates are acknowledged.
 func (p *plane) awaitUpdates(ctx context.Context) error {
 	for target := p.updates.Load() + updatesBetween; p.updates.Load() < target; {
 		select {

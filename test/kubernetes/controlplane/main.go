@@ -28,7 +28,7 @@ import (
 )
 
 func main() {
-	klog.SetLogger(logr.Discard()) // it says again what the errors say
+	klog.SetLogger(logr.Discard()) // its messages duplicate the returned errors
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx); err != nil {
@@ -37,7 +37,7 @@ func main() {
 	}
 }
 
-// say prints a line for whoever watches the program.
+// say prints a progress line.
 func say(format string, args ...any) { fmt.Printf(format+"\n", args...) }
 
 func run(ctx context.Context) error {
@@ -64,7 +64,7 @@ func run(ctx context.Context) error {
 	return p.show(ctx)
 }
 
-// show does all that the program is for.
+// show runs the demonstration and verifies its results.
 func (p *plane) show(ctx context.Context) error {
 	const showMax = 2 * time.Minute
 	ctx, cancel := context.WithTimeoutCause(ctx, showMax, errors.New("it takes too long"))

@@ -26,19 +26,21 @@ import (
 	"github.com/kvd-db/kvd/test/etcd/store"
 )
 
-// How much is done.
+// The size of the demonstration.
 const (
 	pods    = 50
 	writers = 4
 	kills   = 2
-	// updatesBetween is how many updates are acknowledged before a kill, after it, and after the node is back.
+	// updatesBetween is how many updates are acknowledged before a kill, after it, and after the
+	// restart.
 	updatesBetween = 300
 )
 
-// tryMax is how long one attempt may take. After that nobody knows what became of it, and it is made again.
+// tryMax is the timeout of one attempt. An attempt that times out has an unknown outcome, and is
+// retried.
 const tryMax = 5 * time.Second
 
-// plane is a control plane's storage of pods, and what its writers were told.
+// plane holds a control plane's pod storage and the acknowledged updates of its writers.
 type plane struct {
 	members *store.Store
 	pods    storage.Interface
@@ -46,10 +48,10 @@ type plane struct {
 
 	updates atomic.Int64
 	slowest [writers]time.Duration
-	told    [writers][pods]int // the newest number that a writer was told is in a pod
+	told    [writers][pods]int // last acknowledged counter, by writer and pod
 }
 
-// openPlane makes the storage as an API server does.
+// openPlane sets up the storage layer as an API server does.
 func openPlane(members *store.Store) (*plane, error) {
 	scheme := runtime.NewScheme()
 	if err := corev1.AddToScheme(scheme); err != nil {
@@ -81,7 +83,7 @@ func podName(i int) string { return fmt.Sprintf("pod-%02d", i) }
 
 func podKey(i int) string { return "/pods/default/" + podName(i) }
 
-// number is what a writer has in a pod; 0 if nothing yet.
+// number returns a writer's counter in a pod, or 0 if it is not set.
 func number(pod *corev1.Pod, writer int) int {
 	n, _ := strconv.Atoi(pod.Annotations[writerName(writer)])
 	return n
@@ -89,7 +91,7 @@ func number(pod *corev1.Pod, writer int) int {
 
 func writerName(writer int) string { return fmt.Sprint("writer-", writer) }
 
-// create makes the pods.
+// create creates the pods, and checks that creating a duplicate fails.
 func (p *plane) create(ctx context.Context) error {
 	for i := range pods {
 		pod := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: podName(i), Namespace: "default"}}
@@ -104,10 +106,11 @@ func (p *plane) create(ctx context.Context) error {
 	return nil
 }
 
-// errLost is the error of a writer that does not find what it was told is there.
+// errLost reports that a pod does not match the acknowledged updates.
 var errLost = errors.New("an update was lost")
 
-// update adds 1 to the writer's number in a pod, whatever others do with the pod, and tries until it is told that this is done.
+// update increments the writer's counter in pod i, which other writers may update concurrently. It
+// retries until the update is acknowledged.
 func (p *plane) update(ctx context.Context, writer, i int) error {
 	next, began := p.told[writer][i]+1, time.Now()
 	for {
@@ -128,12 +131,12 @@ func (p *plane) update(ctx context.Context, writer, i int) error {
 	}
 }
 
-// set changes a writer's number in a pod to the next one.
+// set returns an idempotent update that advances a writer's counter to next.
 func set(writer, next int) storage.SimpleUpdateFunc {
 	return func(in runtime.Object) (runtime.Object, error) {
 		pod := in.(*corev1.Pod)
 		switch n := number(pod, writer); n {
-		case next: // an attempt before this one was done, and its answer lost
+		case next: // an earlier attempt succeeded, but its response was lost
 		case next - 1:
 			if pod.Annotations == nil {
 				pod.Annotations = map[string]string{}
@@ -146,7 +149,8 @@ func set(writer, next int) storage.SimpleUpdateFunc {
 	}
 }
 
-// compare lists all pods, holds them against what the writers were told, and returns the revision of the newest change.
+// compare lists all pods, checks them against the acknowledged updates, and returns the revision of
+// the latest change.
 func (p *plane) compare(ctx context.Context) (newest uint64, err error) {
 	var list corev1.PodList
 	if err := p.pods.GetList(ctx, "/pods/", storage.ListOptions{Predicate: storage.Everything, Recursive: true}, &list); err != nil {

@@ -11,18 +11,20 @@ import (
 	"k8s.io/apiserver/pkg/storage"
 )
 
-// watcher follows all pods from before the first one, as controllers do, and checks that it is told of each change, once and in order.
+// watcher watches all pods as a controller does, starting before the first pod is created. It
+// checks that it receives every change exactly once and in order.
 type watcher struct {
 	plane    *plane
-	pods     map[string]*corev1.Pod // as the watch has told
-	revision uint64                 // of the newest change that it has told of; the next stream begins there
+	pods     map[string]*corev1.Pod // state according to the events so far
+	revision uint64                 // revision of the latest event, where the next stream resumes
 	changes  int
 
-	last  chan uint64 // the revision after which nothing will change
-	until uint64      // what came over last; 0 = not yet
+	last  chan uint64 // receives the final revision
+	until uint64      // the value from last; 0 until it arrives
 }
 
-// startWatch begins to watch. The channel says how it ended, once all changes up to the revision that last is given were told.
+// startWatch starts a watcher. ended receives its result when it fails, or when it reaches the
+// revision sent on w.last.
 func (p *plane) startWatch(ctx context.Context) (w *watcher, ended <-chan error, err error) {
 	now, err := p.pods.GetCurrentResourceVersion(ctx)
 	if err != nil {
@@ -34,7 +36,8 @@ func (p *plane) startWatch(ctx context.Context) (w *watcher, ended <-chan error,
 	return w, end, nil
 }
 
-// follow begins a stream after the other: one ends when its node has no leader any more.
+// follow opens a new watch stream whenever the previous stream ends, which happens when its node
+// loses the leader.
 func (w *watcher) follow(ctx context.Context) error {
 	for ctx.Err() == nil {
 		options := storage.ListOptions{ResourceVersion: strconv.FormatUint(w.revision, 10), Predicate: storage.Everything, Recursive: true}
@@ -51,7 +54,7 @@ func (w *watcher) follow(ctx context.Context) error {
 	return fmt.Errorf("the watch came to revision %d of %d: %w", w.revision, w.until, context.Cause(ctx))
 }
 
-// read takes what one stream tells, until it ends or everything was told.
+// read processes the events of one stream until the stream ends or the final revision is reached.
 func (w *watcher) read(ctx context.Context, stream watch.Interface) (done bool, err error) {
 	for w.until == 0 || w.revision < w.until {
 		select {
@@ -72,7 +75,8 @@ func (w *watcher) read(ctx context.Context, stream watch.Interface) (done bool, 
 
 var errWatch = errors.New("the watch has not told all")
 
-// take checks that a change is the next one of its pod: it is new, or one writer has added 1.
+// take checks that an event is the next change of its pod: either its creation or a single
+// increment.
 func (w *watcher) take(e watch.Event) error {
 	pod, ok := e.Object.(*corev1.Pod)
 	if !ok {

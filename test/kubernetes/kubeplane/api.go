@@ -29,7 +29,7 @@ type api struct {
 	failures []failure
 }
 
-// failure is a call that got no response, or a status of 500 or above.
+// failure is a call that got no valid response, or a status of 429, or of 500 or above.
 type failure struct {
 	method string
 	sent   time.Time
@@ -106,7 +106,7 @@ func (a *api) call(ctx context.Context, method, path, body string, result any) e
 		if result != nil {
 			err = json.NewDecoder(r).Decode(result)
 		}
-		_ = r.Close() // only read
+		_ = r.Close() // the body was only read
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -55,7 +55,7 @@ func run(ctx context.Context, args []string) error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	const spaces = 200 // more than the tests start
+	const spaces = 200 // more than the tests use
 	s, err := store.Start(ctx, store.Options{Kind: kind, Dir: dir, Spaces: spaces, Progress: time.Second})
 	if err != nil {
 		return err

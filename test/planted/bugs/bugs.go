@@ -26,14 +26,15 @@ import (
 //go:embed *.diff
 var tables embed.FS
 
-// Hunk is one place of a file that planted bugs change.
+// Hunk is one change to a file, which plants one or more bugs.
 type Hunk struct {
-	File     string // slash path below the root of the module
+	File     string // slash-separated path relative to the module root
 	Bugs     []string
 	Old, New string
 }
 
-// Hunks are those of all files below the folders of the product that are named, or of all.
+// Hunks returns the hunks for files under the given directories, or all hunks if no directory is
+// given.
 func Hunks(folders ...string) ([]Hunk, error) {
 	names, err := tables.ReadDir(".")
 	if err != nil {
@@ -71,7 +72,7 @@ func parse(text string) (all []Hunk, err error) {
 			continue
 		}
 		if line == "" {
-			continue // behind the last line
+			continue // after the final newline
 		}
 		if len(all) == 0 || all[len(all)-1].File != file {
 			return nil, fmt.Errorf("line %d belongs to no hunk", i+1)
@@ -82,7 +83,7 @@ func parse(text string) (all []Hunk, err error) {
 			h.Old += line[1:]
 		case '+':
 			h.New += line[1:]
-		case ' ', '\n': // an editor may have taken the blank off an empty line
+		case ' ', '\n': // an editor may have stripped the space from an empty context line
 			line = strings.TrimPrefix(line, " ")
 			h.Old, h.New = h.Old+line, h.New+line
 		default:
@@ -92,7 +93,8 @@ func parse(text string) (all []Hunk, err error) {
 	return all, nil
 }
 
-// Plant returns the files with all their hunks in them. Root is the module's folder.
+// Plant applies the hunks in memory and returns the changed files by path. root is the module's
+// root directory.
 func Plant(root string, hunks []Hunk) (map[string]string, error) {
 	files := map[string]string{}
 	for _, h := range hunks {
@@ -117,7 +119,7 @@ func Plant(root string, hunks []Hunk) (map[string]string, error) {
 
 var packageClause = regexp.MustCompile(`(?m)^package \w+\n`)
 
-// withImport adds the import of package invariant where a file has none.
+// withImport adds an import of package invariant if the file needs it and lacks it.
 func withImport(text string) string {
 	const path = `"github.com/kvd-db/kvd/invariant"`
 	at := packageClause.FindStringIndex(text)
@@ -127,8 +129,8 @@ func withImport(text string) string {
 	return text[:at[1]] + "\nimport " + path + "\n" + text[at[1]:]
 }
 
-// Overlay writes the files with the planted bugs to a folder, and the file overlay.json there that
-// tells the go command to take them in place of the product's.
+// Overlay writes the files with planted bugs to folder, along with an overlay.json that makes the
+// go command use them instead of the originals.
 func Overlay(root, folder string) error {
 	hunks, err := Hunks()
 	if err != nil {

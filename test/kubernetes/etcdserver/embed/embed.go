@@ -22,10 +22,11 @@ import (
 	"github.com/kvd-db/kvd/test/etcd/store"
 )
 
-// SpacesVariable names a file with a line for each keyspace that is served already: its URLs, with commas between. Each is given away once.
+// SpacesVariable is the environment variable that names a file of keyspaces that are already being
+// served. Each line has the comma-separated URLs of one keyspace. Each keyspace is used only once.
 const SpacesVariable = "KVD_TEST_SPACES"
 
-// Config is what tests set.
+// Config holds the settings that the Kubernetes tests set.
 type Config struct {
 	Dir                         string // an empty directory
 	WatchProgressNotifyInterval time.Duration
@@ -39,7 +40,7 @@ type Config struct {
 	UnsafeNoFsync                         bool
 }
 
-// NewConfig is an empty Config.
+// NewConfig returns an empty Config.
 func NewConfig() *Config { return &Config{} }
 
 // InitialClusterFromName has no effect.
@@ -48,16 +49,17 @@ func (*Config) InitialClusterFromName(string) string { return "" }
 // NewZapLoggerBuilder has no effect: members log to files.
 func NewZapLoggerBuilder(*zap.Logger) func(*Config) error { return nil }
 
-// Etcd is a store that was empty when the test got it.
+// Etcd is an initially empty store for one test.
 type Etcd struct{ Server *Server }
 
-// Server is the part of an Etcd that is asked for its addresses.
+// Server provides the addresses of an Etcd.
 type Server struct {
 	urls Cluster
 	stop func()
 }
 
-// StartEtcd gives away the next keyspace that is served already, or starts a store if none is.
+// StartEtcd returns the next unused keyspace from SpacesVariable, or starts a new store if that
+// variable is not set.
 func StartEtcd(c *Config) (*Etcd, error) {
 	all, err := spaces()
 	if err != nil {
@@ -81,7 +83,8 @@ func StartEtcd(c *Config) (*Etcd, error) {
 	return &Etcd{&Server{s.Endpoints(), s.Stop}}, nil
 }
 
-// spaces has the lines of the file that SpacesVariable names; nil if it names none.
+// spaces returns a channel with the lines of the file that SpacesVariable names, or nil if the
+// variable is not set.
 var spaces = sync.OnceValues(func() (<-chan string, error) {
 	path := os.Getenv(SpacesVariable)
 	if path == "" {
@@ -100,27 +103,27 @@ var spaces = sync.OnceValues(func() (<-chan string, error) {
 	return all, nil
 })
 
-// Close ends a store that was started for the test.
+// Close stops the store if StartEtcd started it.
 func (e *Etcd) Close() { e.Server.stop() }
 
-// Err never says anything: nobody ends the members but Close.
+// Err returns a nil channel, because the members are expected to run until Close.
 func (e *Etcd) Err() <-chan error { return nil }
 
-// ReadyNotify is closed: the store was ready when StartEtcd returned.
+// ReadyNotify returns a closed channel, because the store is ready when StartEtcd returns.
 func (s *Server) ReadyNotify() <-chan struct{} {
 	ready := make(chan struct{})
 	close(ready)
 	return ready
 }
 
-// Stop ends a store that was started for the test.
+// Stop stops the store if StartEtcd started it.
 func (s *Server) Stop() { s.stop() }
 
-// Cluster is where the store serves.
+// Cluster returns the URLs of the store's members.
 func (s *Server) Cluster() Cluster { return s.urls }
 
-// Cluster are the URLs of a store's members.
+// Cluster holds the URLs of a store's members.
 type Cluster []string
 
-// ClientURLs are for etcd's clients.
+// ClientURLs returns the URLs for etcd clients.
 func (c Cluster) ClientURLs() []string { return c }
