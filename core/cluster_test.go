@@ -112,10 +112,10 @@ func (c *mayhem) collectJoins() {
 	}
 }
 
-// retire silences nodes that were replaced.
+// retire stops the nodes that were removed, or whose address another node has taken.
 func (c *mayhem) retire() {
 	for _, n := range c.m.Nodes() {
-		if n.Replaced && c.nodes[n.ID] != nil {
+		if (n.Replaced || c.m.state.displaced[n.ID]) && c.nodes[n.ID] != nil {
 			delete(c.nodes, n.ID)
 			c.down = slices.DeleteFunc(c.down, func(d kv.NodeID) bool { return d == n.ID })
 		}

@@ -252,6 +252,12 @@ func dump(s *state) map[string]string {
 	for _, e := range s.events {
 		keys[idKey(prefixEvent, e.Seq)] = string(appendEvent([]byte{valueFormat}, e))
 	}
+	for n := range s.displaced {
+		keys[idKey(prefixDisplaced, n)] = string([]byte{valueFormat})
+	}
+	for n, why := range s.contradictions {
+		keys[idKey(prefixContradiction, n)] = string(kv.AppendString([]byte{valueFormat}, why))
+	}
 	for n, at := range s.replaced {
 		keys[replacedKey(n)] = string(appendNumber(nil, uint64(at)))
 	}

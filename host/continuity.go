@@ -71,9 +71,13 @@ func (c *continuity) history() (h witness.History) {
 func (c *continuity) judge(peer kv.NodeID, h witness.History) (v witness.Verdict) {
 	c.dir.Witness.Use(func(s *witness.State) { v = s.Judge(peer, h) })
 	if v == witness.Forked {
-		c.contradict(fmt.Sprintf("node %d was started on an old copy of its data directory, and the cluster has worked with it since", peer))
+		c.forked(peer)
 	}
 	return v
+}
+
+func (c *continuity) forked(peer kv.NodeID) {
+	c.contradict(fmt.Sprintf("node %d was started on another copy of its data directory, and the cluster has worked with that copy", peer))
 }
 
 // admit decides whether to accept a link from a peer.
@@ -89,13 +93,18 @@ func (c *continuity) admit(h *link.Handshake) error {
 	return nil
 }
 
-// survey judges the peers that were running before this node started. The node must learn of a fork
-// before it receives any message, because a leader would overwrite its log.
+// survey compares this node's memory with the histories and the memories of its peers. The node must
+// learn of a fork before it starts, because a leader would overwrite its log.
 func (c *continuity) survey(peers []*introduction) {
 	for _, in := range peers {
-		d := kv.NewDecoder("a node's history", in.GetHistory())
-		if h := witness.DecodeHistory(d); d.Err() == nil {
-			c.judge(kv.NodeID(in.GetNodeId()), h)
+		theirs, err := witness.Decode(in.GetHistory())
+		if err != nil { // earlier releases send none
+			continue
+		}
+		c.judge(kv.NodeID(in.GetNodeId()), theirs.Own)
+		var third kv.NodeID
+		if c.dir.Witness.Use(func(s *witness.State) { third = s.Disagrees(&theirs) }); third != 0 {
+			c.forked(third)
 		}
 	}
 }
@@ -127,7 +136,7 @@ func (c *continuity) receive(from kv.NodeID, messages []node.Message) []node.Mes
 	for i := len(messages) - 1; i >= 0; i-- {
 		if p := messages[i].Progress; p != nil {
 			c.dir.Witness.Use(func(s *witness.State) {
-				if s.Advance(from, p.Run, p.End) {
+				if s.Advance(from, p.Run, p.End, p.Served) {
 					signal(c.save)
 				}
 			})
@@ -137,28 +146,18 @@ func (c *continuity) receive(from kv.NodeID, messages []node.Message) []node.Mes
 	return messages
 }
 
-// forgetRemoved drops the memory of the nodes that can never return.
-func (c *continuity) forgetRemoved(registry []kv.NodeInfo) {
-	c.dir.Witness.Use(func(s *witness.State) {
-		for _, n := range registry {
-			if n.Replaced {
-				s.Forget(n.ID)
-			}
-		}
-	})
-}
-
 // announce reports the progress of this node's log to its peers until ctx is done.
 func (c *continuity) announce(ctx context.Context, r *running) {
 	for sleep(ctx, progressEvery) {
 		var m node.Message
 		end, serves := r.disk.log.Stats().Durable, r.coreAnswered() != 0 && r.clock.Now() > r.votesFrom && !c.halted.Load()
 		c.dir.Witness.Use(func(s *witness.State) {
-			if serves && s.Serve() {
+			began := serves && s.Serve()
+			if began {
 				signal(c.save)
 			}
-			if end > s.Own.End {
-				s.Own.End, m.Progress = end, &node.Progress{Run: s.Own.Current().ID, End: end}
+			if run := s.Own.Current(); began || end > s.Own.End {
+				s.Own.End, m.Progress = end, &node.Progress{Run: run.ID, End: end, Served: run.Served}
 			}
 		})
 		for _, x := range r.peers.All() {

@@ -58,6 +58,8 @@ func (h *Host) CoreState(ctx context.Context, events int) (*kv.AdminResponse, er
 			return nil, kv.Errorf(kv.NotFound, "this node holds no replica of the cluster's core")
 		}
 		return a, nil
+	case <-r.ended:
+		return nil, h.notRunning()
 	case <-ctx.Done():
 		return nil, errLoopTimeout
 	}

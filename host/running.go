@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -288,7 +289,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 			r.info.Store(&info)
 			r.peers.Connect(nodes)
 			h.saveRegistry(nodes)
-			h.continuity.forgetRemoved(nodes)
+			h.dir.Witness.Use(func(s *witness.State) { s.Retain(nodes) })
 		}
 		l.executors.contradict = h.continuity.contradict
 		l.executors.versions = func(v node.Versions) { h.group.Go(func() { _ = h.markVersions(r, v) }) }

@@ -26,7 +26,7 @@ var errStarting = status.Error(codes.Unavailable, "the node is starting")
 // Bulk receives a replica snapshot.
 func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.BulkAck]) error {
 	r := s.host.running.Load()
-	if r == nil {
+	if r == nil || s.host.continuity.halted.Load() {
 		return errStarting
 	}
 	return r.snapshots.bulk(stream)
@@ -36,10 +36,10 @@ func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bu
 func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
 	h := s.host
 	reply := h.bootstrap.serveHello(ctx, req)
-	if r, caller := h.running.Load(), kv.NodeID(req.GetFrom().GetNodeId()); r != nil && h.bootstrap.isOther(req.GetFrom()) {
+	if r, caller := h.running.Load(), kv.NodeID(req.GetFrom().GetNodeId()); h.bootstrap.isOther(req.GetFrom()) {
 		branched := false
-		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Own.Append(nil), s.Branched(caller) })
-		if branched {
+		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Testimony(r != nil), s.Branched(caller) })
+		if branched && r != nil {
 			reply.From.CallerIncarnation = r.receiver.Incarnation(caller)
 		}
 	}

@@ -89,5 +89,8 @@ func raiseAlarm(ctx context.Context, h *Host, why string) error {
 			break
 		}
 	}
+	if err == nil && h.Version() < kv.VersionIdentities {
+		return kv.Errorf(kv.Unavailable, "a cluster below version %d ignores the alarm", kv.VersionIdentities)
+	}
 	return err
 }

@@ -123,7 +123,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.Checksum != nil:
 		return appendChecksum(append(b, wireChecksum), m.Checksum)
 	case m.Progress != nil:
-		return words(append(b, wireProgress), m.Progress.Run, m.Progress.End)
+		return words(append(b, wireProgress), m.Progress.Run, m.Progress.End, uint64(flag(m.Progress.Served)))
 	case m.Health != nil:
 		return appendHealth(append(b, wireHealth), m.Health)
 	case m.ClockQuery != nil:
@@ -265,7 +265,7 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireChecksum:
 		m.Checksum = decodeChecksum(d)
 	case wireProgress:
-		m.Progress = &Progress{Run: word(d), End: word(d)}
+		m.Progress = &Progress{Run: word(d), End: word(d), Served: d.Uvarint(1) == 1}
 	case wireHealth:
 		m.Health = decodeHealth(d)
 	case wireClockQuery:

@@ -9,9 +9,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-func TestContradictionStopsTheReplica(t *testing.T) { contradictionStopsTheReplica(t) }
+func TestLeaderLacksACommittedEntry(t *testing.T) { leaderLacksACommittedEntry(t) }
 
-func contradictionStopsTheReplica(t testing.TB) {
+func leaderLacksACommittedEntry(t testing.TB) {
 	// Indexes and terms are relative to those of the follower's last committed entry.
 	for name, x := range map[string]struct {
 		index, term, entryTerm int // entryTerm 0: no entry

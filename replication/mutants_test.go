@@ -18,6 +18,6 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 
-		invariant.ContradictionIgnored: contradictionStopsTheReplica,
+		invariant.ContradictionIgnored: leaderLacksACommittedEntry,
 	})
 }

@@ -84,7 +84,7 @@ func (t *witnessThread) admits(sender *process) bool {
 }
 
 func (t *witnessThread) progressed(from kv.NodeID, p *node.Progress) {
-	if t.state.Advance(from, p.Run, p.End) {
+	if t.state.Advance(from, p.Run, p.End, p.Served) {
 		t.save()
 	}
 }

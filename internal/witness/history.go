@@ -86,6 +86,25 @@ func (h History) servedSince(earlier History) bool {
 	return false
 }
 
+// servedApart reports whether a served run of h wrote a record that another run wrote in o.
+func (h History) servedApart(o History) bool {
+	end := min(h.End, o.End)
+	for _, r := range slices.Backward(h.Runs) {
+		if other := o.writer(end - 1); r.Served && r.First < end && other != r.ID && other != 0 {
+			return true
+		}
+		end = min(end, r.First)
+	}
+	return false
+}
+
+// served returns h with its current run marked as served.
+func (h History) served() History {
+	h.Runs = slices.Clone(h.Runs)
+	h.Runs[len(h.Runs)-1].Served = true
+	return h
+}
+
 // Append appends the encoding of h to b.
 func (h History) Append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.BigEndian.AppendUint64(b, h.Branch), h.End)

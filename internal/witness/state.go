@@ -1,6 +1,7 @@
 package witness
 
 import (
+	"cmp"
 	"encoding/binary"
 	"hash/crc32"
 	"maps"
@@ -53,8 +54,7 @@ func (s *State) Serve() bool {
 	if s.Own.Current().Served {
 		return false
 	}
-	s.Own.Runs = slices.Clone(s.Own.Runs)
-	s.Own.Runs[len(s.Own.Runs)-1].Served = true
+	s.Own = s.Own.served()
 	return true
 }
 
@@ -75,6 +75,19 @@ func (s *State) Judge(peer kv.NodeID, h History) Verdict {
 		return Forked
 	}
 	return RolledBack
+}
+
+// Disagrees returns a node of which another witness remembers a different history, or 0. Either
+// memory may be outdated, so it counts only if two served copies of a directory wrote the same record.
+func (s *State) Disagrees(other *State) kv.NodeID {
+	for _, peer := range slices.Sorted(maps.Keys(other.peers)) {
+		for _, theirs := range other.peers[peer] {
+			if ours, _ := s.remembered(peer, theirs.Branch); ours.servedApart(theirs) && theirs.servedApart(ours) {
+				return peer
+			}
+		}
+	}
+	return 0
 }
 
 func (s *State) remembered(peer kv.NodeID, branch uint64) (History, bool) {
@@ -98,28 +111,49 @@ func (s *State) Remember(peer kv.NodeID, h History) {
 	s.peers[peer] = append([]History{h}, others[:min(len(others), branchesMax-1)]...)
 }
 
-// Advance records that the log of a peer's current run is durable below end. It reports whether
-// these are the first records of that run.
-func (s *State) Advance(peer kv.NodeID, run, end uint64) (first bool) {
+// Advance records the progress of a peer's current run. It reports whether the state should be saved
+// promptly, because the run has written its first records or has begun to serve.
+func (s *State) Advance(peer kv.NodeID, run, end uint64, served bool) (save bool) {
 	for i, h := range s.peers[peer] {
-		if h.Current().ID == run && end > h.End {
-			s.peers[peer][i].End = end
-			return h.End == h.Current().First
+		if r := h.Current(); r.ID == run {
+			save, h.End = h.End == r.First, max(h.End, end)
+			if served && !r.Served {
+				save, h = true, h.served()
+			}
+			s.peers[peer][i] = h
 		}
 	}
-	return false
+	return save
 }
 
 // Branched reports whether several copies of a peer's directory are known to have run.
 func (s *State) Branched(peer kv.NodeID) bool { return len(s.peers[peer]) > 1 }
 
-// Forget drops the memory of a peer that has left the cluster.
-func (s *State) Forget(peer kv.NodeID) { delete(s.peers, peer) }
+// Retain drops the memory of the nodes that a registry, which is sorted by ID, has forgotten.
+func (s *State) Retain(registry []kv.NodeInfo) {
+	maps.DeleteFunc(s.peers, func(peer kv.NodeID, _ []History) bool {
+		i, found := slices.BinarySearchFunc(registry, peer, func(n kv.NodeInfo, id kv.NodeID) int { return cmp.Compare(n.ID, id) })
+		return !found && i < len(registry) // a higher ID may have just joined
+	})
+}
 
 // magic starts an encoded State; its last byte is the format. docs/format.md has the layout.
 const magic = "KVDWITN1"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// Testimony returns the encoded state for a peer that is starting. It includes this node's own history
+// only if the node is running, because the stored end of its log is outdated. A node that contradicts
+// the cluster gives none, or it would stop the others as well.
+func (s *State) Testimony(running bool) []byte {
+	shared := State{peers: s.peers}
+	if s.Contradiction != "" {
+		return nil
+	} else if running {
+		shared.Own = s.Own
+	}
+	return shared.Encode()
+}
 
 // Encode returns the state with a checksum. Equal states have equal encodings.
 func (s *State) Encode() []byte {

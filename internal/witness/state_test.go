@@ -58,7 +58,7 @@ func TestVerdictsMatchTheLogs(t *testing.T) {
 				copies = append(copies, directory{reloaded(t, &d.state), slices.Clone(d.log)})
 				if linked {
 					heard = slices.Clone(d.log)
-					if witness.Advance(1, d.state.Own.Current().ID, d.state.Own.End); witness.Judge(1, late) != Continues {
+					if witness.Advance(1, d.state.Own.Current().ID, d.state.Own.End, false); witness.Judge(1, late) != Continues {
 						t.Fatalf("seed %d: a late handshake was refused", seed)
 					}
 					witness.Remember(1, late)
@@ -101,6 +101,36 @@ func TestForksAndBranches(t *testing.T) {
 		intact.Begin(10+i, 200+i)
 	}
 	expect("a directory that has restarted too often to tell", &intact, Continues)
+}
+
+func TestWitnessesCompareTheirMemories(t *testing.T) {
+	var intact, ours, theirs State
+	expect := func(what string, want kv.NodeID) {
+		t.Helper()
+		if a, b := ours.Disagrees(&theirs), theirs.Disagrees(&ours); a != want || b != want {
+			t.Errorf("%s: the witnesses disagree about nodes %d and %d, want %d", what, a, b, want)
+		}
+	}
+	intact.Begin(1, 1)
+	intact.Serve()
+	old := reloaded(t, &intact)
+	theirs.Remember(7, intact.Own)
+	theirs.Advance(7, 1, 40, true)
+	expect("no memory", 0)
+	intact.Begin(2, 60)
+	ours.Remember(7, intact.Own)
+	ours.Advance(7, 2, 100, true)
+	expect("an outdated memory", 0)
+	old.Begin(3, 50)
+	theirs.Remember(7, old.Own)
+	theirs.Advance(7, 3, 55, false)
+	expect("a copy that never served", 0)
+	theirs.Advance(7, 3, 55, true)
+	expect("a copy that has served", 7)
+	ours.Retain([]kv.NodeInfo{{ID: 1}})
+	expect("an outdated registry", 7)
+	ours.Retain([]kv.NodeInfo{{ID: 8}})
+	expect("a forgotten node", 0)
 }
 
 func FuzzDecode(f *testing.F) {

@@ -218,8 +218,8 @@ type Introduction struct {
 	Locality     string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
 	Speaks       uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
 	Offer        []byte `protobuf:"bytes,11,opt,name=offer,proto3" json:"offer,omitempty"`    // describes the data that the node brings from another system, if any
-	// These two fields are set only in a running node's response to another node of its cluster.
-	History []byte `protobuf:"bytes,12,opt,name=history,proto3" json:"history,omitempty"` // the runs of the node's log (docs/design/identity.md)
+	// These two fields are set only in a response to another node of the same cluster.
+	History []byte `protobuf:"bytes,12,opt,name=history,proto3" json:"history,omitempty"` // the histories that the node knows, in the format of its witness file
 	// The caller's newest known incarnation, if several copies of its directory are known to have run.
 	CallerIncarnation uint64 `protobuf:"varint,13,opt,name=caller_incarnation,json=callerIncarnation,proto3" json:"caller_incarnation,omitempty"`
 	unknownFields     protoimpl.UnknownFields

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	witnesses "github.com/kvd-db/kvd/internal/witness"
 )
 
 // copyData copies the directory of a stopped node, and returns a function that restores the copy.
@@ -39,13 +41,25 @@ func eventuallyLogs(t *testing.T, n *Node, text string) {
 	})
 }
 
+// eventuallyServed waits until a node has recorded that its current run takes part in the cluster.
+func eventuallyServed(t *testing.T, n *Node) {
+	t.Helper()
+	n.cluster.Eventually(t, "the run has served", func() error {
+		b, _ := os.ReadFile(n.File("witness"))
+		if s, err := witnesses.Decode(b); !s.Own.Current().Served {
+			return fmt.Errorf("not yet (%v)", err)
+		}
+		return n.Serving(t.Context())
+	})
+}
+
 // restartWitnessed restarts a node, and stops it again once its peers know that it has written more.
 // Its third run presents the records of its second one.
 func restartWitnessed(t *testing.T, c *Cluster, n *Node, value string) {
 	for range 2 {
 		n.Restart(t)
 		eventuallyPrints(t, c, "", "put", "k", value)
-		c.Eventually(t, "the node serves", func() error { return n.Serving(t.Context()) })
+		eventuallyServed(t, n)
 		n.Stop(t)
 	}
 }
@@ -56,7 +70,7 @@ func TestRolledBackMajority(t *testing.T) {
 	t.Parallel()
 	c := Start(t, 3)
 	c.WaitHealthy(t)
-	witness, others := c.Nodes[0], c.Nodes[1:]
+	behind, others := c.Nodes[0], c.Nodes[1:]
 	var rollBack []func()
 	for _, n := range others {
 		n.Stop(t)
@@ -64,12 +78,12 @@ func TestRolledBackMajority(t *testing.T) {
 		restartWitnessed(t, c, n, "old")
 		n.Restart(t)
 	}
-	witness.Stop(t)
+	behind.Stop(t)
 	eventuallyPrints(t, c, "", "put", "k", "new")
 	others[0].Kill(t)
 	others[1].Kill(t)
 	putBack := copyData(t, others[0])
-	witness.Launch(t)
+	behind.Launch(t)
 	for i, n := range others {
 		rollBack[i]()
 		n.Launch(t)
@@ -105,10 +119,13 @@ func TestForkedCluster(t *testing.T) {
 	behind.Restart(t)
 	old.WaitReady(t)
 	eventuallyPrints(t, c, "", "put", "k", "other")
-	c.Eventually(t, "the copy serves", func() error { return old.Serving(t.Context()) })
+	eventuallyServed(t, old)
 
 	const alarm = "acknowledged writes may be lost"
+	unmarked := copyData(t, intact)
 	refusedStart(t, intact, "stays stopped so that they are kept")
+	old.Stop(t) // the node that lagged is then the only evidence
+	unmarked()
 	refusedStart(t, intact, "stays stopped so that they are kept")
 	putBack := copyData(t, intact)
 	intact.Wipe(t)

@@ -68,7 +68,7 @@ func (e *duplicateError) Error() string {
 	if e.other.address == "" {
 		there = "elsewhere"
 	}
-	return fmt.Sprintf("the cluster already knows node %d %s, and the process at %s is a copy of it: its data directory was cloned or restored from an old copy; keep the node %s, and restart the process at %s with an empty directory to join as a new node",
+	return fmt.Sprintf("the cluster already knows node %d %s, and the process at %s is a copy of it: its data directory was cloned or restored from an old copy; keep the node %s, and restart the process at %s with an empty directory to join as a new node; if its directory is the newer one, stop the other node instead, and start this one again",
 		e.node, there, e.self, there, e.self)
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"io"
 	"net"
+	"reflect"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -44,7 +45,7 @@ func TestNewerHandshakesMaySayMore(t *testing.T) {
 	h.Protocol++
 	self := Handshake{Protocol: Protocol, Oldest: protocolFixed}
 	got, err := decodeHandshake(append(h.Append(nil), "more"...))
-	if err != nil || got != h || got.common(&self) != Protocol {
+	if err != nil || !reflect.DeepEqual(got, h) || got.common(&self) != Protocol {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -18,7 +19,8 @@ func sampleHandshake() Handshake {
 
 func TestHandshakeTravels(t *testing.T) {
 	h := sampleHandshake()
-	if got, err := decodeHandshake(h.Append(nil)); err != nil || got != h {
+	h.History = witness.History{Branch: 3, End: 300, Runs: []witness.Run{{ID: 4, First: 200, Served: true}}}
+	if got, err := decodeHandshake(h.Append(nil)); err != nil || !reflect.DeepEqual(got, h) {
 		t.Errorf("%+v became %+v, %v", h, got, err)
 	}
 }
@@ -108,7 +110,7 @@ func FuzzDecodeHandshake(f *testing.F) {
 			return
 		}
 		// Newer programs may say more than is understood here, so the bytes need not be the same.
-		if again, err := decodeHandshake(h.Append(nil)); err != nil || again != h {
+		if again, err := decodeHandshake(h.Append(nil)); err != nil || !reflect.DeepEqual(again, h) {
 			t.Fatalf("%x is %+v, whose encoding is %+v: %v", b, h, again, err)
 		}
 	})
