@@ -86,10 +86,25 @@ func (x *outage) problem() string {
 			silent = append(silent, fmt.Sprint(n.ID))
 		}
 	}
+	if damaged := x.damagedCore(); len(silent) == 0 && len(damaged) > 0 {
+		return fmt.Sprintf("the cluster's core has no leader, and its data is damaged or outdated on %s: put any newer data directory back, or see kvd recover if this lasts", nodesNamed(damaged))
+	}
 	if len(silent) == 0 {
 		return "the cluster's core has no leader: its nodes are electing one, or cannot reach each other"
 	}
 	return fmt.Sprintf("the cluster's core has no leader, and %s cannot be reached: start the stopped nodes or repair the network", nodesNamed(silent))
+}
+
+// damagedCore returns the nodes that have stopped their replica of the core, and have no new one.
+func (x *outage) damagedCore() (ids []string) {
+	prefix := fmt.Sprintf("partition %d:", kv.SystemPartition)
+	for _, n := range x.Nodes {
+		if slices.ContainsFunc(n.Faulty, func(s string) bool { return strings.HasPrefix(s, prefix) }) &&
+			!slices.ContainsFunc(n.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition }) {
+			ids = append(ids, fmt.Sprint(n.Info.ID))
+		}
+	}
+	return ids
 }
 
 // err returns the error that accompanies a stale result.

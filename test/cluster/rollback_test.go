@@ -92,6 +92,7 @@ func TestRolledBackMajority(t *testing.T) {
 	if r := c.CLI(t, "--timeout", "2s", "get", "k"); r.Code == 0 {
 		t.Fatalf("old copies form a majority: %v", r)
 	}
+	eventuallyPrints(t, c, "damaged or outdated on nodes", "status")
 	others[0].Kill(t)
 	putBack()
 	others[0].Restart(t)
