@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"fmt"
-
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -60,7 +58,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 		g.learnCommit(f)
 		if !g.admitVote(m) {
 			if m.GetType() == raftpb.MsgPreVote && g.bound() {
-				g.elect.early = earlyPreVote{from, f, g.set.env.Now().Add(g.set.params.CampaignRetry)}
+				g.elect.keepPreVote(from, f)
 			}
 			return
 		}
@@ -78,8 +76,8 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 			return
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
-		g.noteAppendResponse(m)
-		g.mark(f)
+		g.lead.appends.noteResponse(m)
+		g.lead.lease.mark(f)
 	}
 	_ = g.rn.Step(m)
 	g.refresh()
@@ -117,7 +115,7 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 // leader (committed not to vote) ignores the request unless the request ends the binding (L11,
 // L12). A leader with a valid lease ignores it unless it is part of a transfer (L31).
 func (g *Group) admitVote(m *raftpb.Message) bool {
-	now, p := g.set.env.Now(), g.set.params
+	now := g.set.env.Now()
 	if now < g.set.clock.refuseUntil {
 		return false
 	}
@@ -130,9 +128,8 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 			g.refresh()
 			// A former leader with a shorter log only wants to free its followers to vote, and will
 			// not be elected (L82), so plan a campaign.
-			if g.aheadOf(m) {
-				g.elect.after = fmt.Sprintf("node %d stepped down", g.nodeOf(kv.ReplicaID(m.GetFrom())))
-				g.campaignInTurn(g.nodeOf(kv.ReplicaID(m.GetFrom())))
+			if g.log.aheadOf(m) {
+				g.elect.afterStepDown(g.nodeOf(kv.ReplicaID(m.GetFrom())))
 			}
 		}
 		g.set.addAwake(g)
@@ -140,21 +137,7 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 	if g.bound() {
 		return false
 	}
-	switch {
-	case g.aheadOf(m):
-		// The candidate cannot win our vote, but we might win its vote, so do not delay our
-		// campaign. After the loss of a leader, the candidate's turn need not be waited for (L34).
-		if g.elect.silent.node != 0 && g.elect.at > now {
-			g.elect.at = max(now, g.elect.at.Add(-p.CampaignRank))
-		}
-	case m.GetType() == raftpb.MsgVote: // let the candidate try first (L35)
-		g.elect.at = now.Add(p.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*p.CandidateRetry)))
-		g.elect.silent, g.elect.voting = silentLeader{}, true
-		g.set.plan(g)
-	case g.elect.at != 0:
-		g.elect.at = max(g.elect.at, now.Add(p.CampaignRank)+kv.Instant(g.set.env.Rand(int64(p.CampaignRetry))))
-		g.elect.voting = true
-	}
+	g.elect.noteCandidate(m, now)
 	return g.last.role != Leader || force || g.LeaseUntil() <= now
 }
 
@@ -165,9 +148,9 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 // logs. They would retry until they found a replica that votes for them because its disk was
 // restored from an older image. A restarted replica withholds its vote for a while, which gives the
 // other replicas time to elect the right leader.
-func (g *Group) aheadOf(m *raftpb.Message) bool {
-	last := g.log.view.LastIndex()
-	term, err := g.log.view.Term(last)
+func (l *logStore) aheadOf(m *raftpb.Message) bool {
+	last := l.view.LastIndex()
+	term, err := l.view.Term(last)
 	if err != nil {
 		return false
 	}
@@ -180,7 +163,7 @@ func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
 	if g.last.role != Follower || uint64(g.last.term) != m.GetTerm() || uint64(g.last.leader) != m.GetFrom() {
 		return
 	}
-	g.elect.at = 0
+	g.elect.cancel()
 	g.bind = binding{}
 	if p := g.set.support.pair(from); p != nil && p.active {
 		g.bind = binding{leader: g.last.leader, node: from, term: g.last.term, epoch: p.epoch}
@@ -203,12 +186,7 @@ func (s *Set) promiseEnded(p *pair) {
 				_ = g.rn.ForgetLeader()
 				g.refresh()
 			}
-			g.campaignAfterLapse(p.node)
-			g.elect.silent = silentLeader{p.node, p.theirIncarnation}
-			early := g.elect.early
-			if g.elect.early = (earlyPreVote{}); s.env.Now() < early.until {
-				g.receive(early.from, early.frame) // its sender's promise ended just before ours (L32)
-			}
+			g.elect.afterLapse(silentLeader{p.node, p.theirIncarnation})
 		}
 		s.addAwake(g)
 	}
@@ -234,8 +212,7 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 	// A binding ends when its leader is no longer a voter (L11).
 	if g.bind.node != 0 && !g.isVoter(g.bind.leader) {
 		g.bind = binding{}
-		g.elect.at = g.set.env.Now().Add(0) + kv.Instant(g.set.env.Rand(int64(g.set.params.CampaignRank)))
-		g.set.plan(g)
+		g.elect.plan(g.set.env.Now() + kv.Instant(g.set.env.Rand(int64(g.set.params.CampaignRank))))
 	}
 	g.set.addAwake(g)
 	return g.conf

@@ -19,12 +19,12 @@ import (
 // committed returns an index that is known to be committed and is durable on this replica, and its
 // term. It returns 0 if there is none. That includes the time while writes are in flight, because
 // the log may still hold a different entry at Raft's commit index.
-func (g *Group) committed() (kv.LogIndex, kv.Term) {
-	if len(g.log.queue) > 0 || g.Installing() {
+func (l *logStore) committed() (kv.LogIndex, kv.Term) {
+	if len(l.queue) > 0 || l.group.Installing() {
 		return 0, 0
 	}
-	c := min(g.log.known.Commit, g.log.view.LastIndex())
-	t, err := g.log.view.Term(c)
+	c := min(l.known.Commit, l.view.LastIndex())
+	t, err := l.view.Term(c)
 	if err != nil {
 		return 0, 0
 	}
@@ -56,7 +56,6 @@ func (g *Group) learnCommit(f Frame) {
 	_ = g.rn.ForgetLeader()
 	g.refresh()
 	// This replica may now be the one that can win.
-	g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait)
-	g.set.plan(g)
+	g.elect.plan(g.set.env.Now().Add(g.set.params.CampaignWait))
 	g.markDirty()
 }

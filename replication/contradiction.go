@@ -15,7 +15,7 @@ const Contradicted = "a committed entry"
 // acknowledge such a message without comparing it.
 func (l *logStore) contradiction(m *raftpb.Message) error {
 	g := l.group
-	commit, commitTerm := g.committed()
+	commit, commitTerm := l.committed()
 	if commit < g.state.applied {
 		commit, commitTerm = g.state.applied, g.state.appliedTerm
 	}

@@ -1,8 +1,6 @@
 package replication
 
 import (
-	"time"
-
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/kv"
@@ -48,7 +46,7 @@ func (g *Group) splitCommitted(index kv.LogIndex) {
 		l.hard.Commit = index
 		l.push(&Append{group: g, Log: wal.Append{Group: g.id, HardState: new(l.hard)}})
 	}
-	g.sendDeferred()
+	g.lead.appends.sendDeferred()
 }
 
 // LastCut returns the index of the latest split entry committed since the replica was opened, or 0
@@ -58,23 +56,3 @@ func (g *Group) LastCut() kv.LogIndex { return g.state.lastSplit }
 // Replaying reports whether the replica is still applying entries that were known to be committed
 // when it was opened.
 func (g *Group) Replaying() bool { return g.state.applied < g.state.replayTo }
-
-// These constants govern the first election of a partition created by a split. The replica on the
-// old leader's node retries quickly, because the other replicas may not exist yet.
-const (
-	eagerCampaigns = 8                    // number of quick retries
-	eagerRetry     = 5 * time.Millisecond // shorter than a tick, so it retries on every tick
-)
-
-// Born plans the first election of a partition created by a split. The replica on the node of the
-// parent partition's leader passes first=true and campaigns immediately. The other replicas wait
-// longer than usual.
-func (g *Group) Born(first bool) {
-	switch {
-	case g.elect.at == 0:
-	case first:
-		g.elect.at, g.elect.eager, g.elect.after = g.set.env.Now(), eagerCampaigns, "the partition was created by a split"
-	default:
-		g.elect.at = g.elect.at.Add(g.set.params.CampaignRank)
-	}
-}

@@ -17,31 +17,41 @@ import (
 // depend on closed timestamps, and a leader sleeps only after the follower has responded (L26). An
 // empty probe is delayed by one tick.
 
+// appendFilter holds back a leader's appends that are empty, or large and not needed yet.
+type appendFilter struct {
+	group    *Group
+	deferred []*raftpb.Message // empty appends, at most one per follower
+	large    largeAppends
+}
+
+func (a *appendFilter) end() { a.deferred, a.large = nil, largeAppends{} }
+
 // AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be committed.
 func (s *Set) AnnounceCommit(g *Group) {
 	if g.lead.uncommitted.bytes == 0 {
-		g.sendDeferred()
+		g.lead.appends.sendDeferred()
 	}
 }
 
 // sendNow reports whether append m should be sent now. If not, m was deferred or duplicates an
 // append that is already in flight.
-func (g *Group) sendNow(m *raftpb.Message) bool {
+func (a *appendFilter) sendNow(m *raftpb.Message) bool {
+	g := a.group
 	if g.last.role != Leader {
 		return true
 	}
-	g.lead.deferred = slices.DeleteFunc(g.lead.deferred, func(h *raftpb.Message) bool { return h.GetTo() == m.GetTo() })
-	g.holdEntries(m)
-	if len(m.GetEntries()) > 0 && !g.admit(m) {
+	a.deferred = slices.DeleteFunc(a.deferred, func(h *raftpb.Message) bool { return h.GetTo() == m.GetTo() })
+	a.large.holdEntries(m)
+	if len(m.GetEntries()) > 0 && !a.large.admit(m, &g.set.flow, g.set.env) {
 		return false
 	}
 	if len(m.GetEntries()) > 0 { // check again: admit may have removed the entries
 		return true
 	}
-	if len(g.lead.deferred) == 0 {
+	if len(a.deferred) == 0 {
 		g.set.lists.deferred = append(g.set.lists.deferred, g)
 	}
-	g.lead.deferred = append(g.lead.deferred, m)
+	a.deferred = append(a.deferred, m)
 	return false
 }
 
@@ -50,18 +60,18 @@ func (s *Set) sendDeferred() {
 	list := s.lists.deferred
 	s.lists.deferred = nil
 	for _, g := range list {
-		g.sendDeferred()
+		g.lead.appends.sendDeferred()
 	}
 }
 
 // sendDeferred sends the group's deferred appends. It also runs when a leadership ends, because
 // only these messages tell the followers of a removed leader that the removal is committed.
-func (g *Group) sendDeferred() {
-	deferred := g.lead.deferred
-	g.lead.deferred = nil
+func (a *appendFilter) sendDeferred() {
+	deferred := a.deferred
+	a.deferred = nil
 	for _, m := range deferred {
-		if to := g.nodeOf(kv.ReplicaID(m.GetTo())); to != 0 {
-			g.transmit(to, m)
+		if to := a.group.nodeOf(kv.ReplicaID(m.GetTo())); to != 0 {
+			a.group.transmit(to, m)
 		}
 	}
 }

@@ -13,6 +13,9 @@
 // deterministic state machine: time, randomness and all side effects go through Env. It never
 // starts a goroutine, opens a file or socket, or reads a clock.
 //
+// A Group connects Raft to parts that have their own state: the log (append.go), the election
+// (campaign.go), and a leader's lease, read queue, append filter and transfer (leader.go).
+//
 // Comments cite the rules of docs/design/liveness.md (L1 to L88) and of docs/design/storage.md (43
 // to 57). In summary:
 //

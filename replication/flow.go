@@ -51,7 +51,7 @@ type Load struct {
 func (g *Group) Load() Load {
 	l := Load{
 		Uncommitted: g.lead.uncommitted.entries, UncommittedBytes: g.lead.uncommitted.bytes,
-		Writes: len(g.log.queue), Held: len(g.lead.deferred), Reads: len(g.lead.reads),
+		Writes: len(g.log.queue), Held: len(g.lead.appends.deferred), Reads: g.lead.reads.pending(),
 	}
 	for _, a := range g.log.queue {
 		l.WriteBytes += bytesOf(a)
@@ -60,9 +60,6 @@ func (g *Group) Load() Load {
 		for _, e := range m.GetEntries() {
 			l.StalledBytes += int64(len(e.GetData()))
 		}
-	}
-	for _, batch := range g.lead.readBatches {
-		l.Reads += len(batch)
 	}
 	return l
 }

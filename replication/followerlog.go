@@ -64,3 +64,33 @@ func (g *Group) Readdress(from kv.NodeID, m *raftpb.Message) kv.NodeID {
 	m.Term, m.From = new(uint64(g.last.term)), new(uint64(g.last.leader))
 	return node
 }
+
+// SnapshotSent reports to Raft whether a snapshot transfer succeeded.
+func (g *Group) SnapshotSent(to kv.ReplicaID, ok bool) {
+	status := raft.SnapshotFinish
+	if !ok {
+		status = raft.SnapshotFailure
+	}
+	g.rn.ReportSnapshot(uint64(to), status)
+	g.wake()
+	g.markDirty()
+}
+
+// PeerLost notifies the Set that the connection to node n broke or dropped a message. Leaders with
+// a replica on that node wake up and report it unreachable to Raft (L24).
+func (s *Set) PeerLost(n kv.NodeID) {
+	if p := s.support.pair(n); p != nil {
+		p.arrivals.lost = true
+	}
+	for _, g := range s.groups {
+		if g.last.role != Leader || !g.hasReplicaOn(n) {
+			continue
+		}
+		if r, ok := g.desc.ReplicaOn(n); ok {
+			g.lead.appends.large.forget(r.ID)
+			g.rn.ReportUnreachable(uint64(r.ID))
+		}
+		g.wake()
+		g.markDirty()
+	}
+}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -38,6 +39,16 @@ type raftStatus struct {
 	leader kv.ReplicaID
 }
 
+// wonSince reports whether a leadership has begun since the earlier status.
+func (s raftStatus) wonSince(was raftStatus) bool {
+	return s.role == Leader && (was.role != Leader || s.term != was.term)
+}
+
+// lostSince reports whether a leadership has ended since the earlier status.
+func (s raftStatus) lostSince(was raftStatus) bool {
+	return was.role == Leader && (s.role != Leader || s.term != was.term)
+}
+
 // Group is the local replica of one partition: a Raft RawNode plus kvd's rules for leases,
 // elections and log writes.
 type Group struct {
@@ -55,14 +66,15 @@ type Group struct {
 	state   lifecycle
 }
 
-// lifecycle tracks a replica's apply progress, whether it has stopped, and its membership in the
-// Set's lists.
+// lifecycle tracks a replica's apply progress and ticks, whether it has stopped, and its membership
+// in the Set's lists.
 type lifecycle struct {
 	applied      kv.LogIndex   // applied index, as reported to Set.Applied
 	appliedTerm  kv.Term       // term of the entry at the applied index
 	replayTo     kv.LogIndex   // commit index at the time the replica was opened
 	lastSplit    kv.LogIndex   // index of the latest split entry committed since it was opened
 	listed       bool          // the group is in the Set's list of groups to tick
+	stretch      time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
 	dirty        bool          // the group is in the Set's list of groups that may have a Ready
 	gone         bool          // the replica has stopped and drops all further input
 	learnedNodes []replicaNode // nodes of replicas that are not in the descriptor yet
@@ -88,7 +100,7 @@ type OpenGroup struct {
 func (s *Set) Open(o OpenGroup) (*Group, error) {
 	g := &Group{id: o.Descriptor.Partition, replica: o.Replica, set: s, desc: o.Descriptor, conf: o.Conf}
 	g.state.applied, g.state.appliedTerm, g.state.replayTo = o.Applied, o.AppliedTerm, o.HardState.Commit
-	g.log = newLogStore(g, o)
+	g.log, g.lead, g.elect = newLogStore(g, o), newLeaderState(g), election{group: g}
 	p, f := s.params, s.flow
 	g.rn.group = g
 	err := g.rn.open(&raft.Config{
@@ -105,15 +117,15 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 	g.refresh()
 	s.insert(g)
 	s.addAwake(g)
-	g.campaignAfterOpen()
+	g.elect.afterOpen()
 	return g, nil
 }
 
 // Close stops the replica. It responds to no further messages.
 func (g *Group) Close() {
-	g.sendDeferred()
+	g.lead.appends.sendDeferred()
 	g.state.gone = true
-	g.lead.revoke()
+	g.lead.lease.revoke()
 	g.set.remove(g)
 }
 
@@ -239,34 +251,17 @@ func (g *Group) refresh() {
 		return
 	}
 	g.last = now
-	if now.term != was.term {
-		g.elect.eager = 0
-	}
-	if now.leader != 0 {
-		g.elect.silent, g.elect.voting, g.elect.deferred = silentLeader{}, false, 0
-	}
 	g.noteLeaderChange(was, now)
-	if was.role == Leader && (now.role != Leader || now.term != was.term) {
-		g.sendDeferred()
+	if now.lostSince(was) {
+		g.lead.appends.sendDeferred()
 		g.lead.end()
-		if now.role == Follower && now.leader == 0 {
-			// The pre-vote of this campaign frees our former followers to vote again (L33).
-			g.elect.at = g.set.env.Now().Add(g.set.params.CampaignWait)
-			g.elect.led = now.term
-		}
 	}
-	if now.role == Leader && (was.role != Leader || now.term != was.term) {
+	if now.wonSince(was) {
 		g.lead.begin(now.term)
 		g.bind = binding{}
-		g.elect.at = 0
 		g.set.elected(g)
 	}
-	if now.role == Candidate && !now.pre && (was.role != Candidate || was.pre) {
-		// Retry if this election fails (L35).
-		g.elect.at = g.set.env.Now().Add(g.set.params.CandidateRetry) + kv.Instant(g.set.env.Rand(int64(2*g.set.params.CandidateRetry)))
-		g.elect.silent, g.elect.voting = silentLeader{}, true
-	}
-	g.set.plan(g)
+	g.elect.noteStatus(was, now)
 	g.set.addAwake(g)
 	g.set.env.Changed(g)
 }
@@ -306,18 +301,4 @@ func (g *Group) proposed() {
 	}
 	g.wake()
 	g.markDirty()
-}
-
-// ReadIndex requests confirmation of leadership from a quorum, which needs no clock (L19). The
-// result is delivered to Env.ReadReady with ctx. If the leadership ends first, the request is
-// dropped and the caller must retry. ReadIndex returns false if the replica is not a serving
-// leader.
-func (g *Group) ReadIndex(ctx uint64) bool {
-	if !g.Serves() {
-		return false
-	}
-	g.lead.reads = append(g.lead.reads, ctx)
-	g.wake()
-	g.markDirty()
-	return true
 }

@@ -153,7 +153,7 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 	const half = 5 << 20
 	w.propose(1, strings.Repeat("x", half))
 	w.run(100 * time.Millisecond)
-	if err := g.checkSuccessor(kv.ReplicaID(behind)); err != nil {
+	if err := g.lead.transfer.checkSuccessor(kv.ReplicaID(behind)); err != nil {
 		t.Errorf("one that lacks little: %v", err)
 	}
 	w.propose(1, strings.Repeat("x", half))

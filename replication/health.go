@@ -258,13 +258,8 @@ func (g *Group) whyYield() string {
 	}
 }
 
-// yield transfers the leadership because of a problem on this node, and starts or extends the
-// period in which the node asks not to be given leaderships (L85).
-func (g *Group) yield(why string) {
-	if len(g.conf.Voters) == 1 && !g.joint() {
-		return
-	}
-	h, now := &g.set.health, g.set.env.Now()
+// rest starts or extends the period in which the node asks not to be given leaderships (L85).
+func (h *ownHealth) rest(now kv.Instant) {
 	switch {
 	case now < h.restUntil:
 	case h.restUntil != 0 && now < h.restUntil.Add(restMin<<h.restDoublings):
@@ -273,8 +268,6 @@ func (g *Group) yield(why string) {
 		h.restDoublings = 0
 	}
 	h.restUntil = now.Add(restMin << h.restDoublings)
-	g.lead.why = why
-	g.HandOver()
 }
 
 // restingVoters counts the other voters whose nodes ask not to be given leaderships.

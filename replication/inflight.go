@@ -44,8 +44,8 @@ type pause struct {
 // holdEntries removes the entries from append m if they lie beyond the last entry that the follower
 // may be sent for now (see pause). The empty append then probes whether the follower has received
 // the earlier entries.
-func (g *Group) holdEntries(m *raftpb.Message) {
-	for _, p := range g.lead.large.pauses {
+func (l *largeAppends) holdEntries(m *raftpb.Message) {
+	for _, p := range l.pauses {
 		if uint64(p.to) == m.GetTo() && p.index <= m.GetIndex() {
 			m.Index, m.LogTerm, m.Entries = new(p.index), new(p.term), nil
 		}
@@ -55,33 +55,33 @@ func (g *Group) holdEntries(m *raftpb.Message) {
 // admit records an outgoing append that has entries, and reports whether to send it. It returns
 // false if the same large entries are already in flight. If too many bytes are in flight, it pauses
 // the follower and removes the entries from m (see holdEntries).
-func (g *Group) admit(m *raftpb.Message) bool {
+func (l *largeAppends) admit(m *raftpb.Message, flow *Flow, env Env) bool {
 	size, to, prev := uint64(0), kv.ReplicaID(m.GetTo()), m.GetIndex()
 	for _, e := range m.GetEntries() {
 		size += uint64(len(e.GetData()))
 	}
-	if size <= g.set.flow.MessageBytesMax {
+	if size <= flow.MessageBytesMax {
 		return true
 	}
-	now, last := g.set.env.Now(), prev+uint64(len(m.GetEntries()))
-	if slices.ContainsFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == to && x.prev <= prev && last <= x.last && now < x.until }) {
+	now, last := env.Now(), prev+uint64(len(m.GetEntries()))
+	if slices.ContainsFunc(l.inflight, func(x inflightAppend) bool { return x.to == to && x.prev <= prev && last <= x.last && now < x.until }) {
 		return false
 	}
-	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == to && x.prev < last && prev < x.last })
-	sent := g.largeInflight(to)
-	if sent >= g.set.flow.InflightBytesMax {
-		g.resume(to)
-		g.lead.large.pauses = append(g.lead.large.pauses, pause{to, prev, m.GetLogTerm()})
-		g.holdEntries(m)
+	l.inflight = slices.DeleteFunc(l.inflight, func(x inflightAppend) bool { return x.to == to && x.prev < last && prev < x.last })
+	sent := l.bytes(to)
+	if sent >= flow.InflightBytesMax {
+		l.resume(to)
+		l.pauses = append(l.pauses, pause{to, prev, m.GetLogTerm()})
+		l.holdEntries(m)
 		return true
 	}
-	g.lead.large.inflight = append(g.lead.large.inflight, inflightAppend{to: to, prev: prev, last: last, bytes: size, until: now.Add(ExtraTimeout(int(sent + size)))})
+	l.inflight = append(l.inflight, inflightAppend{to: to, prev: prev, last: last, bytes: size, until: now.Add(ExtraTimeout(int(sent + size)))})
 	return true
 }
 
-// largeInflight returns the total size of the large appends that a follower has not acknowledged.
-func (g *Group) largeInflight(to kv.ReplicaID) (n uint64) {
-	for _, x := range g.lead.large.inflight {
+// bytes returns the total size of the large appends that a follower has not acknowledged.
+func (l *largeAppends) bytes(to kv.ReplicaID) (n uint64) {
+	for _, x := range l.inflight {
 		if x.to == to {
 			n += x.bytes
 		}
@@ -89,19 +89,20 @@ func (g *Group) largeInflight(to kv.ReplicaID) (n uint64) {
 	return n
 }
 
-// noteAppendResponse updates the record of large appends from a follower's response, before Raft
+// noteResponse updates the record of large appends from a follower's response, before Raft
 // processes that response.
-func (g *Group) noteAppendResponse(m *raftpb.Message) {
-	if m.GetType() != raftpb.MsgAppResp || len(g.lead.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.last.term {
+func (a *appendFilter) noteResponse(m *raftpb.Message) {
+	g := a.group
+	if m.GetType() != raftpb.MsgAppResp || len(a.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.last.term {
 		return
 	}
 	from := kv.ReplicaID(m.GetFrom())
 	if m.GetReject() {
-		g.noteRejection(from)
+		a.noteRejection(from)
 		return
 	}
-	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == from && x.last <= m.GetIndex() })
-	if g.largeInflight(from) < g.set.flow.InflightBytesMax && g.resume(from) {
+	a.large.inflight = slices.DeleteFunc(a.large.inflight, func(x inflightAppend) bool { return x.to == from && x.last <= m.GetIndex() })
+	if a.large.bytes(from) < g.set.flow.InflightBytesMax && a.large.resume(from) {
 		// This makes Raft resume after the acknowledged index when it processes the response.
 		g.rn.ReportUnreachable(uint64(from))
 	}
@@ -110,24 +111,24 @@ func (g *Group) noteAppendResponse(m *raftpb.Message) {
 // noteRejection handles a rejected append. A follower in StateReplicate that rejects an append has
 // missed an earlier one, so a large append may be resent immediately. Later rejections may refer to
 // other appends sent in the meantime and reveal nothing about the large one.
-func (g *Group) noteRejection(from kv.ReplicaID) {
-	g.FollowerLogs(func(f FollowerLog) {
+func (a *appendFilter) noteRejection(from kv.ReplicaID) {
+	a.group.FollowerLogs(func(f FollowerLog) {
 		if f.Streaming && f.Replica == from {
-			g.forgetInflight(from)
+			a.large.forget(from)
 		}
 	})
 }
 
-// forgetInflight discards the record of large appends in flight to a replica and ends its pause.
-func (g *Group) forgetInflight(to kv.ReplicaID) {
-	g.lead.large.inflight = slices.DeleteFunc(g.lead.large.inflight, func(x inflightAppend) bool { return x.to == to })
-	g.resume(to)
+// forget discards the record of large appends in flight to a replica and ends its pause.
+func (l *largeAppends) forget(to kv.ReplicaID) {
+	l.inflight = slices.DeleteFunc(l.inflight, func(x inflightAppend) bool { return x.to == to })
+	l.resume(to)
 }
 
 // resume lets a follower be sent large entries again, and reports whether they were being held
 // back.
-func (g *Group) resume(to kv.ReplicaID) bool {
-	n := len(g.lead.large.pauses)
-	g.lead.large.pauses = slices.DeleteFunc(g.lead.large.pauses, func(p pause) bool { return p.to == to })
-	return len(g.lead.large.pauses) < n
+func (l *largeAppends) resume(to kv.ReplicaID) bool {
+	n := len(l.pauses)
+	l.pauses = slices.DeleteFunc(l.pauses, func(p pause) bool { return p.to == to })
+	return len(l.pauses) < n
 }

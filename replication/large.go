@@ -46,17 +46,17 @@ func (g *Group) proposeData(data []byte) error {
 }
 
 // attachPayloads replaces the placeholders in Raft's new entries with the real data.
-func (g *Group) attachPayloads(entries []*raftpb.Entry) {
-	if len(g.log.large.payloads) == 0 {
+func (l *logStore) attachPayloads(entries []*raftpb.Entry) {
+	if len(l.large.payloads) == 0 {
 		return
 	}
 	for _, e := range entries {
-		if e.GetType() == raftpb.EntryNormal && bytes.Equal(e.GetData(), emptyPayload) && len(g.log.large.payloads) > 0 {
-			e.Data, g.log.large.payloads = g.log.large.payloads[0], g.log.large.payloads[1:]
+		if e.GetType() == raftpb.EntryNormal && bytes.Equal(e.GetData(), emptyPayload) && len(l.large.payloads) > 0 {
+			e.Data, l.large.payloads = l.large.payloads[0], l.large.payloads[1:]
 		}
 	}
-	invariant.Check(len(g.log.large.payloads) == 0, "every large proposal of partition %d has its data attached to a log entry", g.id)
-	g.log.large.payloads = nil
+	invariant.Check(len(l.large.payloads) == 0, "every large proposal of partition %d has its data attached to a log entry", l.group.id)
+	l.large.payloads = nil
 }
 
 // largeEntries holds the large entries that a replica keeps outside of Raft.
@@ -102,7 +102,7 @@ func (g *Group) stuck() bool {
 	}
 	b := &g.set.clock.largeWrites
 	since := max(g.lead.pendingSince, b.until)
-	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.largeUnapplied()))
+	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.log.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax
 	// Each resting voter (one that declines leaderships) may have given up leadership for the same
 	// reason without effect, so each doubles the time limit (L85).
@@ -117,9 +117,9 @@ const applyCost = 4
 // largeUnapplied returns the total size of the large entries that are committed but not applied.
 // Raft reports no further commits until they are applied, and a new leader would have to do the
 // same work.
-func (g *Group) largeUnapplied() (bytes int) {
-	for i := range g.log.large.kept {
-		if e := &g.log.large.kept[i].entry; e.Index <= g.Commit() {
+func (l *logStore) largeUnapplied() (bytes int) {
+	for i := range l.large.kept {
+		if e := &l.large.kept[i].entry; e.Index <= l.group.Commit() {
 			bytes += len(e.Data)
 		}
 	}

@@ -49,7 +49,7 @@ func TestLargeAppendsAreSentOnce(t *testing.T) {
 	w.cut[[2]kv.NodeID{m.id, to}] = true
 	w.propose(1, strings.Repeat("a", 8<<20))
 	w.run(time.Second)
-	if n := len(g.lead.large.inflight); n != 1 {
+	if n := len(g.lead.appends.large.inflight); n != 1 {
 		t.Errorf("%d appends are on their way, want the one that is not acknowledged", n)
 	}
 	w.cut[[2]kv.NodeID{m.id, to}] = false
@@ -123,7 +123,7 @@ func TestLargeAppendsToASlowFollowerAreBounded(t *testing.T) {
 	if sent != count {
 		t.Errorf("%d large appends were sent, want %d", sent, count)
 	}
-	if left := len(m.set.Group(1).lead.large.inflight) + len(m.set.Group(1).lead.large.pauses); left > 0 {
+	if left := len(m.set.Group(1).lead.appends.large.inflight) + len(m.set.Group(1).lead.appends.large.pauses); left > 0 {
 		t.Errorf("%d notes of what was on its way are left", left)
 	}
 }

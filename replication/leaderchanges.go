@@ -79,35 +79,19 @@ func (s *Set) LeadershipsWon() int64 { return s.leaderChanges.wins }
 
 // noteLeaderChange records that this replica gained or lost leadership.
 func (g *Group) noteLeaderChange(was, now raftStatus) {
-	lost := was.role == Leader && (now.role != Leader || now.term != was.term)
-	won := now.role == Leader && (was.role != Leader || now.term != was.term)
-	if lost {
+	if now.lostSince(was) {
 		g.set.leaderChanges.add(g.set.env.Now(), "lost", g.whyLost(was, now), g.id)
 	}
-	if won {
+	if now.wonSince(was) {
 		g.set.leaderChanges.wins++
-		g.set.leaderChanges.add(g.set.env.Now(), "won", g.whyWon(), g.id)
+		g.set.leaderChanges.add(g.set.env.Now(), "won", g.elect.cause(), g.id)
 	}
-	// Only a transfer skips the pre-vote phase.
-	if now.role == Candidate && !now.pre && was.role == Follower {
-		g.elect.after = fmt.Sprintf("node %d transferred leadership", g.nodeOf(was.leader))
-	}
-	if now.leader != 0 {
-		g.elect.after = ""
-	}
-}
-
-func (g *Group) whyWon() string {
-	if g.elect.after == "" {
-		return "there was no leader"
-	}
-	return g.elect.after
 }
 
 func (g *Group) whyLost(was, now raftStatus) string {
 	switch {
-	case g.lead.why != "":
-		return g.lead.why
+	case g.lead.transfer.why != "":
+		return g.lead.transfer.why
 	case now.leader != 0:
 		return fmt.Sprintf("node %d took over", g.nodeOf(now.leader))
 	case now.term != was.term:

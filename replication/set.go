@@ -190,13 +190,13 @@ func (s *Set) Drain() {
 
 func (g *Group) drain() {
 	g.refresh()
-	g.issueReadIndex()
+	g.lead.reads.issue()
 	for {
 		rd, ok := g.rn.Ready()
 		if !ok {
 			return
 		}
-		g.attachPayloads(rd.Entries)
+		g.log.attachPayloads(rd.Entries)
 		for _, m := range rd.Messages {
 			if g.state.gone {
 				return
@@ -211,10 +211,10 @@ func (g *Group) drain() {
 			}
 		}
 		for _, rs := range rd.ReadStates {
-			g.readReady(rs)
+			g.lead.reads.confirm(rs)
 		}
 		g.refresh()
-		g.maybeStartTransfer(false)
+		g.lead.transfer.proceed(false)
 	}
 }
 
@@ -275,7 +275,7 @@ func (g *Group) send(m *raftpb.Message) {
 		g.set.env.SendSnapshot(g, kv.ReplicaID(m.GetTo()), m)
 		return
 	}
-	if m.GetType() == raftpb.MsgApp && !g.sendNow(m) {
+	if m.GetType() == raftpb.MsgApp && !g.lead.appends.sendNow(m) {
 		return
 	}
 	g.transmit(to, m)
@@ -291,7 +291,7 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 		f.Tag = g.tag(m, to)
 		f.Commit = g.Commit()
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
-		c, t := g.committed()
+		c, t := g.log.committed()
 		f.Commit, f.Tag = c, uint64(t)
 	}
 	if g.last.role == Leader {

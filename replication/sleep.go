@@ -33,7 +33,7 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 	last := g.log.view.LastIndex()
 	switch {
 	case g.LeaseUntil() <= now, g.joint(), bs.LeadTransferee != 0,
-		len(g.lead.reads) > 0, len(g.lead.readBatches) > 0, !g.Idle(),
+		g.lead.reads.pending() > 0, !g.Idle(),
 		kv.LogIndex(bs.GetCommit()) != last, kv.LogIndex(bs.Applied) != last, g.state.applied != last:
 		return false
 	}
@@ -48,7 +48,7 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 			// leader.
 			return
 		}
-		m := g.lead.markOf(kv.ReplicaID(id))
+		m := g.lead.lease.markOf(kv.ReplicaID(id))
 		sleep = pr.State == tracker.StateReplicate && kv.LogIndex(pr.Match) == last &&
 			m != nil && m.term == g.last.term && m.epoch == epoch && m.commit == last
 	})

@@ -26,11 +26,11 @@ func (s *Set) prepareStop(g *Group) bool {
 		// This replica may win an election in progress, as it does after a failed transfer (L38).
 		return g.last.leader != 0 || !g.isVoter(g.replica) || !s.othersCanElect(g)
 	}
-	best := g.bestSuccessor()
+	best := g.lead.transfer.bestSuccessor()
 	if len(g.conf.Voters) == 1 || g.healthOf(best).report.Stopping {
 		return true
 	}
-	if !g.restarted(best) {
+	if !g.lead.transfer.restarted(best) {
 		g.HandOver()
 	}
 	return false

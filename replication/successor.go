@@ -12,7 +12,8 @@ import (
 
 // checkSuccessor returns an error that explains why replica to could not take over promptly after a
 // transfer, or nil if it could.
-func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
+func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
+	g := t.group
 	node := g.nodeOf(to)
 	if g.last.role != Leader {
 		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d, so it cannot transfer the leadership", g.id)
@@ -23,7 +24,7 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	if !g.set.Supported(node, g.id) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because it is not responding; start it or choose another node", node, g.id)
 	}
-	if g.restarted(to) {
+	if t.restarted(to) {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it has only just started; try again in a second", node, g.id)
 	}
 	if g.healthOf(to).report.Stopping {
@@ -51,20 +52,22 @@ func (g *Group) checkSuccessor(to kv.ReplicaID) *kv.Error {
 }
 
 // restarted reports whether a replica would ignore a transfer because its node has just restarted.
-func (g *Group) restarted(id kv.ReplicaID) bool {
+func (t *transfer) restarted(id kv.ReplicaID) bool {
+	g := t.group
 	return g.set.support.restarted(g.set.env.Now(), g.nodeOf(id))
 }
 
 // bestSuccessor returns the supporting voter with the fewest drawbacks, and among those the one
 // with the longest log. It returns 0 if no voter supports this node.
-func (g *Group) bestSuccessor() (best kv.ReplicaID) {
+func (t *transfer) bestSuccessor() (best kv.ReplicaID) {
+	g := t.group
 	var longest kv.LogIndex
 	var least int
 	g.FollowerLogs(func(f FollowerLog) {
 		if !slices.Contains(g.conf.Voters, uint64(f.Replica)) || !g.set.Supported(g.nodeOf(f.Replica), g.id) {
 			return
 		}
-		if d := g.drawbacks(f.Replica); best == 0 || d < least || d == least && f.Match > longest {
+		if d := t.drawbacks(f.Replica); best == 0 || d < least || d == least && f.Match > longest {
 			best, least, longest = f.Replica, d, f.Match
 		}
 	})
@@ -73,9 +76,9 @@ func (g *Group) bestSuccessor() (best kv.ReplicaID) {
 
 // drawbacks scores a voter as a successor; lower is better. Each drawback in the list outweighs all
 // later ones combined.
-func (g *Group) drawbacks(id kv.ReplicaID) (n int) {
-	h := g.healthOf(id)
-	for _, has := range [...]bool{h.report.Stopping, g.restarted(id), g.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
+func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
+	h := t.group.healthOf(id)
+	for _, has := range [...]bool{h.report.Stopping, t.restarted(id), t.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
 		if n <<= 1; has {
 			n++
 		}

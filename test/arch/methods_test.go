@@ -15,7 +15,6 @@ const methodsMax = 90
 var methodCeilings = map[string]int{
 	"client/router.Router": 98,
 	"host.Host":            93,
-	"replication.Group":    119,
 	"sim.World":            157,
 }
 
