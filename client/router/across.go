@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
@@ -22,6 +23,12 @@ const (
 	portionsMin = 2
 )
 
+// acrossSender sends the requests across partitions, unless a node has recently rejected one.
+type acrossSender struct {
+	router      *Router
+	pausedUntil atomic.Int64 // in Unix nanoseconds; see acrossPause
+}
+
 // bundle is the portions of one request across partitions.
 type bundle struct {
 	portions []kv.Portion
@@ -31,8 +38,9 @@ type bundle struct {
 
 // bundles fills in the partitions of the portions, and groups them by their presumed leader. It omits
 // portions whose leader is unknown or leads too few of them.
-func bundles(r *Router, all []kv.Portion) (found []*bundle) {
-	if time.Now().UnixNano() < r.acrossPausedUntil.Load() {
+func (x *acrossSender) bundles(all []kv.Portion) (found []*bundle) {
+	r := x.router
+	if time.Now().UnixNano() < x.pausedUntil.Load() {
 		return nil
 	}
 	r.mu.Lock()
@@ -58,15 +66,15 @@ func bundles(r *Router, all []kv.Portion) (found []*bundle) {
 	return slices.DeleteFunc(found, func(b *bundle) bool { return len(b.portions) < portionsMin })
 }
 
-// askAcross sends the portions to their leaders in parallel, and calls take for each successful
+// ask sends the portions to their leaders in parallel, and calls take for each successful
 // response. request builds the request for the portions of one node.
-func askAcross(ctx context.Context, r *Router, all []kv.Portion, meter *Meter, request func([]kv.Portion) session.Op, take func(*bundle, *kv.Response)) {
+func (x *acrossSender) ask(ctx context.Context, all []kv.Portion, meter *Meter, request func([]kv.Portion) session.Op, take func(*bundle, *kv.Response)) {
 	ctx, cancel := context.WithTimeout(ctx, acrossTimeout)
 	defer cancel()
-	for some := range slices.Chunk(bundles(r, all), parallelMax) {
+	for some := range slices.Chunk(x.bundles(all), parallelMax) {
 		calls := make([]*ClientCall, len(some))
 		for i, b := range some {
-			calls[i] = r.NewCall()
+			calls[i] = x.router.NewCall()
 			calls[i].Op, calls[i].Meter = request(b.portions), meter
 			calls[i].Start(ctx)
 		}
@@ -74,7 +82,7 @@ func askAcross(ctx context.Context, r *Router, all []kv.Portion, meter *Meter, r
 			if a, err := c.Finish(ctx); err == nil {
 				take(some[i], a)
 			} else if err.Kind == kv.Invalid {
-				r.acrossPausedUntil.Store(time.Now().Add(acrossPause).UnixNano())
+				x.pausedUntil.Store(time.Now().Add(acrossPause).UnixNano())
 			}
 			c.Release()
 		}
@@ -83,9 +91,9 @@ func askAcross(ctx context.Context, r *Router, all []kv.Portion, meter *Meter, r
 
 // findEmpty reports for each portion whether it is known to have no rows at a timestamp or, with
 // feed, no changes up to that timestamp.
-func findEmpty(ctx context.Context, r *Router, all []kv.Portion, at kv.Timestamp, feed bool, meter *Meter) []bool {
+func (x *acrossSender) findEmpty(ctx context.Context, all []kv.Portion, at kv.Timestamp, feed bool, meter *Meter) []bool {
 	empty := make([]bool, len(all))
-	askAcross(ctx, r, all, meter, func(some []kv.Portion) session.Op {
+	x.ask(ctx, all, meter, func(some []kv.Portion) session.Op {
 		q := &kv.Scan{Span: some[0].Span, Timestamp: at, Keys: 1, Bytes: 1, Across: some}
 		if feed {
 			q.Keys, q.Feed = 0, &kv.Feed{After: some[0].After}
@@ -111,7 +119,7 @@ func (m *multiRead) readAcross(ctx context.Context, groups [][]int) [][]int {
 			all[i].Keys = append(all[i].Keys, m.keys[k])
 		}
 	}
-	askAcross(ctx, m.router, all, m.meter, func(some []kv.Portion) session.Op {
+	m.router.across.ask(ctx, all, m.meter, func(some []kv.Portion) session.Op {
 		first := some[0].Keys[:1]
 		return session.Op{Key: first[0], Request: kv.Request{Read: &kv.Read{Keys: first, Timestamp: m.at, Across: some}}}
 	}, func(b *bundle, a *kv.Response) {
@@ -155,7 +163,7 @@ func (s *Scan) findEmpty(spans []kv.Span) []bool {
 	for i := range spans {
 		all[i].Span = spans[i]
 	}
-	return findEmpty(s.ctx, s.router, all, s.at, false, s.query.Meter)
+	return s.router.across.findEmpty(s.ctx, all, s.at, false, s.query.Meter)
 }
 
 // lookAhead finds and skips empty partitions, if the last pages suggest that there are many.
@@ -216,7 +224,7 @@ func (f *Feed) passQuiet(places []*session.FeedPlace, upTo kv.Timestamp) (others
 			quiet, all = append(quiet, p), append(all, kv.Portion{Span: p.Span, After: p.Mark()})
 		}
 	}
-	for i, empty := range findEmpty(f.ctx, f.router, all, upTo, true, nil) {
+	for i, empty := range f.router.across.findEmpty(f.ctx, all, upTo, true, nil) {
 		if p := quiet[i]; empty {
 			f.merged.Answered(p, &kv.Scan{Span: p.Span}, &kv.Response{Timestamp: upTo})
 		} else {

@@ -76,11 +76,11 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 		if orAll && failures%2 == 1 {
 			asked = ""
 		}
-		f, joined := r.startRefresh(refreshKey{keyspace: asked})
+		f, joined := r.refresher.start(refreshKey{keyspace: asked})
 		select {
 		case <-f.done:
 		case <-ctx.Done():
-			return contextError(ctx, r, last)
+			return r.contextError(ctx, last)
 		}
 		if joined && failures == 0 && f.err != nil && f.err.Kind == kv.NotFound {
 			// This call shared a refresh that began earlier. Refresh again, because the keyspace
@@ -91,7 +91,7 @@ func (r *Router) refreshUntil(ctx context.Context, keyspace string, orAll bool) 
 			return last
 		}
 		if !r.pause(ctx, failures) {
-			return contextError(ctx, r, last)
+			return r.contextError(ctx, last)
 		}
 	}
 }
@@ -132,12 +132,12 @@ func (r *Router) Wait(ctx context.Context, d time.Duration) bool {
 
 // contextError returns the error for a call that was canceled or timed out. last is the most recent
 // error, if any.
-func contextError(ctx context.Context, r *Router, last *kv.Error) *kv.Error {
+func (r *Router) contextError(ctx context.Context, last *kv.Error) *kv.Error {
 	switch {
 	case errors.Is(ctx.Err(), context.Canceled):
 		return kv.Errorf(kv.Canceled, "the context was canceled")
 	case ctx.Err() == nil:
-		return whyClosed(r)
+		return r.whyClosed()
 	case last != nil && last.Kind == kv.Timeout:
 		return &kv.Error{Kind: kv.Unavailable, Late: true, Message: "no node could respond before the deadline: a majority of the nodes that hold the cluster's core are down, or are electing a leader"}
 	case last != nil:
@@ -166,7 +166,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			}
 			at = all[failures%len(all)]
 		}
-		a, err := gatedAdminAt(ctx, r, at, q)
+		a, err := r.gatedAdminAt(ctx, at, q)
 		if err == nil {
 			return a, nil
 		}
@@ -197,14 +197,14 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			if maybeDone && q.Split != nil {
 				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
-			return nil, contextError(ctx, r, err)
+			return nil, r.contextError(ctx, err)
 		}
 	}
 }
 
 // AskNode sends an admin request to the node at address, without retries.
 func (r *Router) AskNode(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
-	return gatedAdminAt(ctx, r, address, q)
+	return r.gatedAdminAt(ctx, address, q)
 }
 
 // Addresses returns the addresses of the nodes in the map, and the seeds.

@@ -245,7 +245,7 @@ func (c *ClientCall) step(event func(*session.Retrier) session.Action) session.A
 	}
 	r.mu.Unlock()
 	if doubted {
-		r.startRefresh(refreshKey{keyspace: area, precaution: true}) // in the background; the core's leader may have moved
+		r.refresher.start(refreshKey{keyspace: area, precaution: true}) // in the background; the core's leader may have moved
 	}
 	if after != before && after != 0 {
 		r.config.OnTopology(Change{Kind: "leader", Partition: q.Partition, From: r.address(before), To: r.address(after)})
@@ -272,7 +272,7 @@ func (c *ClientCall) ended(ctx context.Context) session.Action {
 // cause returns the reason why the call is ending without a response.
 func (c *ClientCall) cause(ctx context.Context) *kv.Error {
 	if c.router.stop.Err() != nil {
-		return whyClosed(c.router)
+		return c.router.whyClosed()
 	}
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return kv.Errorf(kv.Canceled, "the context was canceled")
@@ -294,7 +294,7 @@ func (c *ClientCall) wait(ctx context.Context, d time.Duration) session.Action {
 }
 
 func (c *ClientCall) refresh(ctx context.Context, key refreshKey) session.Action {
-	f, _ := c.router.startRefresh(key)
+	f, _ := c.router.refresher.start(key)
 	select {
 	case <-f.done:
 		return c.step(func(m *session.Retrier) session.Action { return m.Refreshed(f.err) })
@@ -317,7 +317,7 @@ func (c *ClientCall) send(ctx context.Context, a session.Action, observed kv.Tim
 // submit passes one attempt to the local node or to a link. If that fails, it returns the retrier's
 // next action.
 func (c *ClientCall) submit(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
-	if gateOf(c.router) != nil {
+	if c.router.gate() != nil {
 		return c.submitGated(ctx, a, observed)
 	}
 	return c.dispatch(ctx, a, observed)
@@ -378,7 +378,7 @@ func (c *ClientCall) awaitAnswer(ctx context.Context, f sentAttempt) session.Act
 	}
 	next, err := c.decode(ctx, d, ok)
 	if c.Op.Anywhere {
-		c.router.noteNear(f.action.Node, d.how, took, err)
+		c.router.near.noteResult(f.action.Node, d.how, took, err)
 	}
 	if c.watched() {
 		c.report(ctx, f.action, f.address, f.start, len(d.body), err)
@@ -441,7 +441,7 @@ func (c *ClientCall) answered(a *kv.Response) session.Action {
 	}
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
-			c.router.noteAnswer(m.Request(), m.Node(), a.Timestamp)
+			c.router.near.noteAnswer(m.Request(), m.Node(), a.Timestamp)
 		}
 		return m.Answered(a)
 	})
@@ -452,7 +452,7 @@ func (c *ClientCall) refused(err *kv.Error) session.Action {
 	_, err = c.review(nil, err)
 	return c.step(func(m *session.Retrier) session.Action {
 		if c.Op.Anywhere {
-			c.router.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)
+			c.router.near.noteRefusal(m.Request(), c.Op.Bound(), m.Node(), err)
 		}
 		return m.Refused(retryPresent(&c.Op.Request, err))
 	})

@@ -81,11 +81,11 @@ func TestSlowNodeGetsOneConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer first.Close()
-	f, _ := r.startRefresh(refreshKey{precaution: true})
+	f, _ := r.refresher.start(refreshKey{precaution: true})
 	if <-f.done; f.err == nil || l.conn.GetState() != connectivity.Idle {
 		t.Errorf("the refresh ended with %v, and the gRPC connection is %v", f.err, l.conn.GetState())
 	}
-	r.startRefresh(refreshKey{})
+	r.refresher.start(refreshKey{})
 	second, err := port.Accept()
 	if err != nil {
 		t.Fatal(err)

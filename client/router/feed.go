@@ -236,7 +236,7 @@ func (f *Feed) take(a feedAnswer) *kv.Error {
 	}
 	switch {
 	case f.ctx.Err() != nil:
-		return contextError(f.ctx, f.router, nil)
+		return f.router.contextError(f.ctx, nil)
 	case a.err.Kind == kv.NotFound:
 		return kv.Errorf(kv.NotFound, "keyspace %q has been dropped: there will be no more changes", f.query.Keyspace.Name)
 	case a.err.Kind == kv.Invalid:
@@ -292,6 +292,6 @@ func (f *Feed) wait(timer <-chan time.Time) *kv.Error {
 	case <-timer:
 		return nil
 	case <-f.ctx.Done():
-		return contextError(f.ctx, f.router, nil)
+		return f.router.contextError(f.ctx, nil)
 	}
 }

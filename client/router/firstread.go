@@ -26,18 +26,21 @@ var drawRequest = kv.DrawRequest()
 // because these calls never use their retriers.
 var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 
-// oraclePause records the node whose timestamp request last failed. It is guarded by Router.mu.
-type oraclePause struct {
-	node  kv.NodeID
-	until time.Time
+// oracleFinder chooses the node for timestamp requests, and avoids the one at which a request last
+// failed. It is guarded by Router.mu.
+type oracleFinder struct {
+	router      *Router
+	paused      kv.NodeID
+	pausedUntil time.Time
 }
 
 // timestampRequest is a request for a timestamp that is sent to the core's leader in parallel with
 // a read. It is never retried.
 type timestampRequest struct {
-	call *ClientCall
-	link *link // nil until it has been submitted
-	sent time.Time
+	router *Router
+	call   *ClientCall
+	link   *link // nil until it has been submitted
+	sent   time.Time
 }
 
 // ReadFirst is like ReadNewest, for the first read of a snapshot. It also returns an upper bound
@@ -45,15 +48,15 @@ type timestampRequest struct {
 // before ReadFirst returns, so it is below the timestamp of every commit that begins afterwards. If
 // held is empty, the caller must read again at a timestamp obtained by a partition's leader.
 func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ []Found, held session.Held, latest kv.Timestamp, _ *kv.Error) {
-	oracle, ok := r.oracle()
+	oracle, ok := r.oracle.node()
 	if !ok {
 		return nil, session.Never, 0, nil
 	}
 	if oracle == 0 {
-		r.timestampFailed(oracle, keys[0], errNoResponse)
+		r.oracle.failed(oracle, keys[0], errNoResponse)
 		return nil, session.Never, 0, nil
 	}
-	d := &timestampRequest{call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
+	d := &timestampRequest{router: r, call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
 	defer timestampCalls.Put(d.call)
 	d.call.started = started{action: session.Action{Kind: session.Send, Node: oracle, Request: drawRequest}}
 	d.call.end.at = d.sent.Add(kv.RequestTimeoutDefault)
@@ -62,29 +65,31 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 		d.abandon()
 		return nil, session.Never, 0, err
 	}
-	drawn, err := r.awaitTimestamp(ctx, d, meter)
+	drawn, err := d.await(ctx, meter)
 	if err == nil {
 		return found, held, held.Latest(drawn), nil
 	}
 	if ctx.Err() == nil {
-		r.timestampFailed(oracle, keys[0], err)
+		r.oracle.failed(oracle, keys[0], err)
 	}
 	return nil, session.Never, 0, nil
 }
 
-// oracle returns the presumed leader of the core, or 0 if none is known. ok is false if timestamp
+// node returns the presumed leader of the core, or 0 if none is known. ok is false if timestamp
 // requests to that node are paused, or if the router runs inside a node.
-func (r *Router) oracle() (_ kv.NodeID, ok bool) {
+func (o *oracleFinder) node() (_ kv.NodeID, ok bool) {
+	r := o.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n, p := r.session.Map.CoreLeader(), r.oraclePause
-	return n, r.config.Local == nil && (n != p.node || time.Now().After(p.until))
+	n := r.session.Map.CoreLeader()
+	return n, r.config.Local == nil && (n != o.paused || time.Now().After(o.pausedUntil))
 }
 
-// timestampFailed handles a failed timestamp request. It follows the error's leader hint if there
+// failed handles a failed timestamp request. It follows the error's leader hint if there
 // is one. Otherwise it pauses timestamp requests to the node and refreshes the map in the
 // background to find the core's leader.
-func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
+func (o *oracleFinder) failed(node kv.NodeID, key kv.Key, why *kv.Error) {
+	r := o.router
 	r.mu.Lock()
 	_, known := r.session.Map.Node(why.Leader)
 	if known && why.Kind == kv.NotLeader && why.Leader != node {
@@ -92,10 +97,10 @@ func (r *Router) timestampFailed(node kv.NodeID, key kv.Key, why *kv.Error) {
 		r.mu.Unlock()
 		return
 	}
-	r.oraclePause = oraclePause{node: node, until: time.Now().Add(oracleBackoff)}
+	o.paused, o.pausedUntil = node, time.Now().Add(oracleBackoff)
 	keyspace := r.session.Map.KeyspaceName(key)
 	r.mu.Unlock()
-	r.startRefresh(refreshKey{keyspace: keyspace})
+	r.refresher.start(refreshKey{keyspace: keyspace})
 }
 
 // goesTo reports whether the request is still unsent and is addressed to n. d may be nil.
@@ -104,12 +109,12 @@ func (d *timestampRequest) goesTo(n kv.NodeID) bool {
 }
 
 // submitAlone sends the request unless it was already batched with one of the reads. d may be nil.
-func (d *timestampRequest) submitAlone(ctx context.Context, r *Router) {
+func (d *timestampRequest) submitAlone(ctx context.Context) {
 	if d == nil || d.link != nil {
 		return
 	}
 	s := &d.call.started
-	if d.link, s.refused = r.linkTo(ctx, s.action); s.refused == nil {
+	if d.link, s.refused = d.router.linkTo(ctx, s.action); s.refused == nil {
 		s.refused = d.link.submit(d.call, drawRequest, d.sent, 0)
 	}
 }
@@ -121,8 +126,8 @@ func (d *timestampRequest) abandon() {
 	}
 }
 
-// awaitTimestamp waits for the timestamp, and reports the request to the meter and the hooks.
-func (r *Router) awaitTimestamp(ctx context.Context, d *timestampRequest, meter *Meter) (kv.Timestamp, *kv.Error) {
+// await waits for the timestamp, and reports the request to the meter and the hooks.
+func (d *timestampRequest) await(ctx context.Context, meter *Meter) (kv.Timestamp, *kv.Error) {
 	c := d.call
 	if c.started.refused != nil {
 		return 0, c.started.refused
@@ -138,7 +143,7 @@ func (r *Router) awaitTimestamp(ctx context.Context, d *timestampRequest, meter 
 		err = wire.DecodeError(x.body)
 	}
 	meter.add(1)
-	if c.router, c.Meter = r, meter; c.watched() {
+	if c.router, c.Meter = d.router, meter; c.watched() {
 		c.report(ctx, c.started.action, d.link.address, d.sent, len(x.body), err)
 	}
 	drawn := c.reply.Response.Timestamp

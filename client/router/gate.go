@@ -8,15 +8,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// gateOf returns the gate that authorizes a router's requests, or nil if it has none.
-func gateOf(r *Router) nodeonly.Gate {
+// gate returns the gate that authorizes the router's requests, or nil if it has none.
+func (r *Router) gate() nodeonly.Gate {
 	g, _ := r.config.Local.(nodeonly.Gate)
 	return g
 }
 
 // submitGated submits an attempt if the router's gate admits it.
 func (c *ClientCall) submitGated(ctx context.Context, a session.Action, observed kv.Timestamp) (sentAttempt, session.Action) {
-	pass, err := gateOf(c.router).Admit(ctx, a.Request, c.Op.Inside().Keyspace())
+	pass, err := c.router.gate().Admit(ctx, a.Request, c.Op.Inside().Keyspace())
 	if err != nil {
 		return sentAttempt{}, c.refused(err)
 	}
@@ -45,8 +45,8 @@ func (c *ClientCall) endPass() {
 }
 
 // gatedAdminAt is like adminAt, for a request that the router's gate, if any, must admit.
-func gatedAdminAt(ctx context.Context, r *Router, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
-	g := gateOf(r)
+func (r *Router) gatedAdminAt(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, *kv.Error) {
+	g := r.gate()
 	if g == nil {
 		return r.adminAt(ctx, address, q)
 	}

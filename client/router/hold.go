@@ -30,8 +30,10 @@ type Hold struct {
 	lost   bool // the cluster can no longer hold this timestamp
 }
 
-// openHolds is the set of unreleased holds.
+// openHolds is the set of unreleased holds. It reports the oldest one to the core.
 type openHolds struct {
+	router *Router
+
 	mu    sync.Mutex
 	open  map[*Hold]struct{}
 	timer *time.Timer
@@ -59,7 +61,7 @@ func (r *Router) Hold(at kv.Timestamp) *Hold {
 		x.open = map[*Hold]struct{}{}
 	}
 	x.open[h] = struct{}{}
-	r.armHolds()
+	x.arm()
 	return h
 }
 
@@ -81,25 +83,24 @@ func (r *Router) Holds() int {
 	return len(r.holds.open)
 }
 
-// armHolds schedules the next checkHolds. holds.mu must be held.
-func (r *Router) armHolds() {
-	x := &r.holds
+// arm schedules the next check. x.mu must be held.
+func (x *openHolds) arm() {
 	switch {
-	case x.armed || len(x.open) == 0 || r.stop.Err() != nil:
+	case x.armed || len(x.open) == 0 || x.router.stop.Err() != nil:
 		return
 	case x.timer == nil:
-		x.timer = time.AfterFunc(holdCheckEvery, r.checkHolds)
+		x.timer = time.AfterFunc(holdCheckEvery, x.check)
 	default:
 		x.timer.Reset(holdCheckEvery)
 	}
 	x.armed = true
 }
 
-// checkHolds renews the hold on the oldest timestamp if a renewal is due.
-func (r *Router) checkHolds() {
+// check renews the hold on the oldest timestamp if a renewal is due.
+func (x *openHolds) check() {
+	r := x.router
 	observed, _ := r.Observed()
 	now := time.Now()
-	x := &r.holds
 	x.mu.Lock()
 	x.armed = false
 	at := x.lowest(now, observed)
@@ -107,7 +108,7 @@ func (r *Router) checkHolds() {
 	if due {
 		x.asked = renewal{inFlight: true, at: at, when: now, observed: observed}
 	}
-	r.armHolds()
+	x.arm()
 	x.mu.Unlock()
 	if !due {
 		return
@@ -115,7 +116,7 @@ func (r *Router) checkHolds() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
-		r.running.Go(func() { r.renewHold(at) })
+		r.running.Go(func() { x.renew(at) })
 	}
 }
 
@@ -138,13 +139,13 @@ func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) b
 		(at < a.at || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
 }
 
-// renewHold sends the hold to the core. A failed renewal is retried by the next checkHolds.
-func (r *Router) renewHold(at kv.Timestamp) {
+// renew sends the hold to the core. A failed renewal is retried by the next check.
+func (x *openHolds) renew(at kv.Timestamp) {
+	r := x.router
 	ctx, cancel := context.WithTimeout(r.stop, holdRenewTimeout)
 	defer cancel()
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})
 	r.ReportRetry("protecting open snapshots from garbage collection", err)
-	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.asked.inFlight = false
@@ -162,9 +163,8 @@ func (r *Router) renewHold(at kv.Timestamp) {
 	}
 }
 
-// closeHolds stops the periodic check.
-func (r *Router) closeHolds() {
-	x := &r.holds
+// close stops the periodic check.
+func (x *openHolds) close() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.timer != nil {

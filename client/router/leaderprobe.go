@@ -50,9 +50,9 @@ func (l *link) probeLeaders() {
 			continue
 		}
 		l.probing[p] = true
-		revised := c.Op.Request.Revised != nil
+		probe := &leaderProbe{router: l.router, silent: l.address, partition: p, revised: c.Op.Request.Revised != nil}
 		l.router.running.Go(func() {
-			moved := l.router.movedFrom(l.address, p, revised)
+			moved := probe.moved()
 			l.mu.Lock()
 			defer l.mu.Unlock()
 			delete(l.probing, p)
@@ -73,45 +73,54 @@ func (l *link) failAttempts(p kv.PartitionID) {
 	}
 }
 
-// movedFrom reports whether p is now led by a node other than the unresponsive node at the address
-// silent.
-func (r *Router) movedFrom(silent string, p kv.PartitionID, revised bool) bool {
-	if at := r.leaderAddress(p); at == "" || at == silent {
-		r.queryLeader(silent, p, revised)
-	}
-	at := r.leaderAddress(p)
-	return at != "" && at != silent
+// leaderProbe finds out whether an unresponsive node still leads a partition.
+type leaderProbe struct {
+	router    *Router
+	silent    string // address of the unresponsive node
+	partition kv.PartitionID
+	revised   bool // the partition belongs to a revisioned keyspace
 }
 
-// queryLeader queries another replica of p for the current leader and updates the map.
-func (r *Router) queryLeader(silent string, p kv.PartitionID, revised bool) {
+// moved reports whether another node now leads the partition.
+func (p *leaderProbe) moved() bool {
+	if at := p.router.leaderAddress(p.partition); at == "" || at == p.silent {
+		p.queryLeader()
+	}
+	at := p.router.leaderAddress(p.partition)
+	return at != "" && at != p.silent
+}
+
+// queryLeader queries another replica for the current leader and updates the map.
+func (p *leaderProbe) queryLeader() {
+	r := p.router
 	r.mu.Lock()
-	location, ok := r.session.Map.Partition(p)
+	location, ok := r.session.Map.Partition(p.partition)
 	if !ok {
 		r.mu.Unlock()
 		return
 	}
-	d, term, node := location.Descriptor, location.Term, r.otherVoter(location.Descriptor, silent)
+	d, term, node := location.Descriptor, location.Term, p.otherVoter(location.Descriptor)
 	r.mu.Unlock()
-	q := &kv.Request{Partition: p, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}
-	if revised {
+	q := &kv.Request{Partition: p.partition, Generation: d.Generation, Read: &kv.Read{Keys: []kv.Key{d.Span.Start.Next()}}}
+	if p.revised {
 		q.Read, q.Revised = nil, &kv.Revised{State: &kv.StateQuery{}}
 	} else if r.IsUser() {
 		q.Read, q.Scan = nil, emptyScan(d.Span.Start)
 	}
 	ctx, cancel := context.WithTimeout(r.stop, probeTimeout)
 	defer cancel()
-	a, err := r.sendOnce(ctx, node, q)
+	a, err := p.sendOnce(ctx, node, q)
 	switch {
 	case err == nil:
-		r.learnLeader(q, node, max(a.Term, term))
+		p.learnLeader(q, node, max(a.Term, term))
 	case err.Kind == kv.NotLeader && err.Leader != 0:
-		r.learnLeader(q, err.Leader, err.Term)
+		p.learnLeader(q, err.Leader, err.Term)
 	}
 }
 
 // learnLeader records the leader of q's partition in the map.
-func (r *Router) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term) {
+func (p *leaderProbe) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term) {
+	r := p.router
 	r.mu.Lock()
 	before := r.leaderOf(q)
 	r.session.Map.LearnLeader(q.Partition, leader, term)
@@ -123,8 +132,9 @@ func (r *Router) learnLeader(q *kv.Request, leader kv.NodeID, term kv.Term) {
 }
 
 // otherVoter returns the node to probe: the node in this process if it has a replica, or else a
-// random voter whose address is not silent. It returns 0 if there is none. r.mu must be held.
-func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
+// random voter whose address is not silent. It returns 0 if there is none. Router.mu must be held.
+func (p *leaderProbe) otherVoter(d *kv.Descriptor) kv.NodeID {
+	r := p.router
 	if r.config.Local != nil {
 		if own, ok := d.ReplicaOn(r.config.Local.Info().ID); ok {
 			return own.Node
@@ -132,7 +142,7 @@ func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
 	}
 	var others []kv.NodeID
 	for _, x := range d.Replicas {
-		if info, _ := r.session.Map.Node(x.Node); x.Role == kv.RoleVoter && info.Address != silent {
+		if info, _ := r.session.Map.Node(x.Node); x.Role == kv.RoleVoter && info.Address != p.silent {
 			others = append(others, x.Node)
 		}
 	}
@@ -143,10 +153,10 @@ func (r *Router) otherVoter(d *kv.Descriptor, silent string) kv.NodeID {
 }
 
 // sendOnce sends a request to one node, without retries.
-func (r *Router) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*kv.Response, *kv.Error) {
+func (p *leaderProbe) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*kv.Response, *kv.Error) {
 	x, ask := newClientCall(), session.Action{Node: node, Request: q}
 	x.end.at, _ = ctx.Deadline()
-	if local := r.config.Local; local != nil && local.Info().ID == node {
+	if local := p.router.config.Local; local != nil && local.Info().ID == node {
 		s := x.submitLocal(ctx, local, ask)
 		select {
 		case d := <-x.delivered:
@@ -156,7 +166,7 @@ func (r *Router) sendOnce(ctx context.Context, node kv.NodeID, q *kv.Request) (*
 			return nil, errNoResponse
 		}
 	}
-	l, err := r.linkTo(ctx, ask)
+	l, err := p.router.linkTo(ctx, ask)
 	if err == nil {
 		err = l.submit(x, q, time.Now(), 0)
 	}

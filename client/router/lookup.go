@@ -46,7 +46,7 @@ func (r *Router) KeyspaceOf(p kv.PartitionID) (id kv.KeyspaceID) {
 	}
 	r.mu.Unlock()
 	if id == 0 {
-		r.startRefresh(refreshKey{keyspace: ""})
+		r.refresher.start(refreshKey{keyspace: ""})
 	}
 	return id
 }
@@ -63,7 +63,7 @@ func (r *Router) KnowsAnchor(a *kv.Attempt) bool {
 	}
 	keyspace := r.session.Map.KeyspaceName(a.Anchor)
 	r.mu.Unlock()
-	r.startRefresh(refreshKey{keyspace: keyspace})
+	r.refresher.start(refreshKey{keyspace: keyspace})
 	return false
 }
 

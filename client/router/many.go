@@ -31,7 +31,7 @@ func (r *Router) ReadManyMetered(ctx context.Context, keys []kv.Key, from From, 
 	left := positions(len(keys))
 	for failures := 0; len(left) > 0; failures++ {
 		if failures > 0 && !r.pause(ctx, failures-1) {
-			return nil, 0, contextError(ctx, r, nil)
+			return nil, 0, r.contextError(ctx, nil)
 		}
 		var err *kv.Error
 		if left, err = m.round(ctx, m.group(left)); err != nil {

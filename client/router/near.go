@@ -13,9 +13,10 @@ import (
 // nearReplicas tracks the latency and availability of nodes, to choose replicas for follower reads.
 // It is guarded by Router.mu.
 type nearReplicas struct {
-	tiers []string // this process's locality, coarsest tier first
-	nodes map[kv.NodeID]*latency
-	lags  map[replicaOn]*replicaLag // replicas that rejected a read because they lag
+	router *Router
+	tiers  []string // this process's locality, coarsest tier first
+	nodes  map[kv.NodeID]*latency
+	lags   map[replicaOn]*replicaLag // replicas that rejected a read because they lag
 }
 
 // latency tracks the read latency of one node.
@@ -66,8 +67,8 @@ const (
 	closedLag = 400 * time.Millisecond
 )
 
-func newNear(locality string) nearReplicas {
-	return nearReplicas{tiers: tiersOf(locality), nodes: map[kv.NodeID]*latency{}, lags: map[replicaOn]*replicaLag{}}
+func newNear(r *Router) nearReplicas {
+	return nearReplicas{router: r, tiers: tiersOf(r.config.Locality), nodes: map[kv.NodeID]*latency{}, lags: map[replicaOn]*replicaLag{}}
 }
 
 func tiersOf(locality string) (all []string) {
@@ -83,13 +84,13 @@ func tiersOf(locality string) (all []string) {
 // none is left. It skips replicas that were already tried, are known to lag behind bound, or were
 // recently unresponsive. Among the rest it prefers the most locality tiers in common, then a node
 // whose latency is due for measurement, then the lowest latency. The leader is a candidate too, and
-// never counts as lagging. r.mu must be held.
-func (r *Router) nearest(p *session.Location, bound kv.Timestamp, tried []kv.NodeID) kv.NodeID {
-	q := search{location: p, bound: bound, tried: tried, now: time.Now(), node: r.session.Map.Node}
-	if local := r.config.Local; local != nil {
+// never counts as lagging. Router.mu must be held.
+func (n *nearReplicas) nearest(p *session.Location, bound kv.Timestamp, tried []kv.NodeID) kv.NodeID {
+	q := search{location: p, bound: bound, tried: tried, now: time.Now(), node: n.router.session.Map.Node}
+	if local := n.router.config.Local; local != nil {
 		q.local = local.Info().ID
 	}
-	return r.near.next(&q)
+	return n.next(&q)
 }
 
 // search holds the parameters of a search for the nearest replica.
@@ -221,26 +222,26 @@ func (n *nearReplicas) common(locality string) int {
 	return i
 }
 
-// noteNear records the result of a follower read at a node. h is 0 if the call ended first.
-func (r *Router) noteNear(node kv.NodeID, h attemptResult, took time.Duration, err *kv.Error) {
+// noteResult records the result of a follower read at a node. h is 0 if the call ended first.
+func (n *nearReplicas) noteResult(node kv.NodeID, h attemptResult, took time.Duration, err *kv.Error) {
 	switch {
 	case h == responded && err == nil:
-		r.measured(node, took)
+		n.measured(node, took)
 	case h == errored: // even an error reply shows that the node is alive
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		r.near.of(node).lost = time.Time{}
+		n.router.mu.Lock()
+		defer n.router.mu.Unlock()
+		n.of(node).lost = time.Time{}
 	case h == lost, h == 0 && took >= nearAttemptTimeout:
-		r.missed(node)
+		n.missed(node)
 	}
 }
 
 // measured adds a sample to the smoothed read latency of a node.
-func (r *Router) measured(node kv.NodeID, took time.Duration) {
+func (n *nearReplicas) measured(node kv.NodeID, took time.Duration) {
 	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	l := r.near.of(node)
+	n.router.mu.Lock()
+	defer n.router.mu.Unlock()
+	l := n.of(node)
 	if l.smooth == 0 {
 		l.smooth = took
 	} else {
@@ -250,26 +251,26 @@ func (r *Router) measured(node kv.NodeID, took time.Duration) {
 }
 
 // missed records that a node did not respond to a read.
-func (r *Router) missed(node kv.NodeID) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.near.of(node).lost = time.Now()
+func (n *nearReplicas) missed(node kv.NodeID) {
+	n.router.mu.Lock()
+	defer n.router.mu.Unlock()
+	n.of(node).lost = time.Now()
 }
 
-// noteAnswer updates a replica's recorded lag from a response. r.mu must be held.
-func (r *Router) noteAnswer(q *kv.Request, node kv.NodeID, at kv.Timestamp) {
-	if len(r.near.lags) > 0 {
-		r.near.ahead(replicaOn{q.Partition, node}, at, time.Now())
+// noteAnswer updates a replica's recorded lag from a response. Router.mu must be held.
+func (n *nearReplicas) noteAnswer(q *kv.Request, node kv.NodeID, at kv.Timestamp) {
+	if len(n.lags) > 0 {
+		n.ahead(replicaOn{q.Partition, node}, at, time.Now())
 	}
 }
 
 // noteRefusal updates a replica's recorded lag from an error. A replica that cannot serve at all is
-// recorded with a closed timestamp of 0. r.mu must be held.
-func (r *Router) noteRefusal(q *kv.Request, bound kv.Timestamp, node kv.NodeID, e *kv.Error) {
+// recorded with a closed timestamp of 0. Router.mu must be held.
+func (n *nearReplicas) noteRefusal(q *kv.Request, bound kv.Timestamp, node kv.NodeID, e *kv.Error) {
 	switch {
 	case e.Kind == kv.NotLeader && e.Closed < bound, e.Kind == kv.Unavailable, e.Kind == kv.WrongPartition:
 		now := time.Now()
-		r.near.behind(replicaOn{q.Partition, node}, e.Closed, r.present(now), now)
+		n.behind(replicaOn{q.Partition, node}, e.Closed, n.router.present(now), now)
 	}
 }
 

@@ -27,7 +27,7 @@ func routerIn(t *testing.T, locality string) *Router {
 // order is in which order replicas are tried.
 func order(r *Router, bound kv.Timestamp) (nodes []kv.NodeID) {
 	for {
-		n := r.nearest(threeZones(), bound, nodes)
+		n := r.near.nearest(threeZones(), bound, nodes)
 		if n == 0 {
 			return nodes
 		}
@@ -52,9 +52,9 @@ func TestNearestByLatency(t *testing.T) {
 	took := map[kv.NodeID]time.Duration{1: 9 * time.Millisecond, 2: 2 * time.Millisecond, 3: 5 * time.Millisecond}
 	asked := map[kv.NodeID]int{}
 	for range 20 {
-		n := r.nearest(threeZones(), 1, nil)
+		n := r.near.nearest(threeZones(), 1, nil)
 		asked[n]++
-		r.measured(n, took[n])
+		r.near.measured(n, took[n])
 	}
 	if asked[1] != 1 || asked[2] != 18 || asked[3] != 1 {
 		t.Errorf("asked %v", asked)
@@ -67,9 +67,9 @@ func TestNearestByLatency(t *testing.T) {
 	}
 	again := map[kv.NodeID]bool{}
 	for range 3 {
-		n := r.nearest(threeZones(), 1, nil)
+		n := r.near.nearest(threeZones(), 1, nil)
 		again[n] = true
-		r.measured(n, took[n])
+		r.near.measured(n, took[n])
 	}
 	if len(again) != 3 {
 		t.Errorf("measured anew: %v", again)
@@ -79,22 +79,22 @@ func TestNearestByLatency(t *testing.T) {
 // TestWhoDoesNotAnswerIsAvoided: for a while; then one read finds out, and the others still go elsewhere.
 func TestWhoDoesNotAnswerIsAvoided(t *testing.T) {
 	r := routerIn(t, "region=b,zone=2")
-	r.missed(3)
+	r.near.missed(3)
 	if got := order(r, 1); !slices.Equal(got, []kv.NodeID{2, 1}) {
 		t.Errorf("the order is %v", got)
 	}
 	r.near.of(3).lost = time.Now().Add(-lostAge)
-	if got := r.nearest(threeZones(), 1, nil); got != 3 {
+	if got := r.near.nearest(threeZones(), 1, nil); got != 3 {
 		t.Errorf("after a while node %d is asked", got)
 	}
-	if got := r.nearest(threeZones(), 1, nil); got != 2 {
+	if got := r.near.nearest(threeZones(), 1, nil); got != 2 {
 		t.Errorf("then node %d is asked", got)
 	}
-	r.measured(3, time.Millisecond)
-	if got := r.nearest(threeZones(), 1, nil); got != 3 {
+	r.near.measured(3, time.Millisecond)
+	if got := r.near.nearest(threeZones(), 1, nil); got != 3 {
 		t.Errorf("when it answers again node %d is asked", got)
 	}
-	r.missed(1)
+	r.near.missed(1)
 	if got := order(r, 1); !slices.Equal(got, []kv.NodeID{3, 2}) {
 		t.Errorf("the leader, which does not answer either, comes before it is its turn: %v", got)
 	}
@@ -190,25 +190,25 @@ func TestRefusalsTell(t *testing.T) {
 	r.observe(kv.MakeTimestamp(1_000_000, 0))
 	q := &kv.Request{Partition: 2}
 	bound := kv.MakeTimestamp(999_000, 0)
-	r.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.NotLeader, Closed: bound}) // a lock
-	r.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.Conflict})
+	r.near.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.NotLeader, Closed: bound}) // a lock
+	r.near.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.Conflict})
 	if got := order(r, bound); !slices.Equal(got, []kv.NodeID{3, 2, 1}) {
 		t.Errorf("the order is %v", got)
 	}
-	r.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.NotLeader, Closed: bound - 1<<30})
+	r.near.noteRefusal(q, bound, 3, &kv.Error{Kind: kv.NotLeader, Closed: bound - 1<<30})
 	if got := order(r, bound); !slices.Equal(got, []kv.NodeID{2, 1}) {
 		t.Errorf("with node 3 behind the order is %v", got)
 	}
-	r.noteAnswer(q, 3, kv.MakeTimestamp(2_000_000, 0))
+	r.near.noteAnswer(q, 3, kv.MakeTimestamp(2_000_000, 0))
 	if got := order(r, bound); !slices.Equal(got, []kv.NodeID{3, 2, 1}) {
 		t.Errorf("when it has caught up the order is %v", got)
 	}
 	for _, k := range []kv.Kind{kv.Unavailable, kv.WrongPartition} {
-		r.noteRefusal(q, bound, 3, &kv.Error{Kind: k})
+		r.near.noteRefusal(q, bound, 3, &kv.Error{Kind: k})
 		if got := order(r, bound); !slices.Equal(got, []kv.NodeID{2, 1}) {
 			t.Errorf("after %v the order is %v", k, got)
 		}
-		r.noteAnswer(q, 3, kv.MakeTimestamp(2_000_000, 0))
+		r.near.noteAnswer(q, 3, kv.MakeTimestamp(2_000_000, 0))
 	}
 }
 
@@ -230,7 +230,7 @@ func TestWhatTellsThatANodeIsGone(t *testing.T) {
 		{0, nearAttemptTimeout, kv.Errorf(kv.Timeout, "nothing came"), true},
 		{errored, time.Millisecond, unavailable, false},
 	} {
-		if r.noteNear(3, x.how, x.took, x.err); gone() != x.want {
+		if r.near.noteResult(3, x.how, x.took, x.err); gone() != x.want {
 			t.Errorf("%v after %v, %v: gone is %v", x.how, x.took, x.err, gone())
 		}
 	}

@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
@@ -12,6 +13,18 @@ import (
 // newestPause is how long reads of the newest versions are disabled after a node has rejected one,
 // which means that it runs the first release.
 const newestPause = 10 * time.Second
+
+// newestSwitch disables reads of the newest versions for newestPause after a rejection.
+type newestSwitch struct {
+	pausedUntil atomic.Pointer[time.Time]
+}
+
+func (s *newestSwitch) enabled() bool {
+	until := s.pausedUntil.Load()
+	return until == nil || time.Now().After(*until)
+}
+
+func (s *newestSwitch) pause() { s.pausedUntil.Store(new(time.Now().Add(newestPause))) }
 
 // ReadNow reads a consistent state of the keys from some point in time after the call began.
 func (r *Router) ReadNow(ctx context.Context, keys []kv.Key) ([]Found, *kv.Error) {
@@ -35,7 +48,7 @@ func (r *Router) ReadNewest(ctx context.Context, keys []kv.Key, meter *Meter) ([
 // readNewest implements ReadNewest. If the timestamp request d is not nil, it is sent along with
 // the reads.
 func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d *timestampRequest) ([]Found, session.Held, *kv.Error) {
-	if !r.newestEnabled() || r.changing.among(keys, time.Now()) {
+	if !r.newest.enabled() || r.changing.among(keys, time.Now()) {
 		return nil, session.Never, nil
 	}
 	m := &multiRead{router: r, keys: keys, found: make([]Found, len(keys)), from: From{Newest: true}, meter: meter, draw: d}
@@ -45,7 +58,7 @@ func (r *Router) readNewest(ctx context.Context, keys []kv.Key, meter *Meter, d 
 	}
 	switch err.Kind {
 	case kv.Invalid:
-		r.pauseNewest()
+		r.newest.pause()
 	case kv.WrongPartition, kv.Limit:
 	default:
 		return nil, session.Never, err
@@ -107,25 +120,13 @@ func (m *multiRead) noteChanging(newest kv.Timestamp) {
 	}
 }
 
-func (r *Router) newestEnabled() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.newestPausedUntil.IsZero() || time.Now().After(r.newestPausedUntil)
-}
-
-func (r *Router) pauseNewest() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.newestPausedUntil = time.Now().Add(newestPause)
-}
-
 // Unchanged returns the timestamp up to which keys have stayed unchanged since the timestamp read.
 // The result is at most latest, or the present if latest is 0. A snapshot that has so far read only
 // newest versions uses it as its timestamp (rule D12).
 func (r *Router) Unchanged(ctx context.Context, keys []kv.Key, read, latest kv.Timestamp, meter *Meter) (kv.Timestamp, *kv.Error) {
 	_, until, err := r.ReadManyMetered(ctx, keys, From{At: latest, Unchanged: read}, meter)
 	if err != nil && err.Kind == kv.Invalid {
-		r.pauseNewest()
+		r.newest.pause()
 		if until, err = r.compare(ctx, keys, read, meter); latest != 0 {
 			until = min(until, latest)
 		}

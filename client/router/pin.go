@@ -204,7 +204,7 @@ func (p *pin) checkReplaced() {
 			"cluster %d has replaced cluster %d at %s: check that this is intended, and start again", id, own, seeds[0])})
 		r.config.OnReplaced(id)
 	}
-	shutDown(r)
+	r.shutDown()
 }
 
 // wasMember reports whether an address is known to have belonged to the router's cluster.

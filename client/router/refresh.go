@@ -38,23 +38,30 @@ type refreshKey struct {
 	precaution bool
 }
 
-// startRefresh starts fetching the topology, or joins a fetch already in flight.
-func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
+// refresher keeps the map current, with at most one topology request in flight per key.
+type refresher struct {
+	router   *Router
+	inFlight map[refreshKey]*refresh // guarded by Router.mu
+}
+
+// start starts fetching the topology, or joins a fetch already in flight.
+func (rf *refresher) start(key refreshKey) (_ *refresh, joined bool) {
+	r := rf.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if f := r.refreshes[key]; f != nil {
+	if f := rf.inFlight[key]; f != nil {
 		return f, true
 	}
 	f := &refresh{done: make(chan struct{})}
 	if r.closed {
-		f.err = whyClosed(r)
+		f.err = r.whyClosed()
 		close(f.done)
 		return f, false
 	}
-	r.refreshes[key] = f
+	rf.inFlight[key] = f
 	q := r.session.Map.Ask(key.keyspace)
 	r.running.Go(func() {
-		t, err := r.fetchTopology(r.stop, &q.TopologyQuery, key.precaution)
+		t, err := rf.fetch(r.stop, &q.TopologyQuery, key.precaution)
 		r.mu.Lock()
 		switch {
 		case err == nil:
@@ -64,7 +71,7 @@ func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
 			err = nil // a newer response showed that the keyspace exists
 		}
 		f.err = err
-		delete(r.refreshes, key)
+		delete(rf.inFlight, key)
 		close(f.done)
 		r.mu.Unlock()
 		if err == nil && r.config.OnTopology != nil {
@@ -74,20 +81,21 @@ func (r *Router) startRefresh(key refreshKey) (_ *refresh, joined bool) {
 	return f, false
 }
 
-// fetchTopology queries all known nodes until one responds. The first pass requests the core's
+// fetch queries all known nodes until one responds. The first pass requests the core's
 // authoritative topology, and the second a node's local view. On return, q.Local tells which pass
 // succeeded.
-func (r *Router) fetchTopology(ctx context.Context, q *kv.TopologyQuery, precaution bool) (*kv.Topology, *kv.Error) {
+func (rf *refresher) fetch(ctx context.Context, q *kv.TopologyQuery, precaution bool) (*kv.Topology, *kv.Error) {
+	r := rf.router
 	if err := r.pin.choose(ctx); err != nil {
 		return nil, err
 	}
 	last := errNoAddresses()
 	for _, local := range []bool{false, true} {
 		q.Local = local
-		t, mismatched, err := r.queryNodes(ctx, *q, precaution)
+		t, mismatched, err := rf.queryNodes(ctx, *q, precaution)
 		switch {
 		case ctx.Err() != nil:
-			return nil, whyClosed(r)
+			return nil, r.whyClosed()
 		case t != nil:
 			return t, nil
 		case err != nil && endsRound(err, local):
@@ -112,7 +120,8 @@ func endsRound(err *kv.Error, local bool) bool {
 
 // queryNodes queries each node once until one returns the map. It moves on as soon as a node fails
 // or is slow, so that the timeouts of hung nodes overlap.
-func (r *Router) queryNodes(ctx context.Context, q kv.TopologyQuery, precaution bool) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
+func (rf *refresher) queryNodes(ctx context.Context, q kv.TopologyQuery, precaution bool) (_ *kv.Topology, mismatched mismatches, last *kv.Error) {
+	r := rf.router
 	type result struct {
 		response *kv.AdminResponse
 		err      *kv.Error

@@ -43,7 +43,7 @@ func TestKeyspaceMadeDuringAQuestion(t *testing.T) {
 			<-hold
 			return nil, kv.Errorf(kv.NotFound, "no such keyspace")
 		}
-		r.startRefresh(refreshKey{keyspace: "a"})
+		r.refresher.start(refreshKey{keyspace: "a"})
 		go func() {
 			synctest.Wait()
 			close(hold)

@@ -115,8 +115,6 @@ type Change struct {
 
 // Router routes requests to one cluster. It is safe for concurrent use.
 type Router struct {
-	acrossPausedUntil atomic.Int64 // in Unix nanoseconds; see acrossPause
-
 	config  Config
 	log     *slog.Logger
 	calls   sync.Pool
@@ -126,20 +124,21 @@ type Router struct {
 	holds   openHolds
 	pin     pin
 
+	across   acrossSender
+	newest   newestSwitch
 	changing changing
 	undated  undated
 	writer   atomic.Bool // the session has a Writer, so revisioned writes get IDs
 
-	mu                sync.Mutex
-	session           *session.Session
-	near              nearReplicas
-	observedAt        time.Time
-	newestPausedUntil time.Time // reads use timestamps until then (see newestPause)
-	oraclePause       oraclePause
-	links             map[linkKey]*link
-	refreshes         map[refreshKey]*refresh
-	reported          map[string]time.Time // by task: when ReportRetry last logged
-	closed            bool
+	mu         sync.Mutex
+	session    *session.Session
+	near       nearReplicas
+	observedAt time.Time
+	oracle     oracleFinder
+	links      map[linkKey]*link
+	refresher  refresher
+	reported   map[string]time.Time // by task: when ReportRetry last logged
+	closed     bool
 }
 
 // source is a random source backed by the runtime's generator, which is safe for concurrent use.
@@ -152,14 +151,16 @@ func New(c Config) *Router {
 	if c.Certs == nil {
 		c.Certs = certs.DialerOf(c.TLS)
 	}
-	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}, refreshes: map[refreshKey]*refresh{}}
+	r := &Router{config: c, log: c.Log, session: session.New(source{}), links: map[linkKey]*link{}}
+	r.refresher = refresher{router: r, inFlight: map[refreshKey]*refresh{}}
 	r.reported = map[string]time.Time{}
-	r.pin.router = r
+	r.pin.router, r.holds.router, r.across.router, r.oracle.router = r, r, r, r
 	r.pin.cluster.Store(c.Cluster)
 	if r.log == nil {
 		r.log = slog.Default()
 	}
-	r.near, r.session.Nearest, r.session.Quiet = newNear(c.Locality), r.nearest, r.quiet
+	r.near = newNear(r)
+	r.session.Nearest, r.session.Quiet = r.near.nearest, r.quiet
 	r.calls.New = func() any { return newClientCall() }
 	r.stop, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -167,20 +168,20 @@ func New(c Config) *Router {
 
 // Close fails all calls in flight and waits for the router's goroutines to exit.
 func (r *Router) Close() error {
-	shutDown(r)
+	r.shutDown()
 	r.running.Wait()
 	return nil
 }
 
 // shutDown is like Close, but does not wait.
-func shutDown(r *Router) {
+func (r *Router) shutDown() {
 	r.mu.Lock()
 	r.closed = true
 	links := r.links
 	r.links = map[linkKey]*link{}
 	r.mu.Unlock()
 	r.cancel()
-	r.closeHolds()
+	r.holds.close()
 	for _, l := range links {
 		l.close()
 	}
@@ -239,7 +240,7 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.closed {
-		return nil, whyClosed(r)
+		return nil, r.whyClosed()
 	}
 	if l := r.links[to]; l != nil {
 		return l, nil
@@ -256,7 +257,7 @@ func (r *Router) link(to linkKey) (*link, *kv.Error) {
 func errClosed() *kv.Error { return kv.Errorf(kv.Closed, "the client is closed") }
 
 // whyClosed returns the error for a call that ends because the router has.
-func whyClosed(r *Router) *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
+func (r *Router) whyClosed() *kv.Error { return cmp.Or(Replaced(r), errClosed()) }
 
 func (r *Router) newLink(address string) (*link, error) {
 	l := &link{router: r, address: address, pending: map[uint64]*ClientCall{}, probing: map[kv.PartitionID]bool{}}

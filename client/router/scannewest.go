@@ -25,7 +25,7 @@ const newestRoundsMax = 4
 // while too.
 func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	q := &s.query
-	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.newestEnabled() {
+	if !q.Alone || q.From != (From{}) || q.Limit == 0 || q.Limit > newestRowsMax || len(s.all) == 0 || len(s.all) > parallelMax || !s.router.newest.enabled() {
 		return false, nil
 	}
 	keyspace := []kv.Key{kv.MakeKey(q.Keyspace.ID, nil)}
@@ -35,7 +35,7 @@ func (s *Scan) beginNewest() (ok bool, err *kv.Error) {
 	held, enough, err := s.newestRows()
 	switch {
 	case err != nil && err.Kind == kv.Invalid:
-		s.router.pauseNewest()
+		s.router.newest.pause()
 		return false, nil
 	case err != nil:
 		return false, err

@@ -21,7 +21,7 @@ func (l *link) run() {
 	for l.waitForWork() {
 		l.serve()
 	}
-	l.fail(whyClosed(l.router))
+	l.fail(l.router.whyClosed())
 	// Close fails only if the connection is already closed.
 	_ = l.conn.Close()
 }

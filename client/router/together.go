@@ -32,7 +32,7 @@ func (r *Router) startWithTimestamp(ctx context.Context, calls []*ClientCall, d 
 		}
 		byNode = byNode[n:]
 	}
-	d.submitAlone(ctx, r)
+	d.submitAlone(ctx)
 }
 
 // submitAll submits the first attempts of calls that all go to the same node.

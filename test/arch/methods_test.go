@@ -13,9 +13,8 @@ const methodsMax = 90
 
 // methodCeilings lists the types that exceed methodsMax. A ceiling may only be lowered.
 var methodCeilings = map[string]int{
-	"client/router.Router": 98,
-	"host.Host":            93,
-	"sim.World":            157,
+	"host.Host": 93,
+	"sim.World": 157,
 }
 
 // TestMethods limits the number of methods of each type outside the tests. A ceiling must equal
