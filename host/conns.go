@@ -9,11 +9,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/socket"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -79,25 +81,36 @@ func portShares(l *Limits) fileShares {
 	return s
 }
 
-// openPort starts accepting nodes and clients on the main port.
-func (h *Host) openPort(protocols mux.Protocols) *mux.Listener {
-	s := portShares(&h.options.Limits)
-	protocols[link.Magic] = mux.Protocol{Serve: h.serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
-	o := h.clientPortOptions(s)
+// ports applies the node's connection limits and TLS to its listeners, and reports the connections
+// that they refuse.
+type ports struct {
+	options  *Options
+	tls      *certificates
+	guard    *access.Guard
+	policy   func() *kv.Policy
+	metrics  *metrics
+	refusals *refusalLog // shared with the log of denied requests
+}
+
+// openMain starts accepting nodes and clients on the main port.
+func (p *ports) openMain(l net.Listener, protocols mux.Protocols, serveLink func(net.Conn)) *mux.Listener {
+	s := portShares(&p.options.Limits)
+	protocols[link.Magic] = mux.Protocol{Serve: serveLink, ConnsMax: s.links, NodesOnly: true, Refuse: link.Refuse}
+	o := p.clientOptions(s)
 	o.SpareMax, o.ALPN = s.spare, []string{identity.Protocol, certs.ProtocolKVD, certs.ProtocolHTTP1, certs.ProtocolGRPC} // in the order of OpenPort
-	return h.open("listen", h.net.listener, protocols, o)
+	return p.open("listen", l, protocols, o)
 }
 
 // OpenPort starts accepting clients on an additional port, which counts toward Limits.Ports. The
 // name labels the port in logs and metrics and must be unique among open ports; the name of a
 // closed port may be reused. The caller must close the returned listener.
 func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	o := h.clientPortOptions(portShares(&h.options.Limits))
+	o := h.ports.clientOptions(portShares(&h.options.Limits))
 	o.SpareMax, o.ALPN = -1, []string{certs.ProtocolHTTP1, certs.ProtocolGRPC} // curl offers both, gRPC clients only the second
 	// A paused client acknowledges no data once its socket is full. The port's server decides how
 	// long to wait for it, and TCP keepalive still detects a vanished machine.
 	o.SilenceMax = 0
-	return h.open(name, l, protocols, o)
+	return h.ports.open(name, l, protocols, o)
 }
 
 // OpenPortWith is like Host.OpenPort, but the port has its own security instead of the node's. It
@@ -105,7 +118,7 @@ func (h *Host) OpenPort(name string, l net.Listener, protocols mux.Protocols) *m
 // authorize its callers, because no connection counts as anonymous.
 func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols, acceptor *certs.Acceptor, plain bool) *mux.Listener {
 	s := portShares(&h.options.Limits)
-	return h.open(name, l, protocols, mux.Options{
+	return h.ports.open(name, l, protocols, mux.Options{
 		ClientsMax: s.clients, UndecidedMax: s.undecided, SpareMax: -1,
 		TLS: acceptor, ALPN: []string{certs.ProtocolHTTP1, certs.ProtocolGRPC}, EncryptedOnly: !plain,
 	})
@@ -114,14 +127,14 @@ func OpenPortWith(h *Host, name string, l net.Listener, protocols mux.Protocols,
 // OpenAnonymousPort is like Host.OpenPort, but a connection without a user's certificate has the
 // limits of any other. The server behind the port must authorize its callers.
 func OpenAnonymousPort(h *Host, name string, l net.Listener, protocols mux.Protocols) *mux.Listener {
-	return OpenPortWith(h, name, l, protocols, h.net.acceptor, h.options.Network.acceptsPlaintext())
+	return OpenPortWith(h, name, l, protocols, h.tls.acceptor, h.options.Network.acceptsPlaintext())
 }
 
-func (h *Host) clientPortOptions(s fileShares) mux.Options {
+func (p *ports) clientOptions(s fileShares) mux.Options {
 	const anonymousMax = 1024
-	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !h.options.Network.acceptsPlaintext()}
-	if h.HasCerts() {
-		o.TLS, o.Knows, o.AnonymousMax = h.net.acceptor, h.knows, min(s.undecided, anonymousMax)
+	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !p.options.Network.acceptsPlaintext()}
+	if p.tls.folder != nil {
+		o.TLS, o.Knows, o.AnonymousMax = p.tls.acceptor, p.knows, min(s.undecided, anonymousMax)
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
 	}
 	return o
@@ -131,27 +144,27 @@ func (h *Host) clientPortOptions(s fileShares) mux.Options {
 // treated as anonymous. Until the node has received the list of users, any verified certificate
 // qualifies, because closing those connections would only make them repeat their handshakes. Their
 // calls are still authorized individually.
-func (h *Host) knows(p certs.Peer) bool {
-	return h.guard.Knows(p) || p.Name != "" && h.Policy() == nil
+func (p *ports) knows(peer certs.Peer) bool {
+	return p.guard.Knows(peer) || peer.Name != "" && p.policy() == nil
 }
 
-// openAdminPort starts accepting HTTP connections. Health probes and metrics scrapers need no TLS,
+// openAdmin starts accepting HTTP connections. Health probes and metrics scrapers need no TLS,
 // so each handler enforces its own requirements.
-func (h *Host) openAdminPort(l net.Listener) *mux.Listener {
+func (p *ports) openAdmin(l net.Listener) *mux.Listener {
 	s := divideFiles(filesMax())
-	return h.open("admin", l, nil, mux.Options{
+	return p.open("admin", l, nil, mux.Options{
 		CallsMax: s.admin, UndecidedMax: s.admin, SpareMax: -1, Refuse: mux.RefuseHTTP(http.StatusServiceUnavailable),
-		TLS: h.net.acceptor, ALPN: []string{certs.ProtocolHTTP1},
+		TLS: p.tls.acceptor, ALPN: []string{certs.ProtocolHTTP1},
 	})
 }
 
 // open starts a multiplexing listener on a port and reports its connections and refusals as
 // metrics.
-func (h *Host) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
-	h.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
-	o.Refused = func(r mux.Report) { h.noteRefusal(port, r) }
+func (p *ports) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
+	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
+	o.Refused = func(r mux.Report) { p.noteRefusal(port, r) }
 	d := mux.OpenWith(socket.Listener(l), protocols, o)
-	h.metrics.connections.opened(port, d)
+	p.metrics.connections.opened(port, d)
 	return d
 }
 

@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/access"
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
@@ -42,6 +41,8 @@ type Host struct {
 	guard     *access.Guard
 	lastKnown lastKnown
 	checks    checks
+	tls       certificates
+	ports     ports
 
 	continuity *continuity
 	node       atomic.Uint64 // the node's ID once it has started, also while it restarts
@@ -66,9 +67,7 @@ type network struct {
 	admin    net.Listener
 	server   *grpc.Server
 	http     *http.Server
-	console  http.Handler       // nil without a console
-	acceptor *certs.Acceptor    // nil without TLS
-	stopTLS  context.CancelFunc // stops the certificate watcher; nil before startTLS
+	console  http.Handler // nil without a console
 	refusals refusalLog
 }
 
@@ -80,6 +79,9 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
+	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
+	h.checks.feeds = &h.metrics.requests.feeds
+	h.AddCheck(h.tls.expired)
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
 		h.AddCheck(memoryCheck(h.memory))
@@ -100,6 +102,8 @@ func Open(o Options) (*Host, error) {
 		dir.Close()
 		return nil, err
 	}
+	h.lastKnown.dir = dir
+	h.ports = ports{options: &h.options, tls: &h.tls, guard: h.guard, policy: h.Policy, metrics: h.metrics, refusals: &h.net.refusals}
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf, locality: o.Locality,
 		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
@@ -162,8 +166,8 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 // Start starts the node and returns once it is serving. At a first start it waits for the other
 // nodes of the cluster until ctx is done.
 func (h *Host) Start(ctx context.Context) error {
-	h.startTLS()
-	started := h.net.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
+	h.tls.start(h.metrics.registry)
+	started := h.tls.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
 	h.net.server = newServer(callChecks(h)...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
 	plain := mux.Protocols{}
@@ -173,7 +177,7 @@ func (h *Host) Start(ctx context.Context) error {
 		maps.Copy(plain, h.options.Doors(h.net.server, h))
 	}
 	h.metrics.registry.MustRegister(collector{h}, budgetCollector{h.memory}, quotaCollector{&h.quotas})
-	h.net.mux = h.openPort(plain)
+	h.net.mux = h.ports.openMain(h.net.listener, plain, h.serveLink)
 	h.group.Go(func() {
 		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) {
 			h.fail(kv.Errorf(kv.Internal, "failed to serve on %s: %v", h.address, err))
@@ -306,9 +310,7 @@ func (h *Host) Close() error {
 	if h.net.admin != nil {
 		_ = h.net.admin.Close()
 	}
-	if h.net.stopTLS != nil {
-		h.net.stopTLS()
-	}
+	h.tls.stop()
 	h.group.Wait()
 	h.dir.Close()
 	return err

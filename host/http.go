@@ -43,7 +43,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: headerBytesMax}
-	d := h.openAdminPort(listener)
+	d := h.ports.openAdmin(listener)
 	h.group.Go(func() {
 		if err := s.Serve(d); !errors.Is(err, http.ErrServerClosed) {
 			h.fail(kv.Errorf(kv.Internal, "failed to serve the admin port %s: %v", listener.Addr(), err))

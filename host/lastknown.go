@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -50,6 +51,7 @@ type clusterRecord struct {
 // lastKnown holds the newest clusterRecord, which the node serves when the core's leader is
 // unreachable.
 type lastKnown struct {
+	dir    *datadir.Dir
 	load   sync.Once
 	record atomic.Pointer[clusterRecord]
 }
@@ -57,12 +59,15 @@ type lastKnown struct {
 // Remember stores a status and topology from the core's leader, in memory and on disk, to serve
 // requests that are marked Local. It must not be called concurrently.
 func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
-	r := &clusterRecord{at: time.Now(), status: s, topology: t}
-	h.lastKnown.record.Store(r)
-	if s.Version < lastKnownVersion {
+	h.lastKnown.store(&clusterRecord{at: time.Now(), status: s, topology: t})
+}
+
+func (k *lastKnown) store(r *clusterRecord) {
+	k.record.Store(r)
+	if r.status.Version < lastKnownVersion {
 		return
 	}
-	path := h.dir.File(lastKnownFile)
+	path := k.dir.File(lastKnownFile)
 	b, err := r.encode()
 	if err == nil {
 		err = os.WriteFile(path+".new", b, 0o640)
@@ -75,15 +80,15 @@ func (h *Host) Remember(s *kv.Status, t *kv.Topology) {
 	}
 }
 
-// remembered returns the newest record, or nil if there is none.
-func (h *Host) remembered() *clusterRecord {
-	h.lastKnown.load.Do(func() {
-		b, _ := os.ReadFile(h.dir.File(lastKnownFile))
-		if r := decodeClusterRecord(b); r != nil && r.topology.ClusterID == h.dir.Current().Cluster {
-			h.lastKnown.record.CompareAndSwap(nil, r)
+// newest returns the newest record, or nil if there is none.
+func (k *lastKnown) newest() *clusterRecord {
+	k.load.Do(func() {
+		b, _ := os.ReadFile(k.dir.File(lastKnownFile))
+		if r := decodeClusterRecord(b); r != nil && r.topology.ClusterID == k.dir.Current().Cluster {
+			k.record.CompareAndSwap(nil, r)
 		}
 	})
-	return h.lastKnown.record.Load()
+	return k.record.Load()
 }
 
 // answerStale serves a request that is marked Local from this node's last known state. It returns
@@ -91,7 +96,7 @@ func (h *Host) remembered() *clusterRecord {
 func (h *Host) answerStale(ctx context.Context, q *kv.AdminRequest) (*kv.AdminResponse, error) {
 	switch {
 	case q.Status != nil && q.Status.Local:
-		r := h.remembered()
+		r := h.lastKnown.newest()
 		if r == nil {
 			return nil, kv.Errorf(kv.Unavailable, "this node has not received a status from the core's leader yet; try another node")
 		}
@@ -124,7 +129,7 @@ func (h *Host) staleTopology(ctx context.Context) *kv.Topology {
 			return nil
 		}
 	}
-	t := mergeTopology(replica, h.remembered())
+	t := mergeTopology(replica, h.lastKnown.newest())
 	if t != nil {
 		t.Heard, t.Nodes = h.Observed(), h.withCurrentAddresses(t.Nodes)
 	}

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
@@ -13,23 +12,27 @@ import (
 // checkEvery is the interval between a node's checks of its own health.
 const checkEvery = time.Second
 
-// checks holds the health checks added with AddCheck.
+// checks runs the node's health checks.
 type checks struct {
+	feeds *feedStalls // its problems are listed last
+
 	mu  sync.Mutex
 	all []func() []kv.Problem
 }
 
 // AddCheck registers a health check that is called every second and must not block. The problems
 // that it returns appear in the cluster's status until it stops returning them.
-func (h *Host) AddCheck(check func() []kv.Problem) {
-	h.checks.mu.Lock()
-	defer h.checks.mu.Unlock()
-	h.checks.all = append(h.checks.all, check)
+func (h *Host) AddCheck(check func() []kv.Problem) { h.checks.add(check) }
+
+func (c *checks) add(check func() []kv.Problem) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.all = append(c.all, check)
 }
 
-// watchProblems runs the health checks until ctx is done. The node forwards the results to the
+// watch runs the health checks until ctx is done. The node forwards the results to the
 // core's leader.
-func (h *Host) watchProblems(ctx context.Context, r *running) {
+func (c *checks) watch(ctx context.Context, r *running) {
 	tick := time.NewTicker(checkEvery)
 	defer tick.Stop()
 	for had := false; ; {
@@ -38,7 +41,7 @@ func (h *Host) watchProblems(ctx context.Context, r *running) {
 			return
 		case <-tick.C:
 		}
-		found := append(r.use.Load().problems(), h.problems()...)
+		found := append(r.use.Load().problems(), c.problems()...)
 		if had || len(found) > 0 {
 			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
 		}
@@ -46,30 +49,11 @@ func (h *Host) watchProblems(ctx context.Context, r *running) {
 	}
 }
 
-func (h *Host) problems() []kv.Problem {
-	found := h.expiredCerts()
-	h.checks.mu.Lock()
-	defer h.checks.mu.Unlock()
-	for _, check := range h.checks.all {
+func (c *checks) problems() (found []kv.Problem) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, check := range c.all {
 		found = append(found, check()...)
 	}
-	return append(found, h.metrics.requests.feeds.stalled(stopwatch())...)
-}
-
-// expiredCerts returns a problem for each expired certificate. The report can still reach the
-// core's leader, because established connections outlive the certificate.
-func (h *Host) expiredCerts() (found []kv.Problem) {
-	if !h.HasCerts() {
-		return nil
-	}
-	check := func(name string, end time.Time) {
-		if time.Now().After(end) {
-			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
-				"its %s certificate expired at %s, so new connections fail; %s", name, end.UTC().Format(time.RFC3339), h.options.Network.Certs.Renewal(name))})
-		}
-	}
-	own, ca := h.options.Network.Certs.Expires()
-	check("node", own)
-	check("ca", ca)
-	return found
+	return append(found, c.feeds.stalled(stopwatch())...)
 }

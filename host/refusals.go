@@ -66,18 +66,18 @@ func (l *refusalLog) due(cause refusalCause, now time.Time) (refused int) {
 }
 
 // noteRefusal counts a refused connection in the metrics and logs it, subject to the rate limit.
-func (h *Host) noteRefusal(port string, r mux.Report) {
+func (p *ports) noteRefusal(port string, r mux.Report) {
 	kind := connectionKind(r.Kind)
-	h.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
+	p.metrics.refused.WithLabelValues(port, kind, r.Reason).Inc()
 	if r.Why == mux.TooMany {
-		if h.memory != nil {
+		if p.options.Limits.MemoryBytes > 0 {
 			r.Why += " or a higher --memory-limit"
 		}
-		h.net.refusals.noteFull(fmt.Sprintf("its %s port refuses clients; %s", port, r.Why))
+		p.refusals.noteFull(fmt.Sprintf("its %s port refuses clients; %s", port, r.Why))
 	}
-	if n := h.net.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
+	if n := p.refusals.due(refusalCause{port, r.Reason}, time.Now()); n > 0 {
 		why := strings.Map(printable, fmt.Sprintf("%.400s", r.Why)) // may quote an untrusted TLS hello or certificate
-		h.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
+		p.options.Log.Named("connections").Warn("connections refused", "port", port, "kind", kind, "reason", r.Reason, "why", why, "from", fmt.Sprint(r.From), "refused", n, "error", why)
 	}
 }
 

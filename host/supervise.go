@@ -44,7 +44,7 @@ func runTasks(ctx context.Context, h *Host, r *running) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for _, task := range []func(context.Context, *running){
-		h.reclaimSpace, h.watchRoom, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.watchProblems, h.continuity.announce,
+		h.reclaimSpace, h.watchRoom, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
 	} {
 		tasks.Go(func() { task(ctx, r) })
 	}

@@ -2,8 +2,11 @@ package host
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/certs"
@@ -36,8 +39,21 @@ func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
 
 // ReloadCerts reloads the certificates immediately instead of at the next periodic check. It may be
 // called only if HasCerts is true.
-func (h *Host) ReloadCerts() {
-	folder, log := h.options.Network.Certs, h.options.Log.Named("certs")
+func (h *Host) ReloadCerts() { h.tls.reload() }
+
+// certificates keeps the node's TLS certificates current, and reports their expiry.
+type certificates struct {
+	folder   *certs.Folder // nil without TLS
+	insecure bool          // plaintext connections are accepted too
+	log      hclog.Logger
+
+	acceptor *certs.Acceptor    // nil without TLS, and before start
+	cancel   context.CancelFunc // ends the watcher; nil if there is none
+	watcher  sync.WaitGroup
+}
+
+func (c *certificates) reload() {
+	folder, log := c.folder, c.log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
 		log.Error("failed to reload certificates; keeping the old ones", "why", kv.AsError(err).Message, "error", kv.AsError(err).Message)
 	} else if changed {
@@ -46,43 +62,42 @@ func (h *Host) ReloadCerts() {
 	}
 }
 
-// startTLS sets up the TLS acceptor, and reloads the certificates periodically until the host is
-// closed.
-func (h *Host) startTLS() {
-	folder := h.options.Network.Certs
+// start sets up the TLS acceptor, and reloads the certificates periodically until stop is called.
+func (c *certificates) start(metrics prometheus.Registerer) {
+	folder := c.folder
 	if folder == nil {
 		return
 	}
-	if h.options.Network.Insecure {
-		h.options.Log.Warn("plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
+	if c.insecure {
+		c.log.Warn("plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
 	}
-	h.net.acceptor = certs.NewAcceptor(folder)
+	c.acceptor = certs.NewAcceptor(folder)
 	expiries := map[string]func() time.Time{
 		"node": func() time.Time { own, _ := folder.Expires(); return own },
 		"ca":   func() time.Time { _, ca := folder.Expires(); return ca },
 	}
 	for name, expires := range expiries {
-		h.AddMetrics(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "kvd_certificate_expires_seconds", Help: "Seconds until the certificate of this node or of its CA expires; negative once it has expired.",
 			ConstLabels: prometheus.Labels{"certificate": name},
 		}, func() float64 { return time.Until(expires()).Seconds() }))
 	}
 	ctx, stop := context.WithCancel(context.Background())
-	h.net.stopTLS = stop
-	h.group.Go(func() { h.watchCerts(ctx, expiries) })
+	c.cancel = stop
+	c.watcher.Go(func() { c.watch(ctx, expiries) })
 }
 
-func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.Time) {
-	log, warned := h.options.Log.Named("certs"), map[string]time.Time{}
+func (c *certificates) watch(ctx context.Context, expiries map[string]func() time.Time) {
+	log, warned := c.log.Named("certs"), map[string]time.Time{}
 	for {
 		for name, expires := range expiries {
 			now, end := time.Now(), expires()
 			switch due := now.Sub(warned[name]) >= expiryWarnEvery; {
 			case now.After(end) && (due || warned[name].Before(end)):
-				log.Error("a certificate has expired, so new connections fail; "+h.options.Network.Certs.Renewal(name), "expired", end.Format(time.RFC3339))
+				log.Error("a certificate has expired, so new connections fail; "+c.folder.Renewal(name), "expired", end.Format(time.RFC3339))
 				warned[name] = now
 			case end.Sub(now) < expiryWarnBefore && due:
-				log.Warn("a certificate expires soon; "+h.options.Network.Certs.Renewal(name), "expires", end.Format(time.RFC3339))
+				log.Warn("a certificate expires soon; "+c.folder.Renewal(name), "expires", end.Format(time.RFC3339))
 				warned[name] = now
 			}
 		}
@@ -90,7 +105,33 @@ func (h *Host) watchCerts(ctx context.Context, expiries map[string]func() time.T
 		case <-ctx.Done():
 			return
 		case <-time.After(certsCheckEvery):
-			h.ReloadCerts()
+			c.reload()
 		}
 	}
+}
+
+// stop ends the periodic reloads.
+func (c *certificates) stop() {
+	if c.cancel != nil {
+		c.cancel()
+	}
+	c.watcher.Wait()
+}
+
+// expired returns a problem for each expired certificate. The report can still reach the
+// core's leader, because established connections outlive the certificate.
+func (c *certificates) expired() (found []kv.Problem) {
+	if c.folder == nil {
+		return nil
+	}
+	check := func(name string, end time.Time) {
+		if time.Now().After(end) {
+			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
+				"its %s certificate expired at %s, so new connections fail; %s", name, end.UTC().Format(time.RFC3339), c.folder.Renewal(name))})
+		}
+	}
+	own, ca := c.folder.Expires()
+	check("node", own)
+	check("ca", ca)
+	return found
 }

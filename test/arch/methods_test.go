@@ -13,7 +13,6 @@ const methodsMax = 90
 
 // methodCeilings lists the types that exceed methodsMax. A ceiling may only be lowered.
 var methodCeilings = map[string]int{
-	"host.Host": 93,
 	"sim.World": 157,
 }
 
