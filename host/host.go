@@ -192,7 +192,7 @@ func (h *Host) Start(ctx context.Context) error {
 	if err := h.checkJoinList(ctx); err != nil {
 		return err
 	}
-	if err := refuseContradicted(ctx, h); err != nil {
+	if err := h.refuseContradicted(ctx); err != nil {
 		return err
 	}
 	r, err := h.startNode()
@@ -212,7 +212,7 @@ func (h *Host) Start(ctx context.Context) error {
 		r.awaitCore(tasksCtx)
 	})
 	h.group.Go(func() { returnMemory(tasksCtx) })
-	supervisor.Go(func() { supervise(tasksCtx, h, r) })
+	supervisor.Go(func() { h.supervise(tasksCtx, r) })
 	return nil
 }
 

@@ -18,15 +18,15 @@ const alarmTimeout = 10 * time.Second
 // supervise runs the node's background tasks until ctx is done. If the data directory turns out to
 // be an old copy, supervise restarts the node within the process, because a start is the only time
 // at which no replica is being created or split (rule L96).
-func supervise(ctx context.Context, h *Host, r *running) {
+func (h *Host) supervise(ctx context.Context, r *running) {
 	for {
-		if runTasks(ctx, h, r); ctx.Err() != nil {
+		if h.runTasks(ctx, r); ctx.Err() != nil {
 			return
 		}
 		h.running.Store(nil)
 		h.readiness.waits.Store(nil)
 		err := r.stop()
-		if err = cmp.Or(refuseContradicted(ctx, h), err); err == nil {
+		if err = cmp.Or(h.refuseContradicted(ctx), err); err == nil {
 			r, err = h.startNode()
 		}
 		if err != nil {
@@ -38,7 +38,7 @@ func supervise(ctx context.Context, h *Host, r *running) {
 }
 
 // runTasks runs the background tasks until ctx is done or the node must halt.
-func runTasks(ctx context.Context, h *Host, r *running) {
+func (h *Host) runTasks(ctx context.Context, r *running) {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -58,7 +58,7 @@ func runTasks(ctx context.Context, h *Host, r *running) {
 
 // refuseContradicted returns an error if the data directory may hold writes that the cluster has
 // lost. It first makes that finding durable and raises the cluster's alarm (rule L98).
-func refuseContradicted(ctx context.Context, h *Host) error {
+func (h *Host) refuseContradicted(ctx context.Context) error {
 	why := h.continuity.contradiction()
 	if why == "" {
 		return nil
@@ -66,7 +66,7 @@ func refuseContradicted(ctx context.Context, h *Host) error {
 	if err := h.dir.Witness.Save(); err != nil {
 		h.options.Log.Error("failed to record that this node contradicts the cluster; do not start it again", "error", err)
 	}
-	if err := raiseAlarm(ctx, h, why); err != nil {
+	if err := h.raiseAlarm(ctx, why); err != nil {
 		h.options.Log.Warn("failed to raise the cluster's alarm; the next start tries again", "error", err)
 	}
 	return kv.Errorf(kv.Denied, "the cluster may have lost acknowledged writes that only the data directory %s still holds: %s; node %d stays stopped so that they are kept; see docs/recovery.md",
@@ -74,7 +74,7 @@ func refuseContradicted(ctx context.Context, h *Host) error {
 }
 
 // raiseAlarm reports a contradiction to the core through any other node.
-func raiseAlarm(ctx context.Context, h *Host, why string) error {
+func (h *Host) raiseAlarm(ctx context.Context, why string) error {
 	ctx, cancel := context.WithTimeout(identity.Expect(ctx, h), alarmTimeout)
 	defer cancel()
 	join := h.bootstrap.joinRequest()
