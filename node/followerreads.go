@@ -87,6 +87,10 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 // serveRevisioned serves a local read of a revisioned keyspace from the state that r has applied, or
 // from its log if the request waits for changes.
 func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Request) {
+	if r.group.Applied() == 0 { // without its first snapshot, it would pass for an empty keyspace (rule O8)
+		s.requests.reply(id, nil, notLeader(r.group))
+		return
+	}
 	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
 	if err != nil {
 		s.requests.reply(id, nil, err)

@@ -44,6 +44,9 @@ func (x *localLook) ExecuteAtHand(*view.Task, mvcc.Newest) (*view.Result, bool) 
 // digest.
 func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	newest, err := appliedRevision(r, x.descriptor.Keyspace)
+	if err == nil {
+		err = checkImported(r, x.descriptor.Keyspace)
+	}
 	if err != nil {
 		return view.Failed(err)
 	}
@@ -67,6 +70,15 @@ func (x *localLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return (&rangeLook{q: x.q.Range, at: at, newest: newest}).Execute(t, r)
 	}
 	return (&digestLook{span: x.descriptor.Span, at: at, newest: newest, stable: x.q.Digest.Stable}).Execute(t, r)
+}
+
+// checkImported returns an error if the replica has applied only a part of an import.
+func checkImported(r *mvcc.Reader, k kv.KeyspaceID) error {
+	_, importing, err := r.Row(rowKey(k, rowImport))
+	if err == nil && importing {
+		return kv.Errorf(kv.Unavailable, "keyspace %d is being imported; try again after the import has finished", k)
+	}
+	return err
 }
 
 func appliedRevision(r *mvcc.Reader, k kv.KeyspaceID) (kv.Revision, error) {

@@ -60,10 +60,10 @@ func (x *replicaLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 		return view.Failed(err)
 	}
 	a.Compacted = shown.oldest
-	if _, importing, err := r.Row(rowKey(x.keyspace, rowImport)); err != nil {
-		return view.Failed(err)
-	} else if importing && x.q.State == nil {
-		return view.Failed(kv.Errorf(kv.Unavailable, "keyspace %d is being imported; try again after the import has finished", x.keyspace))
+	if x.q.State == nil {
+		if err := checkImported(r, x.keyspace); err != nil {
+			return view.Failed(err)
+		}
 	}
 	switch q := x.q; {
 	case q.Transaction != nil:

@@ -70,3 +70,15 @@ func TestReplicaAgreesWithLeader(t *testing.T) {
 		}
 	}
 }
+
+func TestReplicaServesNoPartOfAnImport(t *testing.T) {
+	w := newWorld(t, Options{})
+	w.ok(&kv.Revised{Import: &kv.Import{First: true}})
+	w.settle()
+	keys := &kv.Range{Keys: prefix("")}
+	for name, q := range map[string]*kv.Revised{"a range": {Range: keys}, "a digest": {Digest: &kv.RevisionDigest{}}, "a transaction": then(kv.Operation{Range: keys})} {
+		if a, err := w.fromReplica(q); err == nil || err.Kind != kv.Unavailable {
+			t.Errorf("%s: got %+v, %v", name, a, err)
+		}
+	}
+}
