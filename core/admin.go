@@ -85,7 +85,7 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Status != nil && req.Status.Operators:
 		m.sink.Reply(id, &kv.AdminResponse{Operators: m.lead.operators.list()}, nil)
 	case req.Status != nil && req.Status.Members != nil:
-		m.sink.Reply(id, &kv.AdminResponse{Members: m.Members()}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Members: m.lead.admin.roster.query()}, nil)
 	case req.Status != nil && req.Status.Backup != nil:
 		m.lead.admin.reportBackup(id, req.Status.Backup)
 	case req.Status != nil:

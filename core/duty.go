@@ -98,7 +98,7 @@ func (s *state) putDuty(n kv.NodeID, duty kv.Duty) {
 // removeNode marks a node as removed. It preserves the target number of voters, so that a cluster
 // with too few nodes reports its partitions as under-replicated.
 func (s *state) removeNode(n kv.NodeInfo) {
-	s.votersMin = s.dataVoters()
+	s.votersMin = baseVoters(s)
 	s.put(keyVotersMin, appendNumber(nil, uint64(s.votersMin)))
 	n.Replaced = true
 	s.putNode(n)
@@ -172,9 +172,15 @@ func (s *state) remainingNodes() int {
 	return n
 }
 
-// dataVoters returns the target number of voters for a data partition. Dead and leaving nodes are
+// dataVoters returns the target number of voters for a data partition.
+func (s *state) dataVoters() int { return max(baseVoters(s), memberCopies(s)) }
+
+// systemVoters returns the target number of voters for the core.
+func systemVoters(s *state) int { return max(s.cluster.Voters, memberCopies(s)) }
+
+// baseVoters is the part of dataVoters that outlasts the loss of a node. Dead and leaving nodes are
 // counted, so that missing replicas show up as under-replication.
-func (s *state) dataVoters() int {
+func baseVoters(s *state) int {
 	most := placement.Voters(s.cluster.Replicas, s.registered())
 	want := min(most, 3)
 	// More than three voters must fit the failure domains (rule Z3). The rule is applied to the
@@ -194,7 +200,7 @@ func (s *state) dataVoters() int {
 // wantedVoters returns the target number of voters for a partition.
 func (s *state) wantedVoters(d *kv.Descriptor) int {
 	if d.Partition == kv.SystemPartition {
-		return s.cluster.Voters
+		return systemVoters(s)
 	}
 	return s.dataVoters()
 }

@@ -346,7 +346,7 @@ func (f *fakeCluster) change(id kv.NodeID, c *ReplicaChange) {
 	case c.Add != 0 && !has:
 		d.Replicas = append(d.Replicas, kv.Replica{ID: d.NextReplica, Node: c.Add, Role: kv.RoleLearner})
 		d.NextReplica++
-	case c.Remove == id && f.handOver(p):
+	case c.Learner, c.Remove == id && f.handOver(p):
 		return
 	case c.Add != 0 && r.Role == kv.RoleLearner:
 		n := f.nodes[c.Add]

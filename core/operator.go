@@ -34,6 +34,7 @@ type operator struct {
 	split     *splitStep
 	cause     placement.Cause
 	coolsDown bool // with moveTo: start leaderCooldown after the move
+	learner   bool // with add: the new replica gets no vote
 	planned   bool // started by the planner, not by an administrator
 	reason    string
 	waiter    *pendingRequest // the admin request that started it, or nil
@@ -95,9 +96,9 @@ func (o *operator) done(d *kv.Descriptor, leader kv.NodeID) bool {
 	if o.moveTo != 0 {
 		return leader == o.moveTo
 	}
-	added, _ := d.ReplicaOn(o.add)
+	added, has := d.ReplicaOn(o.add)
 	_, there := d.ReplicaOn(o.remove)
-	return o.split == nil && (o.add == 0 || added.Role == kv.RoleVoter) && !there
+	return o.split == nil && (o.add == 0 || added.Role == kv.RoleVoter || o.learner && has) && !there
 }
 
 const (
@@ -200,7 +201,7 @@ func (ops *operators) orderOf(o *operator) Order {
 	case o.moveTo != 0:
 		return Order{MoveLeader: &LeaderMove{Partition: p, To: o.moveTo, Reason: reason}}
 	}
-	return Order{ChangeReplicas: &ReplicaChange{Partition: p, Generation: o.generation, Add: o.add, Remove: o.remove, Reason: reason}}
+	return Order{ChangeReplicas: &ReplicaChange{Partition: p, Generation: o.generation, Add: o.add, Remove: o.remove, Reason: reason, Learner: o.learner}}
 }
 
 // orderFailed handles an error from the leader that received the order. A leader aborts its replica

@@ -41,8 +41,9 @@ type PlanTask struct {
 	view         placement.View // lacks Partitions, which Run adds off the event loop
 	now          kv.Instant
 	version      kv.Version
-	data, system int  // target numbers of voters for data partitions and for the core
-	promoting    bool // an etcd learner is receiving its replicas
+	data, system int         // target numbers of voters for data partitions and for the core
+	promoting    []kv.NodeID // the etcd learners that are receiving their votes
+	learners     learnerPlan
 	keyspaces    *btree.BTreeG[keyspaceRecord]
 	descriptors  *btree.BTreeG[*kv.Descriptor]
 	parts        *btree.BTreeG[*partitionState]
@@ -63,13 +64,17 @@ func (pl *plans) take() *PlanTask {
 		return nil
 	}
 	t := &PlanTask{
-		view: pl.limits(), now: pl.env.now, version: pl.state.version, data: pl.state.dataVoters(), system: pl.state.cluster.Voters,
+		view: pl.limits(), now: pl.env.now, version: pl.state.version, data: pl.state.dataVoters(), system: systemVoters(pl.state),
 		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
 	}
 	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
 	pl.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		t.view.Nodes = append(t.view.Nodes, pl.members.view(n))
-		t.promoting = t.promoting || !n.Replaced && pl.state.roster[n.ID].stage == stagePromoting
+		view := pl.members.view(n)
+		t.view.Nodes = append(t.view.Nodes, view)
+		t.learners.note(pl.state, n, view)
+		if view.Liveness != kv.NodeDead && pl.state.roster[n.ID].stage == stagePromoting {
+			t.promoting = append(t.promoting, n.ID)
+		}
 		return true
 	})
 	for _, o := range pl.operators.running {
@@ -119,7 +124,10 @@ func (o *operator) view() placement.Operator {
 }
 
 // Run computes the plan. It may run on any goroutine, concurrently with the machine.
-func (t *PlanTask) Run() { t.steps = placement.Plan(t.wholeView()) }
+func (t *PlanTask) Run() {
+	t.steps = placement.Plan(t.wholeView())
+	t.steps = append(t.steps, t.learners.steps...) // last, because only a partition's first step starts
+}
 
 func (t *PlanTask) wholeView() *placement.View {
 	v := t.view
@@ -147,7 +155,8 @@ func (t *PlanTask) wholeView() *placement.View {
 		}
 		return true
 	})
-	if t.promoting {
+	t.learners.extract(v.Partitions, v.RepairsMax)
+	if len(t.promoting) > 0 {
 		t.growLargeFirst(v.Partitions)
 	}
 	v.Count()
@@ -189,7 +198,7 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	pl.task = nil
 	pl.partitions.release()
-	if len(t.steps) == 0 || t.data != pl.state.dataVoters() || t.system != pl.state.cluster.Voters {
+	if len(t.steps) == 0 || t.data != pl.state.dataVoters() || t.system != systemVoters(pl.state) {
 		return
 	}
 	changed := pl.changedNodes(t)
@@ -248,6 +257,7 @@ func (pl *plans) startStep(x *placement.Operator) {
 	switch x.Kind {
 	case placement.AddReplica, placement.ReplaceReplica:
 		o.add, o.remove = x.Node, x.Old
+		o.learner = pl.state.roster[x.Node].stage == stageLearner && pl.state.version >= kv.VersionMemberCopies
 	case placement.RemoveReplica:
 		o.remove = x.Node
 	case placement.MoveLeader:

@@ -46,7 +46,7 @@ func (m *Machine) Records() *Records {
 	}
 	r := &Records{
 		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
-		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.state.nodeList(), VotersMin: s.dataVoters(),
+		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.state.nodeList(), VotersMin: baseVoters(s),
 	}
 	r.TimeSteps = slices.Clone(s.time.steps)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {

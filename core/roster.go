@@ -53,6 +53,16 @@ func (ro *roster) list() *kv.MembersAnswer {
 	return a
 }
 
+// query responds to a kv.MembersQuery, which new members repeat until they have their replicas.
+func (ro *roster) query() *kv.MembersAnswer {
+	a := ro.list()
+	ro.countAwaited(a.Members)
+	if slices.ContainsFunc(a.Members, func(m kv.Member) bool { return m.Awaited > 0 && m.Live && m.Name != "" }) {
+		ro.hurry()
+	}
+	return a
+}
+
 func (ro *roster) live(n kv.NodeID) bool { return ro.members.liveness(n) == kv.NodeLive }
 
 func (ro *roster) response(outcome kv.MemberOutcome, added kv.NodeID) *kv.AdminResponse {
@@ -140,7 +150,7 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 // replicated reports whether every partition, including the core, has all the voters that the
 // remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
-	enough, most, data := true, memberVoters(ro.state), ro.state.dataVoters()
+	enough, most, data := true, max(memberVoters(ro.state), memberCopies(ro.state)), ro.state.dataVoters()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		missing := most
 		if d.Partition != kv.SystemPartition {
@@ -242,6 +252,9 @@ func (t *PlanTask) growLargeFirst(all []placement.Partition) {
 	for i, p := range all {
 		if !large(p) {
 			all[i].Want = min(p.Want, voters(p.Descriptor))
+			for _, n := range t.promoting { // the planner would remove these replicas as surplus
+				hideLearner(&all[i], n)
+			}
 		}
 	}
 }

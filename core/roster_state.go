@@ -16,8 +16,8 @@ type stage uint8
 
 const (
 	stageVoter     stage = 0
-	stageLearner   stage = 1 // holds no replicas
-	stagePromoting stage = 2 // receives replicas, but is still listed as a learner
+	stageLearner   stage = 1 // its replicas have no votes
+	stagePromoting stage = 2 // receives votes, but is still listed as a learner
 	stageRemoving  stage = 3 // its duty is leaving or removed
 )
 
@@ -64,7 +64,7 @@ func (s *state) putStage(n kv.NodeID, to stage) {
 	s.putMember(n, r)
 }
 
-// counts reports whether a node counts toward the numbers of voters and may receive replicas. That
+// counts reports whether a node counts toward the numbers of voters and may receive votes. That
 // excludes learners, members that are being removed, and added members that have not joined yet.
 func (s *state) counts(n kv.NodeInfo) bool {
 	r, recorded := s.roster[n.ID]
@@ -92,7 +92,16 @@ func (s *state) reachedAt(n kv.NodeInfo, address string) bool {
 // remaining node up to three, or five if data partitions have that many.
 func memberVoters(s *state) int {
 	nodes := s.remainingNodes()
-	return max(min(nodes, coreVotersKept), placement.Voters(min(s.dataVoters(), CoreVotersMax), nodes))
+	return max(min(nodes, coreVotersKept), placement.Voters(min(baseVoters(s), CoreVotersMax), nodes))
+}
+
+// memberCopies returns the number of voters that gives one to each of up to five etcd members, or 0
+// unless kvd etcd founded the cluster (rule O4). It is not stored, so it falls when a node leaves.
+func memberCopies(s *state) int {
+	if s.version < kv.VersionMemberCopies || len(s.roster) == 0 || s.cluster.Replicas < CoreVotersMax {
+		return 0
+	}
+	return min(s.remainingNodes(), CoreVotersMax)
 }
 
 // fitVoters raises the target numbers of voters to the number of remaining nodes, up to three, and

@@ -63,7 +63,13 @@ func TestMembersGrowAndShrinkOneByOne(t *testing.T) {
 		f.joinNode(n)
 		f.run(30 * time.Second)
 		f.create(fmt.Sprint("k", n), 2)
-		f.wantReplicasOn(nodes...)
+		f.awaitHealthy(kv.NodeID(n))
+		f.run(10 * time.Second)
+		for _, p := range f.m.Topology("").Partitions {
+			if r, _ := p.Descriptor.ReplicaOn(kv.NodeID(n)); r.Role != kv.RoleLearner || voters(p.Descriptor) != len(nodes) {
+				t.Fatalf("%s, want a learner on node %d", descriptorString(p.Descriptor), n)
+			}
+		}
 		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberDone)
 		nodes = append(nodes, kv.NodeID(n))
 		f.wantReplicasOn(nodes...)
@@ -98,6 +104,7 @@ func TestFiveMembersHaveFiveVoters(t *testing.T) {
 		f.wantOutcome(promote(kv.NodeID(n)), kv.MemberDone)
 	}
 	join(4)
+	f.wantReplicasOn(1, 2, 3, 4)
 	join(5)
 	f.wantReplicasOn(1, 2, 3, 4, 5)
 
@@ -113,6 +120,12 @@ func TestFiveMembersHaveFiveVoters(t *testing.T) {
 	f.wantOutcome(remove(7), kv.MemberDone)
 	f.run(30 * time.Second)
 	f.wantHealthy()
+	f.wantReplicasOn(1, 3, 5, 6)
+
+	f.must(f.setDuty(6, kv.DutyLeaving)) // a fourth member needs no replacement
+	f.run(30 * time.Second)
+	f.wantHealthy()
+	f.wantReplicasOn(1, 3, 5)
 }
 
 func TestLearnerGetsNoVoteBeforeTheLargeCopyIsDone(t *testing.T) {
@@ -173,4 +186,44 @@ func TestTwoFoundersWithNamesBothVote(t *testing.T) {
 func TestMemberChangesWaitForTheClusterVersion(t *testing.T) {
 	f := founded(t)
 	f.wantError(f.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Member: new(remove(3))}}), kv.Unavailable, "cluster version 9")
+}
+
+// awaitHealthy runs the cluster until the core awaits nothing for a node.
+func (f *fakeCluster) awaitHealthy(n kv.NodeID) {
+	f.t.Helper()
+	f.until(time.Minute, "the node is healthy", func() bool {
+		all := f.must(f.admin(&kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})).Members.Members
+		return slices.ContainsFunc(all, func(m kv.Member) bool { return m.ID == n && m.Awaited == 0 })
+	})
+}
+
+func TestNewNodesAwaitTheirVotes(t *testing.T) {
+	f := newest(t, 1, Options{})
+	f.create("k", 6)
+	f.joinNode(2)
+	f.awaitHealthy(2) // it must not wait for a third node, which may start only after it is ready
+	f.joinNode(3)
+	f.awaitHealthy(3)
+	f.wantReplicasOn(1, 2, 3)
+
+	f.must(f.setDuty(3, kv.DutyLeaving))
+	f.joinNode(4)
+	f.awaitHealthy(4)
+	f.wantReplicasOn(1, 2, 4)
+}
+
+func TestLearnerFillsNoVacancy(t *testing.T) {
+	f := newest(t, 2, Options{})
+	f.wantOutcome(addLearner(3), kv.MemberDone)
+	f.joinNode(3)
+	f.awaitHealthy(3)
+	// The partitions now lack a voter, and the learner has the only other copy.
+	f.wantOutcome(kv.MemberChange{Action: kv.MemberDescribe, Node: 1, Name: "a", PeerURLs: []string{"http://a:1"}}, kv.MemberDone)
+	f.run(30 * time.Second)
+	if got := f.m.CoreVoters(); !slices.Equal(got, []kv.NodeID{1, 2}) {
+		t.Fatalf("the core's voters are %v", got)
+	}
+	f.nodes[3].alive = false
+	f.wantOutcome(remove(3), kv.MemberDone)
+	f.wantReplicasOn(1, 2)
 }

@@ -63,7 +63,7 @@ func (s *survey) sound(ps *partitionState, r kv.Replica) bool {
 
 func (s *survey) wanted(d *kv.Descriptor) int {
 	if d.Partition == kv.SystemPartition {
-		return s.state.cluster.Voters
+		return systemVoters(s.state)
 	}
 	return s.data
 }

@@ -4,6 +4,10 @@ package kv
 // voters follow the number of members.
 const VersionMembers = 9
 
+// VersionMemberCopies is the first version in which an etcd learner and a fourth member hold the
+// data, the core sets Member.Awaited, and the files that etcd left behind are marked as outdated.
+const VersionMemberCopies = 10
+
 // Limits of a MemberChange.
 const (
 	MemberTextBytesMax = 1024 // a name or a URL
@@ -22,10 +26,10 @@ const (
 	MemberAdd MemberAction = 1
 	// MemberDescribe sets a member's PeerURLs, and its Name unless that is empty.
 	MemberDescribe MemberAction = 2
-	// MemberPromote gives a learner replicas. The member stops being a learner when a repeated
+	// MemberPromote gives a learner votes. The member stops being a learner when a repeated
 	// request finds that all partitions have their voters.
 	MemberPromote MemberAction = 3
-	// MemberRemove decommissions a node, and lowers the numbers of voters if fewer than three
+	// MemberRemove decommissions a node, and lowers the numbers of voters if too few
 	// nodes remain.
 	MemberRemove MemberAction = 4
 )
@@ -75,4 +79,7 @@ type Member struct {
 	Learner  bool
 	Joined   bool // false for an added member whose node has not started yet
 	Live     bool // always false unless the response comes from the core's leader
+	// Awaited is the number of partitions for whose replicas or votes the member must wait if it is
+	// new. Only the core's leader sets it, in the response to a MembersQuery.
+	Awaited int
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 )
@@ -41,7 +42,7 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		a.withLeader(id, req, req.Partition(), a.check)
 	case req.ChangeReplicas != nil:
 		a.withLeader(id, req, req.Partition(), func(r *replica, id RequestID, req *kv.AdminRequest) {
-			a.changes.begin(r, changeRequester{request: id}, req.ChangeReplicas.Add, req.ChangeReplicas.Remove)
+			a.changes.begin(r, changeRequester{request: id}, &core.ReplicaChange{Add: req.ChangeReplicas.Add, Remove: req.ChangeReplicas.Remove})
 		})
 	case req.Transactions != nil && !req.Transactions.Lost:
 		a.withLeader(id, req, req.Partition(), a.transactions)

@@ -24,6 +24,7 @@ type replicaChange struct {
 	requester changeRequester
 	add       kv.NodeID
 	remove    kv.NodeID
+	learner   bool       // the change ends once the learner is added
 	joinAt    kv.Instant // when to resend the order to create the replica
 	until     kv.Instant
 	has       kv.LogIndex // the new replica's last log index at the last progress check
@@ -52,8 +53,8 @@ const (
 )
 
 // begin starts a membership change. A partition can have only one change in progress.
-func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.NodeID) {
-	d := r.group.Descriptor()
+func (m *replicaChanges) begin(r *replica, by changeRequester, c *core.ReplicaChange) {
+	d, add, remove := r.group.Descriptor(), c.Add, c.Remove
 	_, has := d.ReplicaOn(add)
 	_, had := d.ReplicaOn(remove)
 	switch {
@@ -72,7 +73,7 @@ func (m *replicaChanges) begin(r *replica, by changeRequester, add, remove kv.No
 		return
 	}
 	m.loop.activate(r)
-	r.change = &replicaChange{rep: r, requester: by, add: add, remove: remove, until: m.loop.now + changeTimeout}
+	r.change = &replicaChange{rep: r, requester: by, add: add, remove: remove, learner: c.Learner, until: m.loop.now + changeTimeout}
 	m.tick(r)
 }
 
@@ -119,7 +120,7 @@ func (m *replicaChanges) tick(r *replica) {
 	case len(r.group.Conf().VotersOutgoing) > 0: // Raft leaves the joint configuration automatically
 	case c.add != 0 && !have:
 		c.addLearner(d)
-	case c.add != 0 && added.Role == kv.RoleLearner:
+	case c.add != 0 && added.Role == kv.RoleLearner && !c.learner:
 		m.promote(c, d, added, removed, still)
 	case still && removed.Role == kv.RoleVoter:
 		c.swap(d, 0, removed)

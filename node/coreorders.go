@@ -59,7 +59,7 @@ func (k *coreOrders) change(from kv.NodeID, c *core.ReplicaChange) {
 	}
 	if x := r.change; x == nil || x.requester.request == 0 && x.add != 0 && x.add == c.Remove {
 		r.change = nil
-		k.changes.begin(r, changeRequester{node: from}, c.Add, c.Remove)
+		k.changes.begin(r, changeRequester{node: from}, c)
 	}
 }
 

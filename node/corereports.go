@@ -109,9 +109,10 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	if p.loop.id.Version() >= kv.VersionFindings {
 		l.History = r.sizing.found.OldBytes
 	}
-	// In a joint configuration, a partition that grows to three voters still needs both old ones,
-	// although its descriptor already lists three (rule O2).
-	growing := len(g.Conf().VotersOutgoing) == 2 && len(g.Conf().Voters) == 3
+	// In a joint configuration, a partition that grows to three or five voters survives one failure
+	// fewer than its descriptor suggests (rule O2).
+	old := len(g.Conf().VotersOutgoing)
+	growing := (old == 2 || old == 4) && len(g.Conf().Voters) == old+1
 	if d := g.Descriptor(); d.Generation != r.generation && !growing {
 		l.Descriptor = d
 		r.generation = d.Generation

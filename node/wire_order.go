@@ -18,6 +18,7 @@ const (
 	orderSettle  byte = 8
 	orderCompare byte = 9 // since version 10
 	orderStop    byte = 10
+	orderLearner byte = 13 // an orderChange with Learner set
 )
 
 func appendOrder(b []byte, o *core.Order) []byte {
@@ -29,8 +30,11 @@ func appendOrder(b []byte, o *core.Order) []byte {
 	case o.Drop != nil:
 		return words(append(b, orderDrop), uint64(o.Drop.Partition), uint64(o.Drop.Replica))
 	case o.ChangeReplicas != nil:
-		c := o.ChangeReplicas
-		return kv.AppendString(words(append(b, orderChange), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
+		c, kind := o.ChangeReplicas, orderChange
+		if c.Learner {
+			kind = orderLearner
+		}
+		return kv.AppendString(words(append(b, kind), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
 	case o.MoveLeader != nil:
 		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
 	case o.Seal != nil:
@@ -58,9 +62,9 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.Join.Descriptor = d.Descriptor()
 	case orderDrop:
 		o.Drop = &core.DropOrder{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))}
-	case orderChange:
+	case orderChange, orderLearner:
 		o.ChangeReplicas = &core.ReplicaChange{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Add: kv.NodeID(word(d)), Remove: kv.NodeID(word(d))}
-		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
+		o.ChangeReplicas.Reason, o.ChangeReplicas.Learner = d.String(kv.LocalityBytesMax), kind == orderLearner
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
 	case orderSeal:

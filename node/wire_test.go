@@ -36,6 +36,7 @@ func samples() []Message {
 		{Order: &core.Order{Join: &core.JoinOrder{Descriptor: d, Replica: 3}}},
 		{Order: &core.Order{Drop: &core.DropOrder{Partition: 7, Replica: 1}}},
 		{Order: &core.Order{ChangeReplicas: &core.ReplicaChange{Partition: 7, Generation: 3, Add: 3, Remove: 1, Reason: "node 1 is dead"}}},
+		{Order: &core.Order{ChangeReplicas: &core.ReplicaChange{Partition: 7, Generation: 3, Add: 3, Learner: true}}},
 		{Order: &core.Order{MoveLeader: &core.LeaderMove{Partition: 7, To: 2, Reason: "balance"}}},
 		{OrderDone: &core.OrderDone{Partition: 7, Replica: 1, Dropped: true, Err: "x"}},
 		{CoreHint: &CoreHint{Leader: 3}},

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/node"
 )
 
 // memberOutage is how long a node stays down in the scenario "members". It exceeds the scenario's
@@ -13,25 +14,28 @@ import (
 const memberOutage = 6 * s
 
 // memberScriptMax is how long the whole script may take. A shorter run ends after its current step.
-const memberScriptMax = 55 * time.Second
+const memberScriptMax = 65 * time.Second
 
-// members grows a cluster from one member to three and shrinks it again, as kubeadm does. A node
-// fails at the first instant at which the member API has promised that it may (rules O1 to O5).
+// members grows a cluster from one member to four and shrinks it again, as kubeadm does. A node
+// fails at the first instant at which the member API has promised that it may (rules O1 to O8).
 func members() *Scenario {
 	c := stage("members", "members are added, promoted and removed, and nodes fail at once", 4*time.Second, nil)
-	c.Nodes, c.Founders, c.Partitions = 3, 1, 3
+	c.Nodes, c.Founders, c.Partitions, c.Revisioned = 4, 1, 2, 1
+	c.Network.Chunk = 30 * ms                            // keeps a new replica empty for long enough to be read
+	c.configure(func(n *node.Config) { n.Replicas = 5 }) // as under kvd etcd
 	c.Load.Think, c.Duration = 200*ms, memberScriptMax
 	c.Script.Act = func(w *World) {
 		x := &memberScript{w: w}
 		x.steps = []func(){
-			x.add(2), x.outage(func() kv.NodeID { return 2 }), x.promote(2),
-			x.add(3), x.promote(3), x.outage(x.anyMember),
-			x.removeBesideFailure, x.removeOne(w.chance(0.5)), x.removeOne(false),
+			x.add(2, kv.RoleLearner), x.outage(func() kv.NodeID { return 2 }), x.promote(2),
+			x.add(3, kv.RoleLearner), x.promote(3), x.outage(x.anyMember),
+			x.add(4, kv.RoleVoter), x.removeOne(w.chance(0.5)),
+			x.removeDuringOutage, x.removeOne(w.chance(0.5)), x.removeOne(false),
 		}
 		x.next()
 		w.after(w.phase.endOf-w.now-ms, func() {
 			if !x.finished && w.cfg.Duration >= memberScriptMax {
-				w.violate("member changes end", "", "%d steps have not begun", len(x.steps))
+				w.violate("member changes complete", "", "%d steps have not started", len(x.steps))
 			}
 		})
 	}
@@ -66,8 +70,8 @@ func (x *memberScript) anyMember() kv.NodeID {
 	return running[x.w.rng.IntN(len(running))].id
 }
 
-// add adds a learner, lets its node join, and gives the planner time to make mistakes.
-func (x *memberScript) add(id kv.NodeID) func() {
+// add adds a member, starts its node, and waits until the member is healthy.
+func (x *memberScript) add(id kv.NodeID, role kv.Role) func() {
 	w, m := x.w, x.w.machine(id)
 	join := &kv.AdminRequest{Join: &kv.JoinCluster{Address: m.info().Address, Locality: m.info().Locality, Nonce: m.info().Nonce}}
 	start := func(a answer) {
@@ -76,13 +80,57 @@ func (x *memberScript) add(id kv.NodeID) func() {
 		}
 		m.dead = false
 		m.start()
-		w.after(3*s+w.upTo(2*s), x.next)
+		x.readUntilCopied(id)
+		x.awaitHealthy(id, role)
+	}
+	add := kv.MemberChange{Action: kv.MemberAdd, PeerURLs: []string{"http://" + m.info().Address}}
+	if role == kv.RoleLearner {
+		add.LearnersMax = 1
 	}
 	return func() {
-		x.change(kv.MemberChange{Action: kv.MemberAdd, PeerURLs: []string{"http://" + m.info().Address}, LearnersMax: 1}, func(kv.MemberOutcome) {
+		x.change(add, func(kv.MemberOutcome) {
 			w.admin(join, func(a answer) bool { return a.err == nil }, start)
 		}, kv.MemberDone, kv.MemberURLTaken)
 	}
+}
+
+// awaitHealthy waits until the core awaits nothing for a new member, and then checks that the member
+// has the given role in every partition (rules O4 and O7).
+func (x *memberScript) awaitHealthy(id kv.NodeID, role kv.Role) {
+	w := x.w
+	healthy := func(a answer) bool {
+		return a.err == nil && slices.ContainsFunc(a.admin.Members.Members, func(m kv.Member) bool { return m.ID == id && m.Joined && m.Awaited == 0 })
+	}
+	check := func(a answer) {
+		for _, p := range a.admin.Topology.Partitions {
+			if r, _ := p.Descriptor.ReplicaOn(id); r.Role != role {
+				w.violate("healthy members have their replicas", "", "member %d is healthy, but partition %d has the replicas %v", id, p.Descriptor.Partition, p.Descriptor.Replicas)
+			}
+		}
+		if role == kv.RoleLearner {
+			w.after(w.upTo(4*s), x.next) // the next step begins during or after the copy
+		} else {
+			x.next()
+		}
+	}
+	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}}, healthy, func(answer) {
+		w.admin(&kv.AdminRequest{Topology: &kv.TopologyQuery{}}, func(a answer) bool { return a.err == nil }, check)
+	})
+}
+
+// readUntilCopied repeats a local read at a new member until it succeeds, and checks that it was not
+// served by an empty replica (rule O8).
+func (x *memberScript) readUntilCopied(id kv.NodeID) {
+	w := x.w
+	read := &kv.Request{Partition: w.spaces.revised[0].partition, Revised: &kv.Revised{State: &kv.StateQuery{}, Local: true}}
+	w.send(id, read, nil, func(a answer) {
+		switch {
+		case a.err != nil && !w.phase.calm:
+			w.after(10*ms, func() { x.readUntilCopied(id) })
+		case a.err == nil && a.response.Revised.State.Index == 0:
+			w.violate("empty replicas serve no reads", "", "member %d served a read before its first snapshot", id)
+		}
+	})
 }
 
 func (x *memberScript) promote(id kv.NodeID) func() {
@@ -98,8 +146,8 @@ func (x *memberScript) outage(victim func() kv.NodeID) func() {
 	}
 }
 
-// removeBesideFailure requests the removal of one member just after another has failed.
-func (x *memberScript) removeBesideFailure() {
+// removeDuringOutage requests the removal of one member just after another has failed.
+func (x *memberScript) removeDuringOutage() {
 	x.w.machine(x.anyMember()).crash(memberOutage)
 	x.change(kv.MemberChange{Action: kv.MemberRemove, Node: x.anyMember()}, func(o kv.MemberOutcome) {
 		if o != kv.MemberUnhealthy {
@@ -134,5 +182,8 @@ func memberMutants() []MutantCase {
 		{Mutant: invariant.PromotedEarly, Scenarios: []string{"members"}, Seeds: 5},
 		{Mutant: invariant.RemovedEarly, Scenarios: []string{"members"}, Seeds: 2},
 		{Mutant: invariant.RemovalOnOldReports, Scenarios: []string{"members"}, Seeds: 5},
+		{Mutant: invariant.HealthyEarly, Scenarios: []string{"members"}, Seeds: 2},
+		{Mutant: invariant.EmptyReplicaAnswers, Scenarios: []string{"members"}, Seeds: 2},
+		{Mutant: invariant.FourthMemberEmpty, Scenarios: []string{"members"}, Seeds: 2},
 	}
 }

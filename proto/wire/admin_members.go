@@ -27,6 +27,7 @@ func MembersMessage(a *kv.MembersAnswer) *kvpb.MembersResponse {
 	for _, x := range a.Members {
 		m.Members = append(m.Members, &kvpb.EtcdMember{
 			Id: uint64(x.ID), Address: x.Address, Name: x.Name, PeerUrls: x.PeerURLs, Learner: x.Learner, Joined: x.Joined, Live: x.Live,
+			Awaited: uint32(x.Awaited),
 		})
 	}
 	return m
@@ -37,7 +38,7 @@ func membersOf(m *kvpb.MembersResponse) *kv.MembersAnswer {
 	for _, x := range m.GetMembers() {
 		a.Members = append(a.Members, kv.Member{
 			ID: kv.NodeID(x.GetId()), Address: x.GetAddress(), Name: x.GetName(), PeerURLs: x.GetPeerUrls(),
-			Learner: x.GetLearner(), Joined: x.GetJoined(), Live: x.GetLive(),
+			Learner: x.GetLearner(), Joined: x.GetJoined(), Live: x.GetLive(), Awaited: int(x.GetAwaited()),
 		})
 	}
 	return a

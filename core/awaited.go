@@ -1,0 +1,93 @@
+package core
+
+import (
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// countAwaited sets kv.Member.Awaited, in one pass over the partitions (rule O7).
+func (ro *roster) countAwaited(all []kv.Member) {
+	c := ro.census()
+	var partitions, growing, vacant int
+	held, heldVacant := map[kv.NodeID]int{}, map[kv.NodeID]int{}
+	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
+		if ro.state.dropped(d) {
+			return true
+		}
+		partitions++
+		grows, vacancy := c.shortage(d)
+		if grows {
+			growing++
+		} else if vacancy {
+			vacant++
+		}
+		for _, r := range d.Replicas {
+			if held[r.Node]++; !grows && vacancy && r.Role == kv.RoleVoter {
+				heldVacant[r.Node]++
+			}
+		}
+		return true
+	})
+	for i, m := range all {
+		switch n, _ := ro.state.node(m.ID); {
+		case learnsAll(ro.state, n):
+			all[i].Awaited = partitions - held[n.ID]
+		case ro.state.counts(n) && ro.state.duties[n.ID] == kv.DutyActive:
+			all[i].Awaited = growing + vacant - heldVacant[n.ID]
+		}
+	}
+}
+
+// census holds the facts about nodes that countAwaited needs for every partition.
+type census struct {
+	roster       *roster
+	liveness     map[kv.NodeID]kv.Liveness
+	staying      map[kv.NodeID]bool // the nodes that count and are not leaving
+	takers       int                // how many of them can receive replicas now
+	data, system int                // target numbers of voters
+}
+
+func (ro *roster) census() *census {
+	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, data: ro.state.dataVoters()}
+	for _, n := range ro.state.nodeList() {
+		v := ro.members.view(n)
+		if c.liveness[n.ID] = v.Liveness; ro.state.counts(n) && !v.Leaving {
+			c.staying[n.ID] = true
+		}
+		if v.Liveness == kv.NodeLive && !v.Draining && !v.Full && !placement.NearlyFull(v.Disk) {
+			c.takers++
+		}
+	}
+	// resizeCore raises the core's target only once the new nodes are steady.
+	c.system = max(systemVoters(ro.state), placement.Voters(coreVotersKept, c.takers))
+	return c
+}
+
+// shortage reports whether the planner can give a partition another voter now, and whether a node
+// without a vote in it must expect to get one.
+func (c *census) shortage(d *kv.Descriptor) (grows, vacancy bool) {
+	want, quorum := c.data, voters(d)/2+1
+	if d.Partition == kv.SystemPartition {
+		want = c.system
+	}
+	var live, present, silent int
+	for _, r := range d.Replicas {
+		liveness := c.liveness[r.Node]
+		if r.Role != kv.RoleVoter || c.roster.damaged(d, r) {
+			continue
+		}
+		if liveness == kv.NodeLive {
+			live++
+		}
+		if c.staying[r.Node] && liveness != kv.NodeDead {
+			if present++; liveness != kv.NodeLive {
+				silent++
+			}
+		}
+	}
+	if live < quorum { // nothing can be copied, so only a node that is certain to be chosen waits
+		return false, want >= len(c.staying)
+	}
+	// A silent voter may return. It leaves a vacancy only if one more failure would end the quorum.
+	return present < min(want, c.takers), present < want || silent > 0 && live == quorum
+}

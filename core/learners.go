@@ -1,0 +1,66 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/placement"
+)
+
+// learnerPlan plans the replicas of the etcd members that must not get votes (rule O1). The planner
+// does not see these replicas, because it promotes or removes every Raft learner.
+type learnerPlan struct {
+	members []learnerMember // sorted by ID
+	steps   []placement.Operator
+}
+
+// learnerMember is a learner, or a member that is being removed.
+type learnerMember struct {
+	node  kv.NodeID
+	keeps bool // it should have a replica of every partition
+	takes bool // it can receive replicas now
+}
+
+// learnsAll reports whether a node is a learner that gets a replica of every partition. That is so
+// if its promotion would add a voter to each.
+func learnsAll(s *state, n kv.NodeInfo) bool {
+	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && n.Nonce != 0 && !n.Replaced &&
+		s.duties[n.ID] == kv.DutyActive && s.remainingNodes() < min(s.cluster.Replicas, CoreVotersMax)
+}
+
+// note adds a node to the plan if it must not get votes.
+func (l *learnerPlan) note(s *state, n kv.NodeInfo, view placement.Node) {
+	if stage := s.roster[n.ID].stage; s.version >= kv.VersionMemberCopies && (stage == stageLearner || stage == stageRemoving) {
+		keeps := learnsAll(s, n) && view.Liveness != kv.NodeDead
+		l.members = append(l.members, learnerMember{n.ID, keeps, keeps && view.Liveness == kv.NodeLive && !view.Full})
+	}
+}
+
+// extract plans at most stepsMax steps for the members' replicas, and hides those replicas in all.
+func (l *learnerPlan) extract(all []placement.Partition, stepsMax int) {
+	for _, m := range l.members {
+		for i := range all {
+			p := &all[i]
+			step := placement.Operator{Partition: p.Descriptor.Partition, Node: m.node}
+			switch r, has := p.Descriptor.ReplicaOn(m.node); {
+			case p.Busy || p.Leader == 0 || len(l.steps) >= stepsMax:
+			case !has && m.takes && !p.Paused:
+				step.Kind, step.Cause, step.Reason = placement.AddReplica, placement.ForBalance, "the node is an etcd learner"
+				l.steps = append(l.steps, step)
+			case r.Role == kv.RoleLearner && (!m.keeps || slices.Contains(p.Damaged, r.ID)):
+				step.Kind, step.Cause, step.Reason = placement.RemoveReplica, placement.ForSurplus, "the replica has no vote, and is damaged or no longer needed"
+				l.steps = append(l.steps, step)
+			}
+			hideLearner(p, m.node)
+		}
+	}
+}
+
+// hideLearner removes the Raft learner on node n, if there is one, from the view of a partition.
+func hideLearner(p *placement.Partition, n kv.NodeID) {
+	if r, _ := p.Descriptor.ReplicaOn(n); r.Role == kv.RoleLearner {
+		p.Descriptor = p.Descriptor.Clone()
+		p.Descriptor.Replicas = slices.DeleteFunc(p.Descriptor.Replicas, func(o kv.Replica) bool { return o == r })
+		p.Split = placement.SplitRights{} // a partition with a learner cannot split
+	}
+}
