@@ -7,6 +7,8 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdmove"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/kv"
 )
 
 func init() { programs["etcd"] = newEtcd }
@@ -71,10 +74,20 @@ func startEtcd(e *etcdflags.Config) error {
 		return err
 	}
 	cfg.asEtcd = true
+	var retiring sync.WaitGroup
+	defer retiring.Wait()
 	if move != nil {
 		cfg.host.Founding = move
 		cfg.prepare = func(ctx context.Context, n listenerNode) error {
-			return move.Finish(ctx, n.clients, n.log.Named("etcd"))
+			err := move.Finish(ctx, n.clients, n.log.Named("etcd"))
+			if err == nil && !retireEtcdFiles(move, n) {
+				retiring.Go(func() {
+					const checkEvery = 200 * time.Millisecond
+					for n.clients.Router().Wait(ctx, checkEvery) && !retireEtcdFiles(move, n) {
+					}
+				})
+			}
+			return err
 		}
 	}
 	logs, err := openEtcdLog(e.Log)
@@ -82,6 +95,18 @@ func startEtcd(e *etcdflags.Config) error {
 		return err
 	}
 	return startAndReport(cfg, logs)
+}
+
+// retireEtcdFiles marks etcd's files as outdated. It returns false, and does nothing, while the node
+// can still be rolled back to a release that needs them unchanged.
+func retireEtcdFiles(move *etcdmove.Move, n listenerNode) bool {
+	if n.host.Version() < kv.VersionMemberCopies {
+		return false
+	}
+	if err := move.Retire(); err != nil {
+		n.log.Error("etcd's files in the data directory may pass for current data", "error", errorMessage(err))
+	}
+	return true
 }
 
 // openMove inspects the data that etcd has left in the data directory, and takes the initial cluster

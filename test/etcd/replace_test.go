@@ -57,18 +57,18 @@ func terminate(t *testing.T, s *store.Store) {
 	}
 }
 
-// etcdFiles returns a digest of the files that etcd has written.
-func etcdFiles(t *testing.T, s *store.Store) string {
+// etcdFiles returns a digest of the files that etcd has written, given the name of its database.
+func etcdFiles(t *testing.T, s *store.Store, database string) string {
 	t.Helper()
 	sum := sha256.New()
 	for _, m := range s.Members {
 		dir := os.DirFS(m.Dir())
 		err := fs.WalkDir(dir, "member", func(path string, e fs.DirEntry, err error) error {
-			if err != nil || e.IsDir() {
+			if err != nil || e.IsDir() || e.Name() == "db" && database != "db" {
 				return err
 			}
 			b, err := fs.ReadFile(dir, path)
-			fmt.Fprintf(sum, "%s %x\n", path, sha256.Sum256(b))
+			fmt.Fprintf(sum, "%s %x\n", strings.Replace(path, database, "db", 1), sha256.Sum256(b))
 			return err
 		})
 		if err != nil {
@@ -165,7 +165,7 @@ func TestReplaceInPlace(t *testing.T) {
 	}
 	watchUntil(first.Header.Revision + 100)
 	terminate(t, s)
-	before := etcdFiles(t, s)
+	before := etcdFiles(t, s, "db")
 	w.replaced.Store(true)
 	check(nil, s.Replace(ctx, store.KVD))
 	now, err := app.Get(ctx, "app/leased")
@@ -199,11 +199,19 @@ func TestReplaceInPlace(t *testing.T) {
 		t.Errorf("after a restart: %v, %v", a, err)
 	}
 	terminate(t, s)
-	if etcdFiles(t, s) != before {
+	if etcdFiles(t, s, "db.before-kvd") != before {
 		t.Error("etcd's files have changed")
 	}
 
+	if s.Replace(ctx, store.Etcd) == nil {
+		t.Fatal("etcd serves its outdated files")
+	}
+	s.Stop()
+
 	// Once etcd has run on its old files again, neither store is known to be the current one.
+	for _, m := range s.Members {
+		check(nil, os.Rename(m.Dir()+"/member/snap/db.before-kvd", m.Dir()+"/member/snap/db"))
+	}
 	check(nil, s.Replace(ctx, store.Etcd))
 	terminate(t, s)
 	if err := s.Replace(ctx, store.KVD); err == nil || !strings.Contains(err.Error(), "etcd has run since") {

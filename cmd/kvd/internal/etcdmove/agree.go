@@ -12,26 +12,28 @@ import (
 // keyspace, so that the revision shows whether the import is complete even if etcd had no keys.
 const revisionMin = 2
 
+// restoredTerm is the Raft term that etcdutl writes. The first election raises it.
+const restoredTerm = 1
+
 // Offer implements host.Founding.
 func (m *Move) Offer() []byte { return m.offer }
 
 // Agree implements host.Founding.
 func (m *Move) Agree(encoded [][]byte, formed bool) error {
-	if m.member == nil {
-		return nil // the decision is already recorded
+	switch o := &m.options; {
+	case m.member == nil && formed: // a new store replaces the one that took part in the move
+		return m.write(m.decision)
+	case m.member == nil:
+		return kv.Errorf(kv.Denied, "kvd has taken over the etcd data in %s, but its store %s is empty, and no other member has one; put the store back, or restore a snapshot into an empty directory; to start without any data, delete %[1]s", o.memberDir(), o.StoreDir)
+	case formed: // a restore can have the same IDs, and even the same data, as the cluster's import
+		return kv.Errorf(kv.Denied, "%s holds data of etcd, such as a restored snapshot, but other members run a kvd cluster that did not import it; to restore it, stop all members, restore the snapshot into an empty directory on each, and start them; to join them without it, move that directory away", o.memberDir())
 	}
 	offers := make([]offer, len(encoded))
 	for i, b := range encoded {
 		_ = json.Unmarshal(b, &offers[i]) // a node without etcd's data offers nothing
 	}
 	own := m.member.offer
-	next := decision{Cluster: own.Cluster, Offer: string(m.offer), Database: m.fingerprint, Revision: max(own.Revision, revisionMin)}
-	if formed {
-		if !slices.ContainsFunc(offers, func(o offer) bool { return o.Cluster == own.Cluster }) {
-			return kv.Errorf(kv.Denied, "%s holds data of etcd cluster %x, but the other members run a kvd cluster that did not import it; to import it, stop them and delete their kvd directories; to join them without it, move that directory away", m.options.memberDir(), own.Cluster)
-		}
-		return m.record(next)
-	}
+	next := decision{Cluster: own.Cluster, Offer: string(m.offer), Database: m.fingerprint}
 	newest, err := choose(own, offers)
 	if err != nil {
 		return err
@@ -49,6 +51,10 @@ func choose(own offer, offers []offer) (offer, error) {
 		if o.Cluster != own.Cluster {
 			return o, kv.Errorf(kv.Denied, "member %q has data of etcd cluster %x, but member %q of cluster %x; check the members' data directories", own.Name, own.Cluster, o.Name, o.Cluster)
 		}
+	}
+	restored := slices.IndexFunc(offers, func(o offer) bool { return o.Term == restoredTerm })
+	if ran := slices.IndexFunc(offers, func(o offer) bool { return o.Term > restoredTerm }); restored >= 0 && ran >= 0 {
+		return own, kv.Errorf(kv.Denied, "member %q was restored from a snapshot, but etcd has run on the data of member %q; restore the snapshot on every member, or start etcd again and replace the restored member", offers[restored].Name, offers[ran].Name)
 	}
 	newest := slices.MaxFunc(offers, func(a, b offer) int {
 		return cmp.Or(cmp.Compare(a.Applied, b.Applied), cmp.Compare(b.Member, a.Member))

@@ -4,9 +4,11 @@
 //	Open    reads the member's database and log (member.go, raftlog.go)
 //	Agree   compares all members before a cluster is formed, and picks the importer (agree.go)
 //	Finish  imports the database, or waits for the importer (finish.go)
+//	Retire  replaces the outdated database with a notice (retire.go)
 //
 // Invariants:
-//   - etcd's files are only read.
+//   - etcd's files are only read until Retire, which deletes nothing.
+//   - A node with a database that was not imported never joins a running cluster.
 //   - A cluster is formed only if the importer's database has every write that any member may have
 //     acknowledged.
 //   - No node serves the keyspace until the last page of the import is applied. Until then the

@@ -27,6 +27,7 @@ type offer struct {
 	Applied, Acknowledged uint64
 	Revision              kv.Revision
 	Members               []uint64 // the cluster's members, according to the database
+	Term                  uint64   // the last Raft term in the log; 0 from releases below version 10
 }
 
 // member is the data of a stopped etcd member.
@@ -88,7 +89,7 @@ func readMember(ctx context.Context, database, logDir string) (_ *member, err er
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot verify that etcd's database has all acknowledged writes: %v; %s", err, stopCleanly)
 	}
-	m.offer = offer{Cluster: log.cluster, Member: log.member, Revision: m.history.Newest}
+	m.offer = offer{Cluster: log.cluster, Member: log.member, Revision: m.history.Newest, Term: log.term}
 	m.Applied, m.Acknowledged = positions(applied, exact, log)
 	// A learner that never started has no data directory to take over.
 	m.peers = slices.DeleteFunc(m.peers, func(p etcdfile.Member) bool { return p.Learner && p.Name == "" && p.ID != m.Member })

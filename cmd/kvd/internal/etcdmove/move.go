@@ -29,8 +29,8 @@ func (o *Options) record() string    { return filepath.Join(o.StoreDir, "etcd-mo
 // decision is the content of the file etcd-move in kvd's data directory.
 type decision struct {
 	Cluster  uint64      // etcd's cluster ID
-	Offer    string      // the encoded offer, which nodes that join later still need
-	Database string      // the fingerprint of this member's database
+	Offer    string      // the encoded offer, for nodes that are still founding
+	Database string      // the fingerprint of this member's database; empty after Retire
 	Revision kv.Revision // the keyspace has at least this revision once it is imported
 	Importer string      // the name of the member whose database is imported, if known
 	Imports  bool        // this node is the importer
@@ -67,17 +67,14 @@ func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
 	if m.decision.Cluster == 0 && !o.holdsEtcdData() {
 		return nil, nil
 	}
-	if m.offer = []byte(m.decision.Offer); m.decision.Done && !o.holdsEtcdData() {
+	if m.decision.Cluster == 0 && o.hasNotice() { // the store was deleted after a move
+		m.decision.Done = true
+	}
+	if m.offer = []byte(m.decision.Offer); m.decision.Done && !o.hasDatabase() {
 		return m, nil
 	}
-	if m.lock, err = lockDatabase(o.database()); err != nil {
+	if err := m.lockAndCompare(founded); err != nil {
 		return nil, err
-	}
-	if m.fingerprint, err = fingerprint(m.lock); err != nil {
-		return nil, kv.Errorf(kv.Invalid, "cannot read etcd's database: %v", err)
-	}
-	if founded && m.fingerprint != m.decision.Database {
-		return nil, kv.Errorf(kv.Denied, "kvd's store in %s was not made from the etcd data that is now in %s: etcd has run since, or a snapshot was restored; to import that data, move %[1]s away on every member; to keep kvd's data instead, move %[2]s away", o.StoreDir, o.memberDir())
 	}
 	if m.decision.Done {
 		m.close()
@@ -88,6 +85,22 @@ func Open(ctx context.Context, o Options, founded bool) (_ *Move, err error) {
 	}
 	m.offer, _ = json.Marshal(m.member.offer) // these types cannot fail to marshal
 	return m, nil
+}
+
+// lockAndCompare locks etcd's database. If kvd's store belongs to a cluster, the database must be the
+// one from which the store was made.
+func (m *Move) lockAndCompare(founded bool) (err error) {
+	o := &m.options
+	if m.lock, err = lockDatabase(o.database()); err != nil {
+		return err
+	}
+	if m.fingerprint, err = fingerprint(m.lock); err != nil {
+		return kv.Errorf(kv.Invalid, "cannot read etcd's database: %v", err)
+	}
+	if founded && m.fingerprint != m.decision.Database {
+		return kv.Errorf(kv.Denied, "kvd's store in %s was not made from the etcd data that is now in %s: etcd has run since, or a snapshot was restored; to import that data, move %[1]s away on every member; to keep kvd's data instead, move %[2]s away", o.StoreDir, o.memberDir())
+	}
+	return nil
 }
 
 // holdsEtcdData reports whether etcd has left a database or a log. It errs toward true.
@@ -142,19 +155,27 @@ func (m *Move) record(d decision) error {
 	if d == m.decision {
 		return nil
 	}
+	return m.write(d)
+}
+
+func (m *Move) write(d decision) error {
 	b, _ := json.Marshal(d) // this type cannot fail to marshal
-	path := m.options.record()
-	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
-	if err == nil {
-		_, err = f.Write(append(b, '\n'))
-		err = errors.Join(err, f.Sync(), f.Close())
-	}
-	if err == nil {
-		err = durable.Rename(path+".new", path)
-	}
-	if err != nil {
+	if err := writeDurably(m.options.record(), append(b, '\n')); err != nil {
 		return kv.Errorf(kv.Internal, "cannot record the move from etcd: %v; check the disk, and start kvd again", err)
 	}
 	m.decision = d
 	return nil
+}
+
+// writeDurably replaces a file atomically.
+func writeDurably(path string, content []byte) error {
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(content)
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return durable.Rename(path+".new", path)
 }

@@ -75,7 +75,7 @@ func TestAgree(t *testing.T) {
 	}
 	importers := 0
 	for _, m := range []*Move{a, b, c} {
-		noError(t, m.Agree([][]byte{nil, c.Offer()}, true))
+		wantError(t, m.Agree([][]byte{nil, c.Offer()}, true), "did not import it")
 		noError(t, m.Agree([][]byte{c.Offer(), a.Offer(), b.Offer()}, false))
 		if d := m.decision; d.Revision != 6 || d.Importer == "c" || d.Importer != a.decision.Importer {
 			t.Errorf("%s decided %+v", m.member.Name, d)
@@ -97,6 +97,47 @@ func TestAgree(t *testing.T) {
 	diverged.Applied, diverged.Revision = a.member.Applied, diverged.Revision-1
 	_, err := choose(a.member.offer, []offer{a.member.offer, diverged, c.member.offer})
 	wantError(t, err, "members disagree")
+
+	restored := c.member.offer
+	restored.Term = restoredTerm
+	_, err = choose(a.member.offer, []offer{a.member.offer, b.member.offer, restored})
+	wantError(t, err, "restore the snapshot on every member")
+}
+
+func TestRetire(t *testing.T) {
+	for name, before := range map[string]func(o Options) error{
+		"untouched":            func(Options) error { return nil },
+		"interrupted":          func(o Options) error { return os.Rename(o.database(), o.formerDatabase()) },
+		"only the log is left": func(o Options) error { return os.RemoveAll(filepath.Dir(o.database())) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			o := unpack(t, "old")
+			m := open(t, o)
+			noError(t, m.Agree([][]byte{m.Offer()}, false))
+			m.decision.Done = true
+			noError(t, m.write(m.decision))
+			m.close()
+			noError(t, before(o))
+			for range 2 {
+				m, err := Open(t.Context(), o, true)
+				noError(t, err)
+				if noError(t, m.Retire()); !o.hasNotice() {
+					t.Fatal("etcd could start on its old files")
+				}
+			}
+
+			// A second restore of the same snapshot is not mistaken for the imported database.
+			again := unpack(t, "old")
+			again.StoreDir = o.StoreDir
+			_, err := Open(t.Context(), again, true)
+			wantError(t, err, "a snapshot was restored")
+
+			// Without its store, the member may join a cluster, but not found an empty one.
+			m = open(t, o)
+			wantError(t, m.Agree([][]byte{nil}, false), "put the store back")
+			noError(t, m.Agree([][]byte{nil}, true))
+		})
+	}
 }
 
 func TestPositions(t *testing.T) {

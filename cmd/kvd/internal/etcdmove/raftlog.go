@@ -17,6 +17,7 @@ import (
 // raftLog summarizes the end of an etcd member's write-ahead log.
 type raftLog struct {
 	member, cluster uint64
+	term            uint64
 	commit          uint64 // the commit index that was written last; etcd syncs it only when it stops
 	lastWrite       uint64 // no entry above this index has any data
 	// closed is set if etcd closed the log. While it runs, it keeps a preallocated segment with the
@@ -119,7 +120,7 @@ func (l *raftLog) add(kind uint64, message []byte) bool {
 	case recordMetadata:
 		l.member, l.cluster = number[1], number[2]
 	case recordState:
-		l.commit = number[3]
+		l.term, l.commit = number[1], number[3]
 	case recordEntry: // it replaces all entries from its index on
 		index := number[3]
 		if l.lastWrite = min(l.lastWrite, index-1); len(data) > 0 {
