@@ -54,16 +54,18 @@ func (s *Server) unhealthy(r *http.Request) string {
 }
 
 // tryRead reads a key as a health check. If local is set, it reads this node's replica. Otherwise
-// the read is linearizable and needs a quorum.
+// the read is linearizable, and needs a quorum and a node that has joined.
 func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	const timeout = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q := &kv.Revised{Range: &kv.Range{}, Local: local}
-	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte("health"), KeysOnly: true})
+	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte(healthKey), KeysOnly: true})
 	ask := s.options.Store.Ask
 	if local {
 		ask = s.replicaFirst
+	} else if !s.options.awaitJoined(ctx) {
+		return errJoining
 	}
 	_, err := ask(ctx, q)
 	return err

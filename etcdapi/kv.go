@@ -26,6 +26,9 @@ func (s *kvService) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeRes
 	if err := checkRange(r); err != nil {
 		return nil, err
 	}
+	if err := s.server.options.admitRange(ctx, r); err != nil {
+		return nil, err
+	}
 	if response, err := s.short(ctx, r); response != nil || err != nil {
 		return response, err
 	}
@@ -67,6 +70,9 @@ func (s *kvService) RangeStream(r *pb.RangeRequest, stream pb.KV_RangeStreamServ
 	}
 	if r.MinModRevision != 0 || r.MaxModRevision != 0 || r.MinCreateRevision != 0 || r.MaxCreateRevision != 0 {
 		return grpcstatus.Error(codes.Unimplemented, "RangeStream does not support revision filters")
+	}
+	if err := s.server.options.admitRange(stream.Context(), r); err != nil {
+		return err
 	}
 	var last *streamPage // held back, because the final message carries the header
 	head, more, err := s.pages(stream.Context(), r, streamPageBytes, func(page *kv.Result) error {

@@ -34,6 +34,9 @@ func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*
 	if state.Leader == 0 {
 		r.Errors = []string{rpctypes.ErrNoLeader.Error()}
 	}
+	if s.server.options.joining() {
+		r.Errors = append(r.Errors, errJoining.Message)
+	}
 	s.server.addUsage(ctx, r)
 	return r, nil
 }

@@ -246,7 +246,7 @@ func (s *clusterService) MemberUpdate(ctx context.Context, r *pb.MemberUpdateReq
 	return &pb.MemberUpdateResponse{Header: c.header, Members: c.members()}, nil
 }
 
-// MemberPromote implements pb.ClusterServer. The first call starts to copy data to the learner. A
+// MemberPromote implements pb.ClusterServer. The first call starts to give the learner votes. A
 // call succeeds once all partitions have their voters.
 func (s *clusterService) MemberPromote(ctx context.Context, r *pb.MemberPromoteRequest) (*pb.MemberPromoteResponse, error) {
 	c, _, err := s.beginFor(ctx, r.ID)

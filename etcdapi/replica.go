@@ -38,7 +38,7 @@ var errNoReplica = kv.Errorf(kv.Unavailable, "this node has no replica of the ke
 // replica that can serve the read.
 func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	o := &s.options
-	if o.Replica == nil {
+	if o.Replica == nil || o.replicaIncomplete() {
 		return nil, errNoReplica
 	}
 	a, err := guardedStore{o.Replica, o.Guard, o.Keyspace, o.Version, true}.Ask(ctx, q)
@@ -53,6 +53,10 @@ func (s *Server) askReplica(ctx context.Context, q *kv.Revised) (*kv.Response, *
 func (s *Server) replicaFirst(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	if a, err := s.askReplica(ctx, q); err != errNoReplica {
 		return a, err
+	}
+	if q.Local && s.options.replicaIncomplete() { // the store would choose this node's replica too
+		forwarded := *q
+		forwarded.Local, q = false, &forwarded
 	}
 	return s.options.Store.Ask(ctx, q)
 }

@@ -117,6 +117,9 @@ type Options struct {
 	StrictReconfig bool
 	// LearnersMax limits the number of learners. Zero selects 1, as in etcd.
 	LearnersMax int
+	// Joined is closed once this node has received its replicas. Until then the server is not healthy.
+	// If it is nil, the node has them.
+	Joined <-chan struct{}
 }
 
 func (o *Options) setDefaults() {
@@ -179,6 +182,7 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	pb.RegisterLeaseServer(services, &leaseService{server: s, renewals: renewals{server: s, stop: ctx}})
 	pb.RegisterWatchServer(services, &watchService{server: s})
 	s.health = health.NewServer()
+	s.delayServing(ctx)
 	healthpb.RegisterHealthServer(services, s.health)
 	s.calls.register(s.grpc)
 	s.roster.since, s.roster.announced = time.Now(), make(chan struct{})

@@ -89,11 +89,15 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.net.refusals.check)
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
-	dir, err := datadir.Open(datadir.Options{Path: o.Data, Support: o.Timing.Support})
+	dir, err := openDataDir(&o)
 	if err != nil {
 		return nil, err
 	}
 	if err := refuseRecovering(dir); err != nil {
+		dir.Close()
+		return nil, err
+	}
+	if err := h.readiness.open(dir); err != nil {
 		dir.Close()
 		return nil, err
 	}

@@ -77,6 +77,9 @@ type Options struct {
 	Admin AdminCall
 	// Founding, if set, decides whether this node may found or join a cluster.
 	Founding Founding
+	// EtcdMember is set if the node will register a name as an etcd member. A new node is then not
+	// ready before that. If the member was removed and added again, Open sets its old store aside.
+	EtcdMember bool
 	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
 	Replicas int
 }

@@ -14,13 +14,15 @@ import (
 
 // readiness records whether this node participates fully in the cluster, so that the next node may
 // be stopped. That requires that the core is reachable, the registry has the node's address, every
-// replica assigned to the node has caught up, and the node votes in elections.
+// replica assigned to the node has caught up, and the node votes in elections. A new node also
+// waits for the replicas and votes that placement is about to give it (rule O7).
 //
 // These conditions are checked until they all hold. After that, only the core must stay reachable,
 // because failures of other nodes are no reason to send clients away from this one. A node that
 // loses contact with the core starts over.
 type readiness struct {
-	waits atomic.Pointer[string] // the reason why the node is not ready; empty if it is
+	waits  atomic.Pointer[string] // the reason why the node is not ready; empty if it is
+	joined chan struct{}          // see Joined
 }
 
 const (
@@ -39,7 +41,7 @@ const (
 	// other nodes are assumed to be the cause.
 	leaderlessWaitMax = 10 * time.Second
 	// newReplicasWaitMax is how long a new node waits to be assigned more replicas after its own
-	// have caught up.
+	// have caught up, in a cluster below kv.VersionMemberCopies.
 	newReplicasWaitMax = 2 * time.Minute
 	// missingNodeWait is the time that the core needs to notice an unresponsive node.
 	missingNodeWait = 5 * time.Second
@@ -51,21 +53,26 @@ const (
 // watchReadiness updates h.readiness until ctx is done.
 func (h *Host) watchReadiness(ctx context.Context, r *running) {
 	var l *readinessCheck
-	pause, settledBefore := readyCheckMin, false
+	pause, logged := readyCheckMin, time.Now()
 	for {
 		begun, waits := time.Now(), h.coreSilent(r)
 		if waits != "" {
 			l, pause = nil, readyCheckMin
 		} else if l == nil || !l.done {
 			if l == nil {
-				l = newReadinessCheck(h, r, settledBefore)
+				l = newReadinessCheck(h, r, h.readiness.hasJoined())
 			}
 			waits = l.run(ctx)
 			l.done = waits == ""
-			settledBefore = settledBefore || l.done
-			pause = min(2*pause, readyCheckMax)
+			pause = min(pause+pause/4, readyCheckMax)
 		}
 		h.readiness.waits.Store(&waits)
+		if waits == "" {
+			h.readiness.markJoined(h.dir)
+		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
+			logged = time.Now()
+			h.options.Log.Info("this new node is not ready yet", "reason", waits)
+		}
 		if !sleep(ctx, untilNextCheck(pause, time.Since(begun))) {
 			return
 		}
@@ -136,6 +143,7 @@ type readinessCheck struct {
 	begun        time.Time
 	settled      bool // the node has been ready before, so it awaits no new replicas
 	done         bool
+	learner      bool                           // the node is an etcd learner, so its replicas need no votes
 	incompleteAt time.Time                      // when a local replica was last behind; initially begun
 	leaderless   map[kv.PartitionID]time.Time   // when each partition was first seen without a leader
 	commits      map[kv.PartitionID]kv.LogIndex // the leaders' commit indexes at the last check
@@ -150,9 +158,17 @@ func newReadinessCheck(h *Host, r *running, settledBefore bool) *readinessCheck 
 // run performs one check. It returns what the node is waiting for, or "" if the node is ready.
 func (c *readinessCheck) run(ctx context.Context) string {
 	h := c.host
+	early := time.Since(c.begun) < max(missingNodeWait, h.options.Timing.Core.SuspectAfter)
 	listed := h.registeredAddress()
 	if listed != "" && listed != h.address {
 		return fmt.Sprintf("waiting until the cluster's registry has this node's address %s instead of %s", h.address, listed)
+	}
+	// The core's count comes first, so that the topology has every replica that it no longer counts.
+	counted := h.dir.Current().Oldest() >= kv.VersionMemberCopies
+	if counted {
+		if waits := c.askRoster(ctx); waits != "" {
+			return waits
+		}
 	}
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if err != nil {
@@ -170,7 +186,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	member, others := false, false
 	for _, p := range a.Topology.Partitions {
 		if _, mine := p.Descriptor.ReplicaOn(own.Info.ID); !mine {
-			others = others || c.commits[p.Descriptor.Partition] != 0
+			others = true
 			continue
 		}
 		member = true
@@ -186,10 +202,39 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return "waiting for the cluster's registry"
 	case c.running.clock.Now() < c.running.votesFrom: // a stopping node could not transfer leadership here yet
 		return "waiting until this node may vote again after its restart"
-	case others && c.awaitsMore(member):
-		return c.awaitsReplicas(ctx, a.Topology)
+	case c.settled || !others:
+	case early && len(c.running.peers.Missing()) > 0:
+		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas", c.running.peers.Missing())
+	case !counted && c.awaitsMore(member):
+		return c.awaitsReplicas(ctx)
 	}
 	return ""
+}
+
+// askRoster finds out whether this node is an etcd learner. It returns what the core says that a
+// new node must wait for, or "".
+func (c *readinessCheck) askRoster(ctx context.Context) string {
+	a, err := c.host.askCore(ctx, c.running, membersRequest())
+	if err != nil {
+		return fmt.Sprintf("waiting for the cluster's core to report whether replicas are missing: %v", err)
+	}
+	var self kv.Member
+	id := c.host.dir.Current().Node
+	if i := slices.IndexFunc(a.Members.Members, func(m kv.Member) bool { return m.ID == id }); i >= 0 {
+		self = a.Members.Members[i]
+	}
+	switch c.learner = self.Learner; {
+	case c.settled:
+	case !self.Joined || c.host.options.EtcdMember && self.Name == "": // the first name raises the numbers of voters
+		return "waiting until the cluster lists this node as a member"
+	case self.Awaited > 0:
+		return lackReplicas(self.Awaited)
+	}
+	return ""
+}
+
+func lackReplicas(partitions int) string {
+	return fmt.Sprintf("%d partitions lack replicas, and this new node is expected to receive some", partitions)
 }
 
 // summary joins the first few descriptions and counts the rest.
@@ -265,6 +310,8 @@ func (c *readinessCheck) nodeStatus(ctx context.Context, id kv.NodeID) (*kv.Node
 func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeStatus, before map[kv.PartitionID]kv.LogIndex) string {
 	p := info.Descriptor.Partition
 	mine, _ := info.Descriptor.ReplicaOn(own.Info.ID)
+	i := slices.IndexFunc(own.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == p && r.Replica == mine.ID })
+	hasRole := mine.Role == kv.RoleVoter || c.learner
 	commit, led := c.commits[p]
 	if !led && c.silent[info.Leader] {
 		delete(c.leaderless, p)
@@ -276,17 +323,17 @@ func (c *readinessCheck) replicaShortfall(info *kv.PartitionInfo, own *kv.NodeSt
 			since = time.Now()
 			c.leaderless[p] = since
 		}
-		if time.Since(since) >= leaderlessWaitMax {
+		// Waiting would block a rollout. Only a new node may never have received the data.
+		if time.Since(since) >= leaderlessWaitMax && (c.settled || i >= 0 && own.Replicas[i].Applied > 0 && hasRole) {
 			return ""
 		}
 		return fmt.Sprintf("partition %d has no leader yet", p)
 	}
 	delete(c.leaderless, p)
-	i := slices.IndexFunc(own.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == p && r.Replica == mine.ID })
 	switch {
 	case i < 0:
 		return fmt.Sprintf("partition %d: this node's replica has not been created yet", p)
-	case mine.Role != kv.RoleVoter:
+	case !hasRole:
 		return fmt.Sprintf("partition %d: this node's replica is still receiving its initial data", p)
 	}
 	last, known := before[p]
@@ -303,24 +350,14 @@ func (c *readinessCheck) awaitsMore(member bool) bool {
 	return !c.settled && (!member || time.Since(c.incompleteAt) < newReplicasWaitMax)
 }
 
-// awaitsReplicas describes why a node with a new disk may still be assigned replicas to replace
-// lost ones, or returns "".
-func (c *readinessCheck) awaitsReplicas(ctx context.Context, t *kv.Topology) string {
-	h := c.host
-	replacesNode := slices.ContainsFunc(t.Nodes, func(n kv.NodeInfo) bool { return n.ID != h.Info().ID && n.Address == h.address })
-	if h.dir.Current().Incarnation > 1 && !replacesNode {
-		return ""
-	}
-	missing := c.running.peers.Missing()
-	if len(missing) > 0 && time.Since(c.begun) < max(missingNodeWait, h.options.Timing.Core.SuspectAfter) {
-		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas", missing)
-	}
-	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})
+// awaitsReplicas stands in for askRoster in a cluster below kv.VersionMemberCopies.
+func (c *readinessCheck) awaitsReplicas(ctx context.Context) string {
+	a, err := c.host.askCore(ctx, c.running, &kv.AdminRequest{Status: &kv.StatusQuery{}})
 	if err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to report whether replicas are missing: %v", err)
 	}
 	if n := a.Status.Partitions; n.UnderReplicated+n.Unknown > 0 {
-		return fmt.Sprintf("%d partitions lack replicas, and this new node is expected to receive some", n.UnderReplicated+n.Unknown)
+		return lackReplicas(n.UnderReplicated + n.Unknown)
 	}
 	return ""
 }

@@ -19,26 +19,31 @@ func TestWhatAReplicaIsShortOf(t *testing.T) {
 		return []kv.ReplicaStatus{{Partition: p, Replica: replica, Applied: applied}}
 	}
 	for name, x := range map[string]struct {
-		mine            kv.Replica
-		own             []kv.ReplicaStatus
-		commits, before indices
-		leaderless      time.Duration
-		silent          bool // the leader is live, and gives no answer
-		want            string
+		mine               kv.Replica
+		own                []kv.ReplicaStatus
+		commits, before    indices
+		leaderless         time.Duration
+		silent             bool // the leader is live, and gives no answer
+		isNew, etcdLearner bool
+		want               string
 	}{
-		"caught up":                    {mine: voter, own: has(3, 10), commits: indices{p: 10}},
-		"has what the leader had":      {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 10}},
-		"behind at the first look":     {mine: voter, own: has(3, 10), commits: indices{p: 12}, want: "10 of 12"},
-		"behind at the second look":    {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 11}, want: "10 of 12"},
-		"not made yet":                 {mine: voter, commits: indices{p: 12}, want: "not been created yet"},
-		"an older replica":             {mine: voter, own: has(1, 12), commits: indices{p: 12}, want: "not been created yet"},
-		"a learner":                    {mine: learner, own: has(3, 12), commits: indices{p: 12}, want: "receiving its initial data"},
-		"no leader yet":                {mine: voter, own: has(3, 12), want: "no leader"},
-		"no leader, by others' fault":  {mine: voter, own: has(3, 12), leaderless: leaderlessWaitMax},
-		"no leader who could make one": {mine: voter, leaderless: leaderlessWaitMax},
-		"a leader without an answer":   {mine: voter, own: has(3, 12), silent: true, leaderless: leaderlessWaitMax, want: "node 4, is unreachable"},
+		"caught up":                     {mine: voter, own: has(3, 10), commits: indices{p: 10}},
+		"has what the leader had":       {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 10}},
+		"behind at the first look":      {mine: voter, own: has(3, 10), commits: indices{p: 12}, want: "10 of 12"},
+		"behind at the second look":     {mine: voter, own: has(3, 10), commits: indices{p: 12}, before: indices{p: 11}, want: "10 of 12"},
+		"not made yet":                  {mine: voter, commits: indices{p: 12}, want: "not been created yet"},
+		"an older replica":              {mine: voter, own: has(1, 12), commits: indices{p: 12}, want: "not been created yet"},
+		"a learner":                     {mine: learner, own: has(3, 12), commits: indices{p: 12}, want: "receiving its initial data"},
+		"no leader yet":                 {mine: voter, own: has(3, 12), want: "no leader"},
+		"no leader, by others' fault":   {mine: voter, own: has(3, 12), leaderless: leaderlessWaitMax},
+		"no leader who could make one":  {mine: voter, leaderless: leaderlessWaitMax},
+		"new, empty and without leader": {mine: voter, own: has(3, 0), isNew: true, leaderless: leaderlessWaitMax, want: "no leader"},
+		"new, full and without leader":  {mine: voter, own: has(3, 12), isNew: true, leaderless: leaderlessWaitMax},
+		"an etcd learner with the data": {mine: learner, own: has(3, 12), etcdLearner: true, commits: indices{p: 12}},
+		"an empty etcd learner":         {mine: learner, own: has(3, 0), etcdLearner: true, commits: indices{p: 12}, want: "0 of 12"},
+		"a leader without an answer":    {mine: voter, own: has(3, 12), silent: true, leaderless: leaderlessWaitMax, want: "node 4, is unreachable"},
 	} {
-		l := &readinessCheck{commits: x.commits, leaderless: map[kv.PartitionID]time.Time{}, silent: map[kv.NodeID]bool{leader: x.silent}}
+		l := &readinessCheck{settled: !x.isNew, learner: x.etcdLearner, commits: x.commits, leaderless: map[kv.PartitionID]time.Time{}, silent: map[kv.NodeID]bool{leader: x.silent}}
 		if x.leaderless > 0 {
 			l.leaderless[p] = time.Now().Add(-x.leaderless)
 		}

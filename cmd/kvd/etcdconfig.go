@@ -56,7 +56,7 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err := durable.MkdirAll(e.DataDir, 0o700); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data-dir", e.DataDir, err)
 	}
-	c.host.Replicas = etcdReplicas
+	c.host.Replicas, c.host.EtcdMember = etcdReplicas, e.Name != ""
 	n := &c.host.Network
 	if n.Certs, err = openEtcdCerts(e, e.PeerTLS, slices.Concat(e.Cluster.Listen, e.Cluster.Advertise)); err != nil {
 		return nil, err

@@ -226,8 +226,15 @@ const startTimeout = 5 * time.Second
 const clusterTimeout = 10 * time.Second
 
 // awaitCluster waits until this node has received a timestamp from the oracle, which shows that the
-// cluster is formed and accepts requests. It also waits for the additional listeners.
+// cluster is formed and accepts requests. It also waits for the additional listeners. A new etcd
+// member first waits for its replicas, without a timeout, because tools go on once it is ready.
 func (p *process) awaitCluster(ctx context.Context) {
+	if p.asEtcd {
+		select {
+		case <-host.Joined(p.host):
+		case <-ctx.Done():
+		}
+	}
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
 	look := time.NewTicker(20 * time.Millisecond)

@@ -110,8 +110,8 @@ func (v *values) cluster(name string) Cluster {
 		v.invalid("listen-peer-urls", "must have a URL")
 		return c
 	}
-	if len(c.Initial) >= 5 {
-		v.warn("kvd keeps three copies of each key, so these %d members survive the loss of one, where etcd survives more", len(c.Initial))
+	if len(c.Initial) >= 7 {
+		v.warn("kvd keeps five copies of each key, so these %d members survive the loss of two, where etcd survives more", len(c.Initial))
 	}
 	all := slices.Concat(c.Listen, c.Advertise)
 	for _, m := range c.Initial {

@@ -199,6 +199,12 @@ func (p *Port) serve(ctx context.Context, n Node) {
 			if u := p.opts.Upkeep; u != nil {
 				u.apply(ctx, r, p.opts.Keyspace, log)
 			}
+			if p.opts.Name != "" {
+				select {
+				case <-host.Joined(n.Host):
+				case <-ctx.Done():
+				}
+			}
 			if ctx.Err() == nil {
 				log.Info("ready to serve client requests") // etcd's words, for which scripts wait
 			}
@@ -263,7 +269,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
 
 		Membership: membership{n}, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
-		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax,
+		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax, Joined: host.Joined(n.Host),
 	}))
 	p.server.Store(s)
 	p.monitor.Store(new(s.Monitoring()))

@@ -1,0 +1,72 @@
+package etcdapi
+
+import (
+	"context"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	grpcstatus "google.golang.org/grpc/status"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// healthKey is the key that etcdctl endpoint health reads.
+const healthKey = "health"
+
+// joinWaitMax is how long a read waits for a new member's replicas. That is enough for a small
+// cluster, and leaves a client time to try another member within etcdctl's timeout of 5 s.
+const joinWaitMax = 3 * time.Second
+
+var errJoining = kv.Errorf(kv.Unavailable, "this member is new, and has not received all of its data and votes yet: wait, or use another endpoint")
+
+// joining reports whether this node is new and still lacks replicas or votes (rule O7).
+func (o *Options) joining() bool {
+	select {
+	case <-o.Joined:
+		return false
+	default:
+		return o.Joined != nil
+	}
+}
+
+// replicaIncomplete reports whether the replica may lack data that is older than this member. A
+// founder's replica is a valid empty keyspace until it has received the import of etcd's data.
+func (o *Options) replicaIncomplete() bool { return o.Name != "" && o.joining() }
+
+// awaitJoined reports whether the node has joined, or does so within joinWaitMax.
+func (o *Options) awaitJoined(ctx context.Context) bool {
+	if o.joining() {
+		select {
+		case <-o.Joined:
+		case <-ctx.Done():
+		case <-time.After(joinWaitMax):
+		}
+	}
+	return !o.joining()
+}
+
+// admitRange refuses a linearizable read at a new member, because tools take its success for
+// health. A node without a Name does not stand in for an etcd member, and refuses only the probe.
+func (o *Options) admitRange(ctx context.Context, r *pb.RangeRequest) error {
+	if r.Serializable || o.Name == "" && string(r.Key) != healthKey || o.awaitJoined(ctx) {
+		return nil
+	}
+	return grpcstatus.Error(codes.Unavailable, "etcdserver: "+errJoining.Message)
+}
+
+// delayServing makes gRPC's health service report NOT_SERVING until the node has joined.
+func (s *Server) delayServing(ctx context.Context) {
+	if !s.options.joining() {
+		return
+	}
+	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+	s.group.Go(func() {
+		select {
+		case <-s.options.Joined:
+			s.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING) // has no effect after Drain
+		case <-ctx.Done():
+		}
+	})
+}

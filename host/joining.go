@@ -1,0 +1,48 @@
+package host
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// joiningName is an empty file that marks a node as new until it has been ready once. A restart
+// during the first copy therefore does not make the node ready.
+const joiningName = "joining"
+
+// Joined returns a channel that is closed once the node has held every replica that placement
+// assigns to it, in this run or an earlier one (rule O7).
+func Joined(h *Host) <-chan struct{} { return h.readiness.joined }
+
+// open marks a directory that belongs to no cluster as new, or reads the mark.
+func (r *readiness) open(dir *datadir.Dir) error {
+	r.joined = make(chan struct{})
+	if !dir.Current().IsMember() {
+		if err := datadir.WriteDurably(dir.File(joiningName), nil); err != nil {
+			return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
+		}
+	} else if _, err := os.Stat(dir.File(joiningName)); errors.Is(err, fs.ErrNotExist) {
+		close(r.joined)
+	}
+	return nil
+}
+
+func (r *readiness) hasJoined() bool {
+	select {
+	case <-r.joined:
+		return true
+	default:
+		return false
+	}
+}
+
+// markJoined records that the node is no longer new. Only watchReadiness calls it.
+func (r *readiness) markJoined(dir *datadir.Dir) {
+	if !r.hasJoined() {
+		_ = os.Remove(dir.File(joiningName)) // if the file stays, the next start repeats the check
+		close(r.joined)
+	}
+}
