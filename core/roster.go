@@ -225,10 +225,12 @@ func (ro *roster) removed(n kv.NodeID) bool {
 }
 
 // hurry requests a plan ahead of its interval, because etcd's tools allow a change only a few
-// seconds. It does so only once every live node has reported its replicas. It returns
+// seconds. It does so only once every live member has reported its replicas. It returns
 // kv.MemberPending.
 func (ro *roster) hurry() kv.MemberOutcome {
-	unknown := func(n kv.NodeInfo) bool { return n.Nonce != 0 && ro.live(n.ID) && !ro.members.node(n.ID).known() }
+	unknown := func(n kv.NodeInfo) bool {
+		return n.Nonce != 0 && ro.state.listed(n) && ro.live(n.ID) && !ro.members.node(n.ID).known()
+	}
 	if ro.env.ticked && !slices.ContainsFunc(ro.state.nodeList(), unknown) {
 		ro.plans.due = true
 	}

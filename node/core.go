@@ -26,6 +26,15 @@ type coreReplica struct {
 	// of its oracle. Followers send them as soon as they learn of the election, and would retry
 	// only after drawTimeout.
 	early []earlyDraw
+	// earlyReports holds the reports from the same period. The next complete ones follow only after
+	// completeInterval, and the core cannot plan without them.
+	earlyReports []earlyReport
+}
+
+type earlyReport struct {
+	from   kv.NodeID
+	term   kv.Term
+	report *core.Report
 }
 
 type earlyDraw struct {
@@ -41,6 +50,12 @@ func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	for _, e := range early {
 		c.draw(e.from, e.draw)
 	}
+	for _, e := range c.earlyReports {
+		if e.term == term {
+			c.machine.Report(e.from, e.report)
+		}
+	}
+	c.earlyReports = nil
 }
 
 func (c *coreReplica) Unlead(kv.NodeID, kv.Term) {
@@ -186,6 +201,9 @@ func (c *coreReplica) notifySilentNodes() {
 
 func (c *coreReplica) reported(from kv.NodeID, rep *core.Report) {
 	if r := c.loop.replicas[kv.SystemPartition]; r == nil || !r.leading {
+		if r != nil && r.group.Leads() && len(c.earlyReports) < core.NodesMax {
+			c.earlyReports = append(c.earlyReports, earlyReport{from, r.group.Term(), rep})
+		}
 		c.locator.redirect(from)
 		return
 	}

@@ -179,7 +179,7 @@ func (x *memberScript) removeOne(lostBefore bool) func() {
 func memberMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.LearnerVotes, Scenarios: []string{"members"}, Seeds: 2},
-		{Mutant: invariant.PromotedEarly, Scenarios: []string{"members"}, Seeds: 5},
+		{Mutant: invariant.PromotedEarly, Scenarios: []string{"members"}, Seeds: 20},
 		{Mutant: invariant.RemovedEarly, Scenarios: []string{"members"}, Seeds: 2},
 		{Mutant: invariant.RemovalOnOldReports, Scenarios: []string{"members"}, Seeds: 5},
 		{Mutant: invariant.HealthyEarly, Scenarios: []string{"members"}, Seeds: 2},
