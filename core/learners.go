@@ -24,7 +24,7 @@ type learnerMember struct {
 // learnsAll reports whether a node is a learner that gets a replica of every partition. That is so
 // if its promotion would add a voter to each.
 func learnsAll(s *state, n kv.NodeInfo) bool {
-	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && n.Nonce != 0 && !n.Replaced &&
+	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && n.Nonce != 0 && !n.Replaced && !s.displaced[n.ID] &&
 		s.duties[n.ID] == kv.DutyActive && s.remainingNodes() < min(s.cluster.Replicas, CoreVotersMax)
 }
 

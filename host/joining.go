@@ -15,7 +15,7 @@ const joiningName = "joining"
 
 // Joined returns a channel that is closed once the node has held every replica that placement
 // assigns to it, in this run or an earlier one (rule O7).
-func Joined(h *Host) <-chan struct{} { return h.readiness.joined }
+func (h *Host) Joined() <-chan struct{} { return h.readiness.joined }
 
 // open marks a directory that belongs to no cluster as new, or reads the mark.
 func (r *readiness) open(dir *datadir.Dir) error {

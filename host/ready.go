@@ -54,13 +54,15 @@ const (
 func (h *Host) watchReadiness(ctx context.Context, r *running) {
 	var l *readinessCheck
 	pause, logged := readyCheckMin, time.Now()
+	wasReady := false
 	for {
 		begun, waits := time.Now(), h.coreSilent(r)
 		if waits != "" {
 			l, pause = nil, readyCheckMin
 		} else if l == nil || !l.done {
 			if l == nil {
-				l = newReadinessCheck(h, r, h.readiness.hasJoined())
+				l = newReadinessCheck(h, r, h.readiness.hasJoined() && (wasReady || !h.continuity.repairing.Load()))
+				l.starting = !wasReady
 			}
 			waits = l.run(ctx)
 			l.done = waits == ""
@@ -68,6 +70,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 		}
 		h.readiness.waits.Store(&waits)
 		if waits == "" {
+			wasReady = true
 			h.readiness.markJoined(h.dir)
 		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
 			logged = time.Now()
@@ -142,6 +145,7 @@ type readinessCheck struct {
 	running      *running
 	begun        time.Time
 	settled      bool // the node has been ready before, so it awaits no new replicas
+	starting     bool // the node has not been ready since it started
 	done         bool
 	learner      bool                           // the node is an etcd learner, so its replicas need no votes
 	incompleteAt time.Time                      // when a local replica was last behind; initially begun
@@ -173,6 +177,12 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	a, err := h.askCore(ctx, c.running, &kv.AdminRequest{Topology: &kv.TopologyQuery{}})
 	if err != nil {
 		return fmt.Sprintf("waiting for the cluster's core to report this node's replicas: %v", err)
+	}
+	if c.settled && c.starting && slices.ContainsFunc(a.Topology.Nodes, func(n kv.NodeInfo) bool {
+		return n.ID != h.Info().ID && n.Address == h.address && !n.Replaced && n.Nonce != 0
+	}) {
+		c.settled, c.begun = false, time.Now() // rule L93
+		return "another node has had this node's address, and its replicas may have to move back here"
 	}
 	before := c.commits
 	if c.commits, c.silent, err = c.askLeaders(ctx, a.Topology); err != nil {

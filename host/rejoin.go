@@ -46,7 +46,7 @@ func addedAgain(o *Options, s *Store) bool {
 	if !s.IsMember() || o.Admin == nil {
 		return false
 	}
-	through := findWitness(o, s)
+	through := findInformed(o, s)
 	if through == "" {
 		return false
 	}
@@ -63,12 +63,12 @@ func addedAgain(o *Options, s *Store) bool {
 	}
 }
 
-// findWitness returns the address of a node of the store's cluster whose registry suggests that the
+// findInformed returns the address of a node of the store's cluster whose registry suggests that the
 // store's node was removed, or "". It needs no leader, because a quorum may be waiting for this node.
-func findWitness(o *Options, s *Store) string {
+func findInformed(o *Options, s *Store) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*peerCallTimeout) // one is for the handshake
 	defer cancel()
-	var witness atomic.Value
+	var informed atomic.Value
 	var group sync.WaitGroup
 	for _, address := range o.Join {
 		if address == o.Network.Advertise {
@@ -82,13 +82,13 @@ func findWitness(o *Options, s *Store) string {
 			if slices.ContainsFunc(a.Topology.Nodes, func(n kv.NodeInfo) bool {
 				return n.ID == s.Node && n.Replaced || n.ID > s.Node && !n.Replaced && n.Address == o.Network.Advertise
 			}) {
-				witness.Store(address)
+				informed.Store(address)
 			}
 			time.AfterFunc(retryEvery, cancel) // a node that is down must not delay every start
 		})
 	}
 	group.Wait()
-	address, _ := witness.Load().(string)
+	address, _ := informed.Load().(string)
 	return address
 }
 

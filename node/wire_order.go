@@ -18,7 +18,7 @@ const (
 	orderSettle  byte = 8
 	orderCompare byte = 9 // since version 10
 	orderStop    byte = 10
-	orderLearner byte = 13 // an orderChange with Learner set
+	orderLearner byte = 11 // an orderChange with Learner set
 )
 
 func appendOrder(b []byte, o *core.Order) []byte {

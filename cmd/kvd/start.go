@@ -231,7 +231,7 @@ const clusterTimeout = 10 * time.Second
 func (p *process) awaitCluster(ctx context.Context) {
 	if p.asEtcd {
 		select {
-		case <-host.Joined(p.host):
+		case <-p.host.Joined():
 		case <-ctx.Done():
 		}
 	}

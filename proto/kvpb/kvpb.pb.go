@@ -24,12 +24,11 @@
 package kvpb
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -7796,113 +7795,110 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 	return file_proto_kvpb_kvpb_proto_rawDescData
 }
 
-var (
-	file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-	file_proto_kvpb_kvpb_proto_msgTypes  = make([]protoimpl.MessageInfo, 97)
-	file_proto_kvpb_kvpb_proto_goTypes   = []any{
-		ErrorKind(0),                     // 0: kvd.v1.ErrorKind
-		Scheme(0),                        // 1: kvd.v1.Scheme
-		OutcomeResponse_Outcome(0),       // 2: kvd.v1.OutcomeResponse.Outcome
-		(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
-		(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
-		(*Pair)(nil),                     // 5: kvd.v1.Pair
-		(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
-		(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
-		(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
-		(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
-		(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
-		(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
-		(*CommitName)(nil),               // 12: kvd.v1.CommitName
-		(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
-		(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
-		(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
-		(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
-		(*Expectation)(nil),              // 17: kvd.v1.Expectation
-		(*Write)(nil),                    // 18: kvd.v1.Write
-		(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
-		(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
-		(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
-		(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
-		(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
-		(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
-		(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
-		(*Error)(nil),                    // 26: kvd.v1.Error
-		(*Replica)(nil),                  // 27: kvd.v1.Replica
-		(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
-		(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
-		(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
-		(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
-		(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
-		(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
-		(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
-		(*HoldRequest)(nil),              // 35: kvd.v1.HoldRequest
-		(*HoldResponse)(nil),             // 36: kvd.v1.HoldResponse
-		(*TopologyRequest)(nil),          // 37: kvd.v1.TopologyRequest
-		(*TopologyResponse)(nil),         // 38: kvd.v1.TopologyResponse
-		(*Timeline)(nil),                 // 39: kvd.v1.Timeline
-		(*ClusterTime)(nil),              // 40: kvd.v1.ClusterTime
-		(*TimeStep)(nil),                 // 41: kvd.v1.TimeStep
-		(*TimeRange)(nil),                // 42: kvd.v1.TimeRange
-		(*Keyspace)(nil),                 // 43: kvd.v1.Keyspace
-		(*PartitionInfo)(nil),            // 44: kvd.v1.PartitionInfo
-		(*PartitionDetail)(nil),          // 45: kvd.v1.PartitionDetail
-		(*NodeInfo)(nil),                 // 46: kvd.v1.NodeInfo
-		(*JoinRequest)(nil),              // 47: kvd.v1.JoinRequest
-		(*JoinResponse)(nil),             // 48: kvd.v1.JoinResponse
-		(*StatusRequest)(nil),            // 49: kvd.v1.StatusRequest
-		(*StatusResponse)(nil),           // 50: kvd.v1.StatusResponse
-		(*BackupReport)(nil),             // 51: kvd.v1.BackupReport
-		(*ReportBackupResponse)(nil),     // 52: kvd.v1.ReportBackupResponse
-		(*LifetimeRequest)(nil),          // 53: kvd.v1.LifetimeRequest
-		(*LifetimeResponse)(nil),         // 54: kvd.v1.LifetimeResponse
-		(*BackupStatus)(nil),             // 55: kvd.v1.BackupStatus
-		(*ProblemCount)(nil),             // 56: kvd.v1.ProblemCount
-		(*Losses)(nil),                   // 57: kvd.v1.Losses
-		(*NodeReport)(nil),               // 58: kvd.v1.NodeReport
-		(*PartitionCounts)(nil),          // 59: kvd.v1.PartitionCounts
-		(*NodeStatusRequest)(nil),        // 60: kvd.v1.NodeStatusRequest
-		(*NodeStatusResponse)(nil),       // 61: kvd.v1.NodeStatusResponse
-		(*SlowRequest)(nil),              // 62: kvd.v1.SlowRequest
-		(*PeerStatus)(nil),               // 63: kvd.v1.PeerStatus
-		(*ReplicaStatus)(nil),            // 64: kvd.v1.ReplicaStatus
-		(*MoveLeaderRequest)(nil),        // 65: kvd.v1.MoveLeaderRequest
-		(*MoveLeaderResponse)(nil),       // 66: kvd.v1.MoveLeaderResponse
-		(*CheckRequest)(nil),             // 67: kvd.v1.CheckRequest
-		(*CheckResponse)(nil),            // 68: kvd.v1.CheckResponse
-		(*ReplicaDigest)(nil),            // 69: kvd.v1.ReplicaDigest
-		(*ChangeReplicasRequest)(nil),    // 70: kvd.v1.ChangeReplicasRequest
-		(*ChangeReplicasResponse)(nil),   // 71: kvd.v1.ChangeReplicasResponse
-		(*TransactionsRequest)(nil),      // 72: kvd.v1.TransactionsRequest
-		(*TransactionsResponse)(nil),     // 73: kvd.v1.TransactionsResponse
-		(*LostWrite)(nil),                // 74: kvd.v1.LostWrite
-		(*TransactionStatus)(nil),        // 75: kvd.v1.TransactionStatus
-		(*LockStatus)(nil),               // 76: kvd.v1.LockStatus
-		(*SplitRequest)(nil),             // 77: kvd.v1.SplitRequest
-		(*SetDutyRequest)(nil),           // 78: kvd.v1.SetDutyRequest
-		(*SetDutyResponse)(nil),          // 79: kvd.v1.SetDutyResponse
-		(*MembersRequest)(nil),           // 80: kvd.v1.MembersRequest
-		(*ChangeMemberRequest)(nil),      // 81: kvd.v1.ChangeMemberRequest
-		(*MembersResponse)(nil),          // 82: kvd.v1.MembersResponse
-		(*EtcdMember)(nil),               // 83: kvd.v1.EtcdMember
-		(*OperatorsRequest)(nil),         // 84: kvd.v1.OperatorsRequest
-		(*OperatorsResponse)(nil),        // 85: kvd.v1.OperatorsResponse
-		(*OperatorStatus)(nil),           // 86: kvd.v1.OperatorStatus
-		(*EventsRequest)(nil),            // 87: kvd.v1.EventsRequest
-		(*EventsResponse)(nil),           // 88: kvd.v1.EventsResponse
-		(*Event)(nil),                    // 89: kvd.v1.Event
-		(*PolicyRequest)(nil),            // 90: kvd.v1.PolicyRequest
-		(*ChangeUserRequest)(nil),        // 91: kvd.v1.ChangeUserRequest
-		(*ChangeEtcdAuthRequest)(nil),    // 92: kvd.v1.ChangeEtcdAuthRequest
-		(*SetQuotaRequest)(nil),          // 93: kvd.v1.SetQuotaRequest
-		(*SetAutoCompactionRequest)(nil), // 94: kvd.v1.SetAutoCompactionRequest
-		(*AutoCompaction)(nil),           // 95: kvd.v1.AutoCompaction
-		(*PolicyResponse)(nil),           // 96: kvd.v1.PolicyResponse
-		(*User)(nil),                     // 97: kvd.v1.User
-		(*Grant)(nil),                    // 98: kvd.v1.Grant
-		(*Quota)(nil),                    // 99: kvd.v1.Quota
-	}
-)
-
+var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_proto_kvpb_kvpb_proto_goTypes = []any{
+	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
+	(Scheme)(0),                      // 1: kvd.v1.Scheme
+	(OutcomeResponse_Outcome)(0),     // 2: kvd.v1.OutcomeResponse.Outcome
+	(*OpBatch)(nil),                  // 3: kvd.v1.OpBatch
+	(*ReplyBatch)(nil),               // 4: kvd.v1.ReplyBatch
+	(*Pair)(nil),                     // 5: kvd.v1.Pair
+	(*GetRequest)(nil),               // 6: kvd.v1.GetRequest
+	(*GetResponse)(nil),              // 7: kvd.v1.GetResponse
+	(*GetManyRequest)(nil),           // 8: kvd.v1.GetManyRequest
+	(*GetManyResponse)(nil),          // 9: kvd.v1.GetManyResponse
+	(*ScanRequest)(nil),              // 10: kvd.v1.ScanRequest
+	(*ScanPage)(nil),                 // 11: kvd.v1.ScanPage
+	(*CommitName)(nil),               // 12: kvd.v1.CommitName
+	(*PutRequest)(nil),               // 13: kvd.v1.PutRequest
+	(*DeleteRequest)(nil),            // 14: kvd.v1.DeleteRequest
+	(*CompareAndSetRequest)(nil),     // 15: kvd.v1.CompareAndSetRequest
+	(*AddRequest)(nil),               // 16: kvd.v1.AddRequest
+	(*Expectation)(nil),              // 17: kvd.v1.Expectation
+	(*Write)(nil),                    // 18: kvd.v1.Write
+	(*KeyRange)(nil),                 // 19: kvd.v1.KeyRange
+	(*CommitPart)(nil),               // 20: kvd.v1.CommitPart
+	(*CommitRequest)(nil),            // 21: kvd.v1.CommitRequest
+	(*CommitResponse)(nil),           // 22: kvd.v1.CommitResponse
+	(*NameCommitRequest)(nil),        // 23: kvd.v1.NameCommitRequest
+	(*OutcomeRequest)(nil),           // 24: kvd.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),          // 25: kvd.v1.OutcomeResponse
+	(*Error)(nil),                    // 26: kvd.v1.Error
+	(*Replica)(nil),                  // 27: kvd.v1.Replica
+	(*Descriptor)(nil),               // 28: kvd.v1.Descriptor
+	(*CreateKeyspaceRequest)(nil),    // 29: kvd.v1.CreateKeyspaceRequest
+	(*CreateKeyspaceResponse)(nil),   // 30: kvd.v1.CreateKeyspaceResponse
+	(*DropKeyspaceRequest)(nil),      // 31: kvd.v1.DropKeyspaceRequest
+	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
+	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
+	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
+	(*HoldRequest)(nil),              // 35: kvd.v1.HoldRequest
+	(*HoldResponse)(nil),             // 36: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 37: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 38: kvd.v1.TopologyResponse
+	(*Timeline)(nil),                 // 39: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 40: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 41: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 42: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 43: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 44: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 45: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 46: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 47: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 48: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 49: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 50: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 51: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 52: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 53: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 54: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 55: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 56: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 57: kvd.v1.Losses
+	(*NodeReport)(nil),               // 58: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 59: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 60: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 61: kvd.v1.NodeStatusResponse
+	(*SlowRequest)(nil),              // 62: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 63: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 64: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 65: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 66: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 67: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 68: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 69: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 70: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 71: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 72: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 73: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 74: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 75: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 76: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 77: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 78: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 79: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 80: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 81: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 82: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 83: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 84: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 85: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 86: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 87: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 88: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 89: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 90: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 91: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 92: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 93: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 94: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 95: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 96: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 97: kvd.v1.User
+	(*Grant)(nil),                    // 98: kvd.v1.Grant
+	(*Quota)(nil),                    // 99: kvd.v1.Quota
+}
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
 	7,  // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
