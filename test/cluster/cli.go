@@ -106,7 +106,8 @@ type Status struct {
 func (c *Cluster) Status(t testing.TB) (Status, error) {
 	t.Helper()
 	var s Status
-	return s, c.rows(t, []string{"status"}, func(line []byte) error { return json.Unmarshal(line, &s) })
+	err := c.rows(t, []string{"status"}, func(line []byte) error { return json.Unmarshal(line, &s) })
+	return s, err
 }
 
 // Partition is a line of kvcli partitions.
@@ -124,12 +125,13 @@ type Partition struct {
 func (c *Cluster) Partitions(t testing.TB) ([]Partition, error) {
 	t.Helper()
 	var all []Partition
-	return all, c.rows(t, []string{"partitions"}, func(line []byte) error {
+	err := c.rows(t, []string{"partitions"}, func(line []byte) error {
 		var p Partition
 		err := json.Unmarshal(line, &p)
 		all = append(all, p)
 		return err
 	})
+	return all, err
 }
 
 // rows runs kvcli with JSON Lines output and calls row for each line.

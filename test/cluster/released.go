@@ -23,15 +23,10 @@ const ThirdRelease = "608f5775e3cf262ca4e4570b9edb83674f0de7ac"
 
 const modulePath = "github.com/kvd-db/kvd"
 
-// BuildReleased builds the binaries of a released commit. It takes the source from the Git history,
-// or downloads that module version in a shallow clone. It skips the test if both fail.
+// BuildReleased builds the binaries of a released commit. It gets the source from ReleasedSource.
 func BuildReleased(t testing.TB, commit string) Binaries {
 	t.Helper()
 	skipIfShort(t)
-	root, err := Root()
-	if err != nil {
-		t.Fatal(err)
-	}
 	dir := filepath.Join(os.TempDir(), fmt.Sprintf("kvd-released-%d-%.12s-%s", os.Getuid(), commit, buildTags))
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -45,10 +40,7 @@ func BuildReleased(t testing.TB, commit string) Binaries {
 	if _, err := os.Stat(b.KVCLI); err == nil { // kvcli is built last
 		return b
 	}
-	source, err := releasedSource(t, root, commit)
-	if err != nil {
-		t.Skipf("commit %.12s cannot be had, its history is missing: %v", commit, err)
-	}
+	source := ReleasedSource(t, commit)
 	for _, binary := range []string{b.KVD, b.KVCLI} {
 		cmd := exec.Command("go", "build", "-mod=readonly", "-tags", buildTags, "-o", binary, "./cmd/"+filepath.Base(binary))
 		cmd.Dir = source
@@ -59,14 +51,39 @@ func BuildReleased(t testing.TB, commit string) Binaries {
 	return b
 }
 
-// releasedSource returns a directory with the source tree of a commit.
-func releasedSource(t testing.TB, root, commit string) (string, error) {
+// ReleasedSource returns a directory with the source tree of a commit. A full clone must have the
+// commit. In a shallow clone or a source archive, ReleasedSource downloads that module version, and
+// skips the test if that fails.
+func ReleasedSource(t testing.TB, commit string) string {
+	t.Helper()
+	root, err := Root()
+	if err != nil {
+		t.Fatal(err)
+	}
 	dir := t.TempDir()
 	archive := filepath.Join(dir, "tree.tar")
-	if _, err := output(root, "git", "archive", "-o", archive, commit); err == nil {
+	if _, err = output(root, "git", "archive", "-o", archive, commit); err == nil {
 		_, err = output(dir, "tar", "-xf", archive)
-		return dir, err
+	} else if lacksHistory(root) {
+		if dir, err = download(dir, commit); err != nil {
+			t.Skipf("commit %.12s cannot be downloaded, so the test needs a full clone: %v", commit, err)
+		}
 	}
+	if err != nil {
+		t.Fatalf("extracting commit %.12s: %v", commit, err)
+	}
+	return dir
+}
+
+// lacksHistory reports whether root is a shallow clone, or no clone at all.
+func lacksHistory(root string) bool {
+	_, err := os.Stat(filepath.Join(root, ".git"))
+	shallow, _ := output(root, "git", "rev-parse", "--is-shallow-repository") // empty if Git fails
+	return errors.Is(err, os.ErrNotExist) || shallow == "true"
+}
+
+// download returns the directory of a commit in the module cache. dir must be outside any module.
+func download(dir, commit string) (string, error) {
 	said, err := output(dir, "go", "mod", "download", "-json", modulePath+"@"+commit)
 	var module struct{ Dir, Error string }
 	if json.Unmarshal([]byte(said), &module) == nil && module.Error != "" {

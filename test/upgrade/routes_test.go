@@ -4,21 +4,23 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os/exec"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/proto/apipb"
+	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // TestReleasedRoutesRemain compares the OpenAPI file with that of a release. Package test/httpapi
 // checks that the server follows the file.
 func TestReleasedRoutesRemain(t *testing.T) {
-	text, err := exec.Command("git", "show", third.commit+":proto/apipb/openapi.json").Output()
+	text, err := os.ReadFile(filepath.Join(cluster.ReleasedSource(t, third.commit), "proto/apipb/openapi.json"))
 	if err != nil {
-		t.Skipf("the history of commit %s is missing: %v", third.name(), err)
+		t.Fatal(err)
 	}
 	released := flatten(t, string(text))
 	for _, change := range breakingChanges(released, flatten(t, apipb.OpenAPI)) {
