@@ -65,36 +65,46 @@ func command(t testing.TB, c *cluster.Cluster, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// kill runs kvcli until it has come so far.
-func kill(t *testing.T, c *cluster.Cluster, soFar func() bool, args ...string) {
-	cmd := command(t, c, append(args, "--workers", "1")...)
-	must(t, cmd.Start())
-	for end := time.Now().Add(cluster.Patience); !soFar() && time.Now().Before(end); {
-		time.Sleep(time.Millisecond)
+// kill runs kvcli, and kills it after 3 MB of traffic. The network forwards no more than that, so a
+// command that transfers more cannot finish first.
+func kill(t *testing.T, c *cluster.Cluster, args ...string) {
+	t.Helper()
+	var ways []cluster.Way
+	for i := range c.Nodes {
+		ways = append(ways, cluster.Way{From: cluster.Clients, To: i}, cluster.Way{From: i, To: cluster.Clients})
 	}
-	must(t, cmd.Process.Kill())
-	if cmd.Wait() == nil {
-		t.Skipf("%s was over before it could be killed", args[0])
+	cut := c.Network.CutAfter(3e6, ways...)
+	defer c.Network.Heal(ways...)
+	cmd, ended := command(t, c, append(args, "--workers", "1")...), make(chan error, 1)
+	must(t, cmd.Start())
+	go func() { ended <- cmd.Wait() }()
+	select {
+	case err := <-ended:
+		t.Fatalf("%s ended before it was killed: %v", args[0], err)
+	case <-cut:
+		must(t, cmd.Process.Kill())
+		<-ended
 	}
 }
 
 func TestKilledInTheMiddle(t *testing.T) {
-	c, dir := cluster.Start(t, 3), t.TempDir()
+	c, dir := cluster.NewBehindProxies(t, 3), t.TempDir()
+	c.Restart(t)
 	load(t, c, 32, 8000, 1000)
 	want := c.MustCLI(t, "export", "--keyspace", "data")
-	var files []string
-	kill(t, c, func() bool {
-		files, _ = filepath.Glob(filepath.Join(dir, "*.kvb"))
-		return len(files) >= 3
-	}, "backup", dir)
+	kill(t, c, "backup", dir)
+	files, _ := filepath.Glob(filepath.Join(dir, "*.kvb"))
+	if len(files) < 3 || len(files) >= 32 {
+		t.Fatalf("the killed backup left %d files, want a part of the 32 partitions", len(files))
+	}
 	c.MustCLI(t, "put", "--keyspace", "data", "written later", "1")
 	c.MustCLI(t, "backup", dir)
 
 	restore, db := []string{"restore", dir, "--keyspace", "data", "--as", "copy"}, c.Client(t).In("copy")
-	kill(t, c, func() bool {
-		_, err := db.Get(t.Context(), []byte("user000000000000"))
-		return err == nil
-	}, restore...)
+	kill(t, c, restore...)
+	if n, err := db.Count(t.Context(), client.All()); err != nil || n == 0 || n >= 8000 {
+		t.Fatalf("the killed restore left %d keys, want a part of the 8000: %v", n, err)
+	}
 	c.BusiestLeader(t).Kill(t)
 	c.MustCLI(t, restore...)
 	if got := c.MustCLI(t, "export", "--keyspace", "copy"); got != want {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 )
@@ -32,8 +33,16 @@ type Network struct {
 	mu      sync.Mutex
 	closed  bool
 	cut     map[Way]bool
-	changed chan struct{} // closed and replaced whenever cut changes
+	changed chan struct{} // closed and replaced by Cut and Heal
 	conns   map[*net.TCPConn]bool
+	quota   quota
+}
+
+// quota is the traffic that remains until CutAfter cuts its ways.
+type quota struct {
+	ways  []Way
+	bytes int
+	spent chan struct{}
 }
 
 // newNetwork creates a proxy for each node. A proxy forwards nothing until open is called.
@@ -69,6 +78,31 @@ func (n *Network) open(node int, target string) {
 
 // Cut blocks traffic in the given directions.
 func (n *Network) Cut(ways ...Way) { n.set(true, ways) }
+
+// CutAfter blocks the given directions before they have together carried more than the given number
+// of bytes, and then closes the returned channel. It replaces any earlier call that is still pending.
+func (n *Network) CutAfter(bytes int, ways ...Way) <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.quota = quota{ways, bytes, make(chan struct{})}
+	return n.quota.spent
+}
+
+// charge counts bytes against the quota before they are forwarded.
+func (n *Network) charge(w Way, bytes int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !slices.Contains(n.quota.ways, w) {
+		return
+	}
+	if n.quota.bytes -= bytes; n.quota.bytes < 0 {
+		for _, w := range n.quota.ways {
+			n.cut[w] = true
+		}
+		close(n.quota.spent)
+		n.quota = quota{}
+	}
+}
 
 // Heal unblocks traffic in the given directions.
 func (n *Network) Heal(ways ...Way) { n.set(false, ways) }
@@ -191,6 +225,7 @@ func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
 	const chunkBytes = 32 << 10
 	b := append(make([]byte, 0, chunkBytes), first...)
 	for err := error(nil); ; {
+		n.charge(w, len(b))
 		if !n.await(w) {
 			return
 		}
