@@ -1,11 +1,13 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -200,16 +202,49 @@ func TestScanHasOneTimestamp(t *testing.T) {
 	}
 }
 
+// TestScanBrokenOff leaves a scan while it prefetches a page that never arrives. The scan must cancel
+// that request, and end without an error.
 func TestScanBrokenOff(t *testing.T) {
 	w := newWorld(t, 3)
-	all := w.open(t)
+	var canceled atomic.Int64
+	var ends []error
+	all := w.open(t, client.WithHooks(client.Hooks{
+		Call: func(ctx context.Context, _ client.CallInfo) (context.Context, func(error)) {
+			return ctx, func(err error) { ends = append(ends, err) }
+		},
+		RPC: func(ctx context.Context, i client.RPCInfo) {
+			if i.Err != nil && errors.Is(ctx.Err(), context.Canceled) {
+				canceled.Add(1)
+			}
+		},
+	}))
 	for _, name := range keyspaces(t, all) {
 		c := all.In(name)
-		for i := range 40 {
+		const keys = 100 // more than a page for each hash bucket
+		for i := range keys {
 			put(t, c, fmt.Sprintf("k%02d", i), "v")
 		}
-		for range c.Scan(t.Context(), client.All()) {
+		w.do(func() {
+			w.fault = func(_ *node, q *kv.Request) fault {
+				if q.Scan != nil && bytes.Contains(q.Scan.Span.Start, []byte("k")) { // a later page
+					return silent
+				}
+				return none
+			}
+		})
+		ends = nil
+		for p, err := range c.Scan(t.Context(), client.All()) {
+			if err != nil || string(p.Key) != "k00" {
+				t.Fatalf("%s: the first key is %q, %v", name, p.Key, err)
+			}
 			break
+		}
+		if n := canceled.Swap(0); n == 0 || len(ends) != 1 || ends[0] != nil {
+			t.Errorf("%s: the scan canceled %d requests, and ended with %v", name, n, ends)
+		}
+		w.do(func() { w.fault = nil })
+		if got := scan(t, c, client.All()); len(got) != keys {
+			t.Errorf("%s: the next scan returns %d of %d keys", name, len(got), keys)
 		}
 	}
 }

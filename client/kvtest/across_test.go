@@ -9,42 +9,67 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/kvtest"
 )
 
-// TestRequestsPerNode checks that reads, scans and watches over many partitions take few requests,
-// and that their results stay exact when the client's map is stale.
+// TestRequestsPerNode counts the requests of a scan and a read on a single node, where no leader can
+// move. Package router checks the exact numbers in virtual time.
+//
 // Shows D14.
 func TestRequestsPerNode(t *testing.T) {
+	const partitions, requestsMax = 40, 20
+	const portionWait = 250 * time.Millisecond // a slower response may leave portions to the client
+	var requests, incomplete atomic.Int64
+	c, ctx := kvtest.NewServer(t).Client(client.WithHooks(client.Hooks{RPC: func(_ context.Context, i client.RPCInfo) {
+		if requests.Add(1); i.Elapsed >= portionWait {
+			incomplete.Add(1)
+		}
+	}})).In("ranged"), t.Context()
+	var keys [][]byte
+	for i := range partitions {
+		keys = append(keys, fmt.Appendf(nil, "k%03d", i))
+	}
+	succeed(t, c.Admin().CreateKeyspace(ctx, "ranged", client.ByRange(keys[1:]...)))
+	_, err := c.Count(ctx, client.All()) // waits for the leader of every partition
+	succeed(t, err)
+	count := func(name string, call func()) {
+		requests.Store(0)
+		incomplete.Store(0)
+		call()
+		if n, limit := requests.Load(), requestsMax+partitions*incomplete.Load(); n == 0 || n > limit {
+			t.Errorf("the %s took %d requests, want at most %d", name, n, limit)
+		}
+	}
+	count("scan", func() {
+		for p, err := range c.Scan(ctx, client.All(), client.Limit(1)) {
+			t.Errorf("the empty keyspace has %q, %v", p.Key, err)
+		}
+	})
+	count("read", func() {
+		_, err := c.GetMany(ctx, keys)
+		succeed(t, err)
+	})
+}
+
+// TestResultsAcrossPartitions checks that reads, scans and watches over many partitions stay exact
+// when the client's map is stale.
+//
+// Shows D14.
+func TestResultsAcrossPartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("creates hundreds of partitions")
 	}
 	nodes, ctx := kvtest.NewCluster(t, 3), t.Context()
-	var requests atomic.Int64
-	counted := nodes.Client(client.WithHooks(client.Hooks{RPC: func(_ context.Context, i client.RPCInfo) {
-		if i.Err == nil { // redirects depend on how leaders move meanwhile
-			requests.Add(1)
-		}
-	}}))
 	key := func(i int) []byte { return fmt.Appendf(nil, "k%03d", i) }
 	var keys [][]byte
 	for i := range 201 {
 		keys = append(keys, key(i))
 	}
-	// fewest returns the fewest requests of several calls, because each leader change costs some.
-	fewest := func(call func()) int64 {
-		least := int64(1 << 30)
-		for try := 0; try < 50 && least > 20; try++ {
-			requests.Store(0)
-			call()
-			least = min(least, requests.Load())
-		}
-		return least
-	}
 	for name, scheme := range map[string]client.Scheme{"ranged": client.ByRange(keys[1:]...), "hashed": client.ByHash(64)} {
-		c := counted.In(name)
+		c := nodes.Client().In(name)
 		if err := c.Admin().CreateKeyspace(ctx, name, scheme); err != nil {
 			t.Fatal(err)
 		}
@@ -69,10 +94,7 @@ func TestRequestsPerNode(t *testing.T) {
 		}
 		scan(nil)
 		put(200)
-		n := fewest(func() { scan([]int{200}, client.Limit(1)) })
-		if t.Logf("%s: a scan of one row took %d requests", name, n); n > 20 {
-			t.Error("want at most 20")
-		}
+		scan([]int{200}, client.Limit(1))
 		for _, i := range []int{0, 5, 66, 67, 130} {
 			put(i)
 		}
@@ -81,19 +103,14 @@ func TestRequestsPerNode(t *testing.T) {
 		}
 		scan([]int{0, 5, 66, 67, 130, 200})
 		scan([]int{200, 130, 67, 66, 5, 0}, client.Reverse())
-		n = fewest(func() {
-			pairs, err := c.GetMany(ctx, keys)
-			for i, p := range pairs {
-				if there := slices.Contains([]int{0, 5, 66, 67, 130, 200}, i); there != (string(p.Value) == string(key(i))) {
-					t.Fatalf("%s: key %d is %q", name, i, p.Value)
-				}
+		pairs, err := c.GetMany(ctx, keys)
+		for i, p := range pairs {
+			if there := slices.Contains([]int{0, 5, 66, 67, 130, 200}, i); there != (string(p.Value) == string(key(i))) {
+				t.Fatalf("%s: key %d is %q", name, i, p.Value)
 			}
-			if err != nil {
-				t.Fatal(err)
-			}
-		})
-		if t.Logf("%s: a read of 201 keys took %d requests", name, n); n > 20 {
-			t.Error("want at most 20")
+		}
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 	c, next := nodes.Client().In("ranged"), 0
