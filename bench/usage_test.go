@@ -3,6 +3,7 @@ package bench
 import (
 	"bufio"
 	"os/exec"
+	"runtime"
 	"testing"
 	"time"
 
@@ -11,6 +12,9 @@ import (
 
 // A server's CPU time includes both its running and its exited children.
 func TestServerCPU(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
+	}
 	const spin = "i=0; while [ $i -lt 100000 ]; do i=$((i+1)); done"
 	c := exec.Command("/bin/sh", "-c", "exec 3<&0; ("+spin+"); ("+spin+"; echo spun; read x <&3) & wait")
 	in, err := c.StdinPipe()
@@ -22,7 +26,7 @@ func TestServerCPU(t *testing.T) {
 		err = c.Start()
 	}
 	if err != nil {
-		t.Skip("no shell here:", err)
+		t.Fatal(err)
 	}
 	defer func() { _ = c.Wait() }()
 	defer in.Close()
@@ -32,7 +36,7 @@ func TestServerCPU(t *testing.T) {
 	pid := c.Process.Pid
 	alone, err := machine.ReadProcess(pid)
 	if err != nil {
-		t.Skip("no /proc here:", err)
+		t.Fatal(err)
 	}
 	// The shell's own counters include an exited child, but not a running child.
 	cpu, count := serverCPU([]int{pid, 1 << 30})

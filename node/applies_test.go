@@ -80,16 +80,11 @@ func TestFollowersDefer(t *testing.T) {
 // TestDeferringKeepsReplicasApart: what one of them is in a hurry for does not hurry another.
 func TestDeferringKeepsReplicasApart(t *testing.T) {
 	f := newFollowed(t)
-	n := f.nodes[f.other]
-	other := *f
-	for p, r := range n.loop.replicas {
-		if p != f.p && r.timestamped != nil && !r.leading {
-			other.p = p
-		}
+	if f.other == f.anchorLeader {
+		f.other = (f.other + 1) % 3 // the third node follows both partitions
 	}
-	if other.p == f.p {
-		t.Skip("this node follows one partition only")
-	}
+	n, other := f.nodes[f.other], *f
+	other.p = f.anchor
 	n.applies.releaseAll()
 	handed(n)
 	f.hasCommitted(n, 1)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"os"
 	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -70,8 +71,8 @@ func TestThisMachine(t *testing.T) {
 }
 
 func TestChildrenOf(t *testing.T) {
-	if len(Processes()) == 0 {
-		t.Skip("no /proc here")
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
 	}
 	c := exec.Command("/bin/sh", "-c", "echo started; read x")
 	in, err := c.StdinPipe()

@@ -93,7 +93,7 @@ func TestClosedTerminal(t *testing.T) {
 func TestNohup(t *testing.T) {
 	sh, err := exec.LookPath("sh")
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	c := smallServer(t, "--data", t.TempDir(), "--listen", "127.0.0.1:0")
 	c.Args = append([]string{sh, "-c", `trap "" HUP; exec "$0" "$@"`}, c.Args...)

@@ -26,8 +26,10 @@ func smallDisk(t *testing.T, n *cluster.Node, size int) (grow func(size int)) {
 		t.Fatal(err)
 	}
 	options := func(size int) string { return fmt.Sprintf("size=%dm", size) }
-	if err := unix.Mount("tmpfs", n.Data, "tmpfs", 0, options(size)); err != nil {
+	if err := unix.Mount("tmpfs", n.Data, "tmpfs", 0, options(size)); errors.Is(err, os.ErrPermission) {
 		t.Skipf("a small disk takes the right to mount a tmpfs: %v", err)
+	} else if err != nil {
+		t.Fatal(err)
 	}
 	t.Cleanup(func() {
 		if err := unix.Unmount(n.Data, unix.MNT_DETACH); err != nil {

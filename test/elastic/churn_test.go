@@ -31,9 +31,12 @@ type churn struct {
 // TestChurn: nodes come, go and fail in any order, and the core moves among them. After each step the cluster is whole again, and
 // transactions see nothing but retries. The simulator cannot show this: all its nodes are there from the beginning.
 func TestChurn(t *testing.T) {
+	if os.Getenv(seedVariable) == "" {
+		t.Skip("it takes minutes: make churn")
+	}
 	seed, err := strconv.ParseUint(os.Getenv(seedVariable), 10, 64)
 	if err != nil {
-		t.Skip("it takes minutes: make churn")
+		t.Fatalf("%s must be a number: %v", seedVariable, err)
 	}
 	l := &life{Cluster: cluster.New(t, nodesMin+churnSteps), t: t}
 	l.Nodes, l.spare = slices.Clone(l.Nodes[:nodesMin]), l.Nodes[nodesMin:]

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -12,7 +13,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/kvd-db/kvd/bench/machine"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -31,8 +31,8 @@ func TestBoundsFlags(t *testing.T) {
 func TestGuardKillsAboveTheLimit(t *testing.T) {
 	c := startCluster(t, "echo ready to serve >&2; exec sleep 600")
 	defer c.stop()
-	if _, err := machine.PeakResidentBytes(c.processes[0].pid()); err != nil {
-		t.Skip("no /proc here")
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
 	}
 	p := c.processes[0]
 	g := newGuard(t.Context())

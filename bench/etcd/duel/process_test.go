@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -39,8 +40,8 @@ func stateOf(pid int) string {
 
 // A cluster can be suspended and resumed, and stop terminates it even while it is suspended.
 func TestSuspendAndStop(t *testing.T) {
-	if stateOf(os.Getpid()) == "" {
-		t.Skip("no /proc here")
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
 	}
 	c := startCluster(t, "echo starting >&2; echo ready to serve >&2; while :; do sleep 0.01; done")
 	pid := c.pids()[0]
@@ -57,10 +58,14 @@ func TestSuspendAndStop(t *testing.T) {
 	c.resume()
 	await(func(s string) bool { return s != "T" })
 	c.suspend()
+	await(func(s string) bool { return s == "T" })
 	if err := c.checkAlive(); err != nil {
 		t.Error(err)
 	}
 	c.stop()
+	if state := c.processes[0].child.State(); state == nil || state.Sys().(syscall.WaitStatus).Signal() != syscall.SIGTERM {
+		t.Errorf("the process ended with %v, want SIGTERM, which requires that stop resumes it", state)
+	}
 	if stateOf(pid) != "" {
 		t.Errorf("the process is still there, in state %q", stateOf(pid))
 	}
@@ -71,8 +76,8 @@ func TestSuspendAndStop(t *testing.T) {
 
 // A process is suspended and resumed together with its children, and may have a custom ready line.
 func TestFamily(t *testing.T) {
-	if stateOf(os.Getpid()) == "" {
-		t.Skip("no /proc here")
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
 	}
 	p := script(t, "setsid sleep 60 & echo ready or not >&2; echo 'LOG: it serves now' >&2; wait")
 	p.family, p.serves = true, func(line string) bool { return strings.Contains(line, "it serves") }

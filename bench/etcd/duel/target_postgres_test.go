@@ -5,7 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
-	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -236,8 +236,11 @@ func testSettings(t *testing.T, target *postgresTarget) {
 // after resuming.
 func testTurns(t *testing.T, s *postgresSide, target *postgresTarget) {
 	pid := s.cluster.pids()[0]
+	if runtime.GOOS != "linux" {
+		t.Skip("the test reads /proc")
+	}
 	if len(machine.ChildrenOf(pid)) == 0 {
-		t.Skip("no /proc here")
+		t.Fatal("the server has no child processes")
 	}
 	s.cluster.suspend()
 	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(time.Millisecond) {
@@ -258,15 +261,15 @@ func testTurns(t *testing.T, s *postgresSide, target *postgresTarget) {
 	}
 }
 
-// startPostgres fails if its data directory already exists.
+// startPostgres reports why it cannot start.
 func TestPostgresFails(t *testing.T) {
+	t.Setenv("PATH", "")
 	dir := t.TempDir()
-	if err := os.Mkdir(filepath.Join(dir, "postgres"), 0o700); err != nil {
-		t.Fatal(err)
-	}
-	if s, err := startPostgres(t.Context(), &ground{}, "/does/not/exist", dir); err == nil {
-		s.stop()
-		t.Error("a directory that is taken was used")
+	// The first attempt finds no initdb, and leaves a data directory that the second must not use.
+	for _, want := range []error{exec.ErrNotFound, os.ErrExist} {
+		if _, err := startPostgres(t.Context(), &ground{}, "/does/not/exist", dir); !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }
 
