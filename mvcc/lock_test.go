@@ -357,7 +357,9 @@ func TestPutResolved(t *testing.T) {
 
 // TestResolvedVersionsStay: a version that was resolved before is not written again, whatever a late copy of its
 // prepare comes to, in the same batch or another one.
-func TestResolvedVersionsStay(t *testing.T) {
+func TestResolvedVersionsStay(t *testing.T) { resolvedVersionsStay(t) }
+
+func resolvedVersionsStay(t testing.TB) {
 	for _, flushed := range []bool{false, true} {
 		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true})
 		k := kv.Key("k")

@@ -27,6 +27,9 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.IngestOvertakes: collectionBesideIngestion,
 
 	invariant.ShortRowsStay: recordsReplaced,
+
+	invariant.ExciseUnchecked: damageBesideASnapshot,
+	invariant.ResolvedAgain:   resolvedVersionsStay,
 }
 
 func TestTestsShowMutants(t *testing.T) {

@@ -78,7 +78,9 @@ func TestDamageIsNeverSkipped(t *testing.T) {
 
 // TestDamageBesideASnapshotIsNoLoss: a copy is taken in over a table that holds other replicas' keys too, and is damaged. Either that is
 // refused, or the others keep what they have, as far as it can be read.
-func TestDamageBesideASnapshotIsNoLoss(t *testing.T) {
+func TestDamageBesideASnapshotIsNoLoss(t *testing.T) { damageBesideASnapshot(t) }
+
+func damageBesideASnapshot(t testing.TB) {
 	from := openTest(t, Options{FS: NewMemFS(), Deterministic: true})
 	put(t, from, "m5", 1, []byte("new"))
 	s := ReplicaState{Replica: 1, Applied: 9, AppliedTerm: 2, Descriptor: kv.Descriptor{Partition: 4, Span: kv.Span{Start: kv.Key("m"), End: kv.Key("n")}}}

@@ -7,7 +7,9 @@ import (
 )
 
 // TestSumGoesToWhoAsked: a replica that knows of no leader when its sum is ready sends it to the node that asked.
-func TestSumGoesToWhoAsked(t *testing.T) {
+func TestSumGoesToWhoAsked(t *testing.T) { sumGoesToWhoAsked(t) }
+
+func sumGoesToWhoAsked(t testing.TB) {
 	f := newFollowed(t)
 	n := f.nodes[f.other]
 	asker := kv.NodeID(f.leader + 1)
@@ -30,6 +32,27 @@ func TestSumGoesToWhoAsked(t *testing.T) {
 	}
 	if s := sum(0); len(s) != 0 {
 		t.Errorf("what nobody asked for goes out: %+v", s)
+	}
+}
+
+// TestSumForAnotherLeader checks that a leader ignores a checksum that its predecessor requested.
+func TestSumForAnotherLeader(t *testing.T) { sumForAnotherLeader(t) }
+
+func sumForAnotherLeader(t testing.TB) {
+	f := newFollowed(t)
+	begin := func(n *Node) *check {
+		n.maintenance.checks.begin(n.loop.replicas[f.p], 1000)
+		return n.maintenance.checks.open[0]
+	}
+	earlier := begin(f.nodes[f.leader]).id
+	f.led(f.p, f.other)
+	n, from := f.nodes[f.other], kv.NodeID(f.leader+1)
+	c := begin(n)
+	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: earlier}); c.answered(from) {
+		t.Error("the checksum for the earlier leader was accepted")
+	}
+	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: c.id}); !c.answered(from) {
+		t.Error("the checksum for this leader was ignored")
 	}
 }
 

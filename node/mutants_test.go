@@ -26,6 +26,13 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.TurnEarly:        turnsAvoidConflicts,
 	invariant.TurnOlder:        turnsAvoidConflicts,
 	invariant.TurnStarved:      turnsAvoidConflicts,
+
+	// These restore bugs that the simulator found.
+	invariant.ForgottenTwice:     forgottenOnce,
+	invariant.CheckIDShared:      sumForAnotherLeader,
+	invariant.SumNeedsLeader:     sumGoesToWhoAsked,
+	invariant.DrawsOutliveTerm:   drawsDoNotPileUp,
+	invariant.TimeRequestsPileUp: drawsDoNotPileUp,
 }
 
 // shownByStories are those that the stories of package partition show.

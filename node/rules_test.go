@@ -81,6 +81,28 @@ func drawsDoNotRide(t testing.TB) {
 	}
 }
 
+// TestDrawsDoNotPileUp ends and begins leaderships while the oracle is silent.
+func TestDrawsDoNotPileUp(t *testing.T) { drawsDoNotPileUp(t) }
+
+func drawsDoNotPileUp(t testing.TB) {
+	f := newFollowed(t)
+	f.lose = noGrants
+	pending := func() Gauge { return f.nodes[f.leader].draws.gauges()[0] }
+	for range 4 {
+		before := pending().Now
+		f.begin(f.key, "v")
+		if f.turn(f.leader); pending().Now <= before {
+			t.Fatal("the commit does not wait for a timestamp")
+		}
+		f.led(f.p, f.other)
+		f.led(f.p, f.leader)
+		_, f.term = f.leads(f.p)
+	}
+	if g := pending(); g.Now > g.Idle {
+		t.Errorf("%d %s remain, want at most %d", g.Now, g.Name, g.Idle)
+	}
+}
+
 // TestGrantOfAnEarlierLife: what an earlier life of the node has asked for is nobody's in this one.
 //
 // Shows B1.

@@ -11,7 +11,9 @@ import (
 
 // TestForgottenOnce destroys two replicas of one partition before the engine has flushed the end of the
 // first: the log forgets the group once, after the flush that has both.
-func TestForgottenOnce(t *testing.T) {
+func TestForgottenOnce(t *testing.T) { forgottenOnce(t) }
+
+func forgottenOnce(t testing.TB) {
 	w := newTrio(t)
 	n := w.nodes[0]
 	const p = kv.PartitionID(99)

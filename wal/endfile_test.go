@@ -209,7 +209,7 @@ func (f countedFile) ReadAt(p []byte, off int64) (int, error) {
 // TestPreparedSegmentIsReadOnlyIfNeeded opens a log after a crash, first with an unused second
 // segment, and then with one whose beginning is lost and which the end file does not know.
 func TestPreparedSegmentIsReadOnlyIfNeeded(t *testing.T) {
-	l := &testLog{T: t, fs: NewMemFS(), views: map[kv.PartitionID]*View{}}
+	l := &testLog{TB: t, fs: NewMemFS(), views: map[kv.PartitionID]*View{}}
 	reads := &readCounter{FS: l.fs}
 	l.opt = Options{FS: reads, Dir: "/log", StoreID: 9, SegmentBytes: 4 * peekBytes}
 	var err error

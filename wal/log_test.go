@@ -13,7 +13,7 @@ import (
 
 // testLog is a log on a MemFS with the views of its groups.
 type testLog struct {
-	*testing.T
+	testing.TB
 	fs    *MemFS
 	opt   Options
 	log   *Log
@@ -21,9 +21,9 @@ type testLog struct {
 	views map[kv.PartitionID]*View
 }
 
-func newTestLog(t *testing.T) *testLog {
+func newTestLog(t testing.TB) *testLog {
 	fs := NewMemFS()
-	l := &testLog{T: t, fs: fs, opt: Options{FS: fs, Dir: "/log", StoreID: 9, SegmentBytes: SegmentBytesMin}}
+	l := &testLog{TB: t, fs: fs, opt: Options{FS: fs, Dir: "/log", StoreID: 9, SegmentBytes: SegmentBytesMin}}
 	l.views = map[kv.PartitionID]*View{}
 	var err error
 	if l.log, l.rec, err = Create(l.opt); err != nil {
@@ -457,7 +457,9 @@ func TestReadRefuses(t *testing.T) {
 
 // TestSegmentBesideTheSpareThatItBecame: a crash after a segment was renamed to a spare, and before the directory was
 // synced, can leave both names. The segment becomes a spare again, of the name that is there: that is one file.
-func TestSegmentBesideTheSpareThatItBecame(t *testing.T) {
+func TestSegmentBesideTheSpareThatItBecame(t *testing.T) { segmentBesideItsSpare(t) }
+
+func segmentBesideItsSpare(t testing.TB) {
 	l := newTestLog(t)
 	l.write(true, creation(1))
 	value := strings.Repeat("x", SegmentBytesMin/3)

@@ -77,7 +77,7 @@ func second2(_ File, err error) error { return err }
 
 // A log works the same on the operating system's files.
 func TestLogOnOSFS(t *testing.T) {
-	l := &testLog{T: t, opt: Options{FS: OSFS{}, Dir: t.TempDir(), StoreID: 1, SegmentBytes: SegmentBytesMin, SpareBytes: 10_000}}
+	l := &testLog{TB: t, opt: Options{FS: OSFS{}, Dir: t.TempDir(), StoreID: 1, SegmentBytes: SegmentBytesMin, SpareBytes: 10_000}}
 	var err error
 	if l.log, _, err = Create(l.opt); err != nil {
 		t.Fatal(err)

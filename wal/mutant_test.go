@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/test/planted"
 )
 
 // Each planted bug of the log must be found by the check named beside it.
@@ -32,4 +33,8 @@ func TestMutantsAreFound(t *testing.T) {
 			t.Logf("%s: found: %v", c.mutant, err)
 		}
 	}
+}
+
+func TestTestsShowMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){invariant.SpareCountedTwice: segmentBesideItsSpare})
 }

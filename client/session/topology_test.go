@@ -56,7 +56,9 @@ func TestLateAnswerBringsNoOlderKeyspaceBack(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLeaderEndsACallForAnUnknownKeyspace(t *testing.T) {
+func TestOnlyTheLeaderEndsACallForAnUnknownKeyspace(t *testing.T) { onlyTheLeaderEndsACall(t) }
+
+func onlyTheLeaderEndsACall(t testing.TB) {
 	for local, want := range map[bool]ActionKind{true: Wait, false: Done} {
 		s := New(rand.NewPCG(1, 1))
 		var c Retrier
