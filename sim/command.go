@@ -145,9 +145,15 @@ func (f *flags) run(out io.Writer) (err error) {
 		invariant.Plant(invariant.Mutant(f.mutant))
 		defer invariant.Plant("")
 	}
-	broken := false
-	for i := range f.seeds {
-		c.Seed = f.seed + i
+	c.Seed = f.seed
+	return runSeeds(out, c, f.seeds)
+}
+
+// runSeeds runs and reports consecutive seeds, starting at c.Seed.
+func runSeeds(out io.Writer, c Config, seeds uint64) error {
+	first, broken := c.Seed, false
+	for i := range seeds {
+		c.Seed = first + i
 		r, err := Run(c)
 		if err != nil {
 			return err

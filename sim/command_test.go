@@ -74,13 +74,17 @@ func TestCommandTellsTheStory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := report(cfg, explained)
+	var out strings.Builder
+	if err := runSeeds(&out, cfg, 1); !errors.Is(err, ErrViolation) {
+		t.Errorf("the command returns %v, want ErrViolation", err)
+	}
+	text := out.String()
 	for _, want := range []string{"VIOLATION a check at", "it is broken on purpose", "--seed 1", "leads p", "p0/reg001"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the story lacks %q:\n%s", want, text)
 		}
 	}
-	if errors.Is(err, ErrViolation) || explained.Digest != r.Digest {
-		t.Errorf("collecting the events changed the run: %v, %016x, %016x", err, explained.Digest, r.Digest)
+	if explained.Digest != r.Digest {
+		t.Errorf("collecting the events changed the run: %016x, %016x", explained.Digest, r.Digest)
 	}
 }

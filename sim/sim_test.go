@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/sim/check"
 )
 
 func TestMain(m *testing.M) {
@@ -163,6 +165,16 @@ func mustRun(t *testing.T, c Config) *Result {
 	return r
 }
 
+// mustPass is like mustRun, but also fails on a violation.
+func mustPass(t *testing.T, c Config) *Result {
+	t.Helper()
+	r := mustRun(t, c)
+	if r.Violation != nil {
+		t.Fatalf("%s, seed %d: %s", c.Scenario.Name, c.Seed, r.Violation)
+	}
+	return r
+}
+
 // TestScripts runs the scripted scenarios.
 func TestScripts(t *testing.T) {
 	skipIfShort(t)
@@ -186,20 +198,42 @@ func TestGrayFailures(t *testing.T) {
 	}
 }
 
-// TestWorkIsDone checks that a passing seed is not vacuous: it must complete enough operations and
-// elections, and the linearizability search must cover nearly all keys.
+// TestWorkIsDone checks that a passing seed is not vacuous: every workload must succeed, faults and
+// elections must happen, and the linearizability search must cover nearly all keys.
 func TestWorkIsDone(t *testing.T) {
-	r := mustRun(t, Config{Seed: 3, Scenario: Find("general"), Duration: 10 * time.Second})
-	if r.Violation != nil {
-		t.Fatal(r.Violation)
+	scenario, succeeded := Find("general"), map[string]bool{}
+	scenario.Load.Clients = 0
+	for _, share := range scenario.Load.Mix {
+		scenario.Load.Clients += share.Weight // with fewer clients, the last workloads get none
+	}
+	for name, run := range workloads {
+		t.Cleanup(func() { workloads[name] = run })
+		workloads[name] = func(c *client, then func()) {
+			first := len(c.w.hist.ops.Ops)
+			run(c, func() {
+				for _, op := range c.w.hist.ops.Ops[first:] {
+					succeeded[name] = succeeded[name] || op.Client == c.id && op.Result == check.Done
+				}
+				then()
+			})
+		}
+	}
+	r := mustPass(t, Config{Seed: 3, Scenario: scenario, Duration: 10 * time.Second})
+	for _, share := range scenario.Load.Mix {
+		if !succeeded[share.Name] {
+			t.Errorf("no operation of workload %q succeeded", share.Name)
+		}
+	}
+	if r.Counts["crash"]+r.Counts["loop stalled"]+r.Counts["engine full"] == 0 {
+		t.Errorf("no process had a fault: %v", r.Counts)
 	}
 	for what, least := range map[string]int{"commit": 200, "read": 100, "scan": 50, "election": 6} {
 		if r.Counts[what] < least {
 			t.Errorf("%d of %q happened, want at least %d: %v", r.Counts[what], what, least, r.Counts)
 		}
 	}
-	if r.Counts["keys not searched"] > 3 {
-		t.Errorf("porcupine was not asked about %d keys", r.Counts["keys not searched"])
+	if skipped, searched := r.Counts["keys not searched"]; !searched || skipped > 3 {
+		t.Errorf("the linearizability search ran: %t, and skipped %d keys", searched, skipped)
 	}
 }
 

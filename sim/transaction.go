@@ -11,10 +11,6 @@ import (
 	"github.com/kvd-db/kvd/sim/check"
 )
 
-// stampedReads says that a leader allocates a timestamp even for a single-key read, on request
-// (kv.Read.Stamped). Otherwise such a read would have to include a neighboring key.
-const stampedReads = true
-
 // attemptsMax limits the attempts of a transaction that keeps conflicting.
 const attemptsMax = 6
 
@@ -219,9 +215,6 @@ func (c *client) readGroups(op *check.Op, groups [][]kv.Key, o readOpts, then fu
 		return
 	}
 	keys := groups[0]
-	if o.at == 0 && len(keys) == 1 && !stampedReads {
-		keys = append(keys, keys[0].Next())
-	}
 	req := kv.Request{Read: &kv.Read{Keys: keys, Timestamp: o.at, Stamped: o.at == 0, Stale: o.stale, Claim: o.claim}}
 	c.do(session.Op{Key: keys[0], Request: req}, &clientCall{node: o.node, done: func(r *kv.Response, err *kv.Error) {
 		if err != nil {

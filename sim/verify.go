@@ -301,7 +301,7 @@ func (w *World) replicasEqual() {
 	}
 	for _, id := range w.traps.partitions {
 		if !c.equal[id] {
-			w.violate("replicas equal", "", "partition %d cannot compare its replicas within %d s", id, quiesceMax/s)
+			w.violate("replicas equal", "", "partition %d cannot compare its replicas within %d s", id, patience/s)
 		}
 	}
 }
