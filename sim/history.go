@@ -62,6 +62,7 @@ type history struct {
 	feeds    []*check.Feed
 	outcomes map[kv.TxID]outcome
 	counts   map[string]int
+	reached  reached
 	values   uint64                      // counter that makes values unique
 	lives    map[string]*check.Lifetime  // by expiring value
 	alive    map[kv.LeaseID]kv.Timestamp // see check.Expiring
@@ -75,7 +76,7 @@ type outcome struct {
 }
 
 func newHistory() *history {
-	return &history{turns: map[string]int{}, outcomes: map[kv.TxID]outcome{}, counts: map[string]int{}, lives: map[string]*check.Lifetime{}, alive: map[kv.LeaseID]kv.Timestamp{}}
+	return &history{turns: map[string]int{}, outcomes: map[kv.TxID]outcome{}, counts: map[string]int{}, reached: reached{}, lives: map[string]*check.Lifetime{}, alive: map[kv.LeaseID]kv.Timestamp{}}
 }
 
 var opNames = [...]string{check.Read: "read", check.Scan: "scan", check.Commit: "commit"}

@@ -39,6 +39,7 @@ func (w *World) withinLimits(p *process) {
 	for _, l := range p.loops {
 		gauges = append(gauges, l.node.Load()...)
 	}
+	w.hist.reached.load(gauges)
 	for _, g := range gauges {
 		if g.Now > g.Max {
 			w.violate("limits", "", "node %d holds %d %s, the limit is %d", p.m.id, g.Now, g.Name, g.Max)

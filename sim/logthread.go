@@ -48,6 +48,7 @@ func (t *logThread) stage(a *replication.Append) {
 func (t *logThread) add(as []*replication.Append) {
 	for _, a := range as {
 		t.p.w.traps.appended(t.p.w, t.p, a)
+		t.p.w.hist.reached.appended(t.p, a)
 		t.written.add(a)
 		t.p.w.logs.match(t.p.w, t.p, a)
 	}

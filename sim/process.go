@@ -108,6 +108,7 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 		p.witness.progressed(from, m.Progress)
 		return
 	}
+	p.w.hist.reached.message(p, &m)
 	lane := 1
 	if m.Urgent() {
 		lane = 0

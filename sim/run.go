@@ -32,6 +32,7 @@ type Result struct {
 	Counts    map[string]int
 	Violation *Violation // nil if all checks passed
 	Story     []string   // relevant events that preceded the violation
+	reached   reached
 }
 
 // Run simulates one seed. It must not be called concurrently, because it replaces
@@ -69,7 +70,7 @@ func Run(c Config) (*Result, error) {
 	w.close()
 	r := &Result{
 		Digest: w.trace.digest, Simulated: time.Duration(w.now), Events: w.ran, Ops: len(w.hist.ops.Ops), Counts: w.hist.counts, Violation: w.phase.broken,
-		Story: w.trace.story(),
+		Story: w.trace.story(), reached: w.hist.reached,
 	}
 	return r, w.trace.flush()
 }

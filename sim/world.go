@@ -168,6 +168,7 @@ func (w *World) unstartable(p *process, err error) {
 func (w *World) faulty(p *process, what string) {
 	w.trace.line("node %d: faulty: %s", p.m.id, what)
 	w.hist.counts["faulty"]++
+	w.hist.reached.fault(p, what)
 	if !w.traps.flipped[p.m.id] && !w.traps.divergence.explains(p, what) {
 		w.violate("no damage without a cause", "", "node %d: %s", p.m.id, what)
 	}
