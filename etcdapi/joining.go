@@ -19,15 +19,18 @@ const healthKey = "health"
 // cluster, and leaves a client time to try another member within etcdctl's timeout of 5 s.
 const joinWaitMax = 3 * time.Second
 
-var errJoining = kv.Errorf(kv.Unavailable, "this member is new, and has not received all of its data and votes yet: wait, or use another endpoint")
+var errJoining = kv.Errorf(kv.Unavailable, "this member is new or being rebuilt, and has not received all of its data and votes yet: wait, or use another endpoint")
 
 // joining reports whether this node is new and still lacks replicas or votes (rule O7).
 func (o *Options) joining() bool {
+	if o.Joined == nil {
+		return false
+	}
 	select {
-	case <-o.Joined:
+	case <-o.Joined():
 		return false
 	default:
-		return o.Joined != nil
+		return true
 	}
 }
 
@@ -39,7 +42,7 @@ func (o *Options) replicaIncomplete() bool { return o.Name != "" && o.joining() 
 func (o *Options) awaitJoined(ctx context.Context) bool {
 	if o.joining() {
 		select {
-		case <-o.Joined:
+		case <-o.Joined():
 		case <-ctx.Done():
 		case <-time.After(joinWaitMax):
 		}
@@ -56,17 +59,29 @@ func (o *Options) admitRange(ctx context.Context, r *pb.RangeRequest) error {
 	return grpcstatus.Error(codes.Unavailable, "etcdserver: "+errJoining.Message)
 }
 
-// delayServing makes gRPC's health service report NOT_SERVING until the node has joined.
+// delayServing makes gRPC's health service report NOT_SERVING whenever the node is joining.
 func (s *Server) delayServing(ctx context.Context) {
-	if !s.options.joining() {
+	if s.options.Joined == nil {
 		return
 	}
-	s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+	// update returns a channel that is closed when the status improves. It has no effect after Drain.
+	update := func() <-chan struct{} {
+		if s.options.joining() {
+			s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+			return s.options.Joined()
+		}
+		s.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
+		return nil
+	}
+	joined := update()
 	s.group.Go(func() {
-		select {
-		case <-s.options.Joined:
-			s.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING) // has no effect after Drain
-		case <-ctx.Done():
+		const checkEvery = 250 * time.Millisecond // a node is new again after a rollback of its directory
+		for ; ctx.Err() == nil; joined = update() {
+			select {
+			case <-joined:
+			case <-ctx.Done():
+			case <-time.After(checkEvery):
+			}
 		}
 	})
 }

@@ -117,9 +117,9 @@ type Options struct {
 	StrictReconfig bool
 	// LearnersMax limits the number of learners. Zero selects 1, as in etcd.
 	LearnersMax int
-	// Joined is closed once this node has received its replicas. Until then the server is not healthy.
-	// If it is nil, the node has them.
-	Joined <-chan struct{}
+	// Joined returns a channel that is closed once this node has received its replicas. Until then the
+	// server is not healthy. If Joined is nil, the node has them.
+	Joined func() <-chan struct{}
 }
 
 func (o *Options) setDefaults() {

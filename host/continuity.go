@@ -14,7 +14,6 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
 )
 
@@ -37,8 +36,6 @@ type continuity struct {
 	halt   chan struct{}
 	halted atomic.Bool   // no more messages may be delivered to the running node
 	save   chan struct{} // requests an early save
-
-	repairing atomic.Bool // this run has started with replicas that were given up
 }
 
 func newContinuity(dir *datadir.Dir, log hclog.Logger) *continuity {
@@ -60,10 +57,14 @@ func (c *continuity) begin(boot *node.Boot, end uint64) error {
 		}
 		s.Begin(datadir.RandomID(), end)
 		boot.Outdated = s.Outdated
-		c.repairing.Store(slices.ContainsFunc(boot.Replicas, func(r mvcc.ReplicaState) bool { return r.Replica <= s.Outdated[r.Descriptor.Partition] }))
 		c.halted.Store(s.Contradiction != "")
 	})
 	return c.dir.Witness.Save()
+}
+
+func (c *continuity) isRolledBack() (yes bool) {
+	c.dir.Witness.Use(func(s *witness.State) { yes = s.RolledBack })
+	return yes
 }
 
 func (c *continuity) history() (h witness.History) {

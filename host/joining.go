@@ -14,35 +14,47 @@ import (
 const joiningName = "joining"
 
 // Joined returns a channel that is closed once the node has held every replica that placement
-// assigns to it, in this run or an earlier one (rule O7).
-func (h *Host) Joined() <-chan struct{} { return h.readiness.joined }
+// assigns to it, in this run or an earlier one (rule O7). If the node loses its replicas, later calls
+// return a new channel.
+func (h *Host) Joined() <-chan struct{} { return *h.readiness.joined.Load() }
 
 // open marks a directory that belongs to no cluster as new, or reads the mark.
 func (r *readiness) open(dir *datadir.Dir) error {
-	r.joined = make(chan struct{})
+	r.joined.Store(new(make(chan struct{})))
 	if !dir.Current().IsMember() {
-		if err := datadir.WriteDurably(dir.File(joiningName), nil); err != nil {
-			return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
-		}
-	} else if _, err := os.Stat(dir.File(joiningName)); errors.Is(err, fs.ErrNotExist) {
-		close(r.joined)
+		return r.markNew(dir)
+	}
+	if _, err := os.Stat(dir.File(joiningName)); errors.Is(err, fs.ErrNotExist) {
+		close(*r.joined.Load())
 	}
 	return nil
 }
 
 func (r *readiness) hasJoined() bool {
 	select {
-	case <-r.joined:
+	case <-*r.joined.Load():
 		return true
 	default:
 		return false
 	}
 }
 
-// markJoined records that the node is no longer new. Only watchReadiness calls it.
+// markNew records that the node must wait for replicas. It and markJoined are called only by
+// watchReadiness, or while that is not running.
+func (r *readiness) markNew(dir *datadir.Dir) error {
+	if r.hasJoined() {
+		r.joined.Store(new(make(chan struct{})))
+	}
+	if err := datadir.WriteDurably(dir.File(joiningName), nil); err != nil {
+		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
+	}
+	return nil
+}
+
+// markJoined records that the node is no longer new.
 func (r *readiness) markJoined(dir *datadir.Dir) {
 	if !r.hasJoined() {
 		_ = os.Remove(dir.File(joiningName)) // if the file stays, the next start repeats the check
-		close(r.joined)
+		close(*r.joined.Load())
 	}
 }

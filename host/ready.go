@@ -21,8 +21,8 @@ import (
 // because failures of other nodes are no reason to send clients away from this one. A node that
 // loses contact with the core starts over.
 type readiness struct {
-	waits  atomic.Pointer[string] // the reason why the node is not ready; empty if it is
-	joined chan struct{}          // see Joined
+	waits  atomic.Pointer[string]        // the reason why the node is not ready; empty if it is
+	joined atomic.Pointer[chan struct{}] // see Joined
 }
 
 const (
@@ -61,7 +61,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 			l, pause = nil, readyCheckMin
 		} else if l == nil || !l.done {
 			if l == nil {
-				l = newReadinessCheck(h, r, h.readiness.hasJoined() && (wasReady || !h.continuity.repairing.Load()))
+				l = newReadinessCheck(h, r, h.readiness.hasJoined())
 				l.starting = !wasReady
 			}
 			waits = l.run(ctx)
@@ -169,7 +169,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	}
 	// The core's count comes first, so that the topology has every replica that it no longer counts.
 	counted := h.dir.Current().Oldest() >= kv.VersionMemberCopies
-	if counted {
+	if counted || !c.settled && h.options.EtcdMember && h.Version() >= kv.VersionMembers {
 		if waits := c.askRoster(ctx); waits != "" {
 			return waits
 		}
@@ -182,6 +182,9 @@ func (c *readinessCheck) run(ctx context.Context) string {
 		return n.ID != h.Info().ID && n.Address == h.address && !n.Replaced && n.Nonce != 0
 	}) {
 		c.settled, c.begun = false, time.Now() // rule L93
+		if err := h.readiness.markNew(h.dir); err != nil {
+			return err.Error()
+		}
 		return "another node has had this node's address, and its replicas may have to move back here"
 	}
 	before := c.commits
@@ -215,7 +218,7 @@ func (c *readinessCheck) run(ctx context.Context) string {
 	case c.settled || !others:
 	case early && len(c.running.peers.Missing()) > 0:
 		return fmt.Sprintf("waiting for nodes %v: this node is new and may have to take over their replicas", c.running.peers.Missing())
-	case !counted && c.awaitsMore(member):
+	case !counted && !c.learner && c.awaitsMore(member):
 		return c.awaitsReplicas(ctx)
 	}
 	return ""

@@ -47,6 +47,11 @@ type running struct {
 // startNode recovers the node from its disk and starts it. The order is fixed by rule 52: open the
 // log, open the engine, persist the new incarnation, create the node, and only then open the links.
 func (h *Host) startNode() (*running, error) {
+	if h.continuity.isRolledBack() {
+		if err := h.readiness.markNew(h.dir); err != nil {
+			return nil, err
+		}
+	}
 	log, recovered, err := h.openLog()
 	if err != nil {
 		return nil, err

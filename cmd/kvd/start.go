@@ -208,7 +208,9 @@ func (p *process) run() error {
 			if err == nil { // the node may already have calls in flight
 				p.finishCalls()
 			}
-			_ = p.close()
+			if closed := p.close(); err == nil && p.asEtcd { // as for etcd, this is an ordinary stop
+				return closed
+			}
 		case <-time.After(startTimeout):
 			p.out.report(errorMessage(stopped))
 			p.exit(exitInterrupted)

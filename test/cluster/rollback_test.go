@@ -92,6 +92,9 @@ func TestRolledBackMajority(t *testing.T) {
 	if r := c.CLI(t, "--timeout", "2s", "get", "k"); r.Code == 0 {
 		t.Fatalf("old copies form a majority: %v", r)
 	}
+	if _, err := os.Stat(others[1].File("joining")); err != nil {
+		t.Errorf("a node without replicas does not count as new: %v", err)
+	}
 	eventuallyPrints(t, c, "damaged or outdated on nodes", "status")
 	others[0].Kill(t)
 	putBack()

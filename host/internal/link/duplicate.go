@@ -64,6 +64,9 @@ func DuplicateError(node kv.NodeID, self, other string) error {
 }
 
 func (e *duplicateError) Error() string {
+	if e.other.address == e.self {
+		return fmt.Sprintf("the cluster knows a later start of node %d at %s, so this process is a copy of it: its data directory was cloned or restored from an old copy; put the newer directory back, or restart with an empty directory to join as a new node", e.node, e.self)
+	}
 	there := "at " + e.other.address
 	if e.other.address == "" {
 		there = "elsewhere"
