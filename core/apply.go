@@ -98,6 +98,9 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	n := kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce}
 	if sameAddress != nil && s.version >= kv.VersionIdentities {
 		displace(s, n)
+		if s.roster[sameAddress.ID].learner() { // losing its disk must not promote a learner
+			s.putStage(id, stageLearner)
+		}
 	} else if sameAddress != nil {
 		replace(s, *sameAddress)
 	}

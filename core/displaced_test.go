@@ -83,3 +83,34 @@ func TestEarlierVersionKeepsAQuorum(t *testing.T) {
 	f.tryJoin(kv.JoinCluster{Address: "n2:1", Nonce: 900}, 0)
 	f.tryJoin(kv.JoinCluster{Address: "n3:1", Nonce: 901}, kv.Unavailable)
 }
+
+func TestWipedLearnerStaysOne(t *testing.T) {
+	f := withoutNode2(t, kv.VersionIdentities)
+	f.m.lead.env.propose(&changeMember{action: kv.MemberAdd, learnersMax: 1, record: memberRecord{peerURLs: []string{"http://n4:1"}}})
+	f.commit()
+	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
+	f.run(6 * time.Second)
+	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 901}, 0)
+	if r := f.m.state.roster[5]; !r.learner() {
+		t.Errorf("the learner's successor is %+v", r)
+	}
+}
+
+func TestPromotionBesideADeadMember(t *testing.T) {
+	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second})
+	f.found(3, CoreVotersMax, func(int) string { return "" })
+	f.m.InitVersion(kv.VersionMemberCopies)
+	f.run(4 * time.Second)
+	f.nodes[2].alive = false
+	f.run(15 * time.Second)
+	f.m.lead.env.propose(&changeMember{action: kv.MemberAdd, record: memberRecord{peerURLs: []string{"http://n4:1"}}})
+	f.commit()
+	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
+	if f.m.lead.admin.roster.replicated() {
+		t.Error("a promotion would succeed before the member has any vote")
+	}
+	f.addNode(4)
+	if f.run(20 * time.Second); !f.m.lead.admin.roster.replicated() {
+		t.Error("a promotion would wait for the dead member")
+	}
+}

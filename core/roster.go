@@ -150,11 +150,19 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 // replicated reports whether every partition, including the core, has all the voters that the
 // remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
-	enough, most, data := true, max(memberVoters(ro.state), memberCopies(ro.state)), ro.state.dataVoters()
+	enough, least, copies, data := true, memberVoters(ro.state), memberCopies(ro.state), ro.state.dataVoters()
+	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool { return !ro.state.counts(n) || ro.members.liveness(n.ID) != kv.NodeDead })
+	nodes := ro.state.remainingNodes()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
-		missing := most
+		possible := nodes
+		for _, n := range dead { // a dead member whose vote has moved gets no new one
+			if r, _ := d.ReplicaOn(n.ID); r.Role != kv.RoleVoter {
+				possible--
+			}
+		}
+		missing := max(least, min(copies, possible))
 		if d.Partition != kv.SystemPartition {
-			missing = min(most, data)
+			missing = min(missing, data)
 		}
 		for _, r := range d.Replicas {
 			if n, ok := ro.state.node(r.Node); ok && ro.state.counts(n) && r.Role == kv.RoleVoter && !ro.damaged(d, r) {

@@ -188,7 +188,7 @@ func (c *changeMember) add(s *state) result {
 	}
 	r := memberRecord{peerURLs: c.record.peerURLs}
 	if c.learnersMax > 0 {
-		learners := slices.DeleteFunc(s.nodeList(), func(n kv.NodeInfo) bool { return n.Replaced || !s.roster[n.ID].learner() })
+		learners := slices.DeleteFunc(s.nodeList(), func(n kv.NodeInfo) bool { return n.Replaced || s.displaced[n.ID] || !s.roster[n.ID].learner() })
 		if len(learners) >= c.learnersMax {
 			return result{member: kv.MemberTooManyLearners}
 		}
