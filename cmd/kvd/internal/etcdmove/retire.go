@@ -48,7 +48,10 @@ func (m *Move) Retire() error {
 		if err := m.lockAndCompare(true); err != nil { // a restore may have replaced the file since Open
 			return err
 		}
-		err = durable.Rename(o.database(), o.formerDatabase())
+		// With a link, a crash cannot leave the database missing. Not every filesystem has links.
+		if os.Link(o.database(), o.formerDatabase()) != nil {
+			err = durable.Rename(o.database(), o.formerDatabase())
+		}
 	}
 	if err == nil && o.holdsEtcdData() && !o.hasNotice() {
 		if err = durable.MkdirAll(filepath.Dir(o.database()), 0o700); err == nil {
