@@ -141,9 +141,16 @@ func (w *World) populate() {
 			bag = append(bag, x.Name)
 		}
 	}
+	// If there are too few clients for the whole mix, each block of seeds takes another part of it. The
+	// first block has the workloads that are listed first, on which the planted bugs' budgets rely.
+	const seedBlock = 1024
+	first := 0
+	if w.cfg.Load.Clients < len(bag) {
+		first = int(w.cfg.seed / seedBlock % uint64(len(bag)))
+	}
 	for i := range w.cfg.Load.Clients {
 		c := newClient(w, i+1, w.rng.Uint64())
-		c.load = workloads[bag[i%len(bag)]]
+		c.load = workloads[bag[(first+i)%len(bag)]]
 		w.clients = append(w.clients, c)
 	}
 	for _, c := range w.clients {

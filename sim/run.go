@@ -63,6 +63,7 @@ func Run(c Config) (*Result, error) {
 	if cfg.Script.Play != nil {
 		return &Result{Violation: cfg.Script.Play(), Counts: map[string]int{}}, nil
 	}
+	cfg.seed = c.Seed
 	w := newWorld(&cfg, c)
 	restore := seedEntropy(c.Seed)
 	defer restore()

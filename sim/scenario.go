@@ -53,7 +53,8 @@ type Shape struct {
 	Upgrade  bool          // some machines start with an older release
 	Duration time.Duration // default length of the fault phase
 
-	witnesses bool // nodes witness each other's logs
+	witnesses bool   // nodes witness each other's logs
+	seed      uint64 // set by Run
 }
 
 // LogDiskFaults configures faults of a log's disk. Intervals are the mean times between faults.
