@@ -12,7 +12,7 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine conformance elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine conformance mistakes elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -133,6 +133,9 @@ soak-engine: ## compare the responses of three real nodes with a model, under sn
 
 conformance: ## compare all client interfaces with one model, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding
 	$(TEST) -timeout 0 -count=1 -v -run '^TestConformance$$' ./test/conformance -duration $(DURATION) $(ARGS)
+
+mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-jobs=N runs N seeds at once
+	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
 
 elastic: ## upgrade a loaded cluster, grow it to five nodes and 64 partitions, lose one node and decommission another; prints throughput and p99 per phase
 	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic

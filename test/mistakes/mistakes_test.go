@@ -1,0 +1,150 @@
+package mistakes
+
+import (
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/test/cluster"
+)
+
+var (
+	firstSeed = flag.Uint64("seed", 0, "run only this seed, and print its actions")
+	seedCount = flag.Uint64("seeds", 1, "with -seed, run this many consecutive seeds")
+	duration  = flag.Duration("duration", 0, "start fresh seeds for this long, or until one has a finding")
+	jobs      = flag.Int("jobs", 4, "run this many seeds at once")
+	rounds    = flag.Int("rounds", 2, "make and undo mistakes this many times in each seed")
+	patience  = flag.Duration("patience", 2*cluster.Patience, "report a finding if a step that takes seconds has not succeeded after this long")
+)
+
+// fixedSeeds run by default.
+var fixedSeeds = []uint64{1, 2, 3, 4}
+
+// TestMistakes runs the fixed seeds, or as the flags say. The seeds mostly wait, so their
+// concurrency does not depend on the number of CPUs.
+func TestMistakes(t *testing.T) {
+	binaries := cluster.Build(t)
+	fresh, end := 1+rand.Uint64N(1e9), time.Now().Add(*duration)
+	var started atomic.Uint64
+	next := func() (seed uint64, ok bool) {
+		switch i := started.Add(1) - 1; {
+		case *firstSeed != 0:
+			return *firstSeed + i, i < *seedCount
+		case *duration != 0:
+			return fresh + i, time.Now().Before(end) && !t.Failed()
+		case i < uint64(len(fixedSeeds)):
+			return fixedSeeds[i], true
+		}
+		return 0, false
+	}
+	var workers sync.WaitGroup
+	for range *jobs {
+		workers.Go(func() {
+			for seed, ok := next(); ok; seed, ok = next() {
+				t.Run(fmt.Sprint(seed), func(t *testing.T) { newRun(t, binaries, seed).play() })
+			}
+		})
+	}
+	workers.Wait()
+}
+
+// An action is one thing that an operator does. It builds on whatever the round's earlier actions
+// have left behind.
+type action struct {
+	weight   int
+	possible func(*run) bool
+	do       func(*run)
+}
+
+var actions = []action{
+	{2, always, (*run).stopSome},
+	{3, (*run).anyDown, (*run).startSome},
+	{2, always, (*run).changeAddresses},
+	{1, always, func(r *run) { r.takeImage(pick(r, r.members())) }},
+	{5, always, (*run).bootEmpty},
+	{6, (*run).mayRollBack, (*run).bootOld},
+	{3, (*run).mayLoseDisk, (*run).bootClone},
+	{3, always, (*run).bootForeign},
+	{3, isEtcd, (*run).bootRestored},
+	{1, func(r *run) bool { return r.movedFromEtcd }, (*run).deleteEtcdFiles},
+	{4, undisturbed, (*run).replaceLive},
+	{3, func(r *run) bool { return undisturbed(r) && r.mayLoseDisk() }, (*run).replaceFailed},
+	{4, func(r *run) bool { return undisturbed(r) && len(r.machines) < 5 }, (*run).grow},
+	{4, func(r *run) bool { return r.detour == nil }, (*run).administer},
+	{1, always, (*run).useTunnel},
+	{2, always, (*run).toggleFollower},
+	{1, undisturbed, (*run).takeBackup},
+}
+
+func always(*run) bool        { return true }
+func isEtcd(r *run) bool      { return r.asEtcd }
+func undisturbed(r *run) bool { return !r.disturbed }
+
+func (r *run) play() {
+	r.foundCluster()
+	for i := range *rounds {
+		r.round = round{}
+		r.reseed(i, 0)
+		for step := range 2 + r.rng.IntN(3) {
+			r.reseed(i, 2+step)
+			r.drawAction().do(r)
+			r.putWithCLI()
+			r.linger()
+		}
+		r.reseed(i, 1)
+		r.undo()
+		if reachedLimit := r.verify() || r.repair() || r.verify(); reachedLimit {
+			return
+		}
+		r.resumeFollower()
+	}
+	r.verifyBackups()
+}
+
+// reseed gives each step its own random numbers, so that the timing of one step does not change the
+// choices of the next.
+func (r *run) reseed(round, step int) {
+	var key [32]byte
+	copy(key[:], fmt.Sprint(r.seed, round, step))
+	r.rng = rand.New(rand.NewChaCha8(key))
+}
+
+func (r *run) drawAction() action {
+	var urn []action
+	for _, a := range actions {
+		for range a.weight {
+			urn = append(urn, a)
+		}
+	}
+	for {
+		if a := pick(r, urn); a.possible(r) {
+			return a
+		}
+	}
+}
+
+// linger lets the workload run. The longest pause suffices for the cluster to give up on a node.
+func (r *run) linger() {
+	time.Sleep(pick(r, []time.Duration{0, 300 * time.Millisecond, 2 * time.Second, 3 * time.Second, 7 * time.Second}))
+}
+
+func (r *run) oneIn(n int) bool { return r.rng.IntN(n) == 0 }
+
+func pick[T any](r *run, from []T) T { return from[r.rng.IntN(len(from))] }
+
+func (r *run) shuffled(from []*machine) (all []*machine) {
+	for _, i := range r.rng.Perm(len(from)) {
+		all = append(all, from[i])
+	}
+	return all
+}
+
+// someMembers returns at least one member, and usually one or two.
+func (r *run) someMembers() []*machine {
+	all := r.shuffled(r.members())
+	return all[:min(len(all), pick(r, []int{1, 1, 2, 2, 2, len(all)}))]
+}
