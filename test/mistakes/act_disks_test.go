@@ -98,7 +98,7 @@ func (r *run) someImage(m *machine) *image {
 func (r *run) bootOld() {
 	m := pick(r, r.members())
 	i, overwrite := r.someImage(m), !r.oneIn(4)
-	if !r.oneIn(4) && overwrite && undisturbed(r) && r.mayLoseDisk() {
+	if !r.oneIn(4) && undisturbed(r) && r.mayLoseDisk() {
 		r.awaitWitnesses(i)
 	}
 	r.reboot([]*machine{m}, func(m *machine) {
@@ -108,7 +108,7 @@ func (r *run) bootOld() {
 			r.detour = &detour{image: i, began: time.Now()}
 			return
 		}
-		r.addFork(m.own, m.mounted, i, overwrite)
+		r.addFork(m.own, m.mounted, i)
 		if overwrite {
 			r.note("discard %s", m.own)
 			m.own = m.mounted
@@ -121,6 +121,9 @@ func (r *run) bootOld() {
 func (r *run) bootClone() {
 	all := r.shuffled(r.members())
 	i, host := r.someImage(all[0]), all[1]
+	if !r.oneIn(4) && undisturbed(r) {
+		r.awaitWitnesses(i)
+	}
 	if r.oneIn(2) {
 		host = r.addMachine(nil)
 	}
@@ -128,7 +131,7 @@ func (r *run) bootClone() {
 		m.mounted = r.diskFrom("clone", i)
 		m.mounted.displaces = true
 		r.note("make %s from %s", m.mounted, i.name)
-		r.addFork(all[0].own, m.mounted, i, false)
+		r.addFork(all[0].own, m.mounted, i)
 	})
 }
 

@@ -32,6 +32,7 @@ func (r *run) changeMembers(verb string, m *machine, done error, call func(conte
 // nodeID returns the ID of the node at a machine's address, which is also its member ID.
 func (r *run) nodeID(m *machine) (id uint64) {
 	r.await("the ID of "+m.name, func(ctx context.Context) error {
+		r.requireRunning(m)
 		status, err := pb.NewMaintenanceClient(m.conn).Status(ctx, &pb.StatusRequest{})
 		id = status.GetHeader().GetMemberId()
 		return err
@@ -42,8 +43,14 @@ func (r *run) nodeID(m *machine) (id uint64) {
 // announce adds a machine as a member, and starts it.
 func (r *run) announce(m *machine, learner bool) {
 	if r.asEtcd {
-		r.changeMembers(fmt.Sprintf("add --learner=%v", learner), m, rpctypes.ErrGRPCPeerURLExist, func(ctx context.Context, api pb.ClusterClient) error {
-			_, err := api.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: []string{"http://" + m.peer}, IsLearner: learner})
+		r.changeMembers(fmt.Sprintf("add --learner=%v", learner), m, nil, func(ctx context.Context, api pb.ClusterClient) error {
+			urls := []string{"http://" + m.peer}
+			_, err := api.MemberAdd(ctx, &pb.MemberAddRequest{PeerURLs: urls, IsLearner: learner})
+			// A repetition may be refused because the member that it has added is not started.
+			list, _ := api.MemberList(ctx, &pb.MemberListRequest{Linearizable: true})
+			if slices.ContainsFunc(list.GetMembers(), func(o *pb.Member) bool { return slices.Equal(o.PeerURLs, urls) }) {
+				return nil
+			}
 			return err
 		})
 	}

@@ -83,6 +83,7 @@ func (r *run) resumeFollower() {
 	f, began, restarted := &r.follower, time.Now(), false
 	if f.process.running() && f.target != r.peers() {
 		r.stopFollower(syscall.SIGKILL)
+		f.process = nil
 	}
 	r.await("the backup to catch up", func(context.Context) error {
 		if !f.process.running() {

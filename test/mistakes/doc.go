@@ -15,7 +15,8 @@
 //   - An intact directory is refused, although nothing displaced, copied or removed its node.
 //
 // A round destroys or rolls back only as many disks as the cluster is documented to survive. Any
-// number of nodes may be down or on a wrong directory. limits_test.go has the only excuses for a loss.
+// number of nodes may be down or on a wrong directory. limits_test.go has the only excuses for a
+// loss, and a seed that needs one ends as skipped.
 //
 // A seed repeats its actions, but not their timing. Later rounds can differ if the timing decides
 // how many nodes remain. To add an action, list it in the table "actions".

@@ -2,12 +2,11 @@ package mistakes
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"regexp"
 	"slices"
+	"strings"
 	"time"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
 // tolerance is the number of nodes whose loss the manual says that the cluster survives.
@@ -41,15 +40,13 @@ func (l *ledger) mayHaveForked(s state, w write) bool {
 type fork struct {
 	original, copied *disk
 	image            *image
-	// overwritten is false if the original runs again. That is a second rollback, of the copy's
-	// run, and may come too soon for any peer to have stored that run.
-	overwritten bool
+	began            time.Time
 }
 
-func (r *run) addFork(original, copied *disk, i *image, overwritten bool) {
+func (r *run) addFork(original, copied *disk, i *image) {
 	original.refusable, copied.refusable, r.disturbed = true, true, true
 	r.lostDisks++
-	r.forks = append(r.forks, fork{original, copied, i, overwritten})
+	r.forks = append(r.forks, fork{original, copied, i, time.Now()})
 }
 
 // awaitWitnesses lets the healthy cluster work until all nodes have stored log positions that are
@@ -70,59 +67,89 @@ func (r *run) awaitWitnesses(i *image) {
 // unwitnessed returns the forks of this round that may have met a peer who could not detect them.
 func (r *run) unwitnessed() []fork {
 	return slices.DeleteFunc(slices.Clone(r.forks), func(f fork) bool {
-		return f.overwritten && !slices.ContainsFunc(r.machines, func(m *machine) bool {
-			return m.own != f.copied && !slices.Contains(f.image.witnesses, m.own)
+		return len(f.image.witnesses) > 0 && !slices.ContainsFunc(r.ran, func(d *disk) bool {
+			return d != f.copied && r.joined(d) && !slices.Contains(f.image.witnesses, d)
 		})
 	})
 }
 
-// contradiction matches the alarm in kvcli status about a contradicted committed entry.
-var contradiction = regexp.MustCompile(`partition (\d+)\b.*contradict`)
-
-// alarms returns the numbers of the partitions with that alarm.
-func alarms(s *kv.Status) (partitions []string) {
-	for _, sentence := range s.Unhealthy {
-		if match := contradiction.FindStringSubmatch(sentence); match != nil {
-			partitions = append(partitions, match[1])
-		}
-	}
-	return partitions
+// crash is the death of a node by SIGKILL.
+type crash struct {
+	disk *disk
+	at   time.Time
 }
 
-// excuse returns nil if a rollback that no peer witnessed explains the lost writes. Each must be newer
-// than the image, and its partition must have an alarm. Only a writer's last write to a partition
-// needs none if another node was stopped too, because that node may not have learned of the commit.
-func (r *run) excuse(ctx context.Context, s state, lost []write) error {
-	c := r.client.Load()
-	status, err := c.Admin().Status(ctx)
-	if err != nil {
-		return err
+// forgetsWithin bounds what a witness forgets in a crash: the manual's 2 s, and time for slow syncs.
+const forgetsWithin = 5 * time.Second
+
+// undetectable reports whether the manual allows the loss of w without an alarm. A peer that may
+// have acknowledged it must have crashed right after the image was taken, or the copy was started.
+func (r *run) undetectable(w write) bool {
+	for _, f := range r.unwitnessed() {
+		for _, c := range r.crashes {
+			soonAfter := func(t time.Time) bool { return !w.confirmedBefore(t) && c.at.Sub(t) < forgetsWithin }
+			if c.disk != f.original && c.disk != f.copied && w.sent.Before(c.at) && (soonAfter(f.image.began) || soonAfter(f.began)) {
+				return true
+			}
+		}
 	}
-	silent := map[string]string{} // the write without an alarm, by writer and partition
+	return false
+}
+
+// requireFork fails unless every lost write is newer than an image that no peer could detect. No
+// alarm excuses any other loss.
+func (r *run) requireFork(lost []write) {
+	forks := r.unwitnessed()
 	for _, w := range lost {
-		forks := slices.DeleteFunc(r.unwitnessed(), func(f fork) bool { return w.confirmedBefore(f.image.began) })
-		if len(forks) == 0 {
-			r.fail("%d acknowledged writes are lost, such as %v; the status reports %q", len(lost), w, status.Unhealthy)
-		}
-		peerStopped := slices.ContainsFunc(r.stopped, func(d *disk) bool { return d != forks[0].original && d != forks[0].copied })
-		in := c
-		if w.kind == kindEtcd {
-			in = c.In("etcd")
-		}
-		for _, key := range slices.DeleteFunc(w.keys(), s.has) {
-			p, err := in.Admin().Locate(ctx, []byte(key))
-			if err != nil {
-				return err
-			}
-			partition := fmt.Sprint(uint64(p.Descriptor.Partition))
-			if slices.Contains(alarms(status), partition) {
-				continue
-			}
-			if other := silent[w.kind+partition]; !peerStopped || other != "" && other != w.key {
-				return fmt.Errorf("partition %s has lost %v, and the status reports %q", partition, w, status.Unhealthy)
-			}
-			silent[w.kind+partition] = w.key
+		if !slices.ContainsFunc(forks, func(f fork) bool { return !w.confirmedBefore(f.image.began) }) {
+			r.fail("%d acknowledged writes are lost, such as %v", len(lost), w)
 		}
 	}
-	return nil
+}
+
+// endWithLoss ends a run whose cluster lacks writes.
+func (r *run) endWithLoss(lost []write) {
+	r.requireFork(lost)
+	i := slices.IndexFunc(lost, func(w write) bool { return !r.undetectable(w) })
+	if i < 0 {
+		r.t.Skipf("documented limit: a rollback whose witness had crashed has lost %d writes", len(lost))
+	}
+	r.await("an alarm", func(context.Context) error {
+		r.supervise() // calls endWithAlarm
+		return fmt.Errorf("a rollback has lost %d acknowledged writes, such as %v", len(lost), lost[i])
+	})
+}
+
+// contradicts reports whether a node has exited to keep writes that the cluster may have lost.
+func (m *machine) contradicts() bool {
+	return !m.process.running() && strings.Contains(m.process.exit().Error(), "may have lost acknowledged writes")
+}
+
+// endWithAlarm ends a run in which a node contradicts the cluster. The node must refuse to start
+// again, and the status must show the alarm unless the core has stopped too.
+func (r *run) endWithAlarm(m *machine) {
+	if len(r.unwitnessed()) == 0 {
+		r.fail("%s contradicts the cluster, although no rollback lacked a witness: %v", m.name, m.process.exit())
+	}
+	r.await("the alarm in the status", func(context.Context) error {
+		r.start(m)
+		if _, err := m.process.Wait(*patience); err != nil || !m.contradicts() {
+			r.fail("%s no longer contradicts the cluster after a restart", m.name)
+		}
+		out, err := r.cli(r.peers(), "status", "--strict")
+		if text := string(out); err == nil || strings.Contains(text, `"stale":false`) && !strings.Contains(text, "acknowledged writes may be lost") {
+			return errors.New(text)
+		}
+		return nil
+	})
+	ctx, cancel := context.WithTimeout(r.t.Context(), *patience/16)
+	defer cancel()
+	began := time.Now()
+	got, err := r.read(ctx)
+	if err != nil {
+		r.t.Skipf("documented limit: a rollback without a witness has stopped %s and the cluster", m.name)
+	}
+	lost := r.ledger.missing(got, began)
+	r.requireFork(lost)
+	r.t.Skipf("documented limit: a rollback without a witness has stopped %s, and lost %d writes", m.name, len(lost))
 }

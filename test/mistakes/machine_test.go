@@ -115,7 +115,7 @@ func (r *run) start(m *machine) {
 			earlier.refusable = true
 		}
 	}
-	m.disks = append(m.disks, m.mounted)
+	m.disks, r.ran = append(m.disks, m.mounted), append(r.ran, m.mounted)
 	if m.mounted.standalone {
 		r.launch(m, m)
 	} else {
@@ -168,11 +168,13 @@ func (r *run) stopWith(m *machine, s syscall.Signal) {
 	}
 	if m.process.running() {
 		r.note("stop %s with signal %d", m.name, s)
-		r.end(m.process, s)
+		if r.end(m.process, s); s == syscall.SIGKILL {
+			r.crashes = append(r.crashes, crash{m.mounted, time.Now()})
+		}
 	} else {
 		r.note("%s has ended by itself with %v", m.name, m.process.exit())
 	}
-	m.process, r.disturbed, r.stopped = nil, true, append(r.stopped, m.mounted)
+	m.process, r.disturbed = nil, true
 }
 
 // healthy makes the check that an operator's automation makes before its next step.
@@ -197,9 +199,13 @@ func (r *run) healthy(ctx context.Context, m *machine) error {
 
 func (r *run) awaitHealthy(m *machine) {
 	r.await(m.name+" to be healthy", func(ctx context.Context) error {
-		if !m.process.running() {
-			r.fail("%s should become healthy, but ended with %v", m.name, m.process.exit())
-		}
+		r.requireRunning(m)
 		return r.healthy(ctx, m)
 	})
+}
+
+func (r *run) requireRunning(m *machine) {
+	if !m.process.running() {
+		r.fail("%s should serve, but ended with %v", m.name, m.process.exit())
+	}
 }

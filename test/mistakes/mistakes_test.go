@@ -88,6 +88,9 @@ func (r *run) play() {
 	r.foundCluster()
 	for i := range *rounds {
 		r.round = round{}
+		for _, m := range r.machines {
+			r.ran = append(r.ran, m.own)
+		}
 		r.reseed(i, 0)
 		for step := range 2 + r.rng.IntN(3) {
 			r.reseed(i, 2+step)
@@ -97,9 +100,9 @@ func (r *run) play() {
 		}
 		r.reseed(i, 1)
 		r.undo()
-		if reachedLimit := r.verify() || r.repair() || r.verify(); reachedLimit {
-			return
-		}
+		r.verify()
+		r.repair()
+		r.verify() // a repair from the wrong replica would lose writes
 		r.resumeFollower()
 	}
 	r.verifyBackups()

@@ -55,7 +55,8 @@ type run struct {
 // round records the mistakes since the cluster was last known to be healthy.
 type round struct {
 	disturbed   bool    // the operator has no reason to believe that the cluster is healthy
-	stopped     []*disk // the disks whose process was stopped
+	ran         []*disk // the disks that had a process
+	crashes     []crash
 	substitutes []*disk // empty, foreign and restored directories that were started
 	lostDisks   int     // destroyed, rolled back or cloned
 	forks       []fork
@@ -74,15 +75,15 @@ func newRun(t *testing.T, binaries cluster.Binaries, seed uint64) *run {
 	return r
 }
 
-var crash = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+var panicLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
 
 // conclude prints the finding, or else deletes the run's files.
 func (r *run) conclude() {
 	r.workload.Wait()
 	logs, _ := filepath.Glob(filepath.Join(r.dir, "*.log")) // the pattern is valid
 	for _, path := range logs {
-		if text, _ := os.ReadFile(path); crash.Match(text) {
-			r.report("%s shows a crash: %s", filepath.Base(path), crash.Find(text))
+		if text, _ := os.ReadFile(path); panicLine.Match(text) {
+			r.report("%s shows a crash: %s", filepath.Base(path), panicLine.Find(text))
 		}
 	}
 	journal := strings.Join(r.journal, "\n")

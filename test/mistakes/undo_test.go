@@ -65,6 +65,9 @@ func (r *run) supervise() {
 		if m.process.running() {
 			continue
 		}
+		if m.contradicts() {
+			r.endWithAlarm(m)
+		}
 		if m.exits++; m.exits > 1 {
 			if !m.own.refusable {
 				r.fail("%s does not start on the intact %s: %v", m.name, m.own, m.process.exit())
@@ -83,9 +86,20 @@ func (r *run) supervise() {
 	}
 }
 
-// verify compares the cluster with the ledger. It reports whether the run has reached a documented
-// limit, after which the ledger no longer describes the cluster.
-func (r *run) verify() (reachedLimit bool) {
+// read returns the state of the cluster.
+func (r *run) read(ctx context.Context) (state, error) {
+	got, err := scan(ctx, r.client.Load())
+	if err != nil {
+		return nil, err
+	}
+	via := r.machines[max(0, slices.IndexFunc(r.machines, func(m *machine) bool { return m.process.running() }))]
+	revisioned, err := scanEtcd(ctx, via.address)
+	maps.Copy(got, revisioned)
+	return got, err
+}
+
+// verify compares the cluster with the ledger.
+func (r *run) verify() {
 	const what = "the cluster to serve, with enough intact disks running"
 	r.connect()
 	r.awaitWrites(what, r.supervise)
@@ -93,45 +107,27 @@ func (r *run) verify() (reachedLimit bool) {
 	var got state
 	r.await(what, func(ctx context.Context) (err error) {
 		r.supervise()
-		if got, err = scan(ctx, r.client.Load()); err != nil {
-			return err
-		}
-		revisioned, err := scanEtcd(ctx, pick(r, r.machines).address)
-		maps.Copy(got, revisioned)
+		got, err = r.read(ctx)
 		return err
 	})
 	r.ledger.learn(got, r.detour)
 	if lost := r.ledger.missing(got, began); len(lost) > 0 {
-		r.await(fmt.Sprintf("an alarm about %d lost writes", len(lost)), func(ctx context.Context) error {
-			r.supervise()
-			return r.excuse(ctx, got, lost)
-		})
-		r.t.Logf("the run ends at a documented limit: a rollback without a witness has lost %d writes", len(lost))
-		return true
+		r.endWithLoss(lost)
 	}
 	if err := r.ledger.existed(got); err != nil {
 		r.fail("the cluster's state is wrong: %v", err)
 	}
 	r.note("all acknowledged writes are among the %d keys", len(got))
-	return false
 }
 
 // repair follows the advice of kvcli status until the cluster is whole, and compares the replicas.
-// It reports whether a rollback without a witness has raised an alarm instead.
-func (r *run) repair() (reachedLimit bool) {
+func (r *run) repair() {
 	r.await("the cluster to repair itself", func(ctx context.Context) error {
 		r.supervise()
 		admin := r.client.Load().Admin()
 		status, err := admin.Status(ctx)
 		if err != nil {
 			return err
-		}
-		if reachedLimit = len(alarms(status)) > 0; reachedLimit {
-			if len(r.unwitnessed()) == 0 {
-				r.fail("a committed entry was contradicted, although any rollback had witnesses: %q", status.Unhealthy)
-			}
-			r.t.Logf("the run ends at a documented limit: %q", status.Unhealthy)
-			return nil
 		}
 		for _, n := range status.Nodes {
 			if n.Liveness == kv.NodeLive && (n.Duty == kv.DutyDrained || n.Duty == kv.DutyLeaving) {
@@ -156,7 +152,6 @@ func (r *run) repair() (reachedLimit bool) {
 		m.own.displaces, m.own.refusable, m.disks = false, false, []*disk{m.own}
 	}
 	r.note("no repair is left to wait for")
-	return reachedLimit
 }
 
 func (r *run) allLive(s *kv.Status) error {
