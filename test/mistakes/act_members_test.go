@@ -70,7 +70,7 @@ func (r *run) join(m *machine) {
 	}
 	r.awaitHealthy(m)
 	r.note("%s is healthy", m.name)
-	r.connect()
+	r.connect(nothing)
 }
 
 func (r *run) remove(m *machine, id uint64) {
@@ -153,7 +153,7 @@ func (r *run) trustHealth() {
 	for _, m := range r.shuffled(r.machines)[:r.tolerance()] {
 		r.stopWith(m, syscall.SIGKILL)
 	}
-	r.awaitWrites("a majority of the healthy members to serve", func() {})
+	r.awaitWrites("a majority of the healthy members to serve", nothing)
 }
 
 // administer interrupts and repeats admin commands, whatever state the cluster is in. Each may fail.

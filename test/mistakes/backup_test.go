@@ -182,7 +182,7 @@ func (r *run) verifyEarlierPoints(destination string) {
 func (r *run) verifyPoint(b backup, flags ...string) {
 	m := r.startAlone("rehearsal")
 	defer m.process.Kill()
-	c := r.open(m.peer)
+	c := r.open(m.peer, nothing)
 	defer c.Close()
 	args := append([]string{"restore", b.name}, flags...)
 	out := r.interruptCLI(m.peer, args...)

@@ -55,7 +55,7 @@ func (r *run) addFork(original, copied *disk, i *image) {
 func (r *run) awaitWitnesses(i *image) {
 	for range 8 {
 		time.Sleep(time.Second)
-		r.awaitWrites("the healthy cluster to serve", func() {})
+		r.awaitWrites("the healthy cluster to serve", nothing)
 		r.await("all nodes to be live", r.whole)
 	}
 	for _, m := range r.machines {

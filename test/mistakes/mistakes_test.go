@@ -17,17 +17,25 @@ var (
 	seedCount = flag.Uint64("seeds", 1, "with -seed, run this many consecutive seeds")
 	duration  = flag.Duration("duration", 0, "start fresh seeds for this long, or until one has a finding")
 	jobs      = flag.Int("jobs", 4, "run this many seeds at once")
-	rounds    = flag.Int("rounds", 2, "make and undo mistakes this many times in each seed")
+	rounds    = flag.Int("rounds", 2, "with -seed or -duration, make and undo mistakes this many times in each seed")
 	patience  = flag.Duration("patience", 2*cluster.Patience, "report a finding if a step that takes seconds has not succeeded after this long")
 )
 
-// fixedSeeds run by default.
-var fixedSeeds = []uint64{1, 2, 3, 4}
+// fixedSeeds run by default, for one round each. A change to the actions changes what they do.
+var fixedSeeds = []uint64{
+	6,   // a single node runs on an old and on an empty directory, under the follower
+	22,  // a rolled-back member meets only a lagging peer
+	34,  // a member is removed, and is added again on its old store
+	107, // two of five nodes start without their volumes
+}
 
 // TestMistakes runs the fixed seeds, or as the flags say. The seeds mostly wait, so their
 // concurrency does not depend on the number of CPUs.
 func TestMistakes(t *testing.T) {
 	binaries := cluster.Build(t)
+	if *firstSeed == 0 && *duration == 0 {
+		*rounds = 1
+	}
 	fresh, end := 1+rand.Uint64N(1e9), time.Now().Add(*duration)
 	var started atomic.Uint64
 	next := func() (seed uint64, ok bool) {

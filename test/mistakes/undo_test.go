@@ -101,7 +101,7 @@ func (r *run) read(ctx context.Context) (state, error) {
 // verify compares the cluster with the ledger.
 func (r *run) verify() {
 	const what = "the cluster to serve, with enough intact disks running"
-	r.connect()
+	r.connect(r.supervise)
 	r.awaitWrites(what, r.supervise)
 	began := time.Now()
 	var got state

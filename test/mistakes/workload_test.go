@@ -52,7 +52,7 @@ func (r *run) foundCluster() {
 	}
 	r.clusterID = r.createKeyspace(r.peers())
 	r.awaitJoined(r.machines[0])
-	r.connect()
+	r.connect(nothing)
 	r.repair()
 	for _, m := range r.machines {
 		r.await("the ballast on "+m.name, func(ctx context.Context) error { return r.readLocally(ctx, m.address) })
@@ -71,8 +71,11 @@ func (r *run) foundCluster() {
 	r.newDestination()
 }
 
-func (r *run) open(target string, options ...client.Option) (c *client.Client) {
+func nothing() {}
+
+func (r *run) open(target string, meanwhile func(), options ...client.Option) (c *client.Client) {
 	r.await("a connection to "+target, func(ctx context.Context) (err error) {
+		meanwhile()
 		c, err = client.Open(ctx, target, options...)
 		return err
 	})
@@ -82,7 +85,7 @@ func (r *run) open(target string, options ...client.Option) (c *client.Client) {
 
 // createKeyspace creates the workload's keyspace, and returns the ID of the cluster.
 func (r *run) createKeyspace(target string) uint64 {
-	c := r.open(target)
+	c := r.open(target, nothing)
 	defer c.Close()
 	r.await("the keyspace", func(ctx context.Context) error {
 		if err := c.Admin().CreateKeyspace(ctx, keyspace, client.ByHash(buckets)); err != nil && kv.KindOf(err) != kv.Exists {
@@ -94,12 +97,12 @@ func (r *run) createKeyspace(target string) uint64 {
 }
 
 // connect gives the workload a new client if the cluster's addresses have changed.
-func (r *run) connect() {
+func (r *run) connect(meanwhile func()) {
 	if r.target == r.peers() {
 		return
 	}
 	r.target = r.peers()
-	if old := r.client.Swap(r.open(r.target, client.WithClusterID(r.clusterID))); old != nil {
+	if old := r.client.Swap(r.open(r.target, meanwhile, client.WithClusterID(r.clusterID))); old != nil {
 		_ = old.Close()
 	}
 }
