@@ -32,8 +32,10 @@ func (r *run) startSome() {
 // That majority prefers the nodes that went down first, which know the least.
 func (r *run) reboot(some []*machine, change func(*machine)) {
 	var others []*machine
-	if r.oneIn(3) {
+	if r.oneIn(3) || r.degraded {
 		others = r.shuffled(without(r.machines, some...))
+		up := slices.DeleteFunc(slices.Clone(others), func(m *machine) bool { return m.process == nil })
+		others = append(without(others, up...), up...)
 		for _, m := range others {
 			r.stop(m)
 			time.Sleep(pick(r, []time.Duration{0, time.Second, 3 * time.Second}))
@@ -77,6 +79,11 @@ func (r *run) mayRollBack() bool { return r.mayLoseDisk() || len(r.machines) == 
 // someImage returns an image of a machine's disk, and takes one if there is none.
 func (r *run) someImage(m *machine) *image {
 	if len(m.own.images) == 0 {
+		if others := without(r.members(), m); r.degraded && len(others) > 0 {
+			for _, o := range r.shuffled(others)[:len(others)/2] {
+				r.stop(o)
+			}
+		}
 		if healthy := undisturbed(r); r.oneIn(2) {
 			r.takeImage(m)
 		} else {

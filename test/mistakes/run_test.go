@@ -36,7 +36,8 @@ type run struct {
 	findings sync.Map // the text of the first finding with each format
 
 	asEtcd, movedFromEtcd bool
-	size                  int // the number of members on which the operator may rely
+	degraded              bool // a minority is down before each image, and each reboot is an outage
+	size                  int  // the number of members on which the operator may rely
 	machines              []*machine
 	clusterID, etcdID     uint64 // etcdID is the cluster ID in the headers of etcd's API
 	foreign               *image // a node of another cluster; nil until it is needed
@@ -70,6 +71,7 @@ func newRun(t *testing.T, binaries cluster.Binaries, seed uint64) *run {
 	}
 	// Any six consecutive seeds cover both commands with every size.
 	r := &run{t: t, binaries: binaries, seed: seed, dir: dir, names: map[string]int{}, asEtcd: seed%2 == 0, size: []int{1, 3, 5}[seed%3]}
+	r.degraded = seed%5 == 0 // otherwise a rollback would almost always meet a witness
 	r.reseed(-1, 0)
 	t.Cleanup(r.conclude) // runs last, when all processes have ended
 	return r
