@@ -101,14 +101,21 @@ func (c *continuity) admit(h *link.Handshake) error {
 // survey compares this node's memory with the histories and the memories of its peers. The node must
 // learn of a fork before it starts, because a leader would overwrite its log.
 func (c *continuity) survey(peers []*introduction) {
+	var memories []*witness.State
+	present := map[kv.NodeID]witness.History{}
 	for _, in := range peers {
 		theirs, err := witness.Decode(in.GetHistory())
 		if err != nil { // earlier releases send none
 			continue
 		}
-		c.judge(kv.NodeID(in.GetNodeId()), theirs.Own)
+		id := kv.NodeID(in.GetNodeId())
+		if memories, present[id] = append(memories, &theirs), theirs.Own; in.GetRunning() {
+			c.judge(id, theirs.Own)
+		}
+	}
+	for _, theirs := range memories {
 		var third kv.NodeID
-		if c.dir.Witness.Use(func(s *witness.State) { third = s.Disagrees(&theirs) }); third != 0 {
+		if c.dir.Witness.Use(func(s *witness.State) { third = s.Disagrees(theirs, present) }); third != 0 {
 			c.forked(third)
 		}
 	}

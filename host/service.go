@@ -38,8 +38,8 @@ func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.
 	reply := h.bootstrap.serveHello(ctx, req)
 	if r, caller := h.running.Load(), kv.NodeID(req.GetFrom().GetNodeId()); h.bootstrap.isOther(req.GetFrom()) {
 		branched := false
-		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Testimony(r != nil), s.Branched(caller) })
-		if branched && r != nil {
+		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Testimony(), s.Branched(caller) })
+		if reply.From.Running = r != nil; branched && r != nil {
 			reply.From.CallerIncarnation = r.receiver.Incarnation(caller)
 		}
 	}

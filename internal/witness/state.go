@@ -79,10 +79,15 @@ func (s *State) Judge(peer kv.NodeID, h History) Verdict {
 
 // Disagrees returns a node of which another witness remembers a different history, or 0. Either
 // memory may be outdated, so it counts only if two served copies of a directory wrote the same record.
-func (s *State) Disagrees(other *State) kv.NodeID {
+// present holds the histories that nodes present themselves. If a node is on the copy that this
+// witness remembers, only the other witness must stop, which preserves a majority.
+func (s *State) Disagrees(other *State, present map[kv.NodeID]History) kv.NodeID {
 	for _, peer := range slices.Sorted(maps.Keys(other.peers)) {
 		for _, theirs := range other.peers[peer] {
-			if ours, _ := s.remembered(peer, theirs.Branch); ours.servedApart(theirs) && theirs.servedApart(ours) {
+			ours, _ := s.remembered(peer, theirs.Branch)
+			own := present[peer]
+			confirmed := own.Branch == ours.Branch && own.servedApart(theirs) && !ours.servedApart(own)
+			if ours.servedApart(theirs) && theirs.servedApart(ours) && !confirmed {
 				return peer
 			}
 		}
@@ -142,17 +147,13 @@ const magic = "KVDWITN1"
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Testimony returns the encoded state for a peer that is starting. It includes this node's own history
-// only if the node is running, because the stored end of its log is outdated. A node that contradicts
-// the cluster gives none, or it would stop the others as well.
-func (s *State) Testimony(running bool) []byte {
-	shared := State{peers: s.peers}
+// Testimony returns the encoded histories for a peer that is starting. A node that contradicts the
+// cluster gives none, or it would stop the others as well.
+func (s *State) Testimony() []byte {
 	if s.Contradiction != "" {
 		return nil
-	} else if running {
-		shared.Own = s.Own
 	}
-	return shared.Encode()
+	return (&State{Own: s.Own, peers: s.peers}).Encode()
 }
 
 // Encode returns the state with a checksum. Equal states have equal encodings.

@@ -107,7 +107,7 @@ func TestWitnessesCompareTheirMemories(t *testing.T) {
 	var intact, ours, theirs State
 	expect := func(what string, want kv.NodeID) {
 		t.Helper()
-		if a, b := ours.Disagrees(&theirs), theirs.Disagrees(&ours); a != want || b != want {
+		if a, b := ours.Disagrees(&theirs, nil), theirs.Disagrees(&ours, nil); a != want || b != want {
 			t.Errorf("%s: the witnesses disagree about nodes %d and %d, want %d", what, a, b, want)
 		}
 	}
@@ -127,6 +127,11 @@ func TestWitnessesCompareTheirMemories(t *testing.T) {
 	expect("a copy that never served", 0)
 	theirs.Advance(7, 3, 55, true)
 	expect("a copy that has served", 7)
+	old.Serve()
+	old.Own.End = 55
+	if present := (map[kv.NodeID]History{7: old.Own}); ours.Disagrees(&theirs, present) != 7 || theirs.Disagrees(&ours, present) != 0 {
+		t.Error("only the witness of the absent copy must stop")
+	}
 	ours.Retain([]kv.NodeInfo{{ID: 1}})
 	expect("an outdated registry", 7)
 	ours.Retain([]kv.NodeInfo{{ID: 8}})

@@ -218,10 +218,11 @@ type Introduction struct {
 	Locality     string `protobuf:"bytes,9,opt,name=locality,proto3" json:"locality,omitempty"`
 	Speaks       uint32 `protobuf:"varint,10,opt,name=speaks,proto3" json:"speaks,omitempty"` // the newest version that its binary supports; 0 before version 9
 	Offer        []byte `protobuf:"bytes,11,opt,name=offer,proto3" json:"offer,omitempty"`    // describes the data that the node brings from another system, if any
-	// These two fields are set only in a response to another node of the same cluster.
+	// The following fields are set only in a response to another node of the same cluster.
 	History []byte `protobuf:"bytes,12,opt,name=history,proto3" json:"history,omitempty"` // the histories that the node knows, in the format of its witness file
 	// The caller's newest known incarnation, if several copies of its directory are known to have run.
 	CallerIncarnation uint64 `protobuf:"varint,13,opt,name=caller_incarnation,json=callerIncarnation,proto3" json:"caller_incarnation,omitempty"`
+	Running           bool   `protobuf:"varint,14,opt,name=running,proto3" json:"running,omitempty"` // the node has opened its log, so its own history is up to date
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -345,6 +346,13 @@ func (x *Introduction) GetCallerIncarnation() uint64 {
 		return x.CallerIncarnation
 	}
 	return 0
+}
+
+func (x *Introduction) GetRunning() bool {
+	if x != nil {
+		return x.Running
+	}
+	return false
 }
 
 type HelloRequest struct {
@@ -692,7 +700,7 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"9\n" +
 	"\aBulkAck\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\x91\x03\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\xab\x03\n" +
 	"\fIntroduction\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.kvd.peer.v1.StoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -708,7 +716,8 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	" \x01(\rR\x06speaks\x12\x14\n" +
 	"\x05offer\x18\v \x01(\fR\x05offer\x12\x18\n" +
 	"\ahistory\x18\f \x01(\fR\ahistory\x12-\n" +
-	"\x12caller_incarnation\x18\r \x01(\x04R\x11callerIncarnation\"=\n" +
+	"\x12caller_incarnation\x18\r \x01(\x04R\x11callerIncarnation\x12\x18\n" +
+	"\arunning\x18\x0e \x01(\bR\arunning\"=\n" +
 	"\fHelloRequest\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\"m\n" +
 	"\n" +
