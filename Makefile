@@ -40,7 +40,7 @@ JOBS ?= $(shell expr 2 \* $(CORES))
 LONG          = ^(TestSeedsTwice|TestRegressions|TestScale)$$/^long$$
 LONG_PACKAGES = ./sim ./placement
 # The packages that `make test` leaves to `make test-long` as a whole. They fill disks and memory, or move much data.
-HEAVY = ./test/badinput ./test/elastic ./test/memory
+HEAVY = ./test/badinput ./test/elastic ./test/memory ./test/mistakes
 
 # The simulator is single-threaded and takes longest, so it starts first. Go's test cache is disabled,
 # because it does not know that the tests on real processes depend on the binaries.

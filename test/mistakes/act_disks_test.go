@@ -171,7 +171,7 @@ func (r *run) useTunnel() {
 	remote, local := r.newMachine("other", r.foreignDisk()), pick(r, r.members())
 	remote.advertised = local.peer
 	r.launch(remote, remote)
-	_, _ = remote.process.WaitReady(r.t.Context(), *patience) // it may refuse to start
+	_, _ = remote.process.WaitReady(r.t.Context(), *stepTimeout) // it may refuse to start
 	_, err := r.cli(remote.peer, "--keyspace", keyspace, "--timeout=2s", "put", "meant-for-the-tunnel", "x")
 	r.note("write through a tunnel to %s, which advertises the address of %s: error %v", remote.own, local.name, err)
 	remote.process.Kill()

@@ -21,7 +21,7 @@ import (
 
 // saveSnapshot returns the database that etcdctl snapshot save would store, without its checksum.
 func (r *run) saveSnapshot(m *machine) (database []byte, err error) {
-	ctx, cancel := context.WithTimeout(r.t.Context(), *patience/8)
+	ctx, cancel := context.WithTimeout(r.t.Context(), *stepTimeout/8)
 	defer cancel()
 	stream, err := pb.NewMaintenanceClient(m.conn).Snapshot(ctx, &pb.SnapshotRequest{})
 	for err == nil {

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -133,7 +135,7 @@ func (r *run) endWithAlarm(m *machine) {
 	}
 	r.await("the alarm in the status", func(context.Context) error {
 		r.start(m)
-		if _, err := m.process.Wait(*patience); err != nil || !m.contradicts() {
+		if _, err := m.process.Wait(*stepTimeout); err != nil || !m.contradicts() {
 			r.fail("%s no longer contradicts the cluster after a restart", m.name)
 		}
 		out, err := r.cli(r.peers(), "status", "--strict")
@@ -142,14 +144,47 @@ func (r *run) endWithAlarm(m *machine) {
 		}
 		return nil
 	})
-	ctx, cancel := context.WithTimeout(r.t.Context(), *patience/16)
+	ctx, cancel := context.WithTimeout(r.t.Context(), *stepTimeout/16)
 	defer cancel()
 	began := time.Now()
 	got, err := r.read(ctx)
 	if err != nil {
-		r.t.Skipf("documented limit: a rollback without a witness has stopped %s and the cluster", m.name)
+		r.endWithRecovery(began)
 	}
 	lost := r.ledger.missing(got, began)
 	r.requireFork(lost)
 	r.t.Skipf("documented limit: a rollback without a witness has stopped %s, and lost %d writes", m.name, len(lost))
+}
+
+// endWithRecovery ends a run in which neither history has a majority. kvd recover must then yield a
+// cluster that serves, and that has every write from before the image.
+func (r *run) endWithRecovery(began time.Time) {
+	args := []string{"recover", "--confirm", fmt.Sprintf("%016x", r.clusterID)}
+	for _, m := range r.machines {
+		if r.stopWith(m, syscall.SIGKILL); !r.joined(m.mounted) {
+			r.dropMachine(m)
+		} else if r.asEtcd {
+			args = append(args, "--data", filepath.Join(m.mounted.path, "kvd"))
+		} else {
+			args = append(args, "--data", m.mounted.path)
+		}
+	}
+	r.stopped.Store(true)
+	r.workload.Wait()
+	p := r.spawn("recover", nil, r.binaries.KVD, args...)
+	if code, err := p.Wait(*stepTimeout); err != nil || code != 0 {
+		r.fail("kvd recover failed: %v", p.exit())
+	}
+	for _, m := range r.machines {
+		r.start(m)
+	}
+	r.client.Store(r.open(r.peers(), nothing))
+	var got state
+	r.await("the recovered cluster to serve", func(ctx context.Context) (err error) {
+		got, err = r.read(ctx)
+		return err
+	})
+	lost := r.ledger.missing(got, began)
+	r.requireFork(lost)
+	r.t.Skipf("documented limit: a rollback without a witness has required kvd recover, and lost %d writes", len(lost))
 }

@@ -44,7 +44,7 @@ func (r *run) newAddress() *address {
 	}
 	const reconnectAfter = 200 * time.Millisecond
 	conn, err := grpc.NewClient("passthrough:///"+ports[1], grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy(),
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: reconnectAfter, Multiplier: 1, MaxDelay: reconnectAfter}, MinConnectTimeout: *patience}))
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: reconnectAfter, Multiplier: 1, MaxDelay: reconnectAfter}, MinConnectTimeout: *stepTimeout}))
 	r.must(err)
 	r.t.Cleanup(func() {
 		_ = conn.Close()

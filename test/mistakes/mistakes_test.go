@@ -13,12 +13,12 @@ import (
 )
 
 var (
-	firstSeed = flag.Uint64("seed", 0, "run only this seed, and print its actions")
-	seedCount = flag.Uint64("seeds", 1, "with -seed, run this many consecutive seeds")
-	duration  = flag.Duration("duration", 0, "start fresh seeds for this long, or until one has a finding")
-	jobs      = flag.Int("jobs", 4, "run this many seeds at once")
-	rounds    = flag.Int("rounds", 2, "with -seed or -duration, make and undo mistakes this many times in each seed")
-	patience  = flag.Duration("patience", 2*cluster.Patience, "report a finding if a step that takes seconds has not succeeded after this long")
+	firstSeed   = flag.Uint64("seed", 0, "run only this seed, and print its actions")
+	seedCount   = flag.Uint64("seeds", 1, "with -seed, run this many consecutive seeds")
+	duration    = flag.Duration("duration", 0, "start fresh seeds for this long, or until one has a finding")
+	jobs        = flag.Int("jobs", 4, "run this many seeds at once")
+	rounds      = flag.Int("rounds", 2, "with -seed or -duration, make and undo mistakes this many times in each seed")
+	stepTimeout = flag.Duration("step-timeout", 2*cluster.Patience, "report a finding if a step that takes seconds has not succeeded after this long")
 )
 
 // fixedSeeds run by default, for one round each. A change to the actions changes what they do.

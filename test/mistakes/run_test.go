@@ -49,6 +49,7 @@ type run struct {
 	target    string // of the client
 	writers   []*writer
 	workload  sync.WaitGroup
+	stopped   atomic.Bool // ends the workload early
 	follower  follower
 	backups   []backup
 }
@@ -135,11 +136,11 @@ func (r *run) must(err error) {
 	}
 }
 
-// await repeats try until it succeeds. An attempt gets a part of the patience, so that one request
+// await repeats try until it succeeds. An attempt gets a part of the timeout, so that one request
 // to a stopped process does not use it up.
 func (r *run) await(what string, try func(context.Context) error) {
-	for end := time.Now().Add(*patience); ; time.Sleep(200 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(r.t.Context(), *patience/8)
+	for end := time.Now().Add(*stepTimeout); ; time.Sleep(200 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(r.t.Context(), *stepTimeout/8)
 		err := try(ctx)
 		cancel()
 		if err == nil {
@@ -188,7 +189,7 @@ func (p *process) exit() error {
 // end sends a signal and returns the exit code.
 func (r *run) end(p *process, s syscall.Signal) int {
 	r.must(p.Signal(s))
-	code, err := p.Wait(*patience)
+	code, err := p.Wait(*stepTimeout)
 	if err != nil {
 		_ = p.Signal(syscall.SIGQUIT) // for a dump of the goroutines
 		r.fail("the process of %s got signal %d and %v", p.log, s, err)
@@ -203,7 +204,7 @@ func (r *run) spawnCLI(log, target string, args ...string) *process {
 // cli runs kvcli to its end, and returns its output.
 func (r *run) cli(target string, args ...string) ([]byte, error) {
 	p := r.spawnCLI("kvcli", target, args...)
-	if code, err := p.Wait(*patience); err != nil || code != 0 {
+	if code, err := p.Wait(*stepTimeout); err != nil || code != 0 {
 		p.Kill()
 		return p.out.Bytes(), p.exit()
 	}

@@ -111,10 +111,10 @@ func (r *run) connect(meanwhile func()) {
 // partition does not shield the others, but every eighth request has time for a slow machine.
 func (r *run) repeat(request func(ctx context.Context, n int) error) {
 	r.workload.Go(func() {
-		for n, failures := 0, 0; r.t.Context().Err() == nil; n++ {
+		for n, failures := 0, 0; r.t.Context().Err() == nil && !r.stopped.Load(); n++ {
 			timeout := time.Second
 			if failures%8 == 7 {
-				timeout = *patience / 16
+				timeout = *stepTimeout / 16
 			}
 			ctx, cancel := context.WithTimeout(r.t.Context(), timeout)
 			if failures++; request(ctx, n) == nil {
