@@ -83,7 +83,7 @@ func (o *Options) grpcOptions() []grpc.ServerOption {
 	const writeBytes = 256 << 10 // large, since each write wakes the client; connections share the buffers
 	const readBytes = 8 << 10    // small, since every connection keeps its own buffer
 	return append(wire.ServerOptions(),
-		grpc.Creds(delayAcks{certs.ServerCredentials()}),
+		grpc.Creds(certs.ServerCredentials()),
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.MaxHeaderListSize(64<<10),
 		grpc.MaxRecvMsgSize(o.messageBytesMax()),

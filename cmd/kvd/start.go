@@ -99,7 +99,6 @@ func start(cfg *config, out *logWriter) error {
 	}
 	tuneMemory(cfg, log)
 	defer followLiveHeap(cfg)()
-	defer followBulkWork()()
 	cfg.host.Limits.MemoryBytes = budgetBytes(cfg)
 	logging.Adopt(log, out.close)
 	if err := cfg.listeners.listen(); err != nil {

@@ -99,7 +99,6 @@ type call struct {
 
 func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler {
 	return func(service any, ctx context.Context, _ func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
-		growStack(false)
 		c := &call{port: p, interceptor: interceptor}
 		c.Begin(ctx, p.Budget)
 		defer c.End(nil)
