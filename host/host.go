@@ -19,6 +19,7 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -59,6 +60,8 @@ type Host struct {
 	group    sync.WaitGroup
 	stop     context.CancelFunc // stops the background tasks, and waits until the node no longer restarts
 }
+
+var _ capability.All = (*Host)(nil)
 
 // network holds the host's listeners and servers.
 type network struct {

@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/ttl/lifetime"
 	"github.com/kvd-db/kvd/kv"
@@ -29,7 +30,7 @@ type localBackend struct {
 // Version returns the cluster version if the backend knows it, as a host does, and kv.VersionOldest
 // otherwise.
 func (l localBackend) Version() kv.Version {
-	if b, ok := l.Backend.(router.Versioned); ok {
+	if b, ok := l.Backend.(capability.Versioned); ok {
 		return b.Version()
 	}
 	return kv.VersionOldest
@@ -104,13 +105,9 @@ func passedOnError(err error, node kv.NodeID) *kv.Error {
 	return e
 }
 
-// addressBook is a backend that knows other nodes' addresses without the cluster map, which only
-// nodes with a replica of the core have.
-type addressBook interface{ AddressOf(kv.NodeID) string }
-
 // address returns the last known address of node n, or "" if there is none.
 func (s *Server) address(ctx context.Context, n kv.NodeID) string {
-	if book, ok := s.backend.(addressBook); ok {
+	if book, ok := s.backend.(capability.AddressBook); ok {
 		return book.AddressOf(n)
 	}
 	a, err := s.backend.Admin(ctx, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})

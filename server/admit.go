@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -24,7 +25,7 @@ const unauthenticatedTimeout = 5 * time.Second
 // guardOf returns the guard of a backend that has users, as a host does. Otherwise it returns nil,
 // which allows everything.
 func guardOf(b router.Backend) *access.Guard {
-	if g, ok := b.(interface{ Guard() *access.Guard }); ok {
+	if g, ok := b.(capability.Guarded); ok {
 		return g.Guard()
 	}
 	return nil

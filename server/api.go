@@ -5,6 +5,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/host/logging"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/server/internal/api"
 	"github.com/kvd-db/kvd/server/internal/httpapi"
@@ -13,13 +14,13 @@ import (
 // serveAPI serves the API for other languages, with gRPC and with HTTP.
 func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 	options := api.Options{Local: localBackend{s.backend, s}, Certs: o.Certs, Guard: s.guard, Port: *s.port, Log: logging.Slog(o.Log)}
-	if h, ok := s.backend.(interface{ Ready() error }); ok {
+	if h, ok := s.backend.(capability.Readiness); ok {
 		options.Ready = h.Ready
 	}
 	s.api = api.New(options)
 	s.api.Register(g)
 	names := func() (all []string) {
-		if h, ok := s.backend.(interface{ Names() []string }); ok {
+		if h, ok := s.backend.(capability.Named); ok {
 			all = h.Names()
 		}
 		if o.Hosts != nil {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
@@ -17,7 +18,7 @@ import (
 // other backends nothing is charged.
 func portOf(b router.Backend) *admission.Port {
 	p := &admission.Port{}
-	if h, ok := b.(interface{ Port() admission.Port }); ok {
+	if h, ok := b.(capability.Budgeted); ok {
 		*p = h.Port()
 	}
 	p.Status = func(err *kv.Error) error { return wire.Status(err) }

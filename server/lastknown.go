@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -19,12 +20,6 @@ const (
 	trackIntervalFirst = 250 * time.Millisecond
 )
 
-// lastKnownStore is a backend that keeps the latest responses of the core's leader, to serve them
-// during an outage.
-type lastKnownStore interface {
-	Remember(*kv.Status, *kv.Topology)
-}
-
 // tracker is the handle of a running trackCluster. A function field in Server would make that type
 // incomparable.
 type tracker struct{ stop func() }
@@ -32,7 +27,7 @@ type tracker struct{ stop func() }
 // trackCluster periodically passes the cluster's status and map to the backend, until stop is
 // called.
 func (s *Server) trackCluster() *tracker {
-	to, ok := s.backend.(lastKnownStore)
+	to, ok := s.backend.(capability.LastKnownStore)
 	if !ok {
 		return &tracker{stop: func() {}}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -17,9 +18,6 @@ const (
 	// propagateTimeout is how long a policy change waits for unresponsive nodes.
 	propagateTimeout = 3 * time.Second
 )
-
-// enforcer is a backend that enforces grants and quotas.
-type enforcer interface{ Enforce(*kv.PolicyAnswer) }
 
 // policyFollower fetches the policy and quotas from the core once a second, and immediately when
 // await needs a newer policy (docs/design/users.md).
@@ -37,7 +35,7 @@ type policyFollower struct {
 func (s *Server) followPolicy() *policyFollower {
 	ctx, cancel := context.WithCancel(context.Background())
 	f := &policyFollower{wake: make(chan struct{}, 1), cancel: cancel, changed: make(chan struct{})}
-	if to, ok := s.backend.(enforcer); ok {
+	if to, ok := s.backend.(capability.Enforcer); ok {
 		f.group.Go(func() { f.run(ctx, s, to) })
 	}
 	return f
@@ -48,7 +46,7 @@ func (f *policyFollower) close() {
 	f.group.Wait()
 }
 
-func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
+func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enforcer) {
 	for pause := policyRetry; ; {
 		select {
 		case <-ctx.Done():
@@ -64,7 +62,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to enforcer) {
 	}
 }
 
-func (f *policyFollower) fetch(ctx context.Context, s *Server, to enforcer) error {
+func (f *policyFollower) fetch(ctx context.Context, s *Server, to capability.Enforcer) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*policyInterval)
 	defer cancel()
 	known, _ := f.current()

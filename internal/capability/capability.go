@@ -1,0 +1,51 @@
+// Package capability declares the optional methods of a backend, which package server finds by type
+// assertion. A failed assertion silently turns a feature off, even authorization, so server must use
+// only these interfaces, and package host asserts at compile time that it implements All.
+package capability
+
+import (
+	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// All is a backend with every capability. Other backends may have any subset.
+type All interface {
+	identity.Node
+	Guarded
+	Enforcer
+	Budgeted
+	Versioned
+	AddressBook
+	LastKnownStore
+	Readiness
+	Named
+}
+
+// Guarded authorizes callers. Without it, everything is allowed.
+type Guarded interface{ Guard() *access.Guard }
+
+// Enforcer enforces grants and quotas. Without it, the policy is not fetched.
+type Enforcer interface{ Enforce(*kv.PolicyAnswer) }
+
+// Budgeted limits the resources of calls. Without it, nothing is charged.
+type Budgeted interface{ Port() admission.Port }
+
+// Versioned knows the cluster version. Without it, kv.VersionOldest applies.
+type Versioned interface{ Version() kv.Version }
+
+// AddressBook knows other nodes' addresses. Without it, they come from the cluster map, which only
+// nodes with a replica of the core have.
+type AddressBook interface{ AddressOf(kv.NodeID) string }
+
+// LastKnownStore keeps the latest responses of the core's leader, to serve them during an outage.
+type LastKnownStore interface {
+	Remember(*kv.Status, *kv.Topology)
+}
+
+// Readiness reports why the node cannot serve. Without it, the node counts as ready.
+type Readiness interface{ Ready() error }
+
+// Named lists the names by which HTTP clients may address the node without TLS.
+type Named interface{ Names() []string }
