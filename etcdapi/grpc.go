@@ -47,18 +47,15 @@ var waitingMethods = map[string]bool{
 }
 
 // tap runs on the goroutine that reads a connection, before a call gets its own goroutine. It
-// authorizes the call, charges its headers, and throttles a burst of waiting calls.
+// authorizes the call and accounts for it, and must not block.
 func (s *Server) tap(ctx context.Context, info *tap.Info) (_ context.Context, err error) {
 	if !isHealthMethod(info.FullMethodName) {
 		if ctx, err = s.admit(ctx, info); err != nil {
 			return ctx, err
 		}
 	}
-	if err := admission.ChargeHeaders(ctx, s.options.Memory, info.Header); err != nil {
+	if err := s.arrivals.Admit(ctx, info); err != nil {
 		return ctx, status(err)
-	}
-	if waitingMethods[info.FullMethodName] {
-		s.bursts.Wait(ctx, s.hub.memory.rejecting())
 	}
 	return ctx, nil
 }

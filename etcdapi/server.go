@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -60,6 +61,8 @@ type Options struct {
 	Storage Storage
 	// Memory is the node's memory budget. If it is nil, memory is not accounted for.
 	Memory *memory.Budget
+	// Pacing is the node's controller, which throttles bursts. It may be nil.
+	Pacing *pace.Controller
 	// Metrics gathers the node's metrics, some of which are exported under etcd's names. It may be
 	// nil.
 	Metrics prometheus.Gatherer
@@ -142,13 +145,13 @@ type Server struct {
 	http    *mux.HTTPServer
 	health  *health.Server
 	hub     *hub
-	bursts  admission.Bursts
 	leader  *leaderMonitor
 	roster  roster
 	cancel  context.CancelFunc
 	group   sync.WaitGroup
 
 	authority *authority
+	arrivals  *admission.Tap
 
 	draining   context.Context // done once Drain or Close is called
 	beginDrain context.CancelFunc
@@ -172,6 +175,7 @@ func newServer(o Options, lostAfter time.Duration) *Server {
 	ctx, cancel := context.WithCancel(context.Background())
 	gateway := newGateway(s)
 	s.cancel, s.http, s.hub = cancel, s.newHTTP(ctx, gateway), newHub(s, ctx)
+	s.arrivals = admission.NewTap(o.Memory, o.Pacing, waitingMethods, s.hub.memory.rejecting)
 	s.draining, s.beginDrain = context.WithCancel(ctx)
 	services := gateway.registrar(gateway.port.Registrar(s.grpc))
 	pb.RegisterKVServer(services, &kvService{server: s})
@@ -203,7 +207,7 @@ func (s *Server) Serve(l net.Listener) {
 	if m, ok := l.(*mux.Listener); ok {
 		l = m.Graceful() // so that Drain does not abort HTTP requests
 	}
-	s.group.Go(func() { _ = s.grpc.Serve(admission.Throttled(l)) }) // returns when l is closed
+	s.group.Go(func() { _ = s.grpc.Serve(admission.Throttled(l, s.options.Pacing)) }) // returns when l is closed
 }
 
 // Drain stops accepting connections, sends GOAWAY on the open ones, and waits until the calls in

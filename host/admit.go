@@ -11,7 +11,6 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
-	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -45,8 +44,8 @@ var waitingMethods = map[string]bool{
 
 // admitHeaders rejects a call before its body is read if it is meant for another cluster, if the caller
 // is not authorized, or if the caller is a client whose connection exceeds the connection limit. Other
-// nodes are exempt from that limit. It runs on the goroutine that reads the connection, and blocks only
-// to throttle a burst of waiting calls.
+// nodes are exempt from that limit. It runs on the goroutine that reads the connection, and must not
+// block.
 func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if err := identity.Admit(h, info.Header[identity.Header]); err != nil {
 		return ctx, wire.Status(err)
@@ -61,11 +60,8 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	if err := rights.Method(info.FullMethodName); err != nil {
 		return ctx, wire.Status(h.guard.Refused(err))
 	}
-	if err := admission.ChargeHeaders(ctx, h.memory, info.Header); err != nil {
+	if err := h.calls.Admit(ctx, info); err != nil {
 		return ctx, wire.Status(err)
-	}
-	if waitingMethods[info.FullMethodName] {
-		h.bursts.Wait(ctx, h.memory.RejectsStanding())
 	}
 	return ctx, nil
 }

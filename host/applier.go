@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -17,6 +18,7 @@ import (
 // the engine so that the log can be truncated, and runs garbage collection and placement planning.
 type applier struct {
 	engine  *mvcc.Engine
+	pacing  *pace.Controller
 	applied func([]*node.Apply)
 	flushed func([]node.Flushed)
 	full    func(bool) // notifies the node that the engine rejects or accepts writes

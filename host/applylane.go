@@ -137,21 +137,17 @@ func (l *applyLane) applyLarge() bool {
 func (l *applyLane) applyInSteps(large *node.Apply) bool {
 	a, ok := l.applier, true
 	others := func() { ok = ok && l.apply(l.admit(l.work.poll()), nil) }
-	sleep := pace.Sleeper(a.end)
 	for !a.large.TryLock() {
-		sleep(time.Millisecond)
+		time.Sleep(time.Millisecond)
 		others()
 	}
 	defer a.large.Unlock()
-	p := pace.Stage(func(d time.Duration) {
-		for until := time.Now().Add(d); time.Now().Before(until) && !a.ended(); others() {
-			sleep(time.Millisecond)
-		}
-	})
+	p := a.pacing.Pacer(pace.Commit, a.end)
+	p.Meanwhile = others
 	pause := func() {
 		p.Pause()
 		others()
-		p.Begin(0)
+		p.Resume()
 	}
 	return ok && l.apply([]*node.Apply{large}, pause) && ok
 }

@@ -13,7 +13,7 @@ import (
 // Port returns the settings with which this module's gRPC services charge their calls to the node's
 // memory budget.
 func (h *Host) Port() admission.Port {
-	return admission.Port{Budget: h.memory, MessageBytes: PeerMessageBytesMax, WindowBytes: streamWindowBytes}
+	return admission.Port{Budget: h.memory, Pacing: h.pacing, MessageBytes: PeerMessageBytesMax, WindowBytes: streamWindowBytes}
 }
 
 var (

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -85,8 +86,8 @@ func (c collector) storage(r *running, out scrape) {
 	gauge("kvd_engine_iterators", "Open storage engine iterators.", float64(e.OpenIterators))
 	total("kvd_engine_flushes_total", "Storage engine flushes.", float64(e.Flushes))
 	total("kvd_engine_compactions_total", "Storage engine compactions.", float64(e.Compactions))
-	total("kvd_engine_flush_rest_seconds_total", "Time that flushes paused to leave CPU time for other work.", r.pace.flushes.seconds())
-	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and partition size measurements paused to leave CPU time for other work.", r.pace.compactions.seconds())
+	total("kvd_engine_flush_rest_seconds_total", "Time that flushes paused to leave CPU time for other work.", r.pacing.Paused(pace.Flush).Seconds())
+	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and partition size measurements paused to leave CPU time for other work.", r.pacing.Paused(pace.Compaction).Seconds())
 	total("kvd_engine_cache_hits_total", "Block cache hits.", float64(e.CacheHits))
 	total("kvd_engine_cache_misses_total", "Block cache misses.", float64(e.CacheMisses))
 	total("kvd_engine_at_hand_hits_total", "Key reads served from the version cache.", float64(e.VersionCacheHits))

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -26,6 +27,7 @@ const diskBatchBytesMax = 32 << 20
 // one sync becomes the next batch, with one write and one sync.
 type disk struct {
 	log       *wal.Log
+	pacing    *pace.Controller
 	work      *queue[diskWork]
 	stored    func(stored)
 	low       *node.LowWater       // oldest segment that each loop still needs
@@ -116,7 +118,7 @@ func (d *disk) run() {
 			// Yield so that runnable writers can add to this batch, which raised put throughput by
 			// 10 to 21%. Yielding before sends, replies or loop iterations, or spacing out syncs,
 			// gave no gain. Goroutines go first, since the sync holds their processor for a while.
-			pace.YieldForBatch()
+			runtime.Gosched()
 			pace.Yield()
 			work = d.work.takeMore(work)
 		}

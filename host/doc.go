@@ -18,7 +18,7 @@
 // (loop.startReads). If the loop cannot respond directly, it returns the result to the node in the
 // next iteration, which starts immediately. Entries that a follower applies wake no goroutine: they
 // wait for a tick or for more urgent work. Scans and the engine's flushes and compactions are
-// throttled when CPUs are scarce (pacer.go, background.go).
+// throttled when CPUs are scarce (pacing.go).
 //
 // The rest of the package:
 //   - host.go and running.go start and stop the node.

@@ -21,6 +21,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -38,7 +39,8 @@ type Host struct {
 	net       network
 	metrics   *metrics
 	memory    *memory.Budget
-	bursts    admission.Bursts
+	pacing    *pace.Controller
+	calls     *admission.Tap
 	guard     *access.Guard
 	lastKnown lastKnown
 	checks    checks
@@ -89,6 +91,8 @@ func Open(o Options) (*Host, error) {
 		h.memory = memory.New(n)
 		h.AddCheck(memoryCheck(h.memory))
 	}
+	h.pacing = newPacing(h.metrics)
+	h.calls = admission.NewTap(h.memory, h.pacing, waitingMethods, h.memory.RejectsStanding)
 	h.AddCheck(h.net.refusals.check)
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)

@@ -1,6 +1,7 @@
 package host
 
 import (
+	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -8,9 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/link"
-	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/replication"
 )
 
 // loop is an event loop. It owns one node.Node, which holds some or all of the node's replicas.
@@ -27,9 +28,10 @@ type loop struct {
 	requests  requestTable
 	responder responder
 
-	in      inputs  // inputs of the current iteration
-	carried carried // left over from the previous iteration
-	writing int     // appends that the log has not stored yet
+	in      inputs              // inputs of the current iteration
+	carried carried             // left over from the previous iteration
+	writing int                 // appends that the log has not stored yet
+	large   *replication.Append // the last of them that has largeAppendBytes, or nil
 	scratch scratch
 	tickTimer
 	usage     usage
@@ -114,7 +116,7 @@ func (l *loop) run() {
 		l.usage.sleep()
 		select {
 		case <-l.inbox.wake:
-			pace.YieldForBatch()
+			runtime.Gosched() // let runnable goroutines add to the batch
 		case <-l.ticker.C:
 			l.inbox.wokenByTimer()
 		}
@@ -122,10 +124,13 @@ func (l *loop) run() {
 	}
 }
 
+// largeAppendBytes is the size from which new writes wake the loop during an append, because they may
+// be able to overtake it (rule S15).
+const largeAppendBytes = 1 << 20
+
 // trySleep reports whether the loop has no work and may block.
 func (l *loop) trySleep() bool {
-	// During bulk work, the write in flight may be a large one, which others should overtake.
-	return l.carried.empty() && l.inbox.trySleep(l.writing > 0 && !pace.InBulk())
+	return l.carried.empty() && l.inbox.trySleep(l.writing > 0 && l.large == nil)
 }
 
 // iterate runs one iteration. now must have been read after the inputs were taken.
@@ -146,6 +151,9 @@ func (l *loop) iterate(now kv.Instant) {
 	}
 	for _, s := range in.stored {
 		l.writing -= len(s.appends)
+		if slices.Contains(s.appends, l.large) {
+			l.large = nil
+		}
 		n.Stored(now, s.appends, s.positions)
 	}
 	if len(in.applied) > 0 {
@@ -257,7 +265,10 @@ func (l *loop) dispatch(e *node.Effects) {
 	if len(e.Appends) > 0 || e.ReleaseLog != 0 {
 		work := l.scratch.disk[:0]
 		for _, a := range e.Appends {
-			work = append(work, diskWork{append: a})
+			w := diskWork{append: a}
+			if work = append(work, w); w.bytes() >= largeAppendBytes {
+				l.large = a
+			}
 		}
 		if e.ReleaseLog != 0 {
 			work = append(work, diskWork{release: e.ReleaseLog, loop: l.index})

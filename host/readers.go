@@ -4,7 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
-	"sync/atomic"
+	"time"
 
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
@@ -16,13 +16,13 @@ import (
 
 const readChunkMax = 64 // maximum number of short reads that share one engine view
 
-// readers is the goroutine pool that reads the engine outside the event loops. It has four lanes:
+// readers is the goroutine pool that reads the engine outside the event loops. It has five lanes:
 //   - laneShort is for short reads. One worker serves only this lane, so short reads never wait for
 //     long ones.
 //   - laneLong is for long work that is not throttled: digests, and the span evaluations and
 //     encodings of large commits, which hold latches.
-//   - laneScan is for scans, which a pacer throttles. It throttles less while a listing is in the
-//     lane, because the listing also waits for the scans before it.
+//   - laneScan and laneListing are throttled. They are separate, so that a listing never waits for a
+//     scan, whose share is much smaller.
 //   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
 //     start again in this lane, where a pacer throttles them.
 type readers struct {
@@ -31,14 +31,11 @@ type readers struct {
 	now      func() kv.Instant
 	done     func([]readDone)
 	comparer *comparer
-
-	listings atomic.Int32 // tasks of the class view.Listing that are queued or running
+	pacing   *pace.Controller
 
 	mu     sync.Mutex
 	queues [lanes][]readWork
-	filled sync.Cond // signals work in laneShort or laneLong
-	scans  sync.Cond // signals work in laneScan
-	large  sync.Cond // signals work in laneLarge
+	filled [lanes]sync.Cond // signals work in a lane; laneLong uses that of laneShort
 	closed bool
 	ending context.Context // canceled by close; interrupts sleeps and waits for memory
 	end    context.CancelFunc
@@ -51,6 +48,7 @@ const (
 	laneShort lane = iota
 	laneLong
 	laneScan
+	laneListing
 	laneLarge
 	lanes
 )
@@ -61,30 +59,40 @@ type readWork struct {
 	read    *node.Read
 	request *openRequest
 	digest  *node.DigestTask
-	at      kv.Instant // arrival time; set for scans only
+	at      kv.Instant // arrival time; set for scans and listings only
 	charge  *memory.Charge
 	credit  memory.Credited
 	refused bool // the wait for memory timed out; the result holds the error
 	large   bool // the read has outgrown laneShort
 }
 
+// overdueAfter is the age from which a scan or a listing is not throttled, so that it does not time out.
+const overdueAfter = time.Second
+
 func startReaders(r *readers) {
-	r.filled.L, r.scans.L, r.large.L = &r.mu, &r.mu, &r.mu
+	for l := range lanes {
+		r.filled[l].L = &r.mu
+	}
 	r.ending, r.end = context.WithCancel(context.Background())
 	n := max(runtime.GOMAXPROCS(0), 2)
 	for i := range n {
-		w := &worker{lanes: []lane{laneShort, laneLong}, filled: &r.filled}
+		w := &worker{lanes: []lane{laneShort, laneLong}}
 		if i == 0 {
 			w.lanes = w.lanes[:1]
 		}
 		r.group.Go(func() { w.work(r) })
 	}
-	for range n - 1 {
-		w := &worker{lanes: []lane{laneScan}, filled: &r.scans, pace: pace.New(r.now, pace.Sleeper(r.ending.Done()))}
-		w.pace.Awaited = func() bool { return r.listings.Load() > 0 }
-		r.group.Go(func() { w.work(r) })
-		large := &worker{lanes: []lane{laneLarge}, filled: &r.large, pace: pace.Bulk(pace.Sleeper(r.ending.Done()))}
-		r.group.Go(func() { large.work(r) })
+	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
+		for range n - 1 {
+			w := &worker{lanes: []lane{l}, pace: r.pacing.Pacer(class, r.ending.Done())}
+			w.pace.Urgency = func(kv.Instant) float64 {
+				if l != laneLarge && r.now() > w.asked.Add(overdueAfter) {
+					return 1
+				}
+				return 0
+			}
+			r.group.Go(func() { w.work(r) })
+		}
 	}
 }
 
@@ -95,23 +103,21 @@ func (r *readers) put(work []readWork) {
 	var added [lanes]int
 	for _, w := range work {
 		l := w.lane()
-		if l == laneScan {
+		if l == laneScan || l == laneListing {
 			w.at = r.now()
-			r.listings.Add(w.listings())
 		}
 		r.queues[l] = append(r.queues[l], w)
 		added[l]++
 	}
 	if added[laneLong] > 0 {
-		r.filled.Broadcast() // Signal might wake only the worker for short reads
+		r.filled[laneShort].Broadcast() // Signal might wake only the worker for short reads
 	} else if added[laneShort] > 0 {
-		r.filled.Signal()
+		r.filled[laneShort].Signal()
 	}
-	if added[laneScan] > 0 {
-		r.scans.Broadcast()
-	}
-	if added[laneLarge] > 0 {
-		r.large.Broadcast()
+	for l := laneScan; l < lanes; l++ {
+		if added[l] > 0 {
+			r.filled[l].Broadcast()
+		}
 	}
 }
 
@@ -123,20 +129,14 @@ func (w *readWork) lane() lane {
 		return laneLarge
 	}
 	switch w.read.Task.Length() {
-	case view.Scan, view.Listing:
+	case view.Listing:
+		return laneListing
+	case view.Scan:
 		return laneScan
 	case view.Long:
 		return laneLong
 	}
 	return laneShort
-}
-
-// listings returns what the work adds to readers.listings.
-func (w *readWork) listings() int32 {
-	if w.read != nil && w.read.Task.Length() == view.Listing {
-		return 1
-	}
-	return 0
 }
 
 // close waits for the workers to finish the queued work and exit.
@@ -145,9 +145,9 @@ func (r *readers) close() {
 	r.closed = true
 	r.end()
 	r.mu.Unlock()
-	r.filled.Broadcast()
-	r.scans.Broadcast()
-	r.large.Broadcast()
+	for l := range lanes {
+		r.filled[l].Broadcast()
+	}
 	r.group.Wait()
 }
 
@@ -165,7 +165,7 @@ func (r *readers) take(chunk []readWork, w *worker) []readWork {
 		if r.closed {
 			return nil
 		}
-		w.filled.Wait()
+		r.filled[w.lanes[0]].Wait()
 	}
 }
 
@@ -180,7 +180,7 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 		left := copy(q, q[n:])
 		clear(q[left:])
 		if r.queues[l] = q[:left]; left > 0 {
-			r.filled.Signal()
+			r.filled[laneShort].Signal()
 		}
 	default:
 		chunk = append(chunk, q[0])
@@ -194,9 +194,9 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 
 // worker is one goroutine of the pool. It serves its lanes in order of priority.
 type worker struct {
-	lanes  []lane
-	filled *sync.Cond  // signals work in these lanes
-	pace   *pace.Pacer // nil if the worker is not throttled
+	lanes []lane
+	asked kv.Instant  // readWork.at of the current read
+	pace  *pace.Pacer // nil if the worker is not throttled
 
 	chunk  []readWork // reused buffer
 	reads  []*node.Read
@@ -209,10 +209,8 @@ func (w *worker) work(r *readers) {
 		if len(chunk) == 0 {
 			return
 		}
-		w.chunk = chunk
-		listings := chunk[0].listings()
+		w.chunk, w.asked = chunk, chunk[0].at
 		w.run(r)
-		r.listings.Add(-listings)
 	}
 }
 
@@ -284,6 +282,6 @@ func (w *worker) read(r *readers) {
 		node.RunReads(r.engine, w.reads, stopwatch, nil)
 		return
 	}
-	w.pace.Begin(w.chunk[0].at)
+	w.pace.Resume()
 	node.RunReads(r.engine, w.reads, w.pace.Working, w.pace.Pause)
 }

@@ -27,7 +27,7 @@ func TestReadersCloseEndsRests(t *testing.T) {
 	startReaders(r)
 	rested := make(chan struct{})
 	go func() {
-		pace.Sleeper(r.ending.Done())(time.Hour)
+		r.pacing.Pacer(pace.Scan, r.ending.Done()).Sleep(time.Hour)
 		close(rested)
 	}()
 	var work []readWork
@@ -65,16 +65,15 @@ func TestReadersCloseEndsRests(t *testing.T) {
 
 // A read that has no caller anymore is skipped, and the idle time before it does not count as work.
 func TestSkippedReadIsNotPaced(t *testing.T) {
-	var now kv.Instant
-	p := pace.New(func() kv.Instant { return now }, func(time.Duration) { t.Error("the worker rests") })
-	p.Share = 0.1
-	p.Begin(now)
-	now = now.Add(100 * time.Millisecond)
-	r := &readers{now: func() kv.Instant { return now }, done: func([]readDone) {}}
+	r := &readers{now: NewClock().Now, done: func([]readDone) {}}
+	p := r.pacing.Pacer(pace.Scan, nil)
+	p.Urgency = func(kv.Instant) float64 {
+		t.Error("the worker ended a slice of work")
+		return 1
+	}
+	time.Sleep(time.Millisecond) // longer than a slice
 	gone := &openRequest{}
 	gone.answered.Store(true)
 	x := &worker{pace: p, chunk: []readWork{{read: &node.Read{}, request: gone}}}
-	if x.run(r); p.Share != 0.1 {
-		t.Errorf("the worker ended a slice of work: its share is now %v", p.Share)
-	}
+	x.run(r)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -27,7 +28,7 @@ import (
 type running struct {
 	loops     loops
 	engine    *mvcc.Engine
-	pace      *background
+	pacing    *pace.Controller
 	disk      *disk
 	applier   *applier
 	readers   *readers
@@ -57,10 +58,9 @@ func (h *Host) startNode() (*running, error) {
 		return nil, err
 	}
 	clock := NewClock()
-	pace := newBackground(clock.Now)
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: divideFiles(filesMax()).engine, Pace: pace.pace, CompactionBytes: h.compactionBytes(),
+		FilesMax: divideFiles(filesMax()).engine, Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(),
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})
@@ -68,8 +68,8 @@ func (h *Host) startNode() (*running, error) {
 		_ = log.Close()
 		return nil, err
 	}
-	r := &running{engine: engine, pace: pace, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
-	r.disk = &disk{log: log, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
+	r := &running{engine: engine, pacing: h.pacing, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
+	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
 	if err := h.assemble(r, log, recovered); err != nil {
 		_ = engine.Abandon()
 		_ = log.Close()
@@ -246,7 +246,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		ls.applied(work)
 	}
 	r.applier = &applier{
-		engine: r.engine, applied: applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
+		engine: r.engine, pacing: h.pacing, applied: applied, fail: h.fail, logger: log.Named("engine"), metrics: &h.metrics.apply,
 		flushed: func(f []node.Flushed) { ls.every(func(n *node.Node, now kv.Instant) { n.Flushed(now, f) }) },
 		full:    func(full bool) { ls.every(func(n *node.Node, now kv.Instant) { n.EngineFull(now, full) }) },
 		planned: func(t *core.PlanTask) { ls[0].do(func(n *node.Node, now kv.Instant) { n.Planned(now, t) }) },
@@ -261,7 +261,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
-		comparer: comparer,
+		comparer: comparer, pacing: h.pacing,
 	}
 	links := link.Options{
 		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
@@ -271,12 +271,13 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
 		RoundTrip: h.metrics.observeRoundTrip,
+		Pacing:    h.pacing,
 		Follow:    func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
 	r.peers, r.receiver = link.NewPeers(links), link.NewReceiver(links)
 	r.snapshots = &snapshots{
 		engine: r.engine, self: self, limit: &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond}, logger: log.Named("snapshots"), metrics: &h.metrics.snapshots,
-		admit: r.receiver.Admit, peer: r.peers.Get, dialer: links.Dialer, full: func() bool { return r.disk.health.full.Load() },
+		admit: r.receiver.Admit, peer: r.peers.Get, dialer: links.Dialer, pacing: h.pacing, full: func() bool { return r.disk.health.full.Load() },
 		sent: func(s node.SendSnapshot, ok bool) {
 			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok) })
 		},

@@ -26,8 +26,7 @@ import (
 
 // Limits on snapshot transfers.
 const (
-	snapshotsReceivedMax = 4    // concurrent incoming transfers; senders of others must retry
-	snapshotShareMin     = 0.15 // minimum CPU share per transfer: a missing replica is a risk
+	snapshotsReceivedMax = 4 // concurrent incoming transfers; senders of others must retry
 )
 
 // snapshots sends replica snapshots to other nodes and receives theirs. Each transfer has its own
@@ -46,6 +45,7 @@ type snapshots struct {
 	damaged   func(p kv.PartitionID, err error) // reports a replica that is too corrupt to send
 	dialer    *certs.Dialer
 	limit     *limiter
+	pacing    *pace.Controller
 	logger    hclog.Logger
 	admit     func([]byte) (link.Handshake, error)
 	metrics   *snapshotMetrics
@@ -165,11 +165,9 @@ func (s *snapshots) pace(ctx context.Context) func(work func()) {
 	if s.limit.perSecond == Off {
 		return func(work func()) { work() }
 	}
-	began := time.Now()
-	p := pace.New(func() kv.Instant { return kv.Instant(time.Since(began)) }, pace.Sleeper(ctx.Done()))
-	p.Least = func(kv.Instant) float64 { return snapshotShareMin }
+	p := s.pacing.Pacer(pace.Snapshot, ctx.Done())
 	return func(work func()) {
-		p.Begin(0)
+		p.Resume()
 		work()
 		p.Pause()
 	}

@@ -88,7 +88,7 @@ func (d *disk) stage(w diskWork) {
 	s := staging{work: w, staged: d.log.Stage(&w.append.Log), filled: make(chan struct{})}
 	d.staging = s
 	d.group.Go(func() {
-		s.staged.Fill(pace.Stage(pace.Sleeper(d.end)).Pause)
+		s.staged.Fill(d.pacing.Pacer(pace.Commit, d.end).Pause)
 		close(s.filled)
 		d.work.put(diskWork{}) // an empty item wakes the log writer
 	})

@@ -88,7 +88,7 @@ func (m meter) Admit(bytes int) bool {
 func (m meter) Received(step, length int, took time.Duration) bool {
 	u := &m.stream.receiver.upload
 	if u.pace == nil {
-		u.pace = pace.Stage(time.Sleep)
+		u.pace = m.stream.server.port.Pacing.Pacer(pace.Commit, m.ended.Done())
 	}
 	u.pace.Transferred(step)
 	return !m.stream.server.port.Budget.Stalled(int64(length), took)

@@ -1,10 +1,10 @@
 package server
 
 import (
+	"runtime"
 	"time"
 
 	"github.com/kvd-db/kvd/access"
-	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -36,7 +36,7 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			return kv.Errorf(kv.Closed, "the node is closing")
 		case <-s.wake:
 			quiet = false
-			pace.YieldForBatch() // let other goroutines queue their replies first, as the router does
+			runtime.Gosched() // let other goroutines queue their replies first, as the router does
 			if buf, err = s.flush(buf); err == nil {
 				buf, err = s.sendPart(buf)
 			}

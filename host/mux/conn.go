@@ -26,8 +26,9 @@ type conn struct {
 	socket   net.Conn
 	listener *Listener
 	peer     certs.Peer
-	protocol string // Calls, or a key of Protocols; initially Undecided
-	first    []byte // sniffed bytes that Read must return first
+	protocol string   // Calls, or a key of Protocols; initially Undecided
+	first    []byte   // sniffed bytes that Read must return first
+	waits    []func() // see DelayRead; only the reading goroutine uses it
 
 	provisional atomic.Bool
 	refused     atomic.Bool
@@ -179,8 +180,23 @@ func (c *conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
+// delayedReadBytes limits a read after a delay to a few dozen calls, whatever the reader's buffer holds.
+const delayedReadBytes = 2 << 10
+
+// DelayRead makes the next Read of the connection whose LocalAddr is given call wait first. Only the
+// goroutine that reads the connection may call it. It ignores an address that is not from a Listener.
+func DelayRead(local net.Addr, wait func()) {
+	if a, ok := local.(localAddr); ok {
+		a.conn.waits = append(a.conn.waits, wait)
+	}
+}
+
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
+	for ; len(c.waits) > 0 && !c.ended.Load(); c.waits = c.waits[1:] {
+		c.waits[0]()
+		b = b[:min(len(b), delayedReadBytes)]
+	}
 	if len(c.first) > 0 {
 		n := copy(b, c.first)
 		c.first = c.first[n:]

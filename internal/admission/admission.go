@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -28,6 +29,7 @@ const callBytes = 16 << 10
 // use the codec of wire.ServerOptions.
 type Port struct {
 	Budget *memory.Budget
+	Pacing *pace.Controller
 	// MessageBytes is the server's maximum request size, and WindowBytes its flow-control window
 	// per stream. gRPC buffers up to WindowBytes of a request that is waiting for memory.
 	MessageBytes, WindowBytes int

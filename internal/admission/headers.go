@@ -17,10 +17,9 @@ const (
 	fieldBytes = 64
 )
 
-// ChargeHeaders charges unusually large headers to a budget, which may be nil, until the call's
-// context is done. It never waits, so it may run on the goroutine that reads the connection. It must
-// be the last check of a tap handler, because gRPC does not cancel the context of a rejected call.
-func ChargeHeaders(ctx context.Context, b *memory.Budget, headers metadata.MD) *kv.Error {
+// chargeHeaders charges unusually large headers to a budget, which may be nil, until the call's
+// context is done. It never waits.
+func chargeHeaders(ctx context.Context, b *memory.Budget, headers metadata.MD) *kv.Error {
 	bytes := 0
 	for name, values := range headers {
 		for _, v := range values {

@@ -6,7 +6,12 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/tap"
+
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // The approximate CPU time of serving a new connection, and of starting or rejecting a long-lived
@@ -16,36 +21,21 @@ const (
 	callCost       = 300 * time.Microsecond
 )
 
-// throttle spreads out work that arrives in bursts, while the CPUs are busy (rule M7). The work
-// then waits in the clients' sockets, instead of in the run queue ahead of other clients' requests.
-type throttle struct {
-	mu   sync.Mutex // held while sleeping, so that all callers share one CPU allowance
-	pace *pace.Pacer
-}
-
-// spend accounts for work of the given cost, and then sleeps for rest even if the CPUs are idle.
-func (t *throttle) spend(cost, rest time.Duration) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.pace == nil {
-		t.pace = pace.Bulk(time.Sleep)
-	}
-	t.pace.Spend(cost)
-	time.Sleep(rest)
-}
-
 // Throttled returns a listener that accepts a burst of connections slowly while the CPUs are busy.
-func Throttled(l net.Listener) net.Listener { return &throttledListener{Listener: l} }
+// Only one goroutine may call Accept.
+func Throttled(l net.Listener, c *pace.Controller) net.Listener {
+	return &throttledListener{l, c.Pacer(pace.Burst, nil)}
+}
 
 type throttledListener struct {
 	net.Listener
-	throttle
+	pacer *pace.Pacer
 }
 
 // Accept implements net.Listener. It throttles before it waits for a connection, not after, so that
 // a lone connection is not delayed.
 func (l *throttledListener) Accept() (net.Conn, error) {
-	l.spend(connectionCost, 0)
+	l.pacer.Spend(connectionCost)
 	return l.Listener.Accept()
 }
 
@@ -58,10 +48,16 @@ const (
 	rejectEvery = time.Millisecond
 )
 
-// Bursts throttles the connections of one port that start many long-lived calls, such as watches.
-// The zero value is ready for use.
-type Bursts struct {
-	throttle throttle
+// Tap is the last step of a port's tap handler. It charges the headers of calls, and throttles the
+// connections that start many long-lived calls, such as watches (rule M7).
+type Tap struct {
+	budget    *memory.Budget
+	waiting   map[string]bool
+	rejecting func() bool
+	delayRead func(local net.Addr, wait func()) // mux.DelayRead, except in tests
+
+	pacing sync.Mutex // held while pacer sleeps, so that the connections take turns
+	pacer  *pace.Pacer
 
 	mu      sync.Mutex
 	open    map[net.Addr]int
@@ -69,39 +65,51 @@ type Bursts struct {
 	since   time.Time
 }
 
-// Wait counts a new call until its context is done, and delays it if it is part of a burst. rejecting
-// says that the node has no memory for such calls. Wait must follow the last check of a tap handler,
-// because gRPC does not cancel the context of a call that the handler rejects.
-func (b *Bursts) Wait(ctx context.Context, rejecting bool) {
+// NewTap returns a Tap. waiting holds the full names of the methods whose calls are long-lived, and
+// rejecting reports whether the node has no memory for such calls.
+func NewTap(b *memory.Budget, c *pace.Controller, waiting map[string]bool, rejecting func() bool) *Tap {
+	return &Tap{budget: b, waiting: waiting, rejecting: rejecting, delayRead: mux.DelayRead, pacer: c.Pacer(pace.Burst, nil), open: map[net.Addr]int{}}
+}
+
+// Admit accounts for a call until its context is done. It must be the handler's last check, because
+// gRPC does not cancel the context of a rejected call.
+//
+// Admit never blocks. A call in a burst delays the next read of its connection, so that the rest of
+// the burst waits in the socket, where it takes neither memory nor a place in the run queue.
+func (t *Tap) Admit(ctx context.Context, info *tap.Info) *kv.Error {
+	if err := chargeHeaders(ctx, t.budget, info.Header); err != nil || !t.waiting[info.FullMethodName] {
+		return err
+	}
 	client := clientOf(ctx)
-	open, started := b.add(client)
-	context.AfterFunc(ctx, func() { b.remove(client) })
-	switch {
-	case rejecting && started > burstCalls:
-		b.throttle.spend(callCost, rejectEvery)
-	case open > burstCalls:
-		b.throttle.spend(callCost, 0)
+	open, started := t.add(client)
+	context.AfterFunc(ctx, func() { t.remove(client) })
+	if flood := started > burstCalls && t.rejecting(); flood || open > burstCalls {
+		t.delayRead(client, func() {
+			t.pacing.Lock()
+			defer t.pacing.Unlock()
+			if t.pacer.Spend(callCost); flood {
+				t.pacer.Sleep(rejectEvery)
+			}
+		})
 	}
+	return nil
 }
 
-func (b *Bursts) add(client net.Addr) (open, started int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.open == nil {
-		b.open = map[net.Addr]int{}
+func (t *Tap) add(client net.Addr) (open, started int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if time.Since(t.since) >= time.Second {
+		t.since, t.started = time.Now(), map[net.Addr]int{}
 	}
-	if time.Since(b.since) >= time.Second {
-		b.since, b.started = time.Now(), map[net.Addr]int{}
-	}
-	b.open[client]++
-	b.started[client]++
-	return b.open[client], b.started[client]
+	t.open[client]++
+	t.started[client]++
+	return t.open[client], t.started[client]
 }
 
-func (b *Bursts) remove(client net.Addr) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if b.open[client]--; b.open[client] == 0 {
-		delete(b.open, client)
+func (t *Tap) remove(client net.Addr) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.open[client]--; t.open[client] == 0 {
+		delete(t.open, client)
 	}
 }

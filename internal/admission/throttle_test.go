@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
 
 	"github.com/kvd-db/kvd/internal/memory"
 )
@@ -19,12 +20,19 @@ func TestRejectedBurstsAreThrottled(t *testing.T) {
 		budget := memory.New(16 << 20)
 		bulk := budget.Open(memory.Bulk)
 		bulk.Force(16 << 20)
-		var b Bursts
+		b := NewTap(budget, nil, map[string]bool{"watch": true}, budget.RejectsStanding)
+		var read func()
+		b.delayRead = func(_ net.Addr, wait func()) { read = wait }
 		start := func(client net.Addr, calls int) time.Duration {
 			began := time.Now()
 			for range calls {
 				ctx, end := context.WithCancel(peer.NewContext(t.Context(), &peer.Peer{LocalAddr: client}))
-				b.Wait(ctx, budget.RejectsStanding())
+				read = func() {}
+				arrived := time.Now()
+				if err := b.Admit(ctx, &tap.Info{FullMethodName: "watch"}); err != nil || time.Since(arrived) != 0 {
+					t.Fatalf("the tap handler slept for %v, and returned %v", time.Since(arrived), err)
+				}
+				read()
 				if held, err := budget.TryTake(2 << 20); err == nil {
 					held.Release()
 				}

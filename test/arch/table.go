@@ -84,8 +84,8 @@ var floors = []struct {
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
-	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                            // optional: only cmd/kvd/etcd.go imports it
+	{6, "etcdapi", []string{"internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
+	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                             // optional: only cmd/kvd/etcd.go imports it
 	{6, "cmd/kvd/internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -30,6 +31,8 @@ type Options struct {
 	// node is shutting down. Only Receiver uses it; the fields below are only for Peers.
 	Deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 
+	// Pacing throttles large messages.
+	Pacing *pace.Controller
 	// Log receives reports of links that open or cannot be opened.
 	Log hclog.Logger
 	// Dial opens a connection. The default dials TCP.

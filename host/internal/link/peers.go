@@ -38,6 +38,7 @@ type Peers struct {
 	rolledBack func(by kv.NodeID)
 	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
+	pacing     *pace.Controller
 	dial       func(ctx context.Context, address string) (net.Conn, error)
 	dialer     *certs.Dialer             // adds TLS to the connections that dial opens
 	follow     func(oldest uint32) error // see Options.Follow
@@ -68,7 +69,7 @@ type Peer struct {
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
 	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
-	p.rolledBack = o.RolledBack
+	p.rolledBack, p.pacing = o.RolledBack, o.Pacing
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
 	}
@@ -273,9 +274,8 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 		_ = conn.Close()
 	})
 	// Large messages are throttled when CPUs are busy. That also keeps them from filling the
-	// socket's buffers ahead of short messages, which wait for at most one pause of a few
-	// milliseconds.
-	bulk := pace.Bulk(time.Sleep)
+	// socket's buffers ahead of short messages, which wait for at most one pause.
+	bulk := p.pacing.Pacer(pace.Transfer, p.ctx.Done())
 	for frames := x.out.take(nil); frames != nil && err == nil; frames = x.out.take(frames) {
 		_, err = conn.Write(frames)
 		x.sent.Add(int64(len(frames)))

@@ -1,0 +1,34 @@
+package host
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/mvcc"
+)
+
+// newPacing returns the node's pacing controller, and registers its metrics.
+func newPacing(m *metrics) *pace.Controller {
+	u := newUsage()
+	c := pace.NewController(u.cpus())
+	for class := range pace.Classes {
+		m.registry.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "kvd_pacing_paused_seconds_total", Help: "Time that workers paused to leave CPU time for short requests, by class.",
+			ConstLabels: prometheus.Labels{"class": class.String()},
+		}, func() float64 { return c.Paused(class).Seconds() }))
+	}
+	return c
+}
+
+// paceEngine returns the function for mvcc.Options.Pace.
+func paceEngine(c *pace.Controller) func(mvcc.Background) func() {
+	return func(w mvcc.Background) func() {
+		class := pace.Compaction
+		if w.Flush {
+			class = pace.Flush
+		}
+		p := c.Pacer(class, w.Ended)
+		p.Urgency = w.Share
+		return p.Pause
+	}
+}

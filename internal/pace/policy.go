@@ -1,0 +1,104 @@
+package pace
+
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Class is a kind of paced work. All workers of a class share one CPU allowance.
+type Class int
+
+// The classes. Rule M7 lists the work of each.
+const (
+	Scan Class = iota
+	Listing
+	Commit
+	Transfer
+	Snapshot
+	Burst
+	Flush
+	Compaction
+	Classes // the number of classes
+)
+
+// classes holds the fraction of the node's CPUs that each class may use however busy they are. Work
+// that a client waits for gets the most, because it holds memory, and its timeouts assume a few MiB
+// per second (replication.ExtraTimeout).
+var classes = [Classes]struct {
+	name  string
+	share float64
+}{
+	Scan:       {"scan", 0.01},
+	Listing:    {"listing", 0.15},
+	Commit:     {"commit", 0.15},
+	Transfer:   {"transfer", 0.15},
+	Snapshot:   {"snapshot", 0.075},
+	Burst:      {"burst", 0.125},
+	Flush:      {"flush", 0.05},
+	Compaction: {"compaction", 0.015},
+}
+
+func (c Class) String() string { return classes[c].name }
+
+const (
+	sliceMin = 500 * time.Microsecond // usual working time between two yields
+	sliceMax = 100 * time.Millisecond // keeps one stall of the process from suspending the pacing
+	// A yield that takes longer than yieldLate indicates contention. With an idle CPU a yield takes
+	// 5 to 50 µs; on busy CPUs half of the yields exceed yieldLate.
+	yieldLate = 200 * time.Microsecond
+	pauseMin  = 2 * time.Millisecond  // shorter pauses are combined; timers have 1 ms resolution
+	pauseMax  = 50 * time.Millisecond // lets each worker progress, however many its class has
+	creditMax = 10 * time.Millisecond // most idle time or oversleeping that counts as a pause
+	// The estimate is multiplied by spareDown after a late yield, and by spareUp after any other. It
+	// settles where a third of the yields are late.
+	spareDown = 0.7
+	spareUp   = 1.2
+	spareMin  = 0.01 // the smallest share; a lower estimate would only recover more slowly
+)
+
+// policy decides how long workers pause. It is deterministic, and reads no clock.
+type policy struct {
+	cpus     float64
+	spare    float64 // estimate of the fraction of the CPUs that a class can use without contention
+	accounts [Classes]account
+}
+
+// sample describes one slice of work and the yield after it.
+type sample struct {
+	class           Class
+	now             kv.Instant // the end of the yield
+	worked, yielded time.Duration
+	urgency         float64 // the result of Pacer.Urgency, or 0
+}
+
+// account is the time until which the work so far has used up an allowance.
+type account struct{ until kv.Instant }
+
+// charge adds a slice at an allowance of the given number of CPUs, and returns the pause that is due.
+func (a *account) charge(s sample, cpus float64) time.Duration {
+	from := max(a.until, s.now.Add(-s.worked-s.yielded-creditMax))
+	a.until = min(from.Add(time.Duration(float64(s.worked)/cpus)), s.now.Add(pauseMax))
+	return time.Duration(a.until - s.now)
+}
+
+// next returns a worker's pause and the length of its next slice. own is the worker's account.
+func (p *policy) next(s sample, own *account) (pause, slice time.Duration) {
+	if s.yielded > yieldLate {
+		p.spare = max(p.spare*spareDown, spareMin)
+	} else if p.spare = min(p.spare*spareUp, 1); p.spare == 1 {
+		return 0, sliceMin
+	}
+	least := classes[s.class].share * p.cpus
+	pause = p.accounts[s.class].charge(s, max(least, p.spare*p.cpus))
+	if s.urgency > 0 {
+		pause = min(pause, own.charge(s, s.urgency))
+	}
+	if pause < pauseMin {
+		pause = 0
+	}
+	// On starved CPUs the yields alone would keep the worker below its share, so it yields less
+	// often. It never works for longer than it has just let others work.
+	least = min(max(least, s.urgency), 0.5)
+	return pause, min(max(time.Duration(float64(s.yielded)*least/(1-least)), sliceMin), sliceMax)
+}
