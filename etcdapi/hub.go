@@ -72,14 +72,12 @@ const (
 )
 
 func newHub(s *Server, stop context.Context) *hub {
-	h := &hub{
+	return &hub{
 		server: s, source: source{server: s}, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
 		connections: map[string]*connection{}, waiters: map[*watcher]struct{}{},
 		memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
 	}
-	h.group.Go(func() { h.memory.evictStalled(stop) })
-	return h
 }
 
 // open registers a stream.

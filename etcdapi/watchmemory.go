@@ -33,9 +33,8 @@ const (
 	// many times longer than evicting stalled clients takes.
 	claimTimeout = time.Minute
 	// When memory is short, a client is disconnected if it reads nothing of a charged message for
-	// stalledChecks consecutive checks. etcd's client reads promptly, and reconnects automatically.
-	stalledChecks = 4
-	stalledEvery  = 500 * time.Millisecond
+	// stallTimeout. etcd's client reads promptly, and reconnects automatically.
+	stallTimeout = 2 * time.Second
 )
 
 var errNoMemory = grpcstatus.Error(codes.Unavailable, "etcdserver: this node has no memory for more watches or waiting calls: try again, or use another endpoint")
@@ -45,13 +44,12 @@ type watchMemory struct {
 	node    *memory.Budget
 	catchUp *memory.Budget // budget for watchers that are behind; charged before the node's
 
-	mu     sync.Mutex
-	claims map[*claim]struct{}
-	held   map[string]int // bytes charged by admit, per client address
+	mu   sync.Mutex
+	held map[string]int // bytes charged by admit, per client address
 }
 
 func newWatchMemory(node *memory.Budget) *watchMemory {
-	return &watchMemory{node: node, catchUp: memory.New(catchUpBytes), claims: map[*claim]struct{}{}, held: map[string]int{}}
+	return &watchMemory{node: node, catchUp: memory.New(catchUpBytes), held: map[string]int{}}
 }
 
 // connectionAllowanceBytes is how much standing (long-lived) memory one connection may hold when
@@ -102,16 +100,11 @@ func clientAddress(ctx context.Context) string {
 // claim reserves the memory of one message, from before its events are read until the client has
 // received it.
 type claim struct {
-	in      *watchMemory
-	outlet  *outlet
 	first   *memory.Charge // initial charge in the node's budget; a small one is standing memory and does not queue
 	more    memory.Charge  // growth in the node's budget; bulk memory, which leaves space for new streams
 	catchUp memory.Charge
 	bytes   int
-
-	// The following fields are guarded by in.mu.
-	steps   uint64 // outlet.steps at the last check
-	stalled int    // consecutive checks without progress
+	unwatch func()
 }
 
 func catchUpShare(bytes int) int64 { return int64(min(max(bytes, catchUpReadBytes), catchUpBytes/4)) }
@@ -120,7 +113,7 @@ func catchUpShare(bytes int) int64 { return int64(min(max(bytes, catchUpReadByte
 func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	c := &claim{in: m, outlet: o, bytes: bytes, more: m.node.Open(memory.Bulk), catchUp: m.catchUp.Open(memory.Bulk)}
+	c := &claim{bytes: bytes, more: m.node.Open(memory.Bulk), catchUp: m.catchUp.Open(memory.Bulk)}
 	if err = c.catchUp.Wait(ctx, client, catchUpShare(bytes)); err != nil {
 		return nil, err
 	}
@@ -128,12 +121,13 @@ func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, 
 		c.catchUp.Release()
 		return nil, err
 	}
-	return m.track(c), nil
+	c.unwatch = m.watch(o)
+	return c, nil
 }
 
 // tryClaim reserves memory for a message whose events are already in memory. It never blocks.
 func (m *watchMemory) tryClaim(o *outlet, bytes int) (_ *claim, err *kv.Error) {
-	c := &claim{in: m, outlet: o, bytes: bytes, more: m.node.Open(memory.Bulk)}
+	c := &claim{bytes: bytes, more: m.node.Open(memory.Bulk)}
 	if bytes <= memory.SmallBytesMax {
 		c.first, err = m.node.TryTake(int64(bytes))
 	} else {
@@ -142,14 +136,28 @@ func (m *watchMemory) tryClaim(o *outlet, bytes int) (_ *claim, err *kv.Error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.track(c), nil
+	c.unwatch = m.watch(o)
+	return c, nil
 }
 
-func (m *watchMemory) track(c *claim) *claim {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.claims[c] = struct{}{}
-	return c
+// watch disconnects the client of o if it stops reading while memory is short. Terminating only the
+// stream would free nothing, because gRPC queues the status behind the pending message.
+func (m *watchMemory) watch(o *outlet) (end func()) {
+	steps := o.steps.Load()
+	return m.node.Watch(memory.Transfer{
+		Timeout: stallTimeout,
+		Short:   func() bool { return m.crowded() || m.catchUp.Usage().Waiting > 0 },
+		Progressed: func() bool {
+			before := steps
+			steps = o.steps.Load()
+			return steps != before || !o.busy.Load()
+		},
+		Disconnect: func() {
+			if p, ok := peer.FromContext(o.grpc.Context()); ok {
+				mux.Disconnect(p.LocalAddr)
+			}
+		},
+	})
 }
 
 // cover grows the claim of a watcher that is behind to at least the given size. It never blocks.
@@ -188,42 +196,5 @@ func (c *claim) release() {
 	c.first.Release()
 	c.more.Release()
 	c.catchUp.Release()
-	c.in.mu.Lock()
-	defer c.in.mu.Unlock()
-	delete(c.in.claims, c)
-}
-
-// evictStalled runs until ctx is done. While memory is short, it disconnects clients that hold
-// memory and do not read. Terminating only the stream would free nothing, because gRPC queues the
-// status behind the pending message.
-func (m *watchMemory) evictStalled(ctx context.Context) {
-	for sleep(ctx, stalledEvery) {
-		stalled := m.stalled()
-		if len(stalled) == 0 || !m.short() {
-			continue
-		}
-		for _, o := range stalled {
-			if p, ok := peer.FromContext(o.grpc.Context()); ok {
-				mux.Disconnect(p.LocalAddr)
-			}
-		}
-	}
-}
-
-func (m *watchMemory) stalled() (found []*outlet) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for c := range m.claims {
-		if steps := c.outlet.steps.Load(); steps != c.steps || !c.outlet.busy.Load() {
-			c.steps, c.stalled = steps, 0
-		} else if c.stalled++; c.stalled >= stalledChecks {
-			found = append(found, c.outlet)
-		}
-	}
-	return found
-}
-
-// short reports whether any request is waiting for memory, or new watches are about to be rejected.
-func (m *watchMemory) short() bool {
-	return m.crowded() || m.node.Usage().Waiting+m.catchUp.Usage().Waiting > 0
+	c.unwatch()
 }

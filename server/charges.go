@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -47,12 +48,19 @@ type charges struct {
 type upload struct {
 	charge  memory.Charge
 	refusal *kv.Error // set if the body was skipped
+
+	// The following fields are set once the first of several chunks has been read.
 	pace    *pace.Pacer
+	unwatch func()
+	stalled atomic.Bool
 }
 
 func (u *upload) admitted() bool { return u.charge != memory.Charge{} }
 
 func (u *upload) end() {
+	if u.unwatch != nil {
+		u.unwatch()
+	}
 	u.charge.Release()
 	*u = upload{}
 }
@@ -86,12 +94,13 @@ func (m meter) Admit(bytes int) bool {
 // CPUs are busy, and returns false if the client has stalled and must be disconnected. It
 // implements wire.Meter.
 func (m meter) Received(step, length int, took time.Duration) bool {
-	u := &m.stream.receiver.upload
+	port, u := m.stream.server.port, &m.stream.receiver.upload
 	if u.pace == nil {
-		u.pace = m.stream.server.port.Pacing.Pacer(pace.Commit, m.ended.Done())
+		u.pace = port.Pacing.Pacer(pace.Commit, m.ended.Done())
+		u.unwatch = port.Budget.Watch(memory.Transfer{Timeout: memory.TransferTimeout(int64(length)) - took, Disconnect: func() { u.stalled.Store(true) }})
 	}
 	u.pace.Transferred(step)
-	return !m.stream.server.port.Budget.Stalled(int64(length), took)
+	return !u.stalled.Load()
 }
 
 // pipeTransport carries batches over a pipe connection.

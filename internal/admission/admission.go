@@ -119,8 +119,7 @@ func (p *Port) unary(handler grpc.MethodHandler, exempt bool) grpc.MethodHandler
 		}
 		var held memory.Charge
 		c.End(&held)
-		t := p.watch(ctx, held.Bytes(), held.Release)
-		return wire.Tracked{Message: response, Sent: t.finish}, nil
+		return wire.Tracked{Message: response, Sent: p.watch(ctx, held.Bytes(), held.Release)}, nil
 	}
 }
 
@@ -228,6 +227,6 @@ type pagedStream struct {
 
 // SendMsg sends a message, and disconnects the client if it stalls while others wait for memory.
 func (s pagedStream) SendMsg(m any) error {
-	defer s.port.watch(s.Context(), 0, func() {}).finish()
+	defer s.port.watch(s.Context(), 0, nil)()
 	return s.ServerStream.SendMsg(m)
 }

@@ -59,5 +59,5 @@ func (p *Port) Transfer(ctx context.Context, bytes int) (done func()) {
 	if bytes <= trackedBytesMin {
 		return func() {}
 	}
-	return p.watch(ctx, int64(bytes), func() {}).finish
+	return p.watch(ctx, int64(bytes), nil)
 }

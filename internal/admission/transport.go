@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
-	"sync"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -50,7 +48,7 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 		return p.Status(err)
 	}
 	if n > memory.LongBodyBytes {
-		defer p.watch(ctx, int64(n), func() {}).finish()
+		defer p.watch(ctx, int64(n), nil)()
 	}
 	data, err := s.Read(n)
 	if err == io.EOF || err == io.ErrUnexpectedEOF {
@@ -90,48 +88,12 @@ func (p *Port) inspect(ctx context.Context, message any, data mem.BufferSlice) *
 	return err
 }
 
-// lookEvery is the interval at which a message in transit is checked for a stalled client or a
-// closed connection.
-const lookEvery = time.Second
-
-// transfer tracks a message that is being sent to or received from a client while memory is charged
-// for it.
-type transfer struct {
-	mu    sync.Mutex
-	timer *time.Timer // schedules the next stall check; nil after finish
-	done  func()
-}
-
-// watch monitors a message in transit until finish is called or the connection closes, and then
-// calls done. It disconnects a client that stalls while others wait for memory.
-func (p *Port) watch(ctx context.Context, bytes int64, done func()) *transfer {
-	t, began := &transfer{done: done}, time.Now()
+// watch monitors a message in transit until end is called or the connection closes, and then calls
+// ended, unless that is nil.
+func (p *Port) watch(ctx context.Context, bytes int64, ended func()) (end func()) {
 	conn := clientOf(ctx)
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.timer = time.AfterFunc(lookEvery, func() {
-		if p.Budget.Stalled(bytes, time.Since(began)) {
-			mux.Disconnect(conn)
-		}
-		if !mux.Connected(conn) {
-			t.finish()
-			return
-		}
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		if t.timer != nil {
-			t.timer.Reset(lookEvery)
-		}
+	return p.Budget.Watch(memory.Transfer{
+		Timeout: memory.TransferTimeout(bytes), Ended: ended,
+		Disconnect: func() { mux.Disconnect(conn) }, Connected: func() bool { return mux.Connected(conn) },
 	})
-	return t
-}
-
-func (t *transfer) finish() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.timer != nil {
-		t.timer.Stop()
-		t.timer = nil
-		t.done()
-	}
 }

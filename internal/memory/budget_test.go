@@ -208,7 +208,7 @@ func TestResponseToWriteIsNeverRefused(t *testing.T) {
 	if err := c.Receive(&kv.Request{Revised: &kv.Revised{Transaction: put}}, a); err != nil {
 		t.Fatal(err)
 	}
-	if again, _ := c.Restart(1); again || c.Bulk.Bytes() < 20*mib || !b.Stalled(0, time.Minute) {
+	if again, _ := c.Restart(1); again || c.Bulk.Bytes() < 20*mib || !b.short() {
 		t.Errorf("again=%v with %d bytes", again, c.Bulk.Bytes())
 	}
 	c.End(nil)

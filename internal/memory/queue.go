@@ -155,22 +155,3 @@ func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
 	b.grant() // w may have blocked the waiters behind it
 	return Exhausted(bytes)
 }
-
-// A client may take stallBase, plus one second per stallRate bytes, to send or receive a message
-// for which memory is charged. That allows for a long garbage collection in the client and a slow
-// network.
-const (
-	stallBase = 10 * time.Second
-	stallRate = 4 << 20
-)
-
-// Stalled reports whether to disconnect a client that has spent the time took on sending or
-// receiving a message of the given size. There is no time limit while nobody waits for memory and
-// the budget is not exceeded.
-func (b *Budget) Stalled(bytes int64, took time.Duration) bool {
-	if b == nil || took <= stallBase+time.Duration(bytes/stallRate)*time.Second {
-		return false
-	}
-	u := b.Usage()
-	return u.Waiting > 0 || u.Used[Page]+u.Used[Bulk] > b.shared+b.floor[Page]
-}
