@@ -63,9 +63,10 @@ func (r boundsResult) String() string {
 	return b.String()
 }
 
-// boundsTables merges the rounds of each row. The tables hold the ratios, the progress of the loads,
-// and notes and errors.
+// boundsTables merges the rounds of each row. The tables hold a summary of the heavy loads, the
+// ratios, the progress of the loads, and notes and errors.
 func boundsTables(results []boundsResult) string {
+	summary := table{head: []string{"row", targetMemory.text, targetPuts.text, targetGets.text, "completed in all rounds"}}
 	ratios := table{head: []string{"row", "point", "ratio", "rounds", "floor", "goal", "verdict", "that round"}}
 	progress := table{head: []string{"row", "load", "begun", "completed", "refused retryably", "refused for good", "progress"}}
 	notes := table{head: []string{"row", "count", "note or error"}}
@@ -76,6 +77,7 @@ func boundsTables(results []boundsResult) string {
 	for _, r := range results {
 		rounds := byRow[r.row]
 		delete(byRow, r.row)
+		summary.rows = append(summary.rows, summaryRows(rounds)...)
 		ratios.rows = append(ratios.rows, ratioRows(rounds)...)
 		progress.rows = append(progress.rows, progressRows(rounds)...)
 		counts := map[string]int{}
@@ -94,12 +96,33 @@ func boundsTables(results []boundsResult) string {
 		}
 	}
 	var b strings.Builder
-	for _, t := range []table{ratios, progress, notes} {
+	for _, t := range []table{summary, ratios, progress, notes} {
 		if len(t.rows) > 0 {
 			t.writeMarkdown(&b)
 		}
 	}
 	return b.String()
+}
+
+// summaryRows has one line if the row has loads. It shows their completed work beside memory and
+// latency, which a node could otherwise improve by starving the loads.
+func summaryRows(rounds []boundsResult) [][]string {
+	var work []string
+	for _, line := range progressRows(rounds) {
+		load, completed, state := line[1], line[3], line[6]
+		if state != "yes" {
+			completed += " (" + state + ")"
+		}
+		work = append(work, load+": "+completed)
+	}
+	if work == nil {
+		return nil
+	}
+	ratios := map[string]string{}
+	for _, line := range ratioRows(rounds) {
+		ratios[line[1]] = line[2]
+	}
+	return [][]string{{rounds[0].row, ratios[targetMemory.text], ratios[targetPuts.text], ratios[targetGets.text], strings.Join(work, ", ")}}
 }
 
 // ratioRows has a line for each ratio of a row. Of two middle rounds the worse one counts.

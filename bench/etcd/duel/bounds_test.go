@@ -82,6 +82,7 @@ func TestBoundsTables(t *testing.T) {
 		"| r | p99 of small puts against alone | 2.50 | 2 - 4 | <= 10 | <= 3 | goal reached in 3 of 4 rounds; the others FAILED |",
 		"| r | p99 of small gets against alone | +Inf | +Inf - +Inf | <= 10 | <= 3 | BELOW THE FLOOR",
 		"| r | get | 10 | 2 | 4 | 1 | NONE in 2 of 4 rounds |",
+		"| r | 1.20 | 2.50 | +Inf | get: 2 (NONE in 2 of 4 rounds) |",
 		"| r | 4 | get: busy |",
 		"| r | 1 | kvd1 has ended |",
 	} {
