@@ -114,7 +114,7 @@ func (m *watchMemory) claim(ctx context.Context, client *connection, o *outlet, 
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
 	c := &claim{bytes: bytes, more: m.node.Open(memory.Bulk), catchUp: m.catchUp.Open(memory.Bulk)}
-	if err = c.catchUp.Wait(ctx, client, catchUpShare(bytes)); err != nil {
+	if err = c.catchUp.Wait(ctx, memory.ForStream, client, catchUpShare(bytes)); err != nil {
 		return nil, err
 	}
 	if c.first, err = m.node.Take(ctx, client, int64(bytes)); err != nil {

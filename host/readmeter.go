@@ -160,7 +160,7 @@ func (r *readers) awaitMemory(x readWork, bytes int64) {
 		defer cancel()
 		client, _ := x.recipient()
 		c := r.memory.Open(r.memory.Serving(bytes))
-		x.charge, x.refused = &c, c.Wait(ctx, client, bytes) != nil
+		x.charge, x.refused = &c, c.Wait(ctx, memory.ForRead, client, bytes) != nil
 		r.put([]readWork{x})
 	})
 }

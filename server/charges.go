@@ -78,7 +78,7 @@ func (m meter) wait(ctx context.Context, bytes int) *kv.Error {
 	b, u := m.stream.server.port.Budget, &m.stream.receiver.upload
 	cost := memory.BodyCopies * int64(bytes)
 	u.charge = b.Open(b.Serving(cost))
-	return u.charge.Wait(ctx, m.stream, cost)
+	return u.charge.Wait(ctx, memory.ForRequest, m.stream, cost)
 }
 
 // Admit waits for the memory of a large message before its body is read. It returns false, and

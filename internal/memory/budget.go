@@ -51,7 +51,9 @@ type Budget struct {
 
 	mu      sync.Mutex
 	used    [classes]int64
-	queue   queue
+	queues  [purposes]queue
+	waiting int   // waiters in all queues
+	served  int64 // queue.served before the last grant in turn
 	refused uint64
 	// standingRefused is when a Standing charge last found the budget exhausted.
 	standingRefused time.Time
@@ -108,7 +110,7 @@ func (b *Budget) Usage() Usage {
 	defer b.mu.Unlock()
 	return Usage{
 		Bytes: b.shared + b.floor[Small] + b.floor[Standing] + b.floor[Page],
-		Used:  b.used, Waiting: b.queue.length(), Refused: b.refused,
+		Used:  b.used, Waiting: b.waiting, Refused: b.refused,
 	}
 }
 
@@ -154,7 +156,7 @@ func (b *Budget) fits(c *Charge, n int64, first bool) bool {
 func (b *Budget) add(c *Charge, n int64) {
 	c.bytes += n
 	b.used[c.class] += n
-	if n < 0 && b.queue.length() > 0 {
+	if n < 0 && b.waiting > 0 {
 		b.grant()
 	}
 }

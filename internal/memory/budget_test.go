@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,7 +48,7 @@ func TestFloorsSurviveBulk(t *testing.T) {
 			c.Release()
 		}
 		page := b.Open(Page) // as a forwarded request does
-		if err := page.Wait(t.Context(), "node", 8*mib); err != nil {
+		if err := page.Wait(t.Context(), ForRead, "node", 8*mib); err != nil {
 			t.Error(err)
 		}
 		page.Release()
@@ -135,6 +136,43 @@ func TestLargeRequestKeepsItsAge(t *testing.T) {
 	})
 }
 
+// Standing memory leaves room for one large charge at a time. Each attempt has a deadline, and comes
+// from a new connection. The clock is synctest's.
+func TestEveryPurposeProgresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(256 * mib)
+		standing := b.Open(Standing)
+		standing.Force(b.floor[Standing] + b.shared/2)
+		var granted [purposes]atomic.Int64
+		var clients sync.WaitGroup
+		end := time.Now().Add(time.Minute)
+		for purpose, load := range [purposes]struct{ clients, bytes int64 }{
+			ForRequest: {8, 160 * mib}, ForRead: {1, b.Max()}, ForListing: {250, 100 * mib}, ForStream: {24, mib / 8},
+		} {
+			for range load.clients {
+				clients.Go(func() {
+					for c := b.Open(Bulk); time.Now().Before(end); c.Release() {
+						ctx, cancel := context.WithTimeout(t.Context(), kv.RequestTimeoutDefault)
+						if c.Wait(ctx, Purpose(purpose), new(int), load.bytes) == nil && time.Now().Before(end) {
+							granted[purpose].Add(1)
+							time.Sleep(time.Second / 2)
+						}
+						cancel()
+					}
+				})
+			}
+		}
+		clients.Wait()
+		for purpose := range purposes {
+			if n := granted[purpose].Load(); n < 10 {
+				t.Errorf("purpose %d had only %d of 120 turns", purpose, n)
+			}
+		}
+		standing.Release()
+		wantEmpty(t, b)
+	})
+}
+
 // Two nodes fill their budgets with calls that need pages of each other, and some clients give up.
 func TestForwardingNodesDoNotDeadlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -150,7 +188,7 @@ func TestForwardingNodesDoNotDeadlock(t *testing.T) {
 						ctx, cancel = context.WithTimeout(ctx, time.Duration(random.IntN(50))*time.Millisecond)
 					}
 					call, err := entry.Take(ctx, client, 1+random.Int64N(entry.Max()))
-					if page := leader.Open(Page); err == nil && page.Wait(ctx, entry, 1+random.Int64N(16*mib)) == nil {
+					if page := leader.Open(Page); err == nil && page.Wait(ctx, ForRead, entry, 1+random.Int64N(16*mib)) == nil {
 						time.Sleep(time.Millisecond)
 						page.Release()
 					}

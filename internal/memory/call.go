@@ -54,7 +54,7 @@ func CallOf(ctx context.Context) *Call {
 // c.Bulk.
 func (c *Call) WaitForBody(ctx context.Context, client any, bytes int64) *kv.Error {
 	c.body = bytes
-	return c.Bulk.Wait(ctx, client, bytes)
+	return c.Bulk.Wait(ctx, ForRequest, client, bytes)
 }
 
 // ShrinkBody reduces the charge of WaitForBody, for a body that turned out to be smaller. It must be
@@ -189,7 +189,7 @@ func (c *Call) Restart(client any) (bool, *kv.Error) {
 	c.Bulk.Release()
 	ctx, cancel := context.WithTimeout(c.Context, WaitMax)
 	defer cancel()
-	err := c.Bulk.Wait(ctx, client, want)
+	err := c.Bulk.Wait(ctx, ForListing, client, want)
 	return err == nil, err
 }
 

@@ -33,8 +33,8 @@ func (b *Budget) TryTake(bytes int64) (*Charge, *kv.Error) {
 	return &c, nil
 }
 
-// Take waits for memory of class Bulk, which the caller must release soon. The caller must hold no
-// other Bulk memory. client is any comparable value that identifies the connection. For an amount
+// Take waits for memory of class Bulk for a stream, which must release it soon. The caller must hold
+// no other Bulk memory. client is any comparable value that identifies the connection. For an amount
 // up to SmallBytesMax, Take first tries TryTake.
 func (b *Budget) Take(ctx context.Context, client any, bytes int64) (*Charge, *kv.Error) {
 	if bytes <= SmallBytesMax {
@@ -43,7 +43,7 @@ func (b *Budget) Take(ctx context.Context, client any, bytes int64) (*Charge, *k
 		}
 	}
 	c := b.Open(Bulk)
-	if err := c.Wait(ctx, client, bytes); err != nil {
+	if err := c.Wait(ctx, ForStream, client, bytes); err != nil {
 		return nil, err
 	}
 	return &c, nil
@@ -75,7 +75,7 @@ func (c *Charge) Grow(bytes int64) *kv.Error {
 	}
 	// A Bulk charge that already holds memory may grow ahead of the waiters, because finishing its
 	// call frees memory sooner than restarting it would.
-	if !b.fits(c, bytes, b.queue.length() == 0 || c.urgent || c.class == Bulk && c.bytes > 0) {
+	if !b.fits(c, bytes, b.waiting == 0 || c.urgent || c.class == Bulk && c.bytes > 0) {
 		if b.refused++; c.class == Standing {
 			b.standingRefused = time.Now()
 		}

@@ -9,10 +9,29 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// queue orders the charges that are waiting for memory by weighted fair queuing over bytes. Clients
-// get equal shares. Smaller amounts overtake larger ones, but each that does moves the larger one
-// closer to the front, so it does not starve.
+// Purpose says why a charge waits. Each purpose has its own queue, and the queues get equal shares
+// (rule M5). In a single queue, a commit would wait for every client with a smaller listing, and
+// would lose its place when its deadline closes its connection.
+type Purpose uint8
+
+// The purposes.
+const (
+	ForRequest Purpose = iota // the body of a request
+	ForRead                   // the rows of one read
+	ForListing                // all responses that a call gathers
+	ForStream                 // the pages of a stream or a watch
+	purposes
+)
+
+// turnBytesMin is the least that a grant counts toward the share of its queue. It limits how many
+// small charges overtake a large one, because each may be held for as long as a large one.
+const turnBytesMin = 2 << 20
+
+// queue orders the waiting charges of one purpose by weighted fair queuing over bytes. Clients get
+// equal shares. Smaller amounts overtake larger ones, but each that does moves the larger one closer
+// to the front, so it does not starve.
 type queue struct {
+	served  int64              // virtual time among the queues, in bytes; the queue with the least goes first
 	waiters [classes][]*waiter // sorted by virtual finish time; only Page and Bulk wait
 	now     int64              // virtual time, in bytes: finish time of the last granted waiter
 	clients map[any]*backlog
@@ -87,28 +106,47 @@ func (q *queue) head(c Class) *waiter {
 	return q.waiters[c][0]
 }
 
-// grant gives memory to the waiters at the front of the queue, for as long as their amounts fit in
-// the budget. b.mu must be held.
-func (b *Budget) grant() {
-	for q := &b.queue; ; {
-		page, bulk := q.head(Page), q.head(Bulk)
-		pageFirst := page != nil && (bulk == nil || page.finish < bulk.finish)
-		var w *waiter
-		switch {
-		case page != nil && b.fits(page.charge, page.bytes, pageFirst):
-			w = page
-		case bulk != nil && b.fits(bulk.charge, bulk.bytes, !pageFirst):
-			w = bulk
-		default:
-			return
-		}
-		if w == bulk || pageFirst { // a Page grant out of order does not advance virtual time
-			q.now = max(q.now, w.finish)
-		}
-		q.remove(w)
-		b.add(w.charge, w.bytes)
-		close(w.granted)
+// first returns the waiter at the front of a queue that is not empty.
+func (q *queue) first() *waiter {
+	page, bulk := q.head(Page), q.head(Bulk)
+	if page != nil && (bulk == nil || page.finish < bulk.finish) {
+		return page
 	}
+	return bulk
+}
+
+// grant gives memory to the waiters in turn, for as long as their amounts fit in the budget. b.mu must
+// be held.
+func (b *Budget) grant() {
+	for b.waiting > 0 {
+		var q *queue
+		for i := range b.queues {
+			if x := &b.queues[i]; x.length() > 0 && (q == nil || x.served < q.served) {
+				q = x
+			}
+		}
+		w := q.first()
+		if !b.fits(w.charge, w.bytes, true) {
+			break
+		}
+		b.served, q.now = q.served, max(q.now, w.finish)
+		q.served += max(w.bytes, turnBytesMin)
+		b.give(q, w)
+	}
+	// The floor of class Page is granted out of turn (rule M4), which does not advance virtual time.
+	for i := range b.queues {
+		q := &b.queues[i]
+		for w := q.head(Page); w != nil && b.fits(w.charge, w.bytes, false); w = q.head(Page) {
+			b.give(q, w)
+		}
+	}
+}
+
+func (b *Budget) give(q *queue, w *waiter) {
+	q.remove(w)
+	b.waiting--
+	b.add(w.charge, w.bytes)
+	close(w.granted)
 }
 
 // WaitMax is how long a client's request may wait for memory. It is below the 30 s after which a
@@ -118,24 +156,26 @@ const WaitMax = 20 * time.Second
 // Wait grows an empty charge of class Page or Bulk, and blocks until the memory is available. It
 // returns kv.Limit immediately if the amount can never fit, and a retryable error if ctx is done
 // first.
-func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
+func (c *Charge) Wait(ctx context.Context, purpose Purpose, client any, bytes int64) *kv.Error {
 	if c.free() {
 		return nil
 	}
-	b := c.budget
+	b, q := c.budget, &c.budget.queues[purpose]
 	b.mu.Lock()
 	if err := b.Check(bytes); err != nil {
 		b.refused++
 		b.mu.Unlock()
 		return err
 	}
-	if b.queue.length() == 0 && b.fits(c, bytes, true) {
+	if b.waiting == 0 && b.fits(c, bytes, true) {
 		b.add(c, bytes)
 		b.mu.Unlock()
 		return nil
 	}
 	w := &waiter{charge: c, bytes: bytes, client: client, granted: make(chan struct{})}
-	b.queue.push(w)
+	q.served = max(q.served, b.served) // an idle queue saves up no turns
+	q.push(w)
+	b.waiting++
 	b.grant()
 	b.mu.Unlock()
 	select {
@@ -145,12 +185,13 @@ func (c *Charge) Wait(ctx context.Context, client any, bytes int64) *kv.Error {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if !b.queue.remove(w) {
+	if !q.remove(w) {
 		return nil
 	}
+	b.waiting--
 	b.refused++
-	if b.queue.length() > 0 {
-		b.queue.starts[client] = w.finish - bytes
+	if q.length() > 0 {
+		q.starts[client] = w.finish - bytes
 	}
 	b.grant() // w may have blocked the waiters behind it
 	return Exhausted(bytes)
