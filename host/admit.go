@@ -11,6 +11,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -33,6 +34,7 @@ func (h *Host) ClusterID() uint64 {
 // callChecks returns the gRPC server options that check each call before it is served.
 func callChecks(h *Host) []grpc.ServerOption {
 	h.watchDenials()
+	h.calls = admission.NewTap(h.memory, h.pacing, waitingMethods, h.memory.RejectsStanding)
 	return []grpc.ServerOption{grpc.InTapHandle(h.admitHeaders), grpc.ChainUnaryInterceptor(h.admitMessage)}
 }
 

@@ -54,7 +54,7 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := new(Host)
-	s := newServer(grpc.InTapHandle(h.admitHeaders), grpc.UnaryInterceptor(h.admitMessage))
+	s := newServer(callChecks(h)...)
 	peerpb.RegisterPeerServer(s, peerpb.UnimplementedPeerServer{})
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Client", HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{
 		MethodName: "Ask",

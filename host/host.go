@@ -92,7 +92,6 @@ func Open(o Options) (*Host, error) {
 		h.AddCheck(memoryCheck(h.memory))
 	}
 	h.pacing = newPacing(h.metrics)
-	h.calls = admission.NewTap(h.memory, h.pacing, waitingMethods, h.memory.RejectsStanding)
 	h.AddCheck(h.net.refusals.check)
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
