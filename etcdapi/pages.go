@@ -49,6 +49,11 @@ func (s *kvService) pages(ctx context.Context, r *pb.RangeRequest, bytes int, ea
 		} else {
 			q.keys = at
 		}
+		// An explicit page size makes the leader pace the read as a listing. As a scan it would take a
+		// second per page on busy CPUs, while other requests wait for the memory of the whole response.
+		if q.keys.Bytes == 0 && q.mayBeLong() && memory.CallOf(ctx).HoldsBulk() {
+			q.keys.Bytes = kv.ScanPageBytesMax
+		}
 		q.Range, q.Local = &q.keys, r.Serializable
 		a, err := s.page(ctx, q, head != nil)
 		if err != nil {

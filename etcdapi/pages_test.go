@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -94,5 +96,39 @@ func TestCrowdOfListingsBeginsWithSamples(t *testing.T) {
 	listings.Wait()
 	if first, later := store.samples.Load(), store.later.Load(); first != crowd-fullFirstPagesMax || later != 0 {
 		t.Errorf("%d first and %d later pages were samples, want %d and 0", first, later, crowd-fullFirstPagesMax)
+	}
+}
+
+// sizingStore records the page size of each range.
+type sizingStore struct {
+	Store
+	sizes []int
+}
+
+func (s *sizingStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
+	if q.Range != nil && memory.CallOf(ctx) != nil {
+		s.sizes = append(s.sizes, q.Range.Bytes)
+	}
+	return s.Store.Ask(ctx, q)
+}
+
+// A range without a limit or a page size is paced as a scan, which is too slow for a call that holds
+// shared memory.
+func TestListingThatHoldsMemoryIsNoScan(t *testing.T) {
+	m := newModel()
+	m.pageRows = 1
+	c, store := serveKV(t, m), &sizingStore{Store: m}
+	put(t, c, "a", "v")
+	put(t, c, "b", "v")
+	s := &kvService{server: New(Options{Store: store, Keyspace: 9})}
+	defer s.server.Close()
+	var call memory.Call
+	call.Begin(t.Context(), memory.New(64<<20))
+	_, _, err := s.pages(&call, &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("c")}, 0, func(*kv.Result) error {
+		call.Bulk.Force(1 << 20)
+		return nil
+	})
+	if want := []int{0, kv.ScanPageBytesMax}; err != nil || !slices.Equal(store.sizes, want) {
+		t.Errorf("the page sizes are %v, want %v: %v", store.sizes, want, err)
 	}
 }
