@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/peerpb"
 )
@@ -53,8 +54,8 @@ func TestNodesAreCalledWhenClientsHaveAllConnections(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := new(Host)
-	s := newServer(callChecks(h)...)
+	h := &Host{calls: admission.NewTap(nil, nil, nil, nil)}
+	s := newServer(grpc.InTapHandle(h.admitHeaders), grpc.UnaryInterceptor(h.admitMessage))
 	peerpb.RegisterPeerServer(s, peerpb.UnimplementedPeerServer{})
 	s.RegisterService(&grpc.ServiceDesc{ServiceName: "test.Client", HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{
 		MethodName: "Ask",
