@@ -114,3 +114,14 @@ func TestPromotionBesideADeadMember(t *testing.T) {
 		t.Error("a promotion would wait for the dead member")
 	}
 }
+
+func TestCompletedRemovalIsFinal(t *testing.T) {
+	f := withoutNode2(t, kv.VersionNewest)
+	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
+	f.m.lead.env.propose(&changeMember{action: kv.MemberRemove, node: 4})
+	f.commit()
+	id := f.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: 4, Duty: kv.DutyActive}})
+	if f.commit(); f.replies[id].err == nil || f.m.state.duties[4] != kv.DutyLeaving {
+		t.Errorf("a member that was no longer listed is %v", f.m.state.duties[4])
+	}
+}

@@ -232,7 +232,12 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	if err := ar.versions.require("node drains and removals", kv.VersionSplits); err != nil {
 		return err
 	}
-	if n, ok := ar.state.node(r.Node); !ok || n.Replaced || r.Duty != kv.DutyRemoved {
+	switch n, ok := ar.state.node(r.Node); {
+	case !ok || n.Replaced || r.Duty == kv.DutyLeaving:
+		return nil
+	case r.Duty != kv.DutyRemoved && !ar.state.listed(n): // its machine may be gone already (rule O3)
+		return kv.Errorf(kv.Invalid, "the removal of etcd member %d has completed and cannot be undone; add the member again", n.ID)
+	case r.Duty != kv.DutyRemoved:
 		return nil
 	}
 	if ar.members.liveness(r.Node) == kv.NodeLive {
