@@ -26,9 +26,11 @@ type conn struct {
 	socket   net.Conn
 	listener *Listener
 	peer     certs.Peer
-	protocol string   // Calls, or a key of Protocols; initially Undecided
-	first    []byte   // sniffed bytes that Read must return first
-	waits    []func() // see DelayRead; only the reading goroutine uses it
+	protocol string // Calls, or a key of Protocols; initially Undecided
+	first    []byte // sniffed bytes that Read must return first
+
+	delaying sync.Mutex
+	waits    []func() // see DelayRead
 
 	provisional atomic.Bool
 	refused     atomic.Bool
@@ -180,23 +182,44 @@ func (c *conn) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// delayedReadBytes limits a read after a delay to a few dozen calls, whatever the reader's buffer holds.
-const delayedReadBytes = 2 << 10
+const (
+	// delayedReadBytes limits a read after a delay to a few dozen calls, whatever the reader's buffer holds.
+	delayedReadBytes = 2 << 10
+	// readWaitsMax limits the delay of one read, so that pings are still read after a large burst.
+	readWaitsMax = 64
+	// backlogReadBytes limits a read while waits remain. It holds fewer than readWaitsMax HTTP/2
+	// frames, which have at least 9 bytes each, so the backlog shrinks.
+	backlogReadBytes = 8 * readWaitsMax
+)
 
-// DelayRead makes the next Read of the connection whose LocalAddr is given call wait first. Only the
-// goroutine that reads the connection may call it. It ignores an address that is not from a Listener.
+// DelayRead makes a later Read of the connection whose LocalAddr is given call wait first. It is safe
+// to call from any goroutine. It ignores an address that is not from a Listener.
 func DelayRead(local net.Addr, wait func()) {
 	if a, ok := local.(localAddr); ok {
+		a.conn.delaying.Lock()
+		defer a.conn.delaying.Unlock()
 		a.conn.waits = append(a.conn.waits, wait)
 	}
 }
 
+// delay runs the waits of one Read, and returns the part of b that the Read may fill.
+func (c *conn) delay(b []byte) []byte {
+	c.delaying.Lock()
+	waits, limit := c.waits, delayedReadBytes
+	if c.waits = nil; len(waits) > readWaitsMax {
+		waits, c.waits, limit = waits[:readWaitsMax], waits[readWaitsMax:], backlogReadBytes
+	}
+	c.delaying.Unlock()
+	for ; len(waits) > 0 && !c.ended.Load(); waits = waits[1:] {
+		waits[0]()
+		b = b[:min(len(b), limit)]
+	}
+	return b
+}
+
 // Read implements net.Conn.
 func (c *conn) Read(b []byte) (int, error) {
-	for ; len(c.waits) > 0 && !c.ended.Load(); c.waits = c.waits[1:] {
-		c.waits[0]()
-		b = b[:min(len(b), delayedReadBytes)]
-	}
+	b = c.delay(b)
 	if len(c.first) > 0 {
 		n := copy(b, c.first)
 		c.first = c.first[n:]
