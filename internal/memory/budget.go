@@ -49,12 +49,13 @@ type Budget struct {
 	floor  [classes]int64
 	shared int64
 
-	mu      sync.Mutex
-	used    [classes]int64
-	queues  [purposes]queue
-	waiting int   // waiters in all queues
-	served  int64 // queue.served before the last grant in turn
-	refused uint64
+	mu        sync.Mutex
+	used      [classes]int64
+	queues    [purposes]queue
+	waiting   int     // waiters in all queues
+	served    int64   // queue.served before the last grant in turn
+	floorTurn Purpose // the queue that is offered the Page floor first
+	refused   uint64
 	// standingRefused is when a Standing charge last found the budget exhausted.
 	standingRefused time.Time
 }

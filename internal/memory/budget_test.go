@@ -252,3 +252,55 @@ func TestResponseToWriteIsNeverRefused(t *testing.T) {
 	c.End(nil)
 	wantEmpty(t, b)
 }
+
+// grantOrder queues one charge like held for each purpose, releases held, and returns the order of
+// the grants. Only one such charge may fit at a time.
+func grantOrder(t *testing.T, held *Charge, queued ...Purpose) (order []Purpose) {
+	var all sync.WaitGroup
+	for client, purpose := range queued {
+		c, bytes := held.budget.Open(held.class), held.Bytes()
+		all.Go(func() {
+			if err := c.Wait(t.Context(), purpose, client, bytes); err != nil {
+				t.Error(err)
+			}
+			order = append(order, purpose)
+			c.Release()
+		})
+		synctest.Wait()
+	}
+	held.Release()
+	all.Wait()
+	return order
+}
+
+func TestPageFloorRotates(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(256 * mib)
+		defer mustTake(t, b, "bulk", b.Max()).Release()
+		go func() { mustTake(t, b, "first in turn", b.floor[Page]+1).Release() }()
+		synctest.Wait()
+		for i := range b.queues {
+			b.queues[i].now = b.Max() // keeps the pages behind that waiter
+			if b.queues[i].length() == 0 {
+				b.queues[i].served = b.Max()
+			}
+		}
+		floor := b.Open(Page)
+		floor.Force(b.floor[Page])
+		got := grantOrder(t, &floor, ForRequest, ForRequest, ForRead, ForRead)
+		if want := []Purpose{ForRequest, ForRead, ForRequest, ForRead}; !slices.Equal(got, want) {
+			t.Errorf("granted %v, want %v", got, want)
+		}
+	})
+}
+
+func TestDebtEndsWithTheShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(256 * mib)
+		grantOrder(t, mustTake(t, b, "bulk", b.Max()), ForRequest)
+		got := grantOrder(t, mustTake(t, b, "bulk", b.Max()), ForRequest, ForRead)
+		if want := []Purpose{ForRequest, ForRead}; !slices.Equal(got, want) {
+			t.Errorf("granted %v, want %v", got, want)
+		}
+	})
+}

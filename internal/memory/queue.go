@@ -134,12 +134,24 @@ func (b *Budget) grant() {
 		b.give(q, w)
 	}
 	// The floor of class Page is granted out of turn (rule M4), which does not advance virtual time.
-	for i := range b.queues {
-		q := &b.queues[i]
-		for w := q.head(Page); w != nil && b.fits(w.charge, w.bytes, false); w = q.head(Page) {
+	for b.grantFloor() {
+	}
+}
+
+// grantFloor gives part of the Page floor to one waiter, and reports whether it did. The queues
+// rotate. A waiter that does not fit blocks no other queue, because the floor may be held by the
+// bodies of requests whose reads are waiting.
+func (b *Budget) grantFloor() bool {
+	for i := range purposes {
+		purpose := (b.floorTurn + i) % purposes
+		q := &b.queues[purpose]
+		if w := q.head(Page); w != nil && b.fits(w.charge, w.bytes, false) {
+			b.floorTurn = (purpose + 1) % purposes
 			b.give(q, w)
+			return true
 		}
 	}
+	return false
 }
 
 func (b *Budget) give(q *queue, w *waiter) {
@@ -168,6 +180,9 @@ func (c *Charge) Wait(ctx context.Context, purpose Purpose, client any, bytes in
 		return err
 	}
 	if b.waiting == 0 && b.fits(c, bytes, true) {
+		for i := range b.queues {
+			b.queues[i].served = b.served // the shortage is over, and so are its debts
+		}
 		b.add(c, bytes)
 		b.mu.Unlock()
 		return nil
