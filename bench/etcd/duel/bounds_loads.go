@@ -36,6 +36,7 @@ const (
 	commitValueBytes = 4_000_000
 	largeValueBytes  = 1_000_000
 	largeValueNames  = 2000
+	fewValueNames    = 20
 	listedObjects    = 10_000
 	objectBytes      = 10_000
 	observedPerCrowd = 8200
@@ -56,7 +57,7 @@ type pressure struct {
 
 var pressures = []pressure{
 	{"commits", 8, (*pressureDriver).commit},
-	{"get", 1, (*pressureDriver).get},
+	{"get", 2, (*pressureDriver).get},
 	{"listings", 25, (*pressureDriver).list},
 	{"watches", 90, (*pressureDriver).watch},
 	{"observers", 1, (*pressureDriver).observe},
@@ -214,8 +215,13 @@ func (d *pressureDriver) commit(ctx context.Context, number int) error {
 	})
 }
 
-func (d *pressureDriver) get(ctx context.Context, _ int) error {
+// get asks for more than a node's memory, which cannot arrive before the deadline. Every second client
+// asks for less, so that the tally shows whether large reads progress.
+func (d *pressureDriver) get(ctx context.Context, number int) error {
 	keys := slices.Repeat([][]byte{[]byte(largeKey)}, largeValueNames)
+	if number%2 == 1 {
+		keys = keys[:fewValueNames]
+	}
 	return d.repeatNative(ctx, func(c *client.Client) error {
 		pairs, err := c.GetMany(ctx, keys)
 		if err == nil && pairs[len(keys)-1].Version == 0 {
