@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/overtake"
-	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -142,7 +141,7 @@ func (l *applyLane) applyInSteps(large *node.Apply) bool {
 		others()
 	}
 	defer a.large.Unlock()
-	p := a.pacing.Pacer(pace.Commit, a.end)
+	p := commitPacer(a.pacing, a.end)
 	p.Meanwhile = others
 	pause := func() {
 		p.Pause()

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -118,7 +117,7 @@ func (d *disk) run() {
 			// Yield so that runnable writers can add to this batch, which raised put throughput by
 			// 10 to 21%. Yielding before sends, replies or loop iterations, or spacing out syncs,
 			// gave no gain. Goroutines go first, since the sync holds their processor for a while.
-			runtime.Gosched()
+			d.pacing.YieldForBatch()
 			pace.Yield()
 			work = d.work.takeMore(work)
 		}

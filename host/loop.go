@@ -1,7 +1,6 @@
 package host
 
 import (
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -9,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -23,6 +23,7 @@ type loop struct {
 	self      kv.NodeID
 	inbox     *inbox
 	clock     *Clock
+	pacing    *pace.Controller
 	wall      func() time.Time
 	executors executors
 	requests  requestTable
@@ -116,7 +117,7 @@ func (l *loop) run() {
 		l.usage.sleep()
 		select {
 		case <-l.inbox.wake:
-			runtime.Gosched() // let runnable goroutines add to the batch
+			l.pacing.YieldForBatch() // let runnable goroutines add to the batch
 		case <-l.ticker.C:
 			l.inbox.wokenByTimer()
 		}

@@ -4,6 +4,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 )
 
@@ -31,4 +32,15 @@ func paceEngine(c *pace.Controller) func(mvcc.Background) func() {
 		p.Urgency = w.Share
 		return p.Pause
 	}
+}
+
+// releasingShare is the share of one CPU for a worker whose progress frees memory for others.
+const releasingShare = 0.125
+
+// commitPacer returns the Pacer for the log write or the application of a large commit. The uploads
+// of later commits are in the same class, and must not starve it.
+func commitPacer(c *pace.Controller, done <-chan struct{}) *pace.Pacer {
+	p := c.Pacer(pace.Commit, done)
+	p.Urgency = func(kv.Instant) float64 { return releasingShare }
+	return p
 }

@@ -85,15 +85,21 @@ func startReaders(r *readers) {
 	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
 		for range n - 1 {
 			w := &worker{lanes: []lane{l}, pace: r.pacing.Pacer(class, r.ending.Done())}
-			w.pace.Urgency = func(kv.Instant) float64 {
-				if l != laneLarge && r.now() > w.asked.Add(overdueAfter) {
-					return 1
-				}
-				return 0
-			}
+			w.pace.Urgency = func(kv.Instant) float64 { return r.urgency(l, w.asked) }
 			r.group.Go(func() { w.work(r) })
 		}
 	}
+}
+
+// urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time.
+func (r *readers) urgency(l lane, asked kv.Instant) float64 {
+	switch {
+	case l != laneLarge && r.now() > asked.Add(overdueAfter):
+		return 1
+	case l == laneScan && r.memory.Usage().Waiting > 0: // the other lanes have a larger share anyway
+		return releasingShare
+	}
+	return 0
 }
 
 // put queues work for the pool.

@@ -3,8 +3,10 @@ package host
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -76,4 +78,17 @@ func TestSkippedReadIsNotPaced(t *testing.T) {
 	gone.answered.Store(true)
 	x := &worker{pace: p, chunk: []readWork{{read: &node.Read{}, request: gone}}}
 	x.run(r)
+}
+
+func TestScansAreUrgentWhileRequestsWaitForMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &readers{memory: memory.New(256 << 20), now: func() kv.Instant { return 0 }}
+		for client, want := range []float64{0, releasingShare} { // the second client waits until the test ends
+			go func() { _, _ = r.memory.Take(t.Context(), client, r.memory.Max()) }()
+			synctest.Wait()
+			if got := r.urgency(laneScan, 0); got != want {
+				t.Errorf("with %d waiters the urgency is %v, want %v", client, got, want)
+			}
+		}
+	})
 }

@@ -219,7 +219,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 		}
 		r.loops = append(r.loops, &loop{
 			node: n, self: s.Node, inbox: newInbox(id.Loop, limits, &h.metrics.requests), clock: r.clock, wall: h.options.Timing.Wall, logger: h.options.Log,
-			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(),
+			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(), pacing: h.pacing,
 		})
 		r.loops[id.Loop].inbox.engine = r.engine
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/overtake"
-	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -88,7 +87,7 @@ func (d *disk) stage(w diskWork) {
 	s := staging{work: w, staged: d.log.Stage(&w.append.Log), filled: make(chan struct{})}
 	d.staging = s
 	d.group.Go(func() {
-		s.staged.Fill(d.pacing.Pacer(pace.Commit, d.end).Pause)
+		s.staged.Fill(commitPacer(d.pacing, d.end).Pause)
 		close(s.filled)
 		d.work.put(diskWork{}) // an empty item wakes the log writer
 	})

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"runtime"
 	"time"
 
 	"github.com/kvd-db/kvd/access"
@@ -36,7 +35,7 @@ func (s *stream) send(received <-chan *kv.Error, stop <-chan struct{}) *kv.Error
 			return kv.Errorf(kv.Closed, "the node is closing")
 		case <-s.wake:
 			quiet = false
-			runtime.Gosched() // let other goroutines queue their replies first, as the router does
+			s.server.port.Pacing.YieldForBatch() // let other goroutines queue their replies first, as the router does
 			if buf, err = s.flush(buf); err == nil {
 				buf, err = s.sendPart(buf)
 			}

@@ -5,6 +5,7 @@
 package pace
 
 import (
+	"cmp"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -19,8 +20,9 @@ type Controller struct {
 	yield  func() // lets other goroutines and processes run
 	paused [Classes]atomic.Int64
 
-	mu     sync.Mutex
-	policy policy
+	mu          sync.Mutex
+	policy      policy
+	bulkDrained atomic.Int64 // the kv.Instant at which the bucket of bulk work is empty; read without mu
 }
 
 // NewController returns the Controller of a node with the given number of CPUs.
@@ -49,6 +51,8 @@ type Pacer struct {
 	Urgency func(now kv.Instant) float64
 	// Meanwhile, if set, is called about once per millisecond of sleep.
 	Meanwhile func()
+	// PauseMax, if set, shortens the pauses of a worker that also serves short requests.
+	PauseMax time.Duration
 
 	controller    *Controller
 	class         Class
@@ -87,6 +91,9 @@ func (p *Pacer) Spend(cost time.Duration) {
 		return
 	}
 	c, s := p.controller, sample{class: p.class, worked: p.worked}
+	if classes[p.class].bulk {
+		c.addBulk(p.worked)
+	}
 	if p.worked = 0; p.Urgency != nil {
 		if s.urgency = p.Urgency(c.now()); s.urgency >= 1 {
 			return
@@ -100,7 +107,7 @@ func (p *Pacer) Spend(cost time.Duration) {
 	pause, slice := c.policy.next(s, &p.account)
 	c.mu.Unlock()
 	p.slice = slice
-	p.Sleep(pause)
+	p.Sleep(min(pause, cmp.Or(p.PauseMax, pauseMax)))
 }
 
 // Sleep pauses the worker for d, even if the CPUs are idle.

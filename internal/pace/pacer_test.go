@@ -29,7 +29,8 @@ func work(p *Pacer) (worked time.Duration) {
 }
 
 // All classes run at once. Each gets its share and no more, however many workers it has, and whether
-// yields are slightly late or last for whole rounds of the operating system's scheduler.
+// yields are slightly late or last for whole rounds of the operating system's scheduler. If yields
+// are too slow for that share, a worker gets the longest slice after each.
 func TestEveryClassGetsItsShare(t *testing.T) {
 	for _, x := range []struct {
 		workers int
@@ -47,6 +48,7 @@ func TestEveryClassGetsItsShare(t *testing.T) {
 			all.Wait()
 			for class := range Classes {
 				got, want := float64(worked[class].Load())/float64(2*period), classes[class].share
+				want = min(want, float64(x.workers)*float64(sliceMax)/float64(2*(sliceMax+x.yield)))
 				if got < 0.9*want || got > 1.1*want {
 					t.Errorf("%+v: class %v got a share of %.4f, want %v", x, class, got, want)
 				}
@@ -79,4 +81,46 @@ func TestSleep(t *testing.T) {
 			t.Errorf("%d calls; commits paused for %v and scans for %v; worked for %v", calls, c.Paused(Commit), c.Paused(Scan), p.Working())
 		}
 	})
+}
+
+func TestPauseMax(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := contended(ms)
+		p := c.Pacer(Transfer, nil)
+		p.PauseMax = 3 * ms
+		if p.Spend(time.Second); c.Paused(Transfer) != p.PauseMax {
+			t.Errorf("paused for %v, want %v", c.Paused(Transfer), p.PauseMax)
+		}
+	})
+}
+
+func TestOnlyBulkLoadSuspendsYieldsForBatches(t *testing.T) {
+	for _, x := range []struct {
+		class  Class
+		slices int
+		gap    time.Duration
+		want   bool
+	}{
+		{Flush, 1000, 0, false},
+		{Compaction, 1000, 0, false},
+		{Scan, 1000, 0, false},
+		{Transfer, 4, 0, false},
+		{Burst, 1000, 100 * ms, false},
+		{Burst, 20, 0, true},
+		{Commit, 1000, 4 * ms, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := contended(0)
+			for range x.slices {
+				time.Sleep(x.gap)
+				c.Pacer(x.class, nil).Spend(sliceMin)
+			}
+			if c.inBulk() != x.want {
+				t.Errorf("%+v: got %v", x, c.inBulk())
+			}
+			if time.Sleep(bulkLasts); c.inBulk() {
+				t.Errorf("%+v: the bulk load has not ended", x)
+			}
+		})
+	}
 }

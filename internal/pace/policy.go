@@ -28,22 +28,23 @@ const (
 var classes = [Classes]struct {
 	name  string
 	share float64
+	bulk  bool // see Controller.YieldForBatch
 }{
-	Scan:       {"scan", 0.01},
-	Listing:    {"listing", 0.15},
-	Commit:     {"commit", 0.15},
-	Transfer:   {"transfer", 0.15},
-	Snapshot:   {"snapshot", 0.075},
-	Burst:      {"burst", 0.125},
-	Flush:      {"flush", 0.05},
-	Compaction: {"compaction", 0.015},
+	Scan:       {"scan", 0.01, false},
+	Listing:    {"listing", 0.15, true},
+	Commit:     {"commit", 0.15, true},
+	Transfer:   {"transfer", 0.15, true},
+	Snapshot:   {"snapshot", 0.075, false},
+	Burst:      {"burst", 0.125, true},
+	Flush:      {"flush", 0.05, false},
+	Compaction: {"compaction", 0.015, false},
 }
 
 func (c Class) String() string { return classes[c].name }
 
 const (
 	sliceMin = 500 * time.Microsecond // usual working time between two yields
-	sliceMax = 100 * time.Millisecond // keeps one stall of the process from suspending the pacing
+	sliceMax = 5 * time.Millisecond   // a short request may wait for a whole slice at each of its steps
 	// A yield that takes longer than yieldLate indicates contention. With an idle CPU a yield takes
 	// 5 to 50 µs; on busy CPUs half of the yields exceed yieldLate.
 	yieldLate = 200 * time.Microsecond
@@ -98,7 +99,7 @@ func (p *policy) next(s sample, own *account) (pause, slice time.Duration) {
 		pause = 0
 	}
 	// On starved CPUs the yields alone would keep the worker below its share, so it yields less
-	// often. It never works for longer than it has just let others work.
+	// often. It never works for longer than it has just let others work, less its debt.
 	least = min(max(least, s.urgency), 0.5)
-	return pause, min(max(time.Duration(float64(s.yielded)*least/(1-least)), sliceMin), sliceMax)
+	return pause, min(max(time.Duration(float64(s.yielded-pause)*least/(1-least)), sliceMin), sliceMax)
 }

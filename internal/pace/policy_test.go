@@ -27,13 +27,14 @@ func TestPolicy(t *testing.T) {
 		{"a late yield", 1, 0.5 / spareDown, 0, sample{class: Scan, yielded: ms}, 6 * ms, sliceMin, 0.5},
 		{"a prompt yield", 1, 0.25, 0, sample{class: Scan}, 10 * ms, sliceMin, 0.3},
 		{"the minimum share", 2, spareMin, 0, sample{class: Commit, yielded: ms}, 10 * ms, sliceMin, spareMin},
-		{"more CPUs", 4, spareMin, 0, sample{class: Commit, yielded: ms}, 5 * ms, ms, spareMin},
+		{"more CPUs", 4, spareMin, 0, sample{class: Commit, yielded: ms}, 5 * ms, sliceMin, spareMin},
 		{"behind other workers", 2, spareMin, 20 * ms, sample{class: Commit, yielded: ms}, 30 * ms, sliceMin, spareMin},
 		{"the longest pause", 2, spareMin, 0, sample{class: Scan, yielded: ms}, pauseMax, sliceMin, spareMin},
 		{"a short pause is deferred", 2, spareMin, -9 * ms, sample{class: Commit, yielded: ms}, 0, sliceMin, spareMin},
 		{"limited credit", 2, spareMin, -time.Minute, sample{class: Flush, yielded: ms}, 16 * ms, sliceMin, spareMin},
-		{"urgency", 2, spareMin, 40 * ms, sample{class: Compaction, yielded: ms, urgency: 0.5}, 6 * ms, ms, spareMin},
-		{"starved CPUs", 2, spareMin, -time.Minute, sample{class: Commit, yielded: 70 * ms}, 0, 30 * ms, spareMin},
+		{"urgency", 2, spareMin, 40 * ms, sample{class: Compaction, yielded: ms, urgency: 0.5}, 6 * ms, sliceMin, spareMin},
+		{"starved CPUs", 2, spareMin, -time.Minute, sample{class: Commit, yielded: 7 * ms}, 0, 3 * ms, spareMin},
+		{"starved CPUs and a debt", 2, spareMin, 20 * ms, sample{class: Commit, yielded: 7 * ms}, 30 * ms, sliceMin, spareMin},
 		{"a stalled process", 64, spareMin, -time.Minute, sample{class: Commit, yielded: time.Minute}, 0, sliceMax, spareMin},
 	} {
 		p := policy{cpus: c.cpus, spare: c.spare}

@@ -276,6 +276,7 @@ func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) err
 	// Large messages are throttled when CPUs are busy. That also keeps them from filling the
 	// socket's buffers ahead of short messages, which wait for at most one pause.
 	bulk := p.pacing.Pacer(pace.Transfer, p.ctx.Done())
+	bulk.PauseMax = 3 * time.Millisecond
 	for frames := x.out.take(nil); frames != nil && err == nil; frames = x.out.take(frames) {
 		_, err = conn.Write(frames)
 		x.sent.Add(int64(len(frames)))
