@@ -2,14 +2,15 @@
 // docs/transactions.md and docs/security.md, and checks all relative links in the repository.
 //
 // The commands come from a page's sh code blocks. Their addresses are replaced with free ports, and
-// /tmp with the test's own directory. Each line is handled as follows:
+// /tmp with the test's own directory, in which they start. The binaries are in PATH and in bin, and
+// REPOSITORY is the root of the repository. Each line is handled as follows:
 //
 //	make ...       is skipped, because make is what runs the tests
 //	export A=B     sets a variable for the following commands
 //	... &          starts a process; the next foreground command waits until it is ready
 //	wait           waits for all processes, which must exit with code 0 unless they were killed
-//	go run ...     runs in the repository root, and must exit with code 0
-//	anything else  runs in the test's directory, and must exit with code 0
+//	cd DIR         sets the directory of the following commands
+//	anything else  must exit with code 0
 //
 // A command followed by "# prints TEXT" must print TEXT. The tests also check some claims that the
 // pages make in prose.

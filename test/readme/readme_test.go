@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime/debug"
 	"strings"
 	"syscall"
 	"testing"
@@ -30,7 +31,7 @@ var claims = []struct{ words, prints string }{
 }
 
 // lostNode identifies the command of the node that the tutorial kills.
-const lostNode = "/node3 "
+const lostNode = " node3 "
 
 // bobs maps the outcome of the commit whose response is lost to bob's value afterward.
 var bobs = map[string]string{"aborted": `"value":"20"`, "committed": `"value":"35"`}
@@ -46,7 +47,9 @@ func page(t *testing.T, path string) (string, *session) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &session{t: t, root: root, dir: t.TempDir(), env: cluster.Environment()}
+	s := &session{t: t, dir: t.TempDir(), env: cluster.Environment()}
+	s.cwd = s.dir
+	s.env = append(s.env, "REPOSITORY="+root, "PATH="+filepath.Join(s.dir, "bin")+":"+os.Getenv("PATH"))
 	if err := os.Symlink(cluster.Build(t).Dir, filepath.Join(s.dir, "bin")); err != nil {
 		t.Fatal(err)
 	}
@@ -71,9 +74,11 @@ func TestTransactionsPage(t *testing.T) {
 	}
 }
 
-// TestTutorial runs the commands and the Go program of docs/tutorial.md.
+// TestTutorial runs the commands and the Go program of docs/tutorial.md, outside the repository and
+// without downloading modules.
 func TestTutorial(t *testing.T) {
 	text, s := page(t, "docs/tutorial.md")
+	s.env = append(s.env, "GOPROXY=off", "GOFLAGS="+buildFlags())
 	document, to := text, map[string]string{}
 	named := Addresses(document)
 	for i, free := range cluster.FreeAddresses(t, len(named)) {
@@ -83,8 +88,8 @@ func TestTutorial(t *testing.T) {
 	lines := Script(document)
 	claimed, bob, ranProgram := map[string]bool{}, "", false
 	for _, l := range lines {
-		if file, ok := strings.CutPrefix(l.Command, "go run "); ok {
-			saveProgram(t, document, file)
+		if file, ok := strings.CutPrefix(l.Command, "go run -mod=mod "); ok {
+			saveProgram(t, document, filepath.Join(s.cwd, file))
 			ranProgram = true
 		}
 		s.run(l)
@@ -117,6 +122,19 @@ func TestTutorial(t *testing.T) {
 	}
 }
 
+// buildFlags returns the GOFLAGS with which a program reuses the packages compiled for this test.
+func buildFlags() string {
+	flags := os.Getenv("GOFLAGS")
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "-tags" || s.Key == "-trimpath" {
+				flags += " " + s.Key + "=" + s.Value
+			}
+		}
+	}
+	return flags
+}
+
 // goProgram matches the tutorial's Go program.
 var goProgram = regexp.MustCompile("(?s)```go\n(package main.*?)```")
 
@@ -135,7 +153,8 @@ func saveProgram(t *testing.T, document, file string) {
 // session emulates the shell in which a reader types the commands of a page.
 type session struct {
 	t         *testing.T
-	root, dir string
+	dir       string // the test's directory, which stands for /tmp
+	cwd       string
 	env       []string
 	processes []*process
 	waited    int // processes that are known to be ready
@@ -149,6 +168,13 @@ func (s *session) run(l Line) {
 		s.env = append(s.env, assignment)
 		return
 	}
+	if dir, ok := strings.CutPrefix(l.Command, "cd "); ok {
+		if !filepath.IsAbs(dir) {
+			dir = filepath.Join(s.cwd, dir)
+		}
+		s.cwd = dir
+		return
+	}
 	if l.Background {
 		s.processes = append(s.processes, s.start(l.Command))
 		return
@@ -160,14 +186,14 @@ func (s *session) run(l Line) {
 		s.wait()
 		return
 	}
-	dir, timeout := s.dir, cluster.Patience
+	timeout := cluster.Patience
 	if strings.HasPrefix(l.Command, "go run ") {
-		dir, timeout = s.root, 5*time.Minute // the build cache may be empty
+		timeout = 5 * time.Minute // the build cache may be empty
 	}
 	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-c", l.Command)
-	cmd.Dir, cmd.Env = dir, s.env
+	cmd.Dir, cmd.Env = s.cwd, s.env
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	cmd.WaitDelay = time.Second // a command that hangs outlives its shell
@@ -219,7 +245,7 @@ func (s *session) start(command string) *process {
 	s.t.Helper()
 	p := &process{command: command, log: filepath.Join(s.dir, fmt.Sprintf("process-%d.log", len(s.processes)))}
 	cmd := exec.Command("sh", "-c", "exec "+command+" 1>&2") // people see both in their terminal
-	cmd.Dir, cmd.Env = s.dir, s.env
+	cmd.Dir, cmd.Env = s.cwd, s.env
 	var err error
 	if p.Process, err = child.Start(cmd, child.Options{Log: p.log}); err != nil {
 		s.t.Fatal(err)
