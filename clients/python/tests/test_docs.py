@@ -43,6 +43,17 @@ def source_with_changes(directory: Path) -> Path:
     return directory
 
 
+def test_offline_installation(tmp_path: Path) -> None:
+    empty = tmp_path / "empty"
+    empty.mkdir()
+    (command,) = re.findall(r"without access to PyPI.*`(.*)`", PAGE)
+    check(empty, "bash", "-ec", command, REPOSITORY=str(ROOT))
+    # -E and -S hide PYTHONPATH and every installed package.
+    program = "import kvd.tuples; print(kvd.Client.__name__, kvd.__file__)"
+    printed = check(empty, sys.executable, "-ESc", program)
+    assert printed == f"Client {empty / 'kvd/__init__.py'}\n"
+
+
 def test_page(tmp_path: Path) -> None:
     empty, site = tmp_path / "empty", str(tmp_path / "site")
     empty.mkdir()
@@ -63,7 +74,7 @@ def test_page(tmp_path: Path) -> None:
         PIP_NO_BUILD_ISOLATION="0",  # pip reads this as "build isolation: off"
         PYTHONPATH=site,
         GOFLAGS="-trimpath",
-        GOSUMDB="off",
+        GOPROXY="off",
         no_proxy="127.0.0.1",
     )
     lines = iter(printed.splitlines())
