@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/proto/apipb"
 )
 
-var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json")
+var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json and the errors in docs/api.md")
 
 // TestOpenAPIIsCurrent generates the OpenAPI file from the routes and api.proto. Package test/httpapi
 // checks the file against a real node.
