@@ -71,6 +71,7 @@ func TestMonitoring(t *testing.T) {
 		t.Errorf("after a backup report (%v): %s", err, status)
 	}
 	c.Eventually(t, "all names are served", func() error { return unserved(t, served(t, c)) })
+	checkDocumented(t, served(t, c))
 	awaitAbove0(t, c, "kvd_requests_refused_total", func() { c.CLI(t, "bench", "run", "--workers", "128", "--keys", "10", "--duration", "200ms") })
 	c.Nodes[2].Kill(t)
 	awaitAbove0(t, c, `kvd_partitions{state="under_replicated"}`, func() {})
@@ -108,4 +109,19 @@ func unserved(t *testing.T, metrics string) (missing error) {
 		}
 	}
 	return missing
+}
+
+// checkDocumented fails if docs/metrics.md lacks one of kvd's metrics in the text of /metrics.
+func checkDocumented(t *testing.T, metrics string) {
+	t.Helper()
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "metrics.md"))
+	names := regexp.MustCompile(`(?m)^# TYPE (kvd_\w+)`).FindAllStringSubmatch(metrics, -1)
+	if err != nil || len(names) == 0 {
+		t.Fatalf("cannot compare %d metrics with their reference: %v", len(names), err)
+	}
+	for _, name := range names {
+		if !strings.Contains(string(page), "`"+name[1]+"`") {
+			t.Errorf("docs/metrics.md lacks %s: see declaredMetrics in cmd/kvd", name[1])
+		}
+	}
 }
