@@ -52,8 +52,10 @@ func (o *Options) awaitJoined(ctx context.Context) bool {
 
 // admitRange refuses a linearizable read at a new member, because tools take its success for
 // health. A node without a Name does not stand in for an etcd member, and refuses only the probe.
+// So does a member that is being rebuilt, because clients may depend on it already.
 func (o *Options) admitRange(ctx context.Context, r *pb.RangeRequest) error {
-	if r.Serializable || o.Name == "" && string(r.Key) != healthKey || o.awaitJoined(ctx) {
+	forwards := o.Name == "" || o.JoinedBefore != nil && o.JoinedBefore()
+	if r.Serializable || forwards && string(r.Key) != healthKey || o.awaitJoined(ctx) {
 		return nil
 	}
 	return grpcstatus.Error(codes.Unavailable, "etcdserver: "+errJoining.Message)

@@ -123,6 +123,8 @@ type Options struct {
 	// Joined returns a channel that is closed once this node has received its replicas. Until then the
 	// server is not healthy. If Joined is nil, the node has them.
 	Joined func() <-chan struct{}
+	// JoinedBefore reports whether this node has had its replicas at some time. It may be nil.
+	JoinedBefore func() bool
 }
 
 func (o *Options) setDefaults() {

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// joiningName is an empty file that marks a node as new until it has been ready once. A restart
-// during the first copy therefore does not make the node ready.
+// joiningName is a file that marks a node as new until it has been ready once. A restart during the
+// first copy therefore does not make the node ready. It is empty unless the node had joined before.
 const joiningName = "joining"
 
 // Joined returns a channel that is closed once the node has held every replica that placement
@@ -18,13 +18,17 @@ const joiningName = "joining"
 // return a new channel.
 func (h *Host) Joined() <-chan struct{} { return *h.readiness.joined.Load() }
 
+// JoinedBefore reports whether the node has ever joined, even if it waits for replicas again.
+func (h *Host) JoinedBefore() bool { return h.readiness.hasJoined() || h.readiness.again.Load() }
+
 // open marks a directory that belongs to no cluster as new, or reads the mark.
 func (r *readiness) open(dir *datadir.Dir) error {
 	r.joined.Store(new(make(chan struct{})))
 	if !dir.Current().IsMember() {
 		return r.markNew(dir)
 	}
-	if _, err := os.Stat(dir.File(joiningName)); errors.Is(err, fs.ErrNotExist) {
+	content, err := os.ReadFile(dir.File(joiningName))
+	if r.again.Store(len(content) > 0); errors.Is(err, fs.ErrNotExist) {
 		close(*r.joined.Load())
 	}
 	return nil
@@ -43,9 +47,14 @@ func (r *readiness) hasJoined() bool {
 // watchReadiness, or while that is not running.
 func (r *readiness) markNew(dir *datadir.Dir) error {
 	if r.hasJoined() {
+		r.again.Store(true)
 		r.joined.Store(new(make(chan struct{})))
 	}
-	if err := datadir.WriteDurably(dir.File(joiningName), nil); err != nil {
+	var content []byte
+	if r.again.Load() {
+		content = []byte("again\n")
+	}
+	if err := datadir.WriteDurably(dir.File(joiningName), content); err != nil {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
 	}
 	return nil

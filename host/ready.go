@@ -23,6 +23,7 @@ import (
 type readiness struct {
 	waits  atomic.Pointer[string]        // the reason why the node is not ready; empty if it is
 	joined atomic.Pointer[chan struct{}] // see Joined
+	again  atomic.Bool                   // the node has become new again
 }
 
 const (

@@ -269,7 +269,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		NoGateway: p.opts.NoGateway, DisarmAlarms: p.opts.DisarmAlarms,
 
 		Membership: membership{n}, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
-		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax, Joined: n.Host.Joined,
+		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax, Joined: n.Host.Joined, JoinedBefore: n.Host.JoinedBefore,
 	}))
 	p.server.Store(s)
 	p.monitor.Store(new(s.Monitoring()))
