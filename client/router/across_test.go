@@ -79,7 +79,7 @@ func TestPortionsAreBundledByLeader(t *testing.T) {
 		all = append(all, kv.Portion{Keys: []kv.Key{kv.MakeKey(1, []byte(k))}}, kv.Portion{Keys: []kv.Key{kv.MakeHashKey(2, uint16(2-i), nil)}})
 	}
 	var got [][]int
-	for _, b := range bundles(threeLeaders(t, 1), all) {
+	for _, b := range threeLeaders(t, 1).across.bundles(all) {
 		got = append(got, b.index)
 	}
 	if want := [][]int{{0, 5}, {1, 4}, {2, 3}}; !slices.EqualFunc(got, want, slices.Equal) {
