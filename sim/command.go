@@ -40,6 +40,7 @@ type flags struct {
 	workload    string
 	mutant      string
 	trace       string
+	list        bool
 }
 
 // Command returns the `kvd sim` command. Its standard output depends only on its arguments.
@@ -68,6 +69,7 @@ func Command() *cobra.Command {
 	p.StringVar(&f.workload, "workload", "", "name of a single workload to run (default: the scenario's mix)")
 	p.StringVar(&f.mutant, "mutant", "", "name of a planted bug to enable (requires bin/kvd-mutants)")
 	p.StringVar(&f.trace, "trace", "", "file to which every simulated event is written")
+	p.BoolVar(&f.list, "list", false, "only print the names of the scenarios")
 	c.AddCommand(mutantsCommand())
 	return c
 }
@@ -129,6 +131,10 @@ const nodesMax = 15
 
 // run runs each seed and prints its report.
 func (f *flags) run(out io.Writer) (err error) {
+	if f.list {
+		_, err := fmt.Fprintln(out, strings.Join(Names(), "\n"))
+		return err
+	}
 	c, err := f.config()
 	if err != nil {
 		return err

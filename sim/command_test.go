@@ -3,6 +3,7 @@ package sim
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,6 +34,12 @@ func TestCommandPrintsTheSameTwice(t *testing.T) {
 	}
 	if n := strings.Count(first, "\n"); n != 2 {
 		t.Fatalf("two seeds print %d lines:\n%s", n, first)
+	}
+}
+
+func TestCommandListsScenarios(t *testing.T) {
+	if out, err := run(t, "--list"); err != nil || !slices.Equal(strings.Fields(out), Names()) {
+		t.Errorf("--list prints %q (%v)", out, err)
 	}
 }
 
