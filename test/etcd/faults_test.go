@@ -107,7 +107,8 @@ type told struct {
 	rows map[int64]string
 }
 
-// write puts growing numbers to a key until it is stopped.
+// write puts growing numbers to a key until it is stopped, and reads each back. The client rotates
+// among the members, so a read also reaches a leader that has been replaced.
 func (w *told) write(u *user, key string, stopped <-chan struct{}) {
 	for n := 1; ; n++ {
 		select {
@@ -117,12 +118,15 @@ func (w *told) write(u *user, key string, stopped <-chan struct{}) {
 		}
 		ctx, cancel := context.WithTimeout(u.ctx, writeMax)
 		r, err := u.Put(ctx, key, fmt.Sprint(n))
-		cancel()
 		if err == nil {
 			w.Lock()
 			w.rows[r.Header.Revision] = fmt.Sprintf("%s=%d", key, n)
 			w.Unlock()
+			if got, err := u.Get(ctx, key); err == nil && (len(got.Kvs) != 1 || got.Kvs[0].ModRevision < r.Header.Revision) {
+				u.t.Errorf("%s was written at revision %d, but a later read returns %v", key, r.Header.Revision, got.Kvs)
+			}
 		}
+		cancel()
 	}
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"strings"
@@ -18,6 +19,10 @@ const (
 
 // KindVariable is the environment variable that selects the Kind to test.
 const KindVariable = "KVD_TEST_STORE"
+
+// ReadModeVariable is the environment variable that sets kvd's --read-mode. The default is quorum, as
+// under `kvd etcd`.
+const ReadModeVariable = "KVD_TEST_READ_MODE"
 
 // Chosen returns the Kind that KindVariable selects. The default is KVD.
 func Chosen() (Kind, error) {
@@ -58,6 +63,7 @@ func (k Kind) arguments(members []*Member, i int, progress time.Duration) []stri
 	}
 	args := []string{
 		"start", "--data", m.dir, "--listen", m.peer, "--admin-listen", "127.0.0.1:0", "--join", cluster, "--etcd-listen", m.Address,
+		"--read-mode", cmp.Or(os.Getenv(ReadModeVariable), "quorum"),
 	}
 	for i, address := range m.spaces {
 		args = append(args, "--etcd-listen", fmt.Sprintf("%s=space%d", address, i))
