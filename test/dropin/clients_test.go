@@ -13,7 +13,7 @@ func TestOpenStack(t *testing.T) {
 	const python = "/usr/bin/python3" // the one that has Debian's packages
 	onBoth(t, func(t *testing.T, program string) {
 		if command(python, "-c", "import etcd3gw, tooz").Run() != nil {
-			t.Skip("etcd3gw or tooz is not installed")
+			t.Fatal("install python3-etcd3gw and python3-tooz")
 		}
 		c := startCluster(t, program, serverCerts{})
 		if out, err := command(python, append([]string{"testdata/openstack.py"}, c.addresses...)...).CombinedOutput(); err != nil {

@@ -6,7 +6,5 @@
 //   - TestPatroni needs Debian's patroni, python3-etcd and postgresql.
 //   - TestOpenStack needs Debian's python3-etcd3gw and python3-tooz.
 //   - TestNodeClient needs ETCD3 to name a checkout of github.com/microsoft/etcd3 in which `npm ci`
-//     has run.
-//
-// A test is skipped if its program is missing.
+//     has run. It is skipped if ETCD3 is not set.
 package dropin

@@ -118,10 +118,10 @@ func (d *database) await(t *testing.T, sql, want string) {
 // not disturb PostgreSQL, and then together with PostgreSQL's primary.
 func TestPatroni(t *testing.T) {
 	servers, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
-	if _, err := exec.LookPath("patroni"); err != nil || len(servers) == 0 {
-		t.Skip("Patroni or PostgreSQL is not installed")
-	}
 	onBoth(t, func(t *testing.T, program string) {
+		if _, err := exec.LookPath("patroni"); err != nil || len(servers) == 0 {
+			t.Fatal("install patroni, python3-etcd and postgresql")
+		}
 		node, bin := certstest.New(t).Node(), filepath.Dir(servers[0])
 		files := serverCerts{filepath.Join(node, certs.CAFile), filepath.Join(node, certs.CertFile), filepath.Join(node, certs.KeyFile)}
 		store := startCluster(t, program, files)
