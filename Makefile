@@ -13,6 +13,7 @@ SEED     ?= 1
 export CGO_ENABLED ?= 0
 
 .PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine conformance mistakes elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
+.PHONY: nightly scenarios differential test-bench
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -36,22 +37,27 @@ CORES = $(shell getconf _NPROCESSORS_ONLN)
 TEST  = $(GO) test -tags invariants -vet=off
 # Many tests wait for timers or processes, so run more packages in parallel than there are CPUs.
 JOBS ?= $(shell expr 2 \* $(CORES))
-# The subtests that `make test` leaves to `make test-long`, and their packages.
-LONG          = ^(TestSeedsTwice|TestRegressions|TestScale)$$/^long$$
-LONG_PACKAGES = ./sim ./placement
-# The packages that `make test` leaves to `make test-long` as a whole. They fill disks and memory, or move much data.
-HEAVY = ./test/badinput ./test/elastic ./test/memory ./test/mistakes
+# The tests that `make test` leaves to `make test-long`. Their packages are found by name, so that none is left out.
+LONG_TESTS    = ScriptedScenarios|GrayFailures|Interleavings|ExpiringWorkIsDone|RevisedWorkIsDone|ParallelTrapsAreSprung|Metamorphic|CrashAtEveryBoundary|FlipEveryBit|BesideTheFirstRelease|KVDStandsWithoutEtcd
+LONG_SUBTESTS = SeedsTwice|Regressions|Scale
+LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
+LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
+# The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
+# timers, or build earlier releases. The others fill disks and memory, or move much data.
+WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance
+HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes
 
-# The simulator is single-threaded and takes longest, so it starts first. Go's test cache is disabled,
-# because it does not know that the tests on real processes depend on the binaries.
-test: ## run the tests, including those on real processes; .ci/run adds test-long, check, mutants, test-packages and race
-	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./sim ./test/chaos $$($(GO) list ./... | grep -vxF "$$($(GO) list $(HEAVY))")
-	$(GO) test -C client/kvotel -tags invariants ./...
-	$(GO) test -C tools ./...
+# The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
+# real processes depend on the binaries.
+test: ## run the tests, including those on real processes, except the longest ones
+	$(TEST) -p $(JOBS) -count=1 -timeout 40m -skip '$(LONG)' ./test/cluster ./client/kvtest ./test/readme ./sim $$($(GO) list ./... | grep -vxF "$$($(GO) list $(WAITING) $(HEAVY))")
+	$(GO) test -C client/kvotel -tags invariants -vet=off ./...
+	$(GO) test -C tools -vet=off ./...
 
-test-long: ## run the long tests of the simulator and the placement planner, and those that fill disks and memory
+test-long: ## run the remaining tests: upgrades, faults, slow and full disks, full memory, and long simulations
+	$(TEST) -p $(JOBS) -count=1 -timeout 30m $(WAITING)
 	$(TEST) -count=1 -timeout 20m $(HEAVY)
-	$(TEST) -timeout 30m -run '$(LONG)' $(LONG_PACKAGES)
+	$(TEST) -count=1 -timeout 30m -run '$(LONG)' ./sim $(LONG_PACKAGES)
 
 # These packages start processes, or do nothing under -short.
 PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)
@@ -116,6 +122,9 @@ bench-backup: ## measure the data at risk, the cost of a follower, and the speed
 sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)
 
+scenarios: build ## run seed SEED of every scenario of the simulator
+	names=$$($(BIN)/kvd sim --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --scenario
+
 interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that runs other work in the middle of the engine's reads and commits
 	$(GO) build -tags invariants -o $(BIN)/kvd-invariants ./cmd/kvd
 	for s in "" -snapshots -moving -collected -large -splitting; do $(BIN)/kvd-invariants sim --scenario interleaved$$s --seed $(SEED) --seeds $(SEEDS) || exit 1; done
@@ -175,8 +184,16 @@ profile: ## renew the CPU profile for which kvd is compiled; do so before a rele
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.
 OUTSIDE = KVD_TEST_BINARIES=$(CURDIR)/$(BIN)
-test-etcd: ## test etcd's client and etcdctl against three kvd nodes; ARGS=-short skips the slow tests
+test-etcd: ## test etcd's client and etcdctl against three kvd nodes, with faults in both read modes; ARGS=-short skips the slow tests
 	$(GO) test -C test/etcd -count=1 -timeout 10m $(ARGS) ./...
+	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -run '^Test(Faults|ExactlyOnce)' $(ARGS) .
+
+test-bench: ## lint and test the benchmark in bench/etcd
+	$(call lint-module,bench/etcd)
+	$(GO) test -C bench/etcd -count=1 $(ARGS) ./...
+
+differential: ## compare kvd's responses with etcd's, for random requests from seed SEED
+	$(GO) test -C test/etcd -count=1 -timeout 20m ./differential -seed $(SEED)
 
 # The `etcd` that these tests start is kvd under that name. test/etcd/suite/exceptions.txt lists those that fail.
 SUITE = $(CURDIR)/$(BIN)/_etcd/$(or $(KVD_TEST_STORE),kvd)
@@ -207,6 +224,13 @@ else
 	@echo "building Kubernetes' storage layer: this takes a few minutes the first time"
 	@$(OUTSIDE) $(GO) run -C test/kubernetes ./controlplane
 endif
+
+# A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
+NIGHTLY = test-etcd-suite test-dropin test-kubernetes control-plane differential \
+	conformance mistakes soak soak-engine churn sim scenarios interleavings mutants
+nightly: SEED = $(shell date +%s)
+nightly: ## run etcd's suite, other users of etcd, the planted bugs, and every checker on fresh seeds; DURATION and SEEDS apply to each
+	KVD_SOAK=$(DURATION) $(MAKE) --keep-going $(NIGHTLY) SEED=$(SEED)
 
 clean:
 	rm -rf $(BIN) dist

@@ -106,29 +106,29 @@ var smoke = []struct {
 	{"time-slow", []uint64{1}, 20 * time.Second, 0},
 }
 
-// TestSeedsTwice checks that each seed passes, and that a second run is identical. Most second runs
+// TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
 // are in the subtest "long", which `make test` leaves to `make test-long`.
 func TestSeedsTwice(t *testing.T) {
-	const repeatEvery, shortEvery = 6, 24
-	t.Run("all", func(t *testing.T) {
-		for i := range smoke {
+	const briefEvery, shortEvery = 12, 24
+	t.Run("brief", func(t *testing.T) {
+		for i := 0; i < len(smoke); i += briefEvery {
 			if !testing.Short() || i%shortEvery == 0 {
-				runSmoke(t, i, i%repeatEvery == 0)
+				runSmoke(t, i)
 			}
 		}
 	})
 	t.Run("long", func(t *testing.T) {
 		skipIfShort(t)
 		for i := range smoke {
-			if i%repeatEvery != 0 {
-				runSmoke(t, i, true)
+			if i%briefEvery != 0 {
+				runSmoke(t, i)
 			}
 		}
 	})
 }
 
-// runSmoke runs the seeds of one row of smoke.
-func runSmoke(t *testing.T, row int, twice bool) {
+// runSmoke runs each seed of one row of smoke twice.
+func runSmoke(t *testing.T, row int) {
 	x := smoke[row]
 	for _, seed := range x.seeds {
 		c := Config{Seed: seed, Scenario: Find(x.scenario), Duration: x.duration, Nodes: x.nodes}
@@ -139,9 +139,6 @@ func runSmoke(t *testing.T, row int, twice bool) {
 		}
 		if c.Scenario.Process.Split != 0 && first.Counts["split"] == 0 {
 			t.Errorf("%s, seed %d: nothing was split", x.scenario, seed)
-		}
-		if !twice {
-			continue
 		}
 		if second := mustRun(t, c); second.Digest != first.Digest || second.Events != first.Events || second.Ops != first.Ops {
 			t.Errorf("%s, seed %d: the digests of two runs are %016x and %016x", x.scenario, seed, first.Digest, second.Digest)
@@ -175,8 +172,7 @@ func mustPass(t *testing.T, c Config) *Result {
 	return r
 }
 
-// TestScripts runs the scripted scenarios.
-func TestScripts(t *testing.T) {
+func TestScriptedScenarios(t *testing.T) {
 	skipIfShort(t)
 	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "members"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
