@@ -1,8 +1,8 @@
 # Start with `make demo` and `make test`. `make help` lists the targets.
 GO       ?= go
 BIN      := bin
-VERSION  ?= $(shell git describe --tags --always --abbrev=7 --dirty 2>/dev/null || echo devel)
-LDFLAGS  := -X main.version=$(VERSION)
+VERSION  ?= $(shell sed -n 's/^const Number = "\(.*\)"/\1/p' internal/release/release.go)
+LDFLAGS   = -X main.version=$(VERSION) -X main.commit=$(COMMIT)
 # The compiler optimizes the binaries for this CPU profile, which `make profile` renews. PGO=off builds faster.
 PGO      ?= cmd/kvd/cpu.pgo
 TOOL     := $(GO) tool -modfile=tools/go.mod
@@ -93,7 +93,7 @@ COMMIT = $(shell git describe --always --abbrev=40 --exclude='*' --dirty=+change
 PINNED = CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
 cross: ## build bin/OS-ARCH/kvd and kvcli for all PLATFORMS, without cgo
 	@for p in $(PLATFORMS); do os=$${p%/*} arch=$${p#*/}; echo "building for $$p"; \
-		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS) -X main.commit=$(COMMIT)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; done
+		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; done
 
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --no-show-signature --format=%ct 2>/dev/null || echo 0)
 dist: cross ## build a reproducible archive for each of PLATFORMS, and SHA256SUMS, in dist/

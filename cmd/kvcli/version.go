@@ -2,21 +2,16 @@ package main
 
 import (
 	"runtime"
-	"runtime/debug"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
+	"github.com/kvd-db/kvd/internal/release"
 )
 
-// version is set by the linker in release builds (-X main.version=...). If it is empty, the module
-// version is used.
-var version string
-
-// commit is set by builds that omit Go's VCS stamp. It holds the commit hash, followed by
-// "+changes" if the tree was modified.
-var commit string
+// The linker may set these, as in -ldflags "-X main.version=1.2.3". They override the release number
+// and the commit that Go has recorded.
+var version, commit string
 
 func newVersion(c *invocation) *cobra.Command {
 	return &cobra.Command{
@@ -27,36 +22,12 @@ func newVersion(c *invocation) *cobra.Command {
 	}
 }
 
-// programVersion returns the version set by the linker, or else the module version, which go
-// install records and go build may not.
-func programVersion(linked string, info *debug.BuildInfo) string {
-	const none = "devel"
-	switch {
-	case linked != "" && linked != none:
-		return linked
-	case info == nil || info.Main.Version == "" || info.Main.Version == "(devel)":
-		return none
-	}
-	return info.Main.Version
-}
-
 func versionRecord() output.Record {
-	hash, modified := strings.CutSuffix(commit, "+changes")
-	info, ok := debug.ReadBuildInfo()
-	if ok {
-		for _, s := range info.Settings {
-			switch s.Key {
-			case "vcs.revision":
-				hash = s.Value
-			case "vcs.modified":
-				modified = s.Value == "true"
-			}
-		}
-	}
+	b := release.Current(version, commit)
 	return output.Record{
-		{Name: "version", Value: programVersion(version, info)},
-		{Name: "commit", Value: hash},
-		{Name: "modified", Value: modified},
+		{Name: "version", Value: b.Version},
+		{Name: "commit", Value: b.Commit},
+		{Name: "modified", Value: b.Modified},
 		{Name: "go", Value: runtime.Version()},
 		{Name: "platform", Value: runtime.GOOS + "/" + runtime.GOARCH},
 	}

@@ -1,27 +1,15 @@
 package main
 
 import (
-	"runtime/debug"
+	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/internal/release"
 )
 
 func TestProgramVersion(t *testing.T) {
-	module := func(v string) *debug.BuildInfo { return &debug.BuildInfo{Main: debug.Module{Version: v}} }
-	for _, c := range []struct {
-		linked string
-		info   *debug.BuildInfo
-		want   string
-	}{
-		{"v1.2.3", module("v9.9.9"), "v1.2.3"},
-		{"", module("v1.2.3"), "v1.2.3"},
-		{"devel", module("v1.2.3"), "v1.2.3"},
-		{"", module("(devel)"), "devel"},
-		{"", module(""), "devel"},
-		{"", nil, "devel"},
-	} {
-		if got := programVersion(c.linked, c.info); got != c.want {
-			t.Errorf("linked %q, module %+v: %q, want %q", c.linked, c.info, got, c.want)
-		}
+	if got := newTestApp("").must(t, "version", "-o", "raw"); strings.TrimSpace(got) != release.Number {
+		t.Errorf("got %q, want %q", got, release.Number)
 	}
 }
 

@@ -5,26 +5,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"runtime"
-	"runtime/debug"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/release"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// version is set at build time with -ldflags "-X main.version=v1.2.3". If it is empty, as after go
-// install MODULE@VERSION, the module's version is used.
-var version string
-
-// commit is set by builds that omit Go's VCS stamp. It is the commit hash, followed by "+changes"
-// if the working tree was modified.
-var commit string
-
-// versionUnknown is reported by a build that has no version.
-const versionUnknown = "devel"
+// The linker may set these, as in -ldflags "-X main.version=1.2.3". They override the release number
+// and the commit that Go has recorded.
+var version, commit string
 
 // versionInfo is the output of kvd version.
 type versionInfo struct {
@@ -38,23 +31,14 @@ type versionInfo struct {
 }
 
 func currentVersion() versionInfo {
-	v := versionInfo{
-		Commit: cmp.Or(commit, "unknown"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
+	b := release.Current(version, commit)
+	if b.Modified {
+		b.Commit += release.ModifiedSuffix
+	}
+	return versionInfo{
+		Version: b.Version, Commit: cmp.Or(b.Commit, "unknown"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH,
 		StorageFormat: host.StoreFormat, Protocol: host.PeerProtocol, Oldest: kv.VersionOldest,
 	}
-	info, ok := debug.ReadBuildInfo()
-	v.Version = versionOf(version, info)
-	if ok {
-		for _, s := range info.Settings {
-			switch {
-			case s.Key == "vcs.revision":
-				v.Commit = s.Value
-			case s.Key == "vcs.modified" && s.Value == "true":
-				v.Commit += "+changes"
-			}
-		}
-	}
-	return v
 }
 
 // buildInfo returns the kvd_build_info metric.
@@ -64,14 +48,6 @@ func buildInfo() prometheus.Collector {
 		Name: "kvd_build_info", Help: "Always 1. The labels identify the running build.",
 		ConstLabels: prometheus.Labels{"version": v.Version, "commit": v.Commit, "go": v.Go, "protocol": strconv.Itoa(v.Protocol)},
 	}, func() float64 { return 1 })
-}
-
-// versionOf returns the version set at build time, or else the module's version. info may be nil.
-func versionOf(given string, info *debug.BuildInfo) string {
-	if given == "" && info != nil && info.Main.Version != "(devel)" {
-		given = info.Main.Version
-	}
-	return cmp.Or(given, versionUnknown)
 }
 
 func newVersion() *cobra.Command {

@@ -1,25 +1,19 @@
 package main
 
 import (
-	"runtime/debug"
+	"fmt"
+	"os"
+	"regexp"
 	"testing"
 )
 
-func TestVersionOfABuild(t *testing.T) {
-	module := func(version string) *debug.BuildInfo { return &debug.BuildInfo{Main: debug.Module{Version: version}} }
-	for _, c := range []struct {
-		given string
-		info  *debug.BuildInfo
-		want  string
-	}{
-		{"v1.2.3-4-gabc", module("v1.2.3"), "v1.2.3-4-gabc"}, // make build
-		{"", module("v1.2.3"), "v1.2.3"},                     // go install MODULE@v1.2.3
-		{"", module("(devel)"), versionUnknown},
-		{"", module(""), versionUnknown},
-		{"", nil, versionUnknown},
-	} {
-		if got := versionOf(c.given, c.info); got != c.want {
-			t.Errorf("given %q, module %+v: %q, want %q", c.given, c.info, got, c.want)
-		}
+// TestReleaseTable compares the last row of the table of releases with this build. Package backup
+// checks the row's backup format.
+func TestReleaseTable(t *testing.T) {
+	page, err := os.ReadFile("../../docs/upgrading.md")
+	v := currentVersion()
+	lastRow := fmt.Sprintf(`\n\| %s \|[^|]*\| %d \| %d \| \d+ \|\n\n`, regexp.QuoteMeta(v.Version), v.StorageFormat, v.Protocol)
+	if err != nil || !regexp.MustCompile(lastRow).Match(page) {
+		t.Errorf("the last release in docs/upgrading.md must be %s, with data format %d and protocol %d (error: %v)", v.Version, v.StorageFormat, v.Protocol, err)
 	}
 }

@@ -22,6 +22,7 @@ var floors = []struct {
 	{0, "proto/wire", []string{"kv", "kv/codec", "proto/kvpb"}, false},
 	{0, "internal/doclink", nil, false},
 	{0, "internal/durable", nil, false},
+	{0, "internal/release", nil, false},
 	{0, "internal/units", nil, false},
 	{0, "internal/hostname", nil, false},
 	{0, "cmd/kvcli/internal/job", nil, false},

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/internal/release"
 )
 
 const commitTime = 1767225600
@@ -26,8 +28,8 @@ func shell(t *testing.T, dir, script string) string {
 	return output(t, c)
 }
 
-// taggedCopy makes a repository whose one commit, v1.2.3, is the tree under test with all its changes.
-func taggedCopy(t *testing.T, dir string) {
+// committedCopy makes a repository whose one commit is the tree under test with all its changes.
+func committedCopy(t *testing.T, dir string) {
 	t.Helper()
 	for name := range strings.SplitSeq(shell(t, repository, "git ls-files -co --exclude-standard"), "\n") {
 		if _, err := os.Stat(filepath.Join(repository, name)); err == nil {
@@ -35,16 +37,16 @@ func taggedCopy(t *testing.T, dir string) {
 		}
 	}
 	shell(t, dir, fmt.Sprintf(`git init -q; git add -A
-		GIT_COMMITTER_DATE='%d +0000' git -c user.name=t -c user.email=t@example.com commit -qm all; git tag v1.2.3`, commitTime))
+		GIT_COMMITTER_DATE='%d +0000' git -c user.name=t -c user.email=t@example.com commit -qm all`, commitTime))
 }
 
 func TestDistIsReproducibleAndRuns(t *testing.T) {
 	const (
 		makeDist = "make dist PLATFORMS=" + runtime.GOOS + "/" + runtime.GOARCH
-		name     = "kvd-v1.2.3-" + runtime.GOOS + "-" + runtime.GOARCH
+		name     = "kvd-" + release.Number + "-" + runtime.GOOS + "-" + runtime.GOARCH
 	)
 	first := filepath.Join(t.TempDir(), "first")
-	taggedCopy(t, first)
+	committedCopy(t, first)
 	shell(t, first, makeDist)
 	archive := read(t, first, "dist", name+".tar.gz")
 	want := fmt.Sprintf("%x  %s.tar.gz\n", sha256.Sum256([]byte(archive)), name)
@@ -70,7 +72,7 @@ func TestDistIsReproducibleAndRuns(t *testing.T) {
 	commit := shell(t, first, "tar xzf dist/*.tar.gz; git rev-parse HEAD")
 	checkLinks(t, filepath.Join(first, name))
 	for _, program := range []string{"kvd", "kvcli"} {
-		if said := shell(t, first, name+"/"+program+" version -o json"); !strings.Contains(said, `"v1.2.3"`) || !strings.Contains(said, `"`+commit+`"`) {
+		if said := shell(t, first, name+"/"+program+" version -o json"); !strings.Contains(said, `"`+release.Number+`"`) || !strings.Contains(said, `"`+commit+`"`) {
 			t.Errorf("%s of commit %s says %s", program, commit, said)
 		}
 	}
@@ -104,8 +106,10 @@ func checkLinks(t *testing.T, dir string) {
 
 func TestInstall(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "with space")
-	shell(t, repository, fmt.Sprintf("make install BIN='%s' DESTDIR='%s' PREFIX=/opt/kvd", t.TempDir(), dir))
-	shell(t, dir, "opt/kvd/bin/kvd version; opt/kvd/bin/kvcli version")
+	shell(t, repository, fmt.Sprintf("make install VERSION=v1.2.3 BIN='%s' DESTDIR='%s' PREFIX=/opt/kvd", t.TempDir(), dir))
+	if out := shell(t, dir, "opt/kvd/bin/kvd version; opt/kvd/bin/kvcli version"); strings.Count(out, "v1.2.3") != 2 {
+		t.Errorf("both programs must print the version that make was given:\n%s", out)
+	}
 }
 
 // members lists names and modes, and insists that nothing tells who has made the archive, or when.
