@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -48,7 +49,8 @@ func (s *Server) Announced() <-chan struct{} { return s.roster.announced }
 func (s *Server) announce(ctx context.Context) {
 	o := &s.options
 	retry := func(attempt func() *kv.Error) {
-		for pause := memberPollEvery; ; pause = min(2*pause, time.Second) {
+		pauses := backoff.Policy{Min: memberPollEvery, Max: time.Second}
+		for pause := pauses.Min; ; pause = pauses.Next(pause) {
 			err := attempt()
 			if r, ok := o.Store.(retryReporter); ok {
 				r.ReportRetry("adding this node to etcd's member list", err)

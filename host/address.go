@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -21,14 +22,13 @@ type addresses struct {
 	registry atomic.Pointer[[]kv.NodeInfo] // latest registry received since startup, or nil
 }
 
-const (
-	peerSearchMin      = 500 * time.Millisecond // initial pause between rounds of --join queries
-	peerSearchMax      = 30 * time.Second
-	registerCheckEvery = 200 * time.Millisecond // interval between checks of this node's registry entry
-	// registerBackoffMin is the initial pause between registrations. The updated registry reaches
-	// some nodes late.
-	registerBackoffMin = 2 * time.Second
-	registerBackoffMax = time.Minute
+const registerCheckEvery = 200 * time.Millisecond // interval between checks of this node's registry entry
+
+var (
+	// peerSearch is the pause between rounds of --join queries.
+	peerSearch = backoff.Policy{Min: 500 * time.Millisecond, Max: 30 * time.Second}
+	// registerBackoff is the pause between registrations. The updated registry reaches some nodes late.
+	registerBackoff = backoff.Policy{Min: 2 * time.Second, Max: time.Minute}
 )
 
 // checkJoinList queries the identity of each node in --join. It fails if one belongs to another
@@ -68,14 +68,14 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 // findMissingPeers queries the --join addresses, with backoff, whenever a peer has no link. It runs
 // until ctx is done.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
-	pause := peerSearchMin
+	pause := peerSearch.Min
 	for sleep(ctx, pause) {
 		if len(r.peers.Missing()) == 0 {
-			pause = peerSearchMin
+			pause = peerSearch.Min
 			continue
 		}
 		h.bootstrap.hello(ctx)
-		pause = min(2*pause, peerSearchMax)
+		pause = peerSearch.Next(pause)
 	}
 }
 
@@ -126,7 +126,7 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 // done.
 func (h *Host) registerAddress(ctx context.Context, r *running) {
 	r.peers.AwaitLink(ctx) // a second process with this node's ID exits before this returns
-	pause, next, said := registerBackoffMin, time.Now(), ""
+	pause, next, said := registerBackoff.Min, time.Now(), ""
 	for sleep(ctx, registerCheckEvery) {
 		before := h.registeredAddress()
 		if before == "" || before == h.address || time.Now().Before(next) {
@@ -140,7 +140,7 @@ func (h *Host) registerAddress(ctx context.Context, r *running) {
 			continue
 		}
 		h.options.Log.Info("registered this node's new address", "address", h.address, "before", before)
-		next, pause = time.Now().Add(pause), min(2*pause, registerBackoffMax)
+		next, pause = time.Now().Add(pause), registerBackoff.Next(pause)
 	}
 }
 

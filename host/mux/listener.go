@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/backoff"
 )
 
 // MagicBytes is the length of a magic: the first bytes of a connection, which identify its
@@ -160,13 +161,13 @@ func OpenWith(l net.Listener, protocols Protocols, o Options) *Listener {
 
 func (l *Listener) run() {
 	defer close(l.stopped)
-	const pauseMax = time.Second
-	pause := 5 * time.Millisecond
+	pauses := backoff.Policy{Min: 5 * time.Millisecond, Max: time.Second}
+	pause := pauses.Min
 	for {
 		c, err := l.Listener.Accept()
 		switch {
 		case err == nil:
-			pause = 5 * time.Millisecond
+			pause = pauses.Min
 			l.take(c)
 		case errors.Is(err, net.ErrClosed):
 			l.err = err
@@ -177,7 +178,7 @@ func (l *Listener) run() {
 			case <-l.end:
 			case <-time.After(pause):
 			}
-			pause = min(2*pause, pauseMax)
+			pause = pauses.Next(pause)
 		}
 	}
 }

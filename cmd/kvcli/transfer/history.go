@@ -82,7 +82,7 @@ func (r *runner) send(ctx context.Context, s store.Historian, p *kv.Import, byte
 func (r *runner) end(ctx context.Context, s store.Historian, last *kv.Import) error {
 	for retry := (retries{until: time.Now().Add(r.options.RetryFor)}); ; {
 		err := r.attempt(ctx, func(ctx context.Context) error {
-			if retry.tries > 0 {
+			if retry.pause > 0 {
 				if at, err := s.History(ctx); err != nil || !at.State.Importing && at.Revision >= last.Newest {
 					return err
 				}

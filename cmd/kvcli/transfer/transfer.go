@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -174,21 +174,16 @@ func (r *runner) reportProgress() (stop func()) {
 // retries holds the retry deadline and backoff state of one key.
 type retries struct {
 	until time.Time
-	tries int
+	pause time.Duration // 0 before the first retry
 }
 
-// The backoff doubles from pauseMin to pauseMax, and half of each pause is random.
-const (
-	pauseMin = 10 * time.Millisecond
-	pauseMax = time.Second
-)
+var retryPauses = backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}
 
 // wait sleeps before the next attempt. It returns false if the retry deadline would pass or ctx is
 // done.
 func (r *runner) wait(ctx context.Context, p *retries) bool {
-	pause := min(pauseMax, pauseMin<<min(p.tries, 10))
-	pause = pause/2 + rand.N(pause/2)
-	p.tries++
+	p.pause = retryPauses.Next(p.pause)
+	pause := backoff.Jitter(p.pause)
 	if time.Now().Add(pause).After(p.until) {
 		return false
 	}

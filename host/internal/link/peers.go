@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/kv"
@@ -240,7 +241,7 @@ func (p *Peers) run(ctx context.Context, x *Peer) {
 		case <-ctx.Done():
 		case <-time.After(max(wait-time.Since(begun), ReconnectMin)):
 		}
-		wait = min(2*wait, ReconnectMax)
+		wait = backoff.Policy{Min: ReconnectMin, Max: ReconnectMax}.Next(wait)
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -42,9 +42,9 @@ func (b *bucket) path(name string) string {
 
 // retry calls step until it succeeds, fails permanently, or has failed for retryFor.
 func (b *bucket) retry(ctx context.Context, name string, step func() error) error {
-	const pauseMin, pauseMax = 100 * time.Millisecond, 2 * time.Second
+	pauses := backoff.Policy{Min: 100 * time.Millisecond, Max: 2 * time.Second}
 	began := time.Now()
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	for pause := pauses.Min; ; pause = pauses.Next(pause) {
 		err := step()
 		if b.relocate(ctx, err) {
 			err = step()
@@ -67,7 +67,7 @@ func (b *bucket) retry(ctx context.Context, name string, step func() error) erro
 			return fmt.Errorf("%s: the S3 server is not available (%v): check %s, or raise --retry-for", b.path(name), err, b.client.Load().EndpointURL())
 		}
 		select {
-		case <-time.After(pause/2 + rand.N(pause/2)):
+		case <-time.After(backoff.Jitter(pause)):
 		case <-ctx.Done():
 		}
 	}

@@ -54,7 +54,7 @@ func signalAll(pids []int, s syscall.Signal) {
 // killMarked sends SIGKILL to every process whose environment contains marker, and to its
 // descendants, until none is left. Run uses it when the guard process has died.
 func killMarked(marker string) {
-	for pause := sweepMin; ; pause = min(2*pause, sweepMax) {
+	for pause := sweeps.Min; ; pause = sweeps.Next(pause) {
 		pids := family(func(p process) bool { return hasMarker(p.pid, marker) })
 		if len(pids) == 0 {
 			return

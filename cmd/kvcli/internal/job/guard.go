@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/backoff"
 )
 
 // guardName is argv[0] of the guard process. It does not contain the calling program's name, so
@@ -28,12 +30,9 @@ func init() {
 	syscall.Exit(0) // os.Exit would pause for a second under the race detector
 }
 
-const (
-	// sweepMin is the initial pause between rounds of SIGKILL. The pause doubles, up to sweepMax,
-	// for as long as some of the job's processes survive.
-	sweepMin = 10 * time.Millisecond
-	sweepMax = time.Second
-)
+// sweeps is the pause between rounds of SIGKILL. It doubles for as long as some of the job's
+// processes survive.
+var sweeps = backoff.Policy{Min: 10 * time.Millisecond, Max: time.Second}
 
 // guard is the state of the helper process that starts the program and terminates the job.
 type guard struct {
@@ -179,7 +178,7 @@ func earlier(orZero, t time.Time) time.Time {
 func (g *guard) timer() <-chan time.Time {
 	switch due := g.due(); {
 	case g.ending() && !g.adopts: // poll, because no SIGCHLD reports the exit of an orphan
-		return time.After(min(time.Until(due), 10*sweepMin))
+		return time.After(min(time.Until(due), 10*sweeps.Min))
 	case !due.IsZero():
 		return time.After(time.Until(due))
 	}
@@ -203,9 +202,9 @@ func (g *guard) enforce() {
 	}
 	// SIGKILL is sent repeatedly, because a process may fork after the job's processes were listed.
 	left, before := g.signal(syscall.SIGKILL), g.sweep
-	g.sweep = min(max(2*before, sweepMin), sweepMax)
+	g.sweep = sweeps.Next(before)
 	g.killAt = time.Now().Add(g.sweep)
-	if g.sweep == sweepMax && before < sweepMax && len(left) > 0 {
+	if g.sweep == sweeps.Max && before < sweeps.Max && len(left) > 0 {
 		send(g.link, stuck, int64(left[0]))
 	}
 }
