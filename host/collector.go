@@ -92,6 +92,14 @@ func (c collector) storage(r *running, out scrape) {
 	total("kvd_engine_cache_misses_total", "Block cache misses.", float64(e.CacheMisses))
 	total("kvd_engine_at_hand_hits_total", "Key reads served from the version cache.", float64(e.VersionCacheHits))
 	total("kvd_engine_at_hand_misses_total", "Key reads that missed the version cache and searched the storage engine.", float64(e.VersionCacheMisses))
+	total("kvd_engine_tombstone_cache_hits_total", "Long runs of deleted keys that scans skipped.", float64(e.TombstoneCache.Hits))
+	total("kvd_engine_tombstone_cache_misses_total", "Long runs of deleted keys that scans had to read.", float64(e.TombstoneCache.Misses))
+	total("kvd_engine_scan_cache_hits_total", "Short scans served from the scan cache.", float64(e.ScanCache.Hits))
+	total("kvd_engine_scan_cache_misses_total", "Short scans that searched the storage engine.", float64(e.ScanCache.Misses))
+	total("kvd_engine_lock_cache_hits_total", "Lock resolutions served from the lock cache.", float64(e.LockCache.Hits))
+	total("kvd_engine_lock_cache_misses_total", "Lock resolutions that searched the storage engine.", float64(e.LockCache.Misses))
+	total("kvd_engine_count_cache_hits_total", "Key counts derived from a cached count.", float64(e.CountCache.Hits))
+	total("kvd_engine_count_cache_misses_total", "Key counts that visited every key.", float64(e.CountCache.Misses))
 	total("kvd_engine_write_stalls_total", "Times that writes had to wait for flushes or compactions.", float64(e.WriteStalls))
 }
 

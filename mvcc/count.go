@@ -17,12 +17,15 @@ func (r *Reader) CountAt(s kv.Span, ts kv.Timestamp) (int64, error) {
 		return 0, nil
 	}
 	r.e.opts.Interleave.At(interleave.Reading)
-	if start, n, ok := r.e.versionCache.counts.nearest(s, ts, r.lastBatch); ok {
+	c := &r.e.versionCache.counts
+	if start, n, ok := c.nearest(s, ts, r.lastBatch); ok {
 		before, all, err := r.count(kv.Span{Start: start, End: s.Start}, ts, countBeforeMax)
 		if err != nil || all {
+			c.lookups.hits.Add(1)
 			return n - before, err
 		}
 	}
+	c.lookups.misses.Add(1)
 	n, _, err := r.count(s, ts, math.MaxInt)
 	return n, err
 }
@@ -65,8 +68,9 @@ func (r *Reader) RememberedCount(s kv.Span, ts kv.Timestamp) (int64, bool) {
 	defer c.mu.Unlock()
 	i := slices.Index(c.order, countedSpan{string(s.Start), string(s.End), ts})
 	if i < 0 || c.counts[c.order[i]].batch > r.lastBatch {
-		return 0, false
+		return 0, false // the caller falls back on CountAt, which records the hit or miss
 	}
+	c.lookups.hits.Add(1)
 	used := c.order[i]
 	c.order = append(slices.Delete(c.order, i, i+1), used)
 	return c.counts[used].keys, true
@@ -86,6 +90,7 @@ type countCache struct {
 	replaced uint64
 	counts   map[countedSpan]cachedCount
 	order    []countedSpan // in eviction order
+	lookups  lookupCounter
 }
 
 type cachedCount struct {

@@ -25,6 +25,7 @@ type deadRuns struct {
 	written uint64 // number of the newest batch that is committed or being committed
 	bytes   int
 	keysMin int // minimum consecutive tombstones in a run; 0 disables the cache
+	lookups lookupCounter
 }
 
 // deadRun is a span in which the newest version of every key is a tombstone. Garbage collection
@@ -217,6 +218,7 @@ func (s *runDetector) dead(k kv.Key, ts kv.Timestamp) {
 	}
 	s.broken, s.run.newest, s.last = false, max(s.run.newest, ts), append(s.last[:0], k...)
 	if s.run.keys++; s.run.keys == s.runs.keysMin {
+		s.runs.lookups.misses.Add(1)
 		s.claim = s.runs.claim(s.run.span, s.reverse, s.run.batch)
 	}
 }

@@ -187,6 +187,11 @@ type Metrics struct {
 	OpenIterators       int64
 	WriteStalls         int64
 
+	TombstoneCache Lookups // long runs of tombstones that scans skipped or read
+	ScanCache      Lookups // short scans, once for each part between cached tombstone runs
+	LockCache      Lookups // lookups of locks that the resolving batch did not write itself
+	CountCache     Lookups // counts of the keys in a span
+
 	// Deprecated: Use VersionCacheHits and VersionCacheMisses.
 	AtHandHits, AtHandMisses int64
 }
@@ -212,6 +217,10 @@ func (e *Engine) Metrics() Metrics {
 		AtHandMisses:        misses,
 		OpenIterators:       m.TableIters,
 		WriteStalls:         e.health.stalls.Load(),
+		TombstoneCache:      e.versionCache.dead.lookups.load(),
+		ScanCache:           e.versionCache.scans.lookups.load(),
+		LockCache:           e.recent.lookups.load(),
+		CountCache:          e.versionCache.counts.lookups.load(),
 	}
 }
 

@@ -20,8 +20,9 @@ const (
 // resolved within milliseconds, and a search in a large memtable costs more than the rest of the
 // resolution. Every cached lock also exists in the store.
 type recentLocks struct {
-	mu sync.Mutex
-	at map[string][]byte
+	mu      sync.Mutex
+	at      map[string][]byte
+	lookups lookupCounter
 }
 
 func (r *recentLocks) get(ek []byte) []byte {
@@ -109,8 +110,10 @@ func (b *Batch) lockAt(ek []byte, l *Lock) (found bool, err error) {
 		return true, decodeLock(stored, l)
 	}
 	if stored := b.e.recent.get(ek); stored != nil {
+		b.e.recent.lookups.hits.Add(1)
 		return true, decodeLock(stored, l)
 	}
+	b.e.recent.lookups.misses.Add(1)
 	stored, closer, err := b.e.db.Get(ek)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return false, nil

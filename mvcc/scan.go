@@ -91,6 +91,7 @@ func (r *Reader) scan(a ScanArgs, examinedMax int) (rows []kv.Row, resume kv.Key
 		if skipped == 0 || s.resume != nil {
 			return s.rows, s.resume, s.count, nil
 		}
+		runs.lookups.hits.Add(1)
 		s.observe(skipped)
 	}
 }
@@ -103,8 +104,10 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	cache := &r.e.versionCache.scans
 	if s.gap = nil; cache.serves(&s.a) {
 		if done, err := s.fromCache(cache, r.lastBatch); done {
+			cache.lookups.hits.Add(1)
 			return err
 		}
+		cache.lookups.misses.Add(1)
 	}
 	if s.gap != nil {
 		room := spanBufferPool.Get().(*[cachedSpanBytesMax]byte)

@@ -26,6 +26,7 @@ type scanCache struct {
 	hand        kv.Key // eviction cursor; the span after it is evicted next
 	written     uint64 // number of the last batch that wrote a version, even if still committing
 	bytes, max  int
+	lookups     lookupCounter
 }
 
 // cachedSpan holds the newest version of every key in a span, including tombstones. It is immutable
