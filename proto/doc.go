@@ -7,6 +7,9 @@
 //	wire/       hand-written: the batches of pipe connections and KV.Stream, and kv <-> kvpb
 //	FORMAT.md   the byte layout of the batches
 //
+// The unary calls of kvpb's service KV are frozen: they keep working, but gain no features.
+// Add those to apipb, and to the batches for the Go client.
+//
 // Generated code is committed. After changing a .proto file, regenerate it from the root of the
 // repository (protoc is not needed):
 //

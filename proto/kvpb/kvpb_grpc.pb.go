@@ -55,6 +55,9 @@ const (
 //
 // KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
 // the etcd API instead.
+//
+// The unary calls are frozen: they keep working, but new features appear only in the services of
+// proto/apipb/api.proto.
 type KVClient interface {
 	// Get reads one key.
 	Get(ctx context.Context, in *GetRequest, opts ...grpc.CallOption) (*GetResponse, error)
@@ -222,6 +225,9 @@ type KV_StreamClient = grpc.BidiStreamingClient[OpBatch, ReplyBatch]
 //
 // KV reads and writes keys in range and hash keyspaces. Revisioned keyspaces are accessed through
 // the etcd API instead.
+//
+// The unary calls are frozen: they keep working, but new features appear only in the services of
+// proto/apipb/api.proto.
 type KVServer interface {
 	// Get reads one key.
 	Get(context.Context, *GetRequest) (*GetResponse, error)
