@@ -74,7 +74,7 @@ func BenchmarkS3Follower(b *testing.B) {
 			follower := start(b, command(b, c, "backup", "--follow", fmt.Sprint("s3://backups/", round), encrypt))
 			awaitRestorable(b, c)
 			with = puts(b, c, "--skip-load", "--duration", period.String())
-			follower.end(syscall.SIGTERM)
+			endWith(follower, syscall.SIGTERM)
 		}
 		b.Logf("%.0f puts/s with a follower, %.0f without", with, without)
 		ratios = append(ratios, with/without)
@@ -107,7 +107,7 @@ func BenchmarkS3Follower(b *testing.B) {
 	end := time.Now()
 	time.Sleep(time.Second) // the cluster's time may be slightly behind this clock
 	awaitRestorable(b, c)
-	follower.end(syscall.SIGTERM)
+	endWith(follower, syscall.SIGTERM)
 	mu.Lock()
 	defer mu.Unlock()
 	// Only the time under load counts. An idle follower writes every five seconds, with nothing at risk.
@@ -137,18 +137,18 @@ func measure(b *testing.B, c *cluster.Cluster, args ...string) (x cost) {
 	p := start(b, command(b, c, args...))
 	for {
 		// The peak in the exit status would include the memory of this process.
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Process.Pid))
+		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.PID()))
 		if _, peak, ok := strings.Cut(string(status), "VmHWM:"); ok {
 			_, _ = fmt.Sscan(peak, &x.megabytes)
 			x.megabytes *= 1024 / 1e6
 		}
 		select {
 		case <-time.After(50 * time.Millisecond):
-		case <-p.ended:
-			if x.seconds = time.Since(began).Seconds(); !p.ProcessState.Success() {
-				b.Fatalf("%v: %v", args, p.ProcessState)
+		case <-p.Ended():
+			if x.seconds = time.Since(began).Seconds(); !p.State().Success() {
+				b.Fatalf("%v: %v", args, p.State())
 			}
-			b.Logf("%s: %.1f s, %.0f MB, %.1f s of CPU", args[0], x.seconds, x.megabytes, (p.ProcessState.UserTime() + p.ProcessState.SystemTime()).Seconds())
+			b.Logf("%s: %.1f s, %.0f MB, %.1f s of CPU", args[0], x.seconds, x.megabytes, (p.State().UserTime() + p.State().SystemTime()).Seconds())
 			return x
 		}
 	}

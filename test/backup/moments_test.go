@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -104,14 +105,14 @@ func describeRow(x kv.KeyValue) (key, state string) {
 }
 
 // disturb kills the follower, the S3 server and nodes, and splits partitions, in random order.
-func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *process) (followers []*process) {
-	followers = []*process{follow(), follow()}
+func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *child.Process) (followers []*child.Process) {
+	followers = []*child.Process{follow(), follow()}
 	awaitRestorable(t, c)
 	pause := func() { time.Sleep(rand.N(time.Second)) }
 	faults := []func(){
 		func() {
 			for _, p := range followers {
-				if code := p.end(syscall.SIGKILL); code != -1 {
+				if code := endWith(p, syscall.SIGKILL); code != -1 {
 					t.Errorf("a follower had ended with code %d", code)
 				}
 			}
@@ -120,9 +121,9 @@ func disturb(t *testing.T, c *cluster.Cluster, w *weed, follow func() *process) 
 			eventually(t, "SeaweedFS is ready", func() bool {
 				return c.CLI(t, "backup", "list", "s3://backups/moments", "--s3-endpoint", w.url).Code == 0
 			})
-			followers = []*process{follow(), follow()}
+			followers = []*child.Process{follow(), follow()}
 		},
-		func() { w.process.end(syscall.SIGKILL); pause(); w.launch(t) },
+		func() { w.process.Kill(); pause(); w.launch(t) },
 		func() { n := c.Nodes[rand.IntN(len(c.Nodes))]; n.Kill(t); pause(); n.Restart(t) },
 		func() {
 			c.CLI(t, "split", "--keyspace", "bank", fmt.Sprintf("account%05d", rand.IntN(100)))
@@ -150,7 +151,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 	must(t, db.Admin().CreateKeyspace(t.Context(), "bank", client.ByRange()))
 	must(t, db.Admin().CreateKeyspace(t.Context(), "lists", client.ByHash(2)))
 	key := strings.TrimSpace(c.MustCLI(t, "backup", "keygen", identity))
-	var loads []*process
+	var loads []*child.Process
 	for name, workload := range map[string]string{"bank": "bank", "lists": "list-append"} {
 		cmd := command(t, c, "bench", "run", "--keyspace", name, "--workload", workload, "--rate", "30", "--workers", "4", "--duration", "1h", "--no-warmup")
 		cmd.Stderr = nil
@@ -175,14 +176,14 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 			}
 		}
 	})
-	followers := disturb(t, c, w, func() *process {
+	followers := disturb(t, c, w, func() *child.Process {
 		return start(t, command(t, c, append([]string{"backup", "--follow", "--keep", "7d", "--encrypt-to", key}, dest...)...))
 	})
 	eventually(t, "enough snapshots are read", func() bool { return count.Load() >= moments })
 	stop()
 	background.Wait()
 	for _, p := range loads {
-		p.end(syscall.SIGKILL)
+		p.Kill()
 	}
 	awaitRestorable(t, c)
 	var history []kv.Change
@@ -191,7 +192,7 @@ func anyMomentIsRestored(t *testing.T, w *weed) {
 		history, after, more = append(history, a.Changes...), a.Revision, len(a.Changes) > 0
 	}
 	for _, p := range followers {
-		p.end(syscall.SIGKILL)
+		p.Kill()
 	}
 	c.KillAll(t)
 	for _, n := range c.Nodes {

@@ -30,13 +30,13 @@ func TestRolledBackClusterIsNotFollowed(t *testing.T) {
 
 	eventually(t, "the follower exits", func() bool {
 		select {
-		case <-follower.ended:
+		case <-follower.Ended():
 			return true
 		default:
 			return false
 		}
 	})
-	if code := follower.ProcessState.ExitCode(); code != 4 {
+	if code := follower.State().ExitCode(); code != 4 {
 		t.Errorf("the follower ends with code %d", code)
 	}
 	key := strings.TrimSpace(c.MustCLI(t, "backup", "keygen", filepath.Join(dir, "key")))

@@ -66,7 +66,7 @@ func oldDataIsPruned(t *testing.T, w *weed) {
 	eventually(t, "the start of the log is deleted", func() bool {
 		return send("HEAD", w.url+"/open/pruned/chain-000001/log/000000000000.seg", "") == http.StatusNotFound
 	})
-	if code := first.end(syscall.SIGTERM); code != 0 {
+	if code := endWith(first, syscall.SIGTERM); code != 0 {
 		t.Errorf("the follower ends with code %d", code)
 	}
 	second := start(t, command(t, c, append(follow, "--encrypt-to", strings.TrimSpace(c.MustCLI(t, "backup", "keygen", identity)))...))
@@ -76,7 +76,7 @@ func oldDataIsPruned(t *testing.T, w *weed) {
 		r := c.CLI(t, append([]string{"backup", "list"}, dest...)...)
 		return r.Code == 0 && !strings.Contains(r.Stdout, `"encrypted":false`) && send("HEAD", w.filer+"/buckets/open/pruned/chain-000001", "") == http.StatusNotFound
 	})
-	second.end(syscall.SIGKILL)
+	second.Kill()
 	c.MustCLI(t, append([]string{"restore", "--keyspace", "default", "--as", "copy", "--identity", identity}, dest...)...)
 	c.MustCLI(t, "get", "--keyspace", "copy", "kept")
 }

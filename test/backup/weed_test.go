@@ -30,7 +30,7 @@ const weedUsers = `{"identities": [
 type weed struct {
 	url, filer, dir string
 	args            []string
-	process         *process
+	process         *child.Process
 }
 
 // startWeed starts a server, and points the S3 settings of the test's environment at it alone.
@@ -126,26 +126,19 @@ func copyResponse(out http.ResponseWriter, header http.Header, code int, body io
 	_, _ = io.Copy(out, body)
 }
 
-// process is a program that runs until it is signaled, or the test ends.
-type process struct {
-	*exec.Cmd
-	ended chan struct{}
-}
-
-func start(t testing.TB, cmd *exec.Cmd) *process {
-	child.EndWithParent(cmd, syscall.SIGKILL)
-	must(t, cmd.Start())
-	p := &process{cmd, make(chan struct{})}
-	go func() { _ = cmd.Wait(); close(p.ended) }()
-	t.Cleanup(func() { p.end(syscall.SIGKILL) })
+// start runs a program until it is signaled, or the test ends.
+func start(t testing.TB, cmd *exec.Cmd) *child.Process {
+	p, err := child.Start(cmd, child.Options{})
+	must(t, err)
+	t.Cleanup(p.Kill)
 	return p
 }
 
-// end sends a signal, and returns the exit code.
-func (p *process) end(s syscall.Signal) int {
-	_ = p.Process.Signal(s)
-	<-p.ended
-	return p.ProcessState.ExitCode()
+// endWith sends a signal, and returns the exit code.
+func endWith(p *child.Process, s syscall.Signal) int {
+	_ = p.Signal(s)
+	<-p.Ended()
+	return p.State().ExitCode()
 }
 
 func eventually(t testing.TB, what string, holds func() bool) {

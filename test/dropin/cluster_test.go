@@ -12,9 +12,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/kvd-db/kvd/host/child"
 )
 
 // programsVariable names a directory with the programs etcd/etcd and kvd/etcd.
@@ -74,15 +75,15 @@ func start(t *testing.T, c *exec.Cmd) (kill func()) {
 	noError(t, err)
 	defer log.Close()
 	c.Stdout, c.Stderr = log, log
-	noError(t, c.Start())
-	kill = sync.OnceFunc(func() { _, _ = c.Process.Kill(), c.Wait() })
+	p, err := child.Start(c, child.Options{})
+	noError(t, err)
 	t.Cleanup(func() {
-		if kill(); t.Failed() {
+		if p.Kill(); t.Failed() {
 			text, _ := os.ReadFile(log.Name())
 			t.Logf("%s:\n%s", c, text[max(len(text)-2000, 0):])
 		}
 	})
-	return kill
+	return p.Kill
 }
 
 // serverCerts names the files for TLS between clients and members. The zero value means no TLS.

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/kvd-db/kvd/host/child"
 )
 
 // subnet is reserved for documentation (RFC 5737). kubeadm refuses to advertise loopback addresses.
@@ -21,7 +23,7 @@ type plane struct {
 	onKVD                    bool // members are started as kvd etcd
 
 	hosts      []*host
-	components map[string]*process
+	components map[string]*child.Process
 	apiFlags   []string // added to the API server's flags
 	api        *api
 	release    int // the image tag of the Deployment
@@ -33,7 +35,7 @@ type host struct {
 	name, ip string
 	root     string
 	flags    []string // added to the member's flags
-	member   *process
+	member   *child.Process
 }
 
 func (h *host) path(name string) string { return filepath.Join(h.root, name) }
@@ -78,12 +80,12 @@ func (p *plane) kubeadm(ctx context.Context, h *host, args string) error {
 		return err
 	}
 	select {
-	case <-k.exited:
+	case <-k.Ended():
 	case <-ctx.Done():
 		stop(syscall.SIGKILL, k)
 	}
-	if !k.cmd.ProcessState.Success() {
-		return fmt.Errorf("kubeadm %s: %v; see %s", args, k.cmd.ProcessState, log)
+	if !k.State().Success() {
+		return fmt.Errorf("kubeadm %s: %v; see %s", args, k.State(), log)
 	}
 	return nil
 }
@@ -156,7 +158,7 @@ func (p *plane) startMember(h *host) error {
 // startMembers starts the members that are not running, and waits for their readiness probes.
 func (p *plane) startMembers(ctx context.Context) error {
 	for _, h := range p.hosts {
-		if !h.member.running() {
+		if !running(h.member) {
 			if err := p.startMember(h); err != nil {
 				return err
 			}
@@ -171,7 +173,7 @@ func (p *plane) startMembers(ctx context.Context) error {
 }
 
 func (p *plane) stopMembers() {
-	var all []*process
+	var all []*child.Process
 	for _, h := range p.hosts {
 		all = append(all, h.member)
 	}
@@ -182,7 +184,7 @@ func (p *plane) stopMembers() {
 func (p *plane) startComponents(ctx context.Context) error {
 	h := p.hosts[0]
 	for _, name := range []string{"kube-apiserver", "kube-controller-manager", "kube-scheduler"} {
-		if p.components[name].running() {
+		if running(p.components[name]) {
 			continue
 		}
 		flags, err := h.manifestFlags(name)

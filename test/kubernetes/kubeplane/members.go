@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/kvd-db/kvd/host/child"
 )
 
 // initFirstHost runs the phases of kubeadm init that need no kubelet.
@@ -19,7 +21,7 @@ func (p *plane) initFirstHost(ctx context.Context) error {
 	if p.api, err = newAPI(h.path("etc/kubernetes/super-admin.conf")); err != nil {
 		return err
 	}
-	p.components = map[string]*process{}
+	p.components = map[string]*child.Process{}
 	return inOrder(ctx,
 		func(ctx context.Context) error { return p.initPhases(ctx, h, "etcd local") },
 		p.startMembers, p.startComponents,
@@ -95,8 +97,8 @@ func (p *plane) resetHosts(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-h.member.exited:
-			say("the member on %s has ended: %v", h.name, h.member.cmd.ProcessState)
+		case <-h.member.Ended():
+			say("the member on %s has ended: %v", h.name, h.member.State())
 		case <-time.After(time.Minute):
 			return fmt.Errorf("the member on %s still runs a minute after its removal", h.name)
 		}

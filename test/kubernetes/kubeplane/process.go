@@ -9,55 +9,35 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"github.com/kvd-db/kvd/host/child"
 )
 
-// process is a program that runs in the background. A nil process counts as exited.
-type process struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-}
-
 // start runs a program, and appends its output to a log file.
-func start(log string, argv ...string) (*process, error) {
+func start(log string, argv ...string) (*child.Process, error) {
 	f, err := os.OpenFile(log, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	p := &process{cmd: exec.Command(argv[0], argv[1:]...), exited: make(chan struct{})}
-	p.cmd.Stdout, p.cmd.Stderr = f, f
-	if err := p.cmd.Start(); err != nil {
-		return nil, err
-	}
-	go func() {
-		defer close(p.exited)
-		_ = p.cmd.Wait() // callers read cmd.ProcessState
-	}()
-	return p, nil
+	cmd := exec.Command(argv[0], argv[1:]...)
+	cmd.Stdout, cmd.Stderr = f, f
+	return child.Start(cmd, child.Options{})
 }
 
-func (p *process) running() bool {
-	if p == nil {
-		return false
-	}
-	select {
-	case <-p.exited:
-		return false
-	default:
-		return true
-	}
-}
+// running reports whether p was started and has not exited.
+func running(p *child.Process) bool { return p != nil && p.Running() }
 
 // stop sends a signal to all processes, and then waits until they have exited.
-func stop(s syscall.Signal, all ...*process) {
+func stop(s syscall.Signal, all ...*child.Process) {
 	for _, p := range all {
-		if p.running() {
-			_ = p.cmd.Process.Signal(s) // fails only if it has just exited
+		if running(p) {
+			_ = p.Signal(s) // a process may always signal its own child
 		}
 	}
 	for _, p := range all {
 		if p != nil {
-			<-p.exited
+			<-p.Ended()
 		}
 	}
 }
