@@ -47,7 +47,7 @@ func planBadDay(s settings) (batches [][]plannedRun, err error) {
 		}
 	}
 	if len(batches) == 0 {
-		return nil, errors.New("-sides and -clients leave nothing to measure: only etcd's client can talk to etcd")
+		return nil, errors.New("-sides and -clients leave nothing to measure: only etcd's client can output to etcd")
 	}
 	return batches, nil
 }

@@ -51,13 +51,13 @@ func (r *faultRun) start(ctx context.Context) error {
 	r.cleanup = append(r.cleanup, func() { _ = events.Close() })
 	r.events = log.New(events, "", log.LstdFlags|log.Lmicroseconds|log.LUTC)
 
-	s.doors, s.kvdFlags = true, "--log-level info "+s.kvdFlags
+	s.etcdPort, s.kvdFlags = true, "--log-level info "+s.kvdFlags
 	if r.situation.syncs.every > 1 {
 		s.syncs = r.situation.syncs
 	}
 	if r.situation.crowd > 0 && !s.tls {
-		s.tls, s.ground = true, &ground{}
-		if s.ground.certs, err = makeCertificates(s.dir, s.ground); err != nil {
+		s.tls, s.network = true, &network{}
+		if s.network.certs, err = makeCertificates(s.dir, s.network); err != nil {
 			return err
 		}
 	}
@@ -76,7 +76,7 @@ func (r *faultRun) start(ctx context.Context) error {
 		return err
 	}
 	for _, name := range r.clients {
-		c, err := r.connect(ctx, name, r.cluster.doors())
+		c, err := r.connect(ctx, name, r.cluster.etcdEndpoints())
 		if err != nil {
 			return err
 		}
@@ -92,9 +92,9 @@ func (r *faultRun) start(ctx context.Context) error {
 // seconds, which must not be attributed to the fault. If they keep moving, the run proceeds and
 // reports the changes.
 func (r *faultRun) awaitBalance(ctx context.Context) {
-	const rest, looksMax = 7 * time.Second, 3
+	const rest, checksMax = 7 * time.Second, 3
 	before, _ := r.cluster.terms(ctx) // unknown terms count as a change
-	for range looksMax {
+	for range checksMax {
 		pause(ctx, rest)
 		after, err := r.cluster.terms(ctx)
 		if err == nil && maps.Equal(before, after) {
@@ -109,7 +109,7 @@ func (r *faultRun) awaitBalance(ctx context.Context) {
 func (r *faultRun) connect(ctx context.Context, name string, endpoints []string) (loadClient, error) {
 	var c loadClient
 	if name == clientEtcd {
-		opened, err := openEtcd(endpoints, r.cluster.doorTLS())
+		opened, err := openEtcd(endpoints, r.cluster.etcdTLS())
 		if err != nil {
 			return nil, err
 		}
@@ -225,7 +225,7 @@ func (r *faultRun) close() {
 // retry calls try until it succeeds or recoverMax has passed, and then returns the last error. It
 // retries all errors, because any error may be transient right after a fault.
 func retry(ctx context.Context, what string, try func(ctx context.Context) error) error {
-	for deadline := time.Now().Add(recoverMax); ; pause(ctx, 5*lookEvery) {
+	for deadline := time.Now().Add(recoverMax); ; pause(ctx, 5*pollInterval) {
 		opCtx, cancel := context.WithTimeout(ctx, requestDeadline)
 		err := try(opCtx)
 		cancel()

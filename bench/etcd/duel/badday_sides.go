@@ -10,7 +10,7 @@ import (
 
 // faultSide is a side whose leaders can be found and whose elections can be counted.
 type faultSide interface {
-	doorSide
+	etcdAPISide
 	// prepareFaults creates the keyspace for the side's own client, and fails until the cluster
 	// works with all features of its build.
 	prepareFaults(ctx context.Context) error
@@ -19,8 +19,8 @@ type faultSide interface {
 	gatherLeaders(ctx context.Context) (process int, err error)
 	// terms returns the newest Raft term of each partition.
 	terms(ctx context.Context) (map[kv.PartitionID]uint64, error)
-	// whole returns nil once the process has caught up with the others.
-	whole(ctx context.Context, process int) error
+	// caughtUp returns nil once the process has caught up with the others.
+	caughtUp(ctx context.Context, process int) error
 }
 
 func (s *etcdSide) prepareFaults(context.Context) error { return nil }
@@ -91,7 +91,7 @@ func (s *kvdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error) 
 // worst case, and it is where kvd gathers the leaders itself if the nodes are in several zones.
 func (s *kvdSide) gatherLeaders(ctx context.Context) (process int, err error) {
 	loaded := map[kv.PartitionID]bool{}
-	for _, space := range []string{spaceDoor, spaceHash1} {
+	for _, space := range []string{spaceEtcd, spaceHash1} {
 		partitions, err := s.client.In(space).Admin().Partitions(ctx)
 		if err != nil {
 			return 0, err

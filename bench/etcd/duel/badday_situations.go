@@ -104,8 +104,8 @@ func chooseSituations(names []string) ([]*situation, error) {
 	}), nil
 }
 
-// beCalm starts the load and measures the healthy cluster for the given time after a warm-up.
-func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
+// measureHealthy starts the load and measures the healthy cluster for the given time after a warm-up.
+func (r *faultRun) measureHealthy(ctx context.Context, length time.Duration) error {
 	r.startLoad(ctx)
 	pause(ctx, warmUp)
 	r.calm.from = time.Now()
@@ -114,9 +114,9 @@ func (r *faultRun) beCalm(ctx context.Context, length time.Duration) error {
 	return ctx.Err()
 }
 
-// endure keeps the load running under a sustained fault, which inject starts. The fault must
+// sustainFault keeps the load running under a sustained fault, which inject starts. The fault must
 // outlast the last request, because ending it earlier would let hung requests succeed.
-func (r *faultRun) endure(ctx context.Context, inject func(*helpers) error) error {
+func (r *faultRun) sustainFault(ctx context.Context, inject func(*helpers) error) error {
 	return r.countChanges(ctx, func() error {
 		var h helpers
 		defer h.stop() // before reading the terms, because a faulty node may not respond
@@ -134,7 +134,7 @@ func (r *faultRun) endure(ctx context.Context, inject func(*helpers) error) erro
 
 // sometimesSlowDisks measures nodes that run under strace from their start.
 func sometimesSlowDisks(ctx context.Context, r *faultRun) error {
-	if err := r.endure(ctx, func(*helpers) error { r.startLoad(ctx); return nil }); err != nil {
+	if err := r.sustainFault(ctx, func(*helpers) error { r.startLoad(ctx); return nil }); err != nil {
 		return err
 	}
 	return r.situation.syncs.verify(r.cluster.processes().processes)
@@ -146,7 +146,7 @@ func slowAllDisks(ctx context.Context, r *faultRun) error {
 }
 
 func slowLeaderDisk(ctx context.Context, r *faultRun) error {
-	if err := r.beCalm(ctx, calmLength); err != nil {
+	if err := r.measureHealthy(ctx, calmLength); err != nil {
 		return err
 	}
 	var index int
@@ -162,9 +162,9 @@ func slowLeaderDisk(ctx context.Context, r *faultRun) error {
 	return r.slowDisks(ctx, victim, func() {})
 }
 
-// slowDisks delays the syncs of running nodes, calls then, and endures the fault.
+// slowDisks delays the syncs of running nodes, calls then, and sustains the fault.
 func (r *faultRun) slowDisks(ctx context.Context, victims []*process, then func()) error {
-	err := r.endure(ctx, func(tracers *helpers) error {
+	err := r.sustainFault(ctx, func(tracers *helpers) error {
 		if err := tracers.attach(ctx, victims, r.situation.syncs); err != nil {
 			return err
 		}
@@ -178,10 +178,10 @@ func (r *faultRun) slowDisks(ctx context.Context, victims []*process, then func(
 }
 
 func starveCPUs(ctx context.Context, r *faultRun) error {
-	if err := r.beCalm(ctx, calmLength/2); err != nil {
+	if err := r.measureHealthy(ctx, calmLength/2); err != nil {
 		return err
 	}
-	return r.endure(ctx, func(loops *helpers) error { return loops.spin(0) })
+	return r.sustainFault(ctx, func(loops *helpers) error { return loops.spin(0) })
 }
 
 // stopLeaders repeatedly kills or freezes the leader, while etcd's client uses the other nodes.
@@ -189,11 +189,11 @@ func stopLeaders(ctx context.Context, r *faultRun, signal syscall.Signal) error 
 	var without [nodes]loadClient
 	for i := range without {
 		var err error
-		if without[i], err = r.connect(ctx, clientEtcd, slices.Delete(slices.Clone(r.cluster.doors()), i, i+1)); err != nil {
+		if without[i], err = r.connect(ctx, clientEtcd, slices.Delete(slices.Clone(r.cluster.etcdEndpoints()), i, i+1)); err != nil {
 			return err
 		}
 	}
-	if err := r.beCalm(ctx, 0); err != nil {
+	if err := r.measureHealthy(ctx, 0); err != nil {
 		return err
 	}
 	return r.countChanges(ctx, func() error {
@@ -250,10 +250,10 @@ func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Sig
 	r.faults = append(r.faults, span{began, time.Now()})
 	if signal == syscall.SIGSTOP {
 		p.signal(syscall.SIGCONT)
-	} else if err := r.revive(ctx, index); err != nil {
+	} else if err := r.restartNode(ctx, index); err != nil {
 		return err
 	}
-	return awaitWhole(ctx, r.cluster.whole, index)
+	return awaitCaughtUp(ctx, r.cluster.caughtUp, index)
 }
 
 // awaitServed waits until every client has finished the requests that began before t and has
@@ -261,7 +261,7 @@ func (r *faultRun) stopLeader(ctx context.Context, index int, signal syscall.Sig
 func (r *faultRun) awaitServed(ctx context.Context, t time.Time) error {
 	for _, l := range r.loads {
 		for !l.servedSince(t) {
-			if pause(ctx, lookEvery); ctx.Err() != nil {
+			if pause(ctx, pollInterval); ctx.Err() != nil {
 				return ctx.Err()
 			}
 			if time.Since(t) > recoverMax {
@@ -272,8 +272,8 @@ func (r *faultRun) awaitServed(ctx context.Context, t time.Time) error {
 	return nil
 }
 
-// revive waits for a signaled node to exit and restarts it.
-func (r *faultRun) revive(ctx context.Context, index int) error {
+// restartNode waits for a signaled node to exit and restarts it.
+func (r *faultRun) restartNode(ctx context.Context, index int) error {
 	p := r.cluster.processes().processes[index]
 	if _, err := p.child.Wait(recoverMax); err != nil {
 		return fmt.Errorf("%s %w", p.name, err)
@@ -287,7 +287,7 @@ func (r *faultRun) revive(ctx context.Context, index int) error {
 }
 
 func restartOneByOne(ctx context.Context, r *faultRun) error {
-	if err := r.beCalm(ctx, 0); err != nil {
+	if err := r.measureHealthy(ctx, 0); err != nil {
 		return err
 	}
 	return r.countChanges(ctx, func() error {
@@ -296,10 +296,10 @@ func restartOneByOne(ctx context.Context, r *faultRun) error {
 			p := r.cluster.processes().processes[n%nodes]
 			r.events.Printf("%s gets SIGTERM", p.name)
 			p.signal(syscall.SIGTERM)
-			if err := r.revive(ctx, n%nodes); err != nil {
+			if err := r.restartNode(ctx, n%nodes); err != nil {
 				return err
 			}
-			if err := awaitWhole(ctx, r.cluster.whole, n%nodes); err != nil {
+			if err := awaitCaughtUp(ctx, r.cluster.caughtUp, n%nodes); err != nil {
 				return err
 			}
 		}
@@ -317,11 +317,11 @@ const crowdNice = 10
 // restartAll kills all nodes under a crowd of connected clients and starts them on busy CPUs. Each
 // client then writes until it succeeds once.
 func restartAll(ctx context.Context, r *faultRun) error {
-	l, doors := r.loads[0], r.cluster.doors()
+	l, endpoints := r.loads[0], r.cluster.etcdEndpoints()
 	crowd := make([]loadClient, r.situation.crowd)
 	for i := range crowd {
 		var err error
-		if crowd[i], err = r.connect(ctx, l.name, doors[i%nodes:i%nodes+1]); err != nil {
+		if crowd[i], err = r.connect(ctx, l.name, endpoints[i%nodes:i%nodes+1]); err != nil {
 			return err
 		}
 		l.write(ctx, crowd[i]) // must survive the restart

@@ -99,7 +99,7 @@ func runBounds(ctx context.Context, s settings, about string, out io.Writer) err
 			return fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(rows, ", "))
 		}
 	}
-	s.doors = true
+	s.etcdPort = true
 	b := &boundsRun{out: out}
 	if s.growth {
 		b.growth(ctx, s)
@@ -159,7 +159,7 @@ type boundsCluster struct {
 	faultSide
 	dir   string
 	conns connections
-	door  *doorTarget
+	pool  *etcdPool
 }
 
 // startBounds starts a new cluster, whose directory it creates.
@@ -171,10 +171,10 @@ func startBounds(ctx context.Context, s settings, side string) (*boundsCluster, 
 	if err != nil {
 		return nil, err
 	}
-	c := &boundsCluster{faultSide: started.(faultSide), dir: s.dir, conns: connections{}, door: &doorTarget{}}
-	if c.door.clients, err = c.conns.to(c, nodes); err == nil {
+	c := &boundsCluster{faultSide: started.(faultSide), dir: s.dir, conns: connections{}, pool: &etcdPool{}}
+	if c.pool.clients, err = c.conns.to(c, nodes); err == nil {
 		err = retry(ctx, "preparing the cluster", func(ctx context.Context) error {
-			return errors.Join(c.prepareFaults(ctx), c.door.Put(ctx, []byte(smallKey), nil))
+			return errors.Join(c.prepareFaults(ctx), c.pool.Put(ctx, []byte(smallKey), nil))
 		})
 	}
 	if err != nil {

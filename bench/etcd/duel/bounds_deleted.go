@@ -45,7 +45,7 @@ func inParallel(ctx context.Context, n, workers int, do func(ctx context.Context
 }
 
 // apply commits independent operations in batches.
-func (t *doorTarget) apply(ctx context.Context, ops []clientv3.Op) error {
+func (t *etcdPool) apply(ctx context.Context, ops []clientv3.Op) error {
 	batches := slices.Collect(slices.Chunk(ops, fillOpsMax))
 	return inParallel(ctx, len(batches), fillWorkers, func(ctx context.Context, i int) error {
 		_, err := t.one().client.Txn(ctx).Then(batches[i]...).Commit()
@@ -84,7 +84,7 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 	defer func() { err = cmp.Or(g.stop(), err) }()
 	ctx = g.ctx
 	objects := scaled(deletedObjects, s.scale)
-	if err := c.door.fill(ctx, 0, objects, objectBytes); err != nil {
+	if err := c.pool.fill(ctx, 0, objects, objectBytes); err != nil {
 		return nil, 0, err
 	}
 	follower, err := c.follower(ctx)
@@ -94,9 +94,9 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 	writeBack()
 	pause(ctx, s.rest)
 
-	door := c.door.clients[follower]
+	etcdClient := c.pool.clients[follower]
 	var waiting sync.Map // the value of a put -> a channel that its event closes
-	events := door.Watch(ctx, smallKey, clientv3.WithCreatedNotify())
+	events := etcdClient.Watch(ctx, smallKey, clientv3.WithCreatedNotify())
 	<-events
 	g.group.Go(func() {
 		for r := range events {
@@ -113,7 +113,7 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 		opCtx, cancel := context.WithTimeout(ctx, recoverMax)
 		defer cancel()
 		began := time.Now()
-		r, err := door.Delete(opCtx, objectPrefix, clientv3.WithPrefix())
+		r, err := etcdClient.Delete(opCtx, objectPrefix, clientv3.WithPrefix())
 		if took = time.Since(began); err == nil && r.Deleted != int64(objects) {
 			err = fmt.Errorf("%d of %d keys were deleted", r.Deleted, objects)
 		}
@@ -123,7 +123,7 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 	delays = sendSteadily(ctx, grace, func() bool { return running.Err() == nil }, func(ctx context.Context, n int) error {
 		seen := make(chan struct{})
 		waiting.Store(strconv.Itoa(n), seen)
-		if _, err := door.Put(ctx, smallKey, strconv.Itoa(n)); err != nil {
+		if _, err := etcdClient.Put(ctx, smallKey, strconv.Itoa(n)); err != nil {
 			return err
 		}
 		select {
@@ -153,7 +153,7 @@ func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult,
 	live, first := 0, 0
 	for _, bytes := range []int{objectBytes / 10, objectBytes} {
 		end := first + group*scaled(garbageBytes/2/bytes/group, s.scale)
-		if err := c.door.fill(ctx, first, end, bytes); err != nil {
+		if err := c.pool.fill(ctx, first, end, bytes); err != nil {
 			return r, err
 		}
 		for ; first < end; first += group {
@@ -161,10 +161,10 @@ func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult,
 			live += len(objectKey(first)) + bytes
 		}
 	}
-	if err := c.door.apply(ctx, deletes); err != nil {
+	if err := c.pool.apply(ctx, deletes); err != nil {
 		return r, err
 	}
-	if err := c.door.prepare(ctx); err != nil {
+	if err := c.pool.prepare(ctx); err != nil {
 		return r, err
 	}
 	idle()

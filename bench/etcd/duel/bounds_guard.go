@@ -41,14 +41,14 @@ func newGuard(ctx context.Context) *guard {
 func (g *guard) watch(bytesMax int64, processes ...*process) {
 	for _, p := range processes {
 		g.group.Go(func() {
-			for g.look(p, bytesMax); g.ctx.Err() == nil; g.look(p, bytesMax) {
+			for g.check(p, bytesMax); g.ctx.Err() == nil; g.check(p, bytesMax) {
 				pause(g.ctx, guardEvery)
 			}
 		})
 	}
 }
 
-func (g *guard) look(p *process, bytesMax int64) {
+func (g *guard) check(p *process, bytesMax int64) {
 	if !p.child.Running() {
 		g.cancel(fmt.Errorf("%s has ended: %s", p.name, lastLine(p.logPath)))
 		return

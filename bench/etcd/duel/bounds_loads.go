@@ -44,7 +44,7 @@ const (
 
 const (
 	largeKey = "large"
-	// objectPrefix begins all keys that doorTarget.fill writes.
+	// objectPrefix begins all keys that etcdPool.fill writes.
 	objectPrefix = ycsb.KeyPrefix
 )
 
@@ -77,11 +77,11 @@ const pressureVariable = "KVD_DUEL_PRESSURE"
 
 // pressureOrder tells the load generator what to do.
 type pressureOrder struct {
-	Loads  []string
-	Crowd  int
-	Scale  float64
-	Target string // for kvd's client
-	Door   string // the etcd port of a follower
+	Loads    []string
+	Crowd    int
+	Scale    float64
+	Target   string // for kvd's client
+	Endpoint string // the etcd port of a follower
 }
 
 // tally counts the operations of one load.
@@ -233,7 +233,7 @@ func (d *pressureDriver) get(ctx context.Context, number int) error {
 
 // dial connects without etcd's client, which would retry and would read watches.
 func (d *pressureDriver) dial() (*grpc.ClientConn, error) {
-	return grpc.NewClient("passthrough:///"+d.Door, grpc.WithTransportCredentials(insecure.NewCredentials()),
+	return grpc.NewClient("passthrough:///"+d.Endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(1<<30)))
 }
 

@@ -99,7 +99,7 @@ func (m *pressureBench) fill(ctx context.Context, rows []string) error {
 		return err
 	}
 	if needs("listings", "watches") {
-		if err := m.door.fill(ctx, 0, scaled(listedObjects, m.settings.scale), objectBytes); err != nil {
+		if err := m.pool.fill(ctx, 0, scaled(listedObjects, m.settings.scale), objectBytes); err != nil {
 			return err
 		}
 	}
@@ -110,7 +110,7 @@ func (m *pressureBench) fill(ctx context.Context, rows []string) error {
 	for i := range scaled(observedPerCrowd, m.settings.scale) * slices.Max(m.settings.crowds) {
 		leaders = append(leaders, clientv3.OpPut(electionName(i)+"/1", "leader"))
 	}
-	return m.door.apply(ctx, leaders)
+	return m.pool.apply(ctx, leaders)
 }
 
 // restart starts the nodes on a copy of the filled data.
@@ -165,13 +165,13 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 	if err != nil {
 		return f, err
 	}
-	order.Target, order.Door = m.kvd().members[follower].Address, m.doors()[follower]
-	door, err := openEtcd([]string{order.Door}, nil)
+	order.Target, order.Endpoint = m.kvd().members[follower].Address, m.etcdEndpoints()[follower]
+	etcdClient, err := openEtcd([]string{order.Endpoint}, nil)
 	if err != nil {
 		return f, err
 	}
-	defer door.Close()
-	small := smallRequests(m.kvd(), door)
+	defer etcdClient.Close()
+	small := smallRequests(m.kvd(), etcdClient)
 	for _, send := range small {
 		if err := retry(ctx, "a first small request", func(ctx context.Context) error { return send(ctx, 0) }); err != nil {
 			return f, err
@@ -225,12 +225,12 @@ func awaitQuiet(ctx context.Context, period time.Duration, small []requestFunc) 
 type requestFunc func(ctx context.Context, n int) error
 
 // smallRequests returns a put by each client library, then a get by each.
-func smallRequests(s *kvdSide, door *clientv3.Client) []requestFunc {
+func smallRequests(s *kvdSide, etcdClient *clientv3.Client) []requestFunc {
 	native, value := s.target(spaceHash1), make([]byte, 100)
 	return []requestFunc{
 		func(ctx context.Context, _ int) error { return native.Put(ctx, []byte(smallKey), value) },
 		func(ctx context.Context, _ int) error {
-			_, err := door.Put(ctx, smallKey, string(value))
+			_, err := etcdClient.Put(ctx, smallKey, string(value))
 			return err
 		},
 		func(ctx context.Context, _ int) error {
@@ -239,7 +239,7 @@ func smallRequests(s *kvdSide, door *clientv3.Client) []requestFunc {
 		},
 		func(ctx context.Context, n int) error {
 			// A follower passes a listing to the leader in another way than a get of one key.
-			_, err := door.Get(ctx, smallKey, []clientv3.OpOption{clientv3.WithPrefix()}[:n%2]...)
+			_, err := etcdClient.Get(ctx, smallKey, []clientv3.OpOption{clientv3.WithPrefix()}[:n%2]...)
 			return err
 		},
 	}

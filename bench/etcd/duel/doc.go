@@ -40,7 +40,7 @@
 // In the door group, etcd's client sends the same requests to both sides over the same number of
 // connections:
 //
-//	bench.Run ───┬─ doorTarget ── clientv3, one connection per 8 workers ──► etcd etcd etcd
+//	bench.Run ───┬─ etcdPool ── clientv3, one connection per 8 workers ──► etcd etcd etcd
 //	  or a trial ┘                                                       └─► kvd  kvd  kvd (--etcd-listen)
 //
 // Each turn in that group starts by compacting the earlier history. Large points use separate

@@ -32,11 +32,11 @@ type settings struct {
 	stages        bool   // profile kvd's nodes in each round
 	profile       string // file for the sum of those profiles; may be empty
 	tls           bool
-	doors         bool          // kvd nodes open their etcd port
+	etcdPort      bool          // kvd nodes open their etcd port
 	kvdFlags      string        // extra flags for kvd start
 	scale         float64       // size factor for the large points
 	delay         time.Duration // one-way link delay; with regions, the delay within a region
-	ground        *ground
+	network       *network
 	syncs         slowSyncs // applies to all servers from startup
 	modes
 }
@@ -87,9 +87,9 @@ type errorCount struct {
 	first string // message of the first error
 }
 
-func (c errorCounts) add(k errorKey, n int64, said string) {
+func (c errorCounts) add(k errorKey, n int64, message string) {
 	if c[k] == nil {
-		c[k] = &errorCount{first: said}
+		c[k] = &errorCount{first: message}
 	}
 	c[k].count += n
 }
@@ -132,8 +132,8 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	var errs []error
 	for _, p := range chosen {
 		measure := d.measure
-		if p.apart {
-			measure = d.measureApart
+		if p.dedicated {
+			measure = d.measureDedicated
 		}
 		o := measure(ctx, p)
 		if ctx.Err() != nil {
@@ -186,7 +186,7 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 // where the leaders are.
 func (d *duel) alone(s side) {
 	for _, other := range d.order {
-		if other != s && !other.processes().suspended && !d.ground.late() && !d.paired() {
+		if other != s && !other.processes().suspended && !d.network.delayed() && !d.paired() {
 			other.processes().suspend()
 		}
 	}
@@ -200,7 +200,7 @@ func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := awake(ctx, s, t, d.rest); err != nil {
+	if err := resumeSide(ctx, s, t, d.rest); err != nil {
 		return nil, nil, err
 	}
 	if err := d.awaitLeaders(ctx, s, c); err != nil {
@@ -222,13 +222,13 @@ func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, e
 	if c.connections == 0 {
 		return s.target(c.space), nil
 	}
-	clients, err := d.etcds.to(s.(doorSide), c.connections)
+	clients, err := d.etcds.to(s.(etcdAPISide), c.connections)
 	if err != nil {
 		return nil, err
 	}
-	t := &doorTarget{clients: clients}
+	t := &etcdPool{clients: clients}
 	if c.guarded {
-		return &guardedTarget{doorTarget: t}, nil
+		return &guardedTarget{etcdPool: t}, nil
 	}
 	return t, nil
 }
@@ -236,7 +236,7 @@ func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, e
 // stale returns a target for stale reads. It first waits until the loaded keys are old enough to be
 // visible to them.
 func (d *duel) stale(ctx context.Context, c contender, t bench.Target) (bench.Target, error) {
-	place, ok := t.(stalePlace)
+	place, ok := t.(staleReader)
 	if !ok {
 		return nil, fmt.Errorf("%s cannot read what is not the newest", c.side)
 	}
@@ -272,7 +272,7 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 	}
 	began := time.Now()
 	if p.objects > 0 {
-		if err := t.(*doorTarget).fill(ctx, 0, d.scaled(p.objects), p.valueBytes); err != nil {
+		if err := t.(*etcdPool).fill(ctx, 0, d.scaled(p.objects), p.valueBytes); err != nil {
 			return fmt.Errorf("%s: %w", c.side, err)
 		}
 		fmt.Fprintf(d.out, "  loaded %d objects of %d bytes into %s in %.1f s\n", d.scaled(p.objects), p.valueBytes, name, time.Since(began).Seconds())
@@ -283,7 +283,7 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
 	}
 	fmt.Fprintf(d.out, "  loaded %d keys into %s in %.1f s\n", d.keys, name, time.Since(began).Seconds())
-	if d.ground.late() && d.ground.regions == nil { // with regions, regionRow calls follow
+	if d.network.delayed() && d.network.regions == nil { // with regions, regionRow calls follow
 		if err := d.follow(ctx, s, c.space); err != nil {
 			return err
 		}
@@ -313,7 +313,7 @@ func warmupOf(measured time.Duration) time.Duration { return min(measured/4, 3*t
 // round measures one contender once, and counts its errors.
 func (d *duel) round(ctx context.Context, p point, c contender, number int) (f figures, failed int64, err error) {
 	if p.trial != nil {
-		if f, err = d.visit(ctx, p, c); err == nil {
+		if f, err = d.runTrial(ctx, p, c); err == nil {
 			writeTurn(d.out, c.label, number+1, f, d.side(c.side).leaders(ctx, c.space))
 		}
 		return f, 0, err
@@ -358,7 +358,7 @@ func (d *duel) ready(ctx context.Context, c contender) (side, bench.Target, erro
 // work runs a workload together with the contender's background load of lease renewals, scans or
 // watchers.
 func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o bench.Options) (*bench.Result, figures, error) {
-	seen := newWitness(t)
+	seen := newErrorRecorder(t)
 	leases, err := startRenewals(ctx, t, c.leases)
 	if err != nil {
 		return nil, figures{}, err
@@ -378,10 +378,10 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 		return nil, figures{}, err
 	}
 	for _, e := range r.Errors {
-		d.errors.add(errorKey{p.name, c.label, e.Operation, e.Kind}, e.Count, seen.said(e.Kind))
+		d.errors.add(errorKey{p.name, c.label, e.Operation, e.Kind}, e.Count, seen.message(e.Kind))
 	}
 	if n := beside.failed.Load(); n > 0 {
-		d.errors.add(errorKey{p.name, c.label, "scan beside", "any"}, n, beside.said)
+		d.errors.add(errorKey{p.name, c.label, "scan beside", "any"}, n, beside.message)
 	}
 	if r.Verdict == bench.VerdictInvalid {
 		return nil, figures{}, kv.Errorf(kv.Corruption, "something wrong was read: %s", strings.Join(r.ViolationExamples, "; "))
@@ -399,7 +399,7 @@ func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 		SkipLoad: p.workload != workloadBank, Duration: measured, Warmup: warmupOf(measured), Seed: uint64(number) + 1, Ordered: true,
 		Tx: p.txOptions(c), Rate: p.rate,
 		Bank:    bench.BankOptions{StaleBy: -1, Accounts: p.accounts, Unread: c.unread}, // PostgreSQL keeps no older state that an audit could read
-		Observe: bench.Observe{PIDs: s.processes().pids(), Carriers: d.ground.carriers(), Device: d.dir},
+		Observe: bench.Observe{PIDs: s.processes().pids(), Carriers: d.network.carriers(), Device: d.dir},
 	}
 	if p.oneKey {
 		o.Keys = 1

@@ -22,18 +22,18 @@ type failoverSide interface {
 	opMax() time.Duration
 	// victim returns the process that leads the most probed partitions, and which of them it leads.
 	victim(ctx context.Context) (process int, led []bool, err error)
-	// reborn records the ready line of a restarted process.
-	reborn(process int, ready string) error
-	// whole returns nil once a restarted process has caught up with the others.
-	whole(ctx context.Context, process int) error
+	// restarted records the ready line of a restarted process.
+	restarted(process int, ready string) error
+	// caughtUp returns nil once a restarted process has caught up with the others.
+	caughtUp(ctx context.Context, process int) error
 }
 
 // Timeouts and pauses of a failover measurement.
 const (
-	comeBackMax = time.Minute            // timeout for all partitions to accept writes after a kill
-	afterwards  = 500 * time.Millisecond // extra observation once they all accept writes
-	betweenKill = 2 * time.Second        // pause after a restarted node has caught up
-	lookEvery   = 20 * time.Millisecond
+	failoverMax  = time.Minute            // timeout for all partitions to accept writes after a kill
+	afterwards   = 500 * time.Millisecond // extra observation once they all accept writes
+	betweenKill  = 2 * time.Second        // pause after a restarted node has caught up
+	pollInterval = 20 * time.Millisecond
 )
 
 // The targets for the p99 write gap, in seconds.
@@ -125,7 +125,7 @@ func failoverOf(ctx context.Context, s settings, name string, out io.Writer) (*f
 // killOnce kills the node that leads the most partitions, waits until all partitions accept writes
 // again, and restarts the node.
 func (f *failover) killOnce(ctx context.Context, number int) error {
-	if err := f.await(ctx, time.Now(), comeBackMax); err != nil {
+	if err := f.await(ctx, time.Now(), failoverMax); err != nil {
 		return fmt.Errorf("before the kill: %w", err)
 	}
 	index, led, err := f.side.victim(ctx)
@@ -138,7 +138,7 @@ func (f *failover) killOnce(ctx context.Context, number int) error {
 	}
 	kill := time.Now()
 	p.child.Kill()
-	if err := f.await(ctx, kill, comeBackMax); err != nil {
+	if err := f.await(ctx, kill, failoverMax); err != nil {
 		return err
 	}
 	pause(ctx, afterwards)
@@ -150,15 +150,15 @@ func (f *failover) killOnce(ctx context.Context, number int) error {
 	if err != nil {
 		return err
 	}
-	if err := f.side.reborn(index, line); err != nil {
+	if err := f.side.restarted(index, line); err != nil {
 		return err
 	}
-	return awaitWhole(ctx, f.side.whole, index)
+	return awaitCaughtUp(ctx, f.side.caughtUp, index)
 }
 
-// awaitWhole waits until a node has caught up, and then pauses for betweenKill.
-func awaitWhole(ctx context.Context, whole func(context.Context, int) error, index int) error {
-	if err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return whole(ctx, index) }); err != nil {
+// awaitCaughtUp waits until a node has caught up, and then pauses for betweenKill.
+func awaitCaughtUp(ctx context.Context, caughtUp func(context.Context, int) error, index int) error {
+	if err := retry(ctx, "waiting for a node to catch up", func(ctx context.Context) error { return caughtUp(ctx, index) }); err != nil {
 		return err
 	}
 	pause(ctx, betweenKill)
@@ -183,7 +183,7 @@ func (f *failover) await(ctx context.Context, t time.Time, most time.Duration) e
 		case time.Now().After(deadline):
 			return fmt.Errorf("%d of %d partitions took no write for %v", missing, len(f.probers), most)
 		}
-		pause(ctx, lookEvery)
+		pause(ctx, pollInterval)
 	}
 }
 

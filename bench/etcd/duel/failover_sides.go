@@ -75,7 +75,7 @@ func (s *kvdSide) victim(ctx context.Context) (process int, led []bool, err erro
 	return process, led, nil
 }
 
-func (s *kvdSide) reborn(process int, ready string) error {
+func (s *kvdSide) restarted(process int, ready string) error {
 	m, err := child.ParseReady(ready)
 	if err != nil {
 		return fmt.Errorf("kvd %w", err)
@@ -87,8 +87,8 @@ func (s *kvdSide) reborn(process int, ready string) error {
 	return nil
 }
 
-// whole compares the applied indexes of the node's replicas with those of the others.
-func (s *kvdSide) whole(ctx context.Context, process int) error {
+// caughtUp compares the applied indexes of the node's replicas with those of the others.
+func (s *kvdSide) caughtUp(ctx context.Context, process int) error {
 	status, err := s.client.Admin().Status(ctx)
 	if err != nil {
 		return err
@@ -142,9 +142,9 @@ func (s *etcdSide) victim(ctx context.Context) (process int, led []bool, err err
 	return process, led, err
 }
 
-func (s *etcdSide) reborn(int, string) error { return nil }
+func (s *etcdSide) restarted(int, string) error { return nil }
 
-func (s *etcdSide) whole(ctx context.Context, process int) error {
+func (s *etcdSide) caughtUp(ctx context.Context, process int) error {
 	leader, err := s.leaderIndex(ctx)
 	if err != nil {
 		return err

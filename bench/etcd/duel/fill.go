@@ -22,7 +22,7 @@ const (
 )
 
 // fill writes the objects numbered [from, to), in the key and value format of package bench.
-func (t *doorTarget) fill(ctx context.Context, from, to, bytes int) error {
+func (t *etcdPool) fill(ctx context.Context, from, to, bytes int) error {
 	each := max(1, min(fillOpsMax, fillBytesMax/bytes))
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -45,7 +45,7 @@ func (t *doorTarget) fill(ctx context.Context, from, to, bytes int) error {
 	return context.Cause(ctx)
 }
 
-func (t *doorTarget) putObjects(ctx context.Context, from, to, bytes int) error {
+func (t *etcdPool) putObjects(ctx context.Context, from, to, bytes int) error {
 	var puts []clientv3.Op
 	stamp := bench.Stamp{Run: uint64(time.Now().UnixNano())}
 	for i := from; i < to; i++ {

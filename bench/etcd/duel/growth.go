@@ -136,7 +136,7 @@ func (row growthRow) rounds(ctx context.Context, s settings, side int) (all [][]
 	}
 	defer c.close()
 	g := &growthCluster{boundsCluster: c, objects: scaled(x.objects, s.scale), bytes: x.bytes, length: time.Duration(s.seconds * float64(time.Second))}
-	if err := c.door.fill(ctx, 0, g.objects, g.bytes); err != nil {
+	if err := c.pool.fill(ctx, 0, g.objects, g.bytes); err != nil {
 		return nil, err
 	}
 	for range s.rounds {
@@ -215,11 +215,11 @@ func (g *growthCluster) checkObjects(what string, found int) error {
 func (g *growthCluster) counts(ctx context.Context) ([]float64, error) {
 	const each = 10
 	return g.cpuPer(each, func() error {
-		err := g.door.putObjects(ctx, g.objects, g.objects+1, g.bytes)
+		err := g.pool.putObjects(ctx, g.objects, g.objects+1, g.bytes)
 		g.objects++
 		for i := 0; i < each && err == nil; i++ {
 			var r *clientv3.GetResponse
-			if r, err = g.door.one().client.Get(ctx, objectPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly()); err == nil {
+			if r, err = g.pool.one().client.Get(ctx, objectPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly()); err == nil {
 				err = g.checkObjects("a count", int(r.Count))
 			}
 		}
@@ -229,7 +229,7 @@ func (g *growthCluster) counts(ctx context.Context) ([]float64, error) {
 
 func (g *growthCluster) keysOnly(ctx context.Context) ([]float64, error) {
 	return g.cpuPer(g.objects, func() error {
-		r, err := g.door.one().client.Get(ctx, objectPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+		r, err := g.pool.one().client.Get(ctx, objectPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if err != nil {
 			return err
 		}
@@ -240,7 +240,7 @@ func (g *growthCluster) keysOnly(ctx context.Context) ([]float64, error) {
 // catchUp updates random objects, and then repeatedly watches those updates. Large later writes
 // evict them from the memory of any node that was watching meanwhile.
 func (g *growthCluster) catchUp(ctx context.Context) ([]float64, error) {
-	c, value := g.door.one().client, string(make([]byte, g.bytes))
+	c, value := g.pool.one().client, string(make([]byte, g.bytes))
 	before, err := c.Get(ctx, smallKey)
 	if err != nil {
 		return nil, err
@@ -252,7 +252,7 @@ func (g *growthCluster) catchUp(ctx context.Context) ([]float64, error) {
 			updates = append(updates, clientv3.OpPut(objectKey(first%stride+i*stride), value))
 		}
 	}
-	if err := g.door.apply(ctx, updates); err != nil {
+	if err := g.pool.apply(ctx, updates); err != nil {
 		return nil, err
 	}
 	const large, larges = 1 << 20, 70
@@ -279,7 +279,7 @@ func (g *growthCluster) cpuPerEvent(ctx context.Context, events int, options ...
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		seen := 0
-		for r := range g.door.one().client.Watch(ctx, objectPrefix, options...) {
+		for r := range g.pool.one().client.Watch(ctx, objectPrefix, options...) {
 			if seen += len(r.Events); seen == events || r.Err() != nil {
 				return r.Err()
 			}
@@ -312,12 +312,12 @@ func (g *growthCluster) lists(ctx context.Context) ([]float64, error) {
 	go func() {
 		stopped <- inParallel(ctx, growthWriters, growthWriters, func(ctx context.Context, _ int) (err error) {
 			for err == nil && writing.Err() == nil {
-				err = g.door.Put(ctx, fmt.Append(nil, smallKey, rand.IntN(fewKeys)), value)
+				err = g.pool.Put(ctx, fmt.Append(nil, smallKey, rand.IntN(fewKeys)), value)
 			}
 			return err
 		})
 	}()
-	paged, err := g.rate(ctx, 1, func(ctx context.Context) error { return g.door.list(ctx, g.objects, fewKeys) })
+	paged, err := g.rate(ctx, 1, func(ctx context.Context) error { return g.pool.list(ctx, g.objects, fewKeys) })
 	var streamed float64
 	if err == nil {
 		streamed, err = g.rate(ctx, 1, g.stream)
@@ -330,7 +330,7 @@ func (g *growthCluster) lists(ctx context.Context) ([]float64, error) {
 }
 
 func (g *growthCluster) stream(ctx context.Context) error {
-	pages, err := g.door.one().client.GetStream(ctx, objectPrefix, clientv3.WithPrefix())
+	pages, err := g.pool.one().client.GetStream(ctx, objectPrefix, clientv3.WithPrefix())
 	if err != nil {
 		return err
 	}
@@ -346,12 +346,12 @@ func (g *growthCluster) stream(ctx context.Context) error {
 
 // getsAndUpdates reads, and then updates, objects that are chosen uniformly.
 func (g *growthCluster) getsAndUpdates(ctx context.Context) ([]float64, error) {
-	guarded := &guardedTarget{doorTarget: g.door}
+	guarded := &guardedTarget{etcdPool: g.pool}
 	if err := guarded.prepare(ctx); err != nil {
 		return nil, err
 	}
 	gets, err := g.rate(ctx, growthWriters, func(ctx context.Context) error {
-		_, err := g.door.Get(ctx, []byte(objectKey(rand.IntN(g.objects))))
+		_, err := g.pool.Get(ctx, []byte(objectKey(rand.IntN(g.objects))))
 		return err
 	})
 	if err != nil {

@@ -21,10 +21,10 @@ const (
 
 // Parameters of the wait for a cluster to become idle.
 const (
-	asleepShare = 0.99 // fraction of groups that must sleep before the measurement
-	asleepMax   = 2 * time.Minute
-	asleepLook  = 3 * time.Second
-	idleRest    = 15 * time.Second // pause for background work, after startup and once groups sleep
+	asleepShare    = 0.99 // fraction of groups that must sleep before the measurement
+	asleepMax      = 2 * time.Minute
+	asleepInterval = 3 * time.Second
+	idleRest       = 15 * time.Second // pause for background work, after startup and once groups sleep
 )
 
 // idleFigures holds the measurements of one node.
@@ -110,7 +110,7 @@ func idleOf(ctx context.Context, s settings, name string, out io.Writer) ([]idle
 	}
 	k, isKvd := started.(*kvdSide)
 	if isKvd {
-		if err := k.fallAsleep(ctx, s.idle, figures, out); err != nil {
+		if err := k.createIdle(ctx, s.idle, figures, out); err != nil {
 			return nil, err
 		}
 	}
@@ -172,8 +172,8 @@ func watchIdle(ctx context.Context, c *cluster, seconds float64, into []idleFigu
 	return ctx.Err()
 }
 
-// fallAsleep creates partitions and waits until their groups sleep, or asleepMax has passed.
-func (s *kvdSide) fallAsleep(ctx context.Context, partitions int, into []idleFigures, out io.Writer) error {
+// createIdle creates partitions and waits until their groups sleep, or asleepMax has passed.
+func (s *kvdSide) createIdle(ctx context.Context, partitions int, into []idleFigures, out io.Writer) error {
 	began := time.Now()
 	for n, left := 1, partitions; left > 0; n++ {
 		part := min(left, kv.HashPartitionsMax)
@@ -187,7 +187,7 @@ func (s *kvdSide) fallAsleep(ctx context.Context, partitions int, into []idleFig
 	}
 	fmt.Fprintf(out, "  made %d partitions in %.1f s\n", partitions, time.Since(began).Seconds())
 	for deadline := time.Now().Add(asleepMax); ; {
-		pause(ctx, asleepLook)
+		pause(ctx, asleepInterval)
 		all, asleep, err := s.countAsleep(ctx, into)
 		if err != nil {
 			return err

@@ -119,7 +119,7 @@ func (s *settings) pairedDefaults(f *flag.FlagSet) {
 		s.rest = pairedRest
 	}
 	s.seconds = cmp.Or(s.seconds, pairedSeconds)
-	s.points = cmp.Or(s.points, strings.Join([]string{groupSpeed, groupTransactions, groupDoor}, ","))
+	s.points = cmp.Or(s.points, strings.Join([]string{groupSpeed, groupTransactions, groupEtcd}, ","))
 }
 
 // describeGroups names the points of each group.
@@ -197,14 +197,14 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	chosen, err := s.partake(out)
+	chosen, err := s.selectSides(out)
 	if err != nil {
 		return err
 	}
-	if s.ground, err = newGround(s.delay, s.regions); err != nil {
+	if s.network, err = newNetwork(s.delay, s.regions); err != nil {
 		return err
 	}
-	defer s.ground.close()
+	defer s.network.close()
 	dir, err := os.MkdirTemp(s.dir, "kvd-duel-")
 	if err != nil {
 		return err
@@ -216,7 +216,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	s.dir = dir
 	if s.tls {
-		if s.ground.certs, err = makeCertificates(dir, s.ground); err != nil {
+		if s.network.certs, err = makeCertificates(dir, s.network); err != nil {
 			return err
 		}
 	}
@@ -224,7 +224,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	about := s.about(ctx)
-	links, err := s.ground.enter()
+	links, err := s.network.enter()
 	if err != nil {
 		return err
 	}
@@ -244,15 +244,15 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	case s.regions != nil:
 		return runRegions(ctx, s, about, out)
 	case s.size > 0:
-		s.doors = true
+		s.etcdPort = true
 		return runSize(ctx, s, about, out)
 	}
 	return runDuel(ctx, s, about, chosen, out)
 }
 
-// partake reduces s.sides to the sides that the run needs, and drops PostgreSQL if it is not
+// selectSides reduces s.sides to the sides that the run needs, and drops PostgreSQL if it is not
 // installed. It returns the points that the remaining sides can measure.
-func (s *settings) partake(out io.Writer) ([]point, error) {
+func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
 	}
@@ -292,10 +292,10 @@ func (s *settings) partake(out io.Writer) ([]point, error) {
 }
 
 func runDuel(ctx context.Context, s settings, about string, chosen []point, out io.Writer) error {
-	s.doors = slices.ContainsFunc(chosen, point.byDoor)
+	s.etcdPort = slices.ContainsFunc(chosen, point.usesEtcdClient)
 	d := &duel{settings: s, out: out}
 	defer d.stop()
-	for _, name := range s.needed(slices.DeleteFunc(slices.Clone(chosen), func(p point) bool { return p.apart })) {
+	for _, name := range s.needed(slices.DeleteFunc(slices.Clone(chosen), func(p point) bool { return p.dedicated })) {
 		started, err := startSide(ctx, s, name, out)
 		if err != nil {
 			return err
@@ -337,11 +337,11 @@ func startSide(ctx context.Context, s settings, name string, out io.Writer) (sta
 			return nil, err
 		}
 		for i, m := range k.members {
-			fmt.Fprintf(out, "  node %d is process %d, listens on %s, %s\n", m.Node, k.cluster.processes[i].pid(), m.Address, s.ground.profiles(k.cluster.processes[i].pid(), m.Admin))
+			fmt.Fprintf(out, "  node %d is process %d, listens on %s, %s\n", m.Node, k.cluster.processes[i].pid(), m.Address, s.network.profiles(k.cluster.processes[i].pid(), m.Admin))
 		}
 		return k, nil
 	case "postgres":
-		p, err := startPostgres(ctx, s.ground, s.postgres, s.dir)
+		p, err := startPostgres(ctx, s.network, s.postgres, s.dir)
 		if err != nil {
 			return nil, err
 		}
@@ -377,8 +377,8 @@ func (s *settings) binaries(ctx context.Context) error {
 	if s.etcdnode == "" {
 		s.etcdnode = filepath.Join(s.dir, "etcdnode")
 		c := exec.CommandContext(ctx, "go", "build", "-o", s.etcdnode, "github.com/kvd-db/kvd/bench/etcd/etcdnode")
-		if talk, err := c.CombinedOutput(); err != nil {
-			return fmt.Errorf("building etcdnode: %w: %s: run duel in bench/etcd, or name the binary with -etcdnode", err, strings.TrimSpace(string(talk)))
+		if output, err := c.CombinedOutput(); err != nil {
+			return fmt.Errorf("building etcdnode: %w: %s: run duel in bench/etcd, or name the binary with -etcdnode", err, strings.TrimSpace(string(output)))
 		}
 	}
 	if s.etcdnode, err = exec.LookPath(s.etcdnode); err != nil {

@@ -81,7 +81,7 @@ func (p pairing) subject() string {
 // with background work that takes seconds, get fewer and longer turns.
 func (p pairing) schedule(s settings) (pairs int, seconds float64) {
 	const longer = 2
-	if c := p.variants[1]; p.point.apart || c.snapshots+c.leases > 0 {
+	if c := p.variants[1]; p.point.dedicated || c.snapshots+c.leases > 0 {
 		return (s.rounds + longer - 1) / longer, s.seconds * longer
 	}
 	return s.rounds, s.seconds
@@ -89,13 +89,13 @@ func (p pairing) schedule(s settings) (pairs int, seconds float64) {
 
 // runPaired implements -baseline and -snapshot-cost.
 func runPaired(ctx context.Context, s settings, about string, chosen []point, out io.Writer) error {
-	s.doors, s.sides = slices.ContainsFunc(chosen, point.byDoor), []string{"kvd"}
+	s.etcdPort, s.sides = slices.ContainsFunc(chosen, point.usesEtcdClient), []string{"kvd"}
 	if s.baseline != "" {
 		s.sides = []string{sideBaseline, "kvd"}
 	}
 	groups := [][]pairing{nil} // the pairings of a group share clusters
 	for _, p := range chosen {
-		if p.apart {
+		if p.dedicated {
 			groups = append(groups, pairingsOf(p, s))
 		} else {
 			groups[0] = append(groups[0], pairingsOf(p, s)...)
@@ -219,14 +219,14 @@ func (d *duel) prepareTurns(ctx context.Context, p point, c contender) (turnFunc
 		return nil, err
 	}
 	s := d.side(c.side).(*kvdSide)
-	if !d.ground.late() { // with delayed links, kvd places the leaders by latency
+	if !d.network.delayed() { // with delayed links, kvd places the leaders by latency
 		if err := retry(ctx, "placing the leaders", s.placeLeaders); err != nil {
 			return nil, err
 		}
 	}
 	if p.trial != nil {
 		return func(int) (figures, int64, int64, error) {
-			f, err := d.visit(ctx, p, c)
+			f, err := d.runTrial(ctx, p, c)
 			return f, 0, 0, err
 		}, nil
 	}

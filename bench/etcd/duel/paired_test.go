@@ -65,7 +65,7 @@ func TestPairings(t *testing.T) {
 			a, b := x.variants[0], x.variants[1]
 			if x.ofBuilds {
 				builds += len(x.metrics)
-				if a.side != sideBaseline || b.side != "kvd" || a.lazy != b.lazy || a.lazy == p.byDoor() {
+				if a.side != sideBaseline || b.side != "kvd" || a.lazy != b.lazy || a.lazy == p.usesEtcdClient() {
 					t.Errorf("%s compares the builds by %+v and %+v", p.name, a, b)
 				}
 				continue

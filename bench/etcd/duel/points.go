@@ -26,7 +26,7 @@ type point struct {
 	trial      trial           // runs instead of a workload
 	accounts   int             // for the bank workload; 0 means 100
 	objects    int             // number of objects for a trial, each of valueBytes
-	apart      bool            // the point runs on dedicated clusters
+	dedicated  bool            // the point runs on dedicated clusters
 	tx         bench.TxOptions // for the tx workload
 	contenders []contender
 	verdicts   []verdict
@@ -85,13 +85,13 @@ const (
 	groupSpeed        = "speed"
 	groupTransactions = "transactions"
 	groupCloud        = "cloud"
-	groupDoor         = "door"
+	groupEtcd         = "door"
 )
 
-var groups = []string{groupSpeed, groupTransactions, groupCloud, groupDoor}
+var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd}
 
 // points lists all points in report order.
-var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, doorPoints())
+var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints())
 
 var speedPoints = []point{
 	{

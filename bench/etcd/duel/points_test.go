@@ -65,7 +65,7 @@ func TestChoose(t *testing.T) {
 		t.Errorf("%v, %v; want the points of cloud", cloud, err)
 	}
 	door, err := choose("door", both)
-	if err != nil || len(door) != 13 || door[0].name != "doorput64" || door[1].name != "doorput256" || !door[0].byDoor() || speed[0].byDoor() {
+	if err != nil || len(door) != 13 || door[0].name != "doorput64" || door[1].name != "doorput256" || !door[0].usesEtcdClient() || speed[0].usesEtcdClient() {
 		t.Errorf("%v, %v; want the thirteen points of door", door, err)
 	}
 	if all, err := choose("transactions,speed,cloud,door", both); err != nil || len(all) != len(points) {
@@ -179,7 +179,7 @@ func TestVerdictTable(t *testing.T) {
 }
 
 func TestMarkdown(t *testing.T) {
-	d := &duel{settings: settings{rounds: 1, seconds: 2, keys: 3, ground: &ground{}}, errors: errorCounts{}}
+	d := &duel{settings: settings{rounds: 1, seconds: 2, keys: 3, network: &network{}}, errors: errorCounts{}}
 	d.errors.add(errorKey{"put64", "kvd", "update", "timeout"}, 3, "it took | too\nlong")
 	d.errors.add(errorKey{"put64", "kvd", "update", "timeout"}, 4, "another")
 	text := d.markdownText("about\n", []outcome{outcomeOf("put64", []figures{{opsPerSecond: 1000, deviceBytes: nan}}, []figures{{opsPerSecond: 2000}})})
@@ -247,7 +247,7 @@ func TestParseFlags(t *testing.T) {
 }
 
 // A run includes only the sides that it needs, and PostgreSQL only if it is installed.
-func TestPartake(t *testing.T) {
+func TestSelectSides(t *testing.T) {
 	all := []string{"etcd", "kvd", "postgres"}
 	for _, c := range []struct {
 		name, points, postgres string
@@ -263,11 +263,11 @@ func TestPartake(t *testing.T) {
 		{"none asked for", "put1", "/does/not/exist", 0, []string{"etcd", "kvd"}, 2, false},
 		{"failover", "", "/does/not/exist", 3, []string{"etcd", "kvd"}, 0, false},
 	} {
-		var said strings.Builder
+		var message strings.Builder
 		s := settings{points: c.points, postgres: c.postgres, sides: all, modes: modes{failovers: c.failovers}}
-		chosen, err := s.partake(&said)
-		if err != nil || !slices.Equal(s.sides, c.want) || strings.Contains(said.String(), "left out") != c.says || strings.Count(said.String(), "\n") > 1 {
-			t.Errorf("%s: %v, %v, said %q", c.name, s.sides, err, said.String())
+		chosen, err := s.selectSides(&message)
+		if err != nil || !slices.Equal(s.sides, c.want) || strings.Contains(message.String(), "left out") != c.says || strings.Count(message.String(), "\n") > 1 {
+			t.Errorf("%s: %v, %v, message %q", c.name, s.sides, err, message.String())
 		}
 		if n := len(chosen); (n > 0) != (c.contenders > 0) || n > 0 && len(chosen[n-1].contenders) != c.contenders {
 			t.Errorf("%s: %+v", c.name, chosen)
@@ -293,9 +293,9 @@ func TestReportedPoint(t *testing.T) {
 }
 
 func TestErrorKind(t *testing.T) {
-	etcd, kvd := newWitness(&etcdTarget{}), newWitness(&kvdTarget{})
+	etcd, kvd := newErrorRecorder(&etcdTarget{}), newErrorRecorder(&kvdTarget{})
 	for _, c := range []struct {
-		of   *witness
+		of   *errorRecorder
 		err  error
 		want string
 	}{
@@ -310,7 +310,7 @@ func TestErrorKind(t *testing.T) {
 		}
 	}
 	_ = kvd.ErrorKind(kv.Errorf(kv.Unavailable, "later"))
-	if got := kvd.said("unavailable"); !strings.Contains(got, "no quorum") {
+	if got := kvd.message("unavailable"); !strings.Contains(got, "no quorum") {
 		t.Errorf("the first error said %q", got)
 	}
 }

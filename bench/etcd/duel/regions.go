@@ -105,7 +105,7 @@ func runRegions(ctx context.Context, s settings, about string, out io.Writer) er
 // regionRow moves the client to a region, waits for the leaders to settle, and measures all
 // regionPoints.
 func (d *duel) regionRow(ctx context.Context, s *kvdSide, region int) ([]string, error) {
-	if err := d.ground.moveClient(region); err != nil {
+	if err := d.network.moveClient(region); err != nil {
 		return nil, err
 	}
 	if err := s.open(ctx, regionName(region)); err != nil {

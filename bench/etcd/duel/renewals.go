@@ -38,7 +38,7 @@ func startRenewals(ctx context.Context, t bench.Target, leases int) (*renewals, 
 	if leases == 0 {
 		return nil, nil
 	}
-	r := &renewals{clients: t.(*doorTarget).clients, leases: make([]clientv3.LeaseID, leases)}
+	r := &renewals{clients: t.(*etcdPool).clients, leases: make([]clientv3.LeaseID, leases)}
 	if err := r.each(ctx, func(c *clientv3.Client, i int) error {
 		l, err := c.Grant(ctx, leaseTTL)
 		if err == nil {

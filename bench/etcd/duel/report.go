@@ -228,16 +228,16 @@ const fairness = "Three processes a side (of PostgreSQL one server, at serializa
 	"others % is what neither these servers nor the client used of the machine: ops/s and latencies hold below 15. " +
 	"With scans beside, and with a bank's audits, server and client CPU and device figures are of both together, per put or transfer.\n"
 
-// lateLinks describes how the method differs with delayed links.
-const lateLinks = "Each server and the client has a host of its own, a network namespace, and the links between them are late. " +
+// delayedLinks describes how the method differs with delayed links.
+const delayedLinks = "Each server and the client has a host of its own, a network namespace, and the links between them are late. " +
 	"There the side that is not measured goes on, idle: a cluster that was stopped elects other leaders.\n"
 
 // markdownText returns the Markdown report of the run.
 func (d *duel) markdownText(about string, all []outcome) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# kvd beside etcd\n\n%s\n%s\n", about, fairness)
-	if d.ground.late() {
-		fmt.Fprintf(&b, "%s\n", lateLinks)
+	if d.network.delayed() {
+		fmt.Fprintf(&b, "%s\n", delayedLinks)
 	}
 	fmt.Fprintf(&b, "## Against floor and goal (medians of %d rounds of %v s, %d keys)\n\n", d.rounds, d.seconds, d.keys)
 	verdictTable(all).writeMarkdown(&b)

@@ -13,14 +13,14 @@ import (
 
 // scanners runs background scans during a measurement.
 type scanners struct {
-	keys   int // number of loaded keys
-	cancel context.CancelFunc
-	group  sync.WaitGroup
-	began  time.Time
-	done   atomic.Int64
-	failed atomic.Int64 // scans that failed or were incomplete
-	once   sync.Once
-	said   string // description of the first failure
+	keys    int // number of loaded keys
+	cancel  context.CancelFunc
+	group   sync.WaitGroup
+	began   time.Time
+	done    atomic.Int64
+	failed  atomic.Int64 // scans that failed or were incomplete
+	once    sync.Once
+	message string // description of the first failure
 }
 
 // startScanners starts the background scans of a contender.
@@ -32,7 +32,7 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
 	for i := range c.scanners {
-		s.group.Go(func() { s.stretches(ctx, t, i) })
+		s.group.Go(func() { s.scanRanges(ctx, t, i) })
 	}
 	for range c.snapshots {
 		s.group.Go(func() { s.snapshots(ctx, all) })
@@ -40,8 +40,8 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 	return s, nil
 }
 
-// stretches scans consecutive ranges of scanRows rows until ctx ends.
-func (s *scanners) stretches(ctx context.Context, t bench.Target, number int) {
+// scanRanges scans consecutive ranges of scanRows rows until ctx ends.
+func (s *scanners) scanRanges(ctx context.Context, t bench.Target, number int) {
 	count := max(1, s.keys/scanRows)
 	for i := number; ctx.Err() == nil; i++ {
 		first := uint64(i%count) * scanRows
@@ -67,7 +67,7 @@ func (s *scanners) scanned(ctx context.Context, whole bool, rows, want int, err 
 	case ctx.Err() != nil:
 	case err != nil || !whole:
 		s.failed.Add(1)
-		s.once.Do(func() { s.said = fmt.Sprintf("%d rows of %d, error: %v", rows, want, err) })
+		s.once.Do(func() { s.message = fmt.Sprintf("%d rows of %d, error: %v", rows, want, err) })
 		pause(ctx, 5*time.Millisecond)
 	default:
 		s.done.Add(1)

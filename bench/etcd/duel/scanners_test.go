@@ -40,8 +40,8 @@ func TestScanners(t *testing.T) {
 		place         *fakePlace
 		works, failed bool
 	}{
-		{"stretches", contender{scanners: 2}, &fakePlace{rows: 500}, true, false},
-		{"stretches that are short", contender{scanners: 1}, &fakePlace{rows: 499}, false, true},
+		{"scanRanges", contender{scanners: 2}, &fakePlace{rows: 500}, true, false},
+		{"scanRanges that are short", contender{scanners: 1}, &fakePlace{rows: 499}, false, true},
 		{"snapshots, with other keys beside", contender{snapshots: 1}, &fakePlace{rows: 500 + settleKeys}, true, false},
 		{"snapshots that are short", contender{snapshots: 1}, &fakePlace{rows: 499}, false, true},
 		{"snapshots that fail", contender{snapshots: 1}, &fakePlace{rows: 500, err: errors.New("gone")}, false, true},
@@ -54,8 +54,8 @@ func TestScanners(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			perSecond, failed := s.stop(), s.failed.Load()
-			if (perSecond > 0) != c.works || (failed > 0) != c.failed || (s.said != "") != c.failed {
-				t.Errorf("%s: %v scans a second, %d failed: %s", c.name, perSecond, failed, s.said)
+			if (perSecond > 0) != c.works || (failed > 0) != c.failed || (s.message != "") != c.failed {
+				t.Errorf("%s: %v scans a second, %d failed: %s", c.name, perSecond, failed, s.message)
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func TestStale(t *testing.T) {
 			t.Errorf("%v, after %v more; the keys had been there for long", err, time.Since(began))
 		}
 	})
-	if _, err := (&duel{}).stale(t.Context(), contender{side: "x"}, newWitness(nil)); err == nil {
+	if _, err := (&duel{}).stale(t.Context(), contender{side: "x"}, newErrorRecorder(nil)); err == nil {
 		t.Error("a target that knows only the newest reads the past")
 	}
 }

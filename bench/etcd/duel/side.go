@@ -29,8 +29,8 @@ type side interface {
 	stop()
 }
 
-// stalePlace is a target that supports stale reads.
-type stalePlace interface {
+// staleReader is a target that supports stale reads.
+type staleReader interface {
 	// staleBy returns a target for the same keyspace whose Get reads with staleness d.
 	staleBy(d time.Duration) bench.Target
 }
@@ -48,8 +48,8 @@ const (
 	settleOpMax     = 2 * time.Second
 )
 
-// awake resumes a side, waits until its partitions accept writes, and then pauses for rest.
-func awake(ctx context.Context, s side, t bench.Target, rest time.Duration) error {
+// resumeSide resumes a side, waits until its partitions accept writes, and then pauses for rest.
+func resumeSide(ctx context.Context, s side, t bench.Target, rest time.Duration) error {
 	writeBack()
 	s.processes().resume()
 	deadline := time.Now().Add(settleMax)

@@ -31,7 +31,7 @@ type etcdSide struct {
 
 // startEtcd starts a cluster with its data in settings.dir.
 func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
-	g, dir := settings.ground, settings.dir
+	g, dir := settings.network, settings.dir
 	ports, err := g.addresses(2 * nodes)
 	if err != nil {
 		return nil, err
@@ -76,9 +76,9 @@ func openEtcd(endpoints []string, c *tls.Config) (*clientv3.Client, error) {
 
 func (s *etcdSide) processes() *cluster { return &s.cluster }
 
-func (s *etcdSide) doors() []string { return s.endpoints }
+func (s *etcdSide) etcdEndpoints() []string { return s.endpoints }
 
-func (s *etcdSide) doorTLS() *tls.Config { return s.certs.config }
+func (s *etcdSide) etcdTLS() *tls.Config { return s.certs.config }
 
 func (s *etcdSide) target(string) bench.Target { return &etcdTarget{client: s.client} }
 

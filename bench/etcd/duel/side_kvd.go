@@ -36,7 +36,7 @@ const sideBaseline = "baseline"
 
 // startKvd starts a cluster with its data in settings.dir. The side is "kvd" or sideBaseline.
 func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, error) {
-	g, dir := settings.ground, settings.dir
+	g, dir := settings.network, settings.dir
 	if side == sideBaseline {
 		settings.kvd = settings.baseline
 	}
@@ -44,8 +44,8 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 	if err != nil {
 		return nil, err
 	}
-	ports, doors := all[:nodes], all[nodes:]
-	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), settled: map[string]string{}, addresses: doors, certs: g.certs}
+	ports, endpoints := all[:nodes], all[nodes:]
+	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), settled: map[string]string{}, addresses: endpoints, certs: g.certs}
 	for i, address := range ports {
 		name := fmt.Sprint(side, i+1)
 		locality := ""
@@ -62,8 +62,8 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 		} else {
 			args = append(args, "--insecure") // allows listening on a non-loopback address
 		}
-		if settings.doors {
-			args = append(args, "--etcd-listen", doors[i])
+		if settings.etcdPort {
+			args = append(args, "--etcd-listen", endpoints[i])
 		}
 		s.cluster.processes = append(s.cluster.processes, &process{
 			name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs,
@@ -117,9 +117,9 @@ func (s *kvdSide) newClient(ctx context.Context, locality string, options ...cli
 
 func (s *kvdSide) processes() *cluster { return &s.cluster }
 
-func (s *kvdSide) doors() []string { return s.addresses }
+func (s *kvdSide) etcdEndpoints() []string { return s.addresses }
 
-func (s *kvdSide) doorTLS() *tls.Config { return s.certs.config }
+func (s *kvdSide) etcdTLS() *tls.Config { return s.certs.config }
 
 func (s *kvdSide) target(space string) bench.Target { return targetOf(s.client, space) }
 

@@ -30,7 +30,7 @@ type postgresSide struct {
 }
 
 // startPostgres creates a database under dir and starts its server.
-func startPostgres(ctx context.Context, g *ground, binary, dir string) (*postgresSide, error) {
+func startPostgres(ctx context.Context, g *network, binary, dir string) (*postgresSide, error) {
 	as, err := postgresUser(dir)
 	if err != nil {
 		return nil, err
@@ -116,8 +116,8 @@ func initPostgres(ctx context.Context, binary, data string, as *syscall.Credenti
 	c := exec.CommandContext(ctx, initdb, "-D", data, "--no-locale", "--encoding=UTF8", "--auth=trust", "--username=kvd", "--no-sync")
 	c.SysProcAttr, c.Dir = attributes(as), data
 	child.EndWithParent(c, syscall.SIGKILL)
-	if talk, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", initdb, err, strings.TrimSpace(string(talk)))
+	if output, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", initdb, err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }

@@ -93,13 +93,13 @@ func sizeOf(ctx context.Context, s settings, name string, out io.Writer) (small,
 // atSize adds the objects numbered [from, to). It then measures on objects [0, few), so that the
 // working set is the same at both sizes.
 func (d *duel) atSize(ctx context.Context, from, to, few int) (sizeFigures, error) {
-	c := bothByDoor(watchers, contender{})[0]
+	c := etcdClientPair(watchers, contender{})[0]
 	c.side = d.order[0].processes().side
 	s, t, err := d.turn(ctx, c)
 	if err != nil {
 		return sizeFigures{}, err
 	}
-	v := &visit{duel: d, side: s.(doorSide), target: t.(*doorTarget), objects: few, length: time.Duration(d.seconds * float64(time.Second))}
+	v := &trialRun{duel: d, side: s.(etcdAPISide), target: t.(*etcdPool), objects: few, length: time.Duration(d.seconds * float64(time.Second))}
 	began := time.Now()
 	for range sizeVersions {
 		if err := v.target.fill(ctx, from, to, sizeObjectBytes); err != nil {
@@ -109,7 +109,7 @@ func (d *duel) atSize(ctx context.Context, from, to, few int) (sizeFigures, erro
 	fmt.Fprintf(d.out, "  objects %d to %d were written %d times in %.1f s\n", from, to, sizeVersions, time.Since(began).Seconds())
 	var puts, listed, event []float64
 	for range d.rounds {
-		f, err := v.allThree(ctx)
+		f, err := v.measureSize(ctx)
 		if err != nil {
 			return sizeFigures{}, err
 		}
@@ -119,8 +119,8 @@ func (d *duel) atSize(ctx context.Context, from, to, few int) (sizeFigures, erro
 	return sizeFigures{median(puts), median(listed), median(event)}, nil
 }
 
-// allThree measures puts, lists and watches one after the other.
-func (v *visit) allThree(ctx context.Context) (f sizeFigures, err error) {
+// measureSize measures puts, lists and watches one after the other.
+func (v *trialRun) measureSize(ctx context.Context) (f sizeFigures, err error) {
 	r, err := bench.Run(ctx, v.target, bench.Options{
 		Workload: "put", Workers: 64, Keys: v.objects, ValueBytes: sizeObjectBytes, SkipLoad: true, Ordered: true, Duration: v.length, Warmup: warmupOf(v.length),
 	})

@@ -19,7 +19,7 @@ const (
 
 // schemeOf returns the partitioning scheme for a keyspace that holds the records 0..keys-1.
 func schemeOf(space string, keys int) (client.Scheme, error) {
-	if space == spaceDoor {
+	if space == spaceEtcd {
 		return client.Revisioned(), nil
 	}
 	if n := bucketsOf(space); n > 0 {

@@ -154,7 +154,7 @@ type watchable interface {
 
 // watchAll watches all keys with their previous values, as an API server does, on the first n
 // connections. stop ends the watches.
-func (t *doorTarget) watchAll(ctx context.Context, n int) (stop func()) {
+func (t *etcdPool) watchAll(ctx context.Context, n int) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	for _, c := range t.clients[:n] {

@@ -21,7 +21,7 @@ type etcdTarget struct {
 	gets   []clientv3.OpOption
 }
 
-// staleBy implements stalePlace with serializable reads. etcd has no staleness bound, so each
+// staleBy implements staleReader with serializable reads. etcd has no staleness bound, so each
 // member responds from its local state.
 func (t *etcdTarget) staleBy(time.Duration) bench.Target {
 	return &etcdTarget{client: t.client, gets: []clientv3.OpOption{clientv3.WithSerializable()}}

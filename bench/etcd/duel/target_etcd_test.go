@@ -58,7 +58,7 @@ func TestEtcdTransactions(t *testing.T) {
 		{Workload: "ycsb-f", Keys: 3, Ordered: true},
 	} {
 		o.Workers, o.Duration, o.Warmup = 4, 300*time.Millisecond, -1
-		r, err := bench.Run(t.Context(), newWitness(target), o)
+		r, err := bench.Run(t.Context(), newErrorRecorder(target), o)
 		if err != nil || r.Verdict == bench.VerdictInvalid || r.Total.Ops == 0 {
 			t.Errorf("%s: %+v, %v", o.Workload, r, err)
 		}
@@ -115,7 +115,7 @@ func testStale(t *testing.T, target *etcdTarget) {
 	if _, err := stale.Get(t.Context(), []byte("no such key")); !errors.Is(err, bench.ErrNotFound) {
 		t.Errorf("%v; want that there is no such key", err)
 	}
-	if target.Describe().StaleReads || !newWitness(stale).Describe().StaleReads {
+	if target.Describe().StaleReads || !newErrorRecorder(stale).Describe().StaleReads {
 		t.Error("the harness must be told whether what it reads may be old")
 	}
 }

@@ -19,7 +19,7 @@ type kvdTarget struct {
 	gets   []client.ReadOption
 }
 
-// staleBy implements stalePlace. Any replica may serve the reads.
+// staleBy implements staleReader. Any replica may serve the reads.
 func (t *kvdTarget) staleBy(d time.Duration) bench.Target {
 	return &kvdTarget{client: t.client, gets: []client.ReadOption{client.WithBound(client.StaleBy(d))}}
 }

@@ -33,7 +33,7 @@ func startServer(t *testing.T) *postgresSide {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-	s, err := startPostgres(t.Context(), &ground{}, binary, dir)
+	s, err := startPostgres(t.Context(), &network{}, binary, dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -59,7 +59,7 @@ func TestPostgres(t *testing.T) {
 		{Workload: "scan", Keys: 200},
 	} {
 		o.Workers, o.Duration, o.Warmup = 4, 500*time.Millisecond, -1
-		r, err := bench.Run(t.Context(), newWitness(target), o)
+		r, err := bench.Run(t.Context(), newErrorRecorder(target), o)
 		if err != nil || r.Verdict == bench.VerdictInvalid || r.Total.Ops == 0 {
 			t.Errorf("%s: %+v, %v", o.Workload, r, err)
 		}
@@ -169,7 +169,7 @@ func testPostgresUpdate(t *testing.T, target *postgresTarget) {
 		cancel()
 		return &pgconn.PgError{Code: stateSerialization}
 	})
-	if !errors.Is(err, bench.ErrConflict) || newWitness(target).ErrorKind(err) != "conflict" {
+	if !errors.Is(err, bench.ErrConflict) || newErrorRecorder(target).ErrorKind(err) != "conflict" {
 		t.Errorf("%v; want a conflict, as the time is up", err)
 	}
 }
@@ -267,7 +267,7 @@ func TestPostgresFails(t *testing.T) {
 	dir := t.TempDir()
 	// The first attempt finds no initdb, and leaves a data directory that the second must not use.
 	for _, want := range []error{exec.ErrNotFound, os.ErrExist} {
-		if _, err := startPostgres(t.Context(), &ground{}, "/does/not/exist", dir); !errors.Is(err, want) {
+		if _, err := startPostgres(t.Context(), &network{}, "/does/not/exist", dir); !errors.Is(err, want) {
 			t.Errorf("got %v, want %v", err, want)
 		}
 	}

@@ -18,7 +18,7 @@ type certificates struct {
 
 // makeCertificates creates a CA, a client certificate and a node certificate for the hosts of g,
 // all under dir.
-func makeCertificates(dir string, g *ground) (certificates, error) {
+func makeCertificates(dir string, g *network) (certificates, error) {
 	c, caDir := certificates{node: filepath.Join(dir, "certs-node"), client: filepath.Join(dir, "certs-client")}, filepath.Join(dir, "ca")
 	root, err := certs.MakeCA(certs.Request{Dir: caDir})
 	if err != nil {
@@ -29,7 +29,7 @@ func makeCertificates(dir string, g *ground) (certificates, error) {
 		return c, err
 	}
 	var hosts []string
-	for i := 0; i < nodes && g.late(); i++ {
+	for i := 0; i < nodes && g.delayed(); i++ {
 		hosts = append(hosts, g.host(i).Address())
 	}
 	if _, err := ca.MakeNode(certs.Request{Dir: c.node}, hosts...); err != nil {

@@ -11,26 +11,26 @@ import (
 )
 
 // trial measures one turn of a contender, for a point that has no workload in package bench.
-type trial func(ctx context.Context, v *visit) (figures, error)
+type trial func(ctx context.Context, v *trialRun) (figures, error)
 
-// visit holds the parameters of one turn of a trial.
-type visit struct {
+// trialRun holds the parameters of one turn of a trial.
+type trialRun struct {
 	*duel
 	point   point
-	side    doorSide
-	target  *doorTarget
+	side    etcdAPISide
+	target  *etcdPool
 	objects int           // number of objects to use, after scaling
 	length  time.Duration // duration of timed measurements
 }
 
-// visit runs one turn of the point's trial for a contender.
-func (d *duel) visit(ctx context.Context, p point, c contender) (figures, error) {
+// runTrial runs one turn of the point's trial for a contender.
+func (d *duel) runTrial(ctx context.Context, p point, c contender) (figures, error) {
 	s, t, err := d.turn(ctx, c)
 	if err != nil {
 		return figures{}, err
 	}
-	v := &visit{
-		duel: d, point: p, side: s.(doorSide), target: t.(*doorTarget), objects: d.scaled(p.objects),
+	v := &trialRun{
+		duel: d, point: p, side: s.(etcdAPISide), target: t.(*etcdPool), objects: d.scaled(p.objects),
 		length: time.Duration(d.seconds * float64(time.Second)),
 	}
 	if err := v.target.prepare(ctx); err != nil {
@@ -42,9 +42,9 @@ func (d *duel) visit(ctx context.Context, p point, c contender) (figures, error)
 // scaled applies -scale to a number of objects.
 func (d *duel) scaled(objects int) int { return max(1, int(float64(objects)*d.scale)) }
 
-// measureApart measures a point on dedicated clusters and then removes them, so that its large data
+// measureDedicated measures a point on dedicated clusters and then removes them, so that its large data
 // set does not affect other points.
-func (d *duel) measureApart(ctx context.Context, p point) outcome {
+func (d *duel) measureDedicated(ctx context.Context, p point) outcome {
 	for _, s := range d.order {
 		s.processes().suspend()
 	}

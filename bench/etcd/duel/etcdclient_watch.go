@@ -12,22 +12,22 @@ import (
 
 // The load follows etcd's own watch benchmark: a low rate of puts, each delivered to every watcher.
 const (
-	watchers    = 100
-	watchedPuts = 100 // per second
-	watched     = "~watched/"
-	watchedMost = 10 * time.Second // timeout for the last events
+	watchers     = 100
+	watchedPuts  = 100 // per second
+	watched      = "~watched/"
+	watchTimeout = 10 * time.Second // timeout for the last events
 )
 
 // watching records the latency from the start of each put to its event at each watcher.
 type watching struct {
-	began time.Time // origin of the send times stored in the values
-	puts  int
-	late  [watchers][]float64 // latencies in ms, by watcher
-	errs  chan error
+	began     time.Time // origin of the send times stored in the values
+	puts      int
+	latencies [watchers][]float64 // latencies in ms, by watcher
+	errs      chan error
 }
 
 // measureWatch puts at a low rate and measures the time until each watcher receives the event.
-func measureWatch(ctx context.Context, v *visit) (figures, error) {
+func measureWatch(ctx context.Context, v *trialRun) (figures, error) {
 	f := unknown()
 	watchCtx, cancel := context.WithCancel(ctx)
 	w := &watching{began: time.Now(), puts: max(1, int(v.length.Seconds()*watchedPuts)), errs: make(chan error, watchers)}
@@ -49,7 +49,7 @@ func measureWatch(ctx context.Context, v *visit) (figures, error) {
 			return f, err
 		}
 	}
-	giveUp := time.AfterFunc(watchedMost, cancel)
+	giveUp := time.AfterFunc(watchTimeout, cancel)
 	defer giveUp.Stop()
 	for range watchers {
 		if err := <-w.errs; err != nil {
@@ -57,7 +57,7 @@ func measureWatch(ctx context.Context, v *visit) (figures, error) {
 		}
 	}
 	var all []float64
-	for _, some := range w.late {
+	for _, some := range w.latencies {
 		all = append(all, some...)
 	}
 	slices.Sort(all)
@@ -68,23 +68,23 @@ func measureWatch(ctx context.Context, v *visit) (figures, error) {
 // listen records the latencies of one watcher, and checks that it receives every put exactly once
 // and in order.
 func (w *watching) listen(events clientv3.WatchChan, number int) error {
-	late := &w.late[number]
+	latencies := &w.latencies[number]
 	for r := range events {
 		now := time.Since(w.began)
 		for _, e := range r.Events {
 			var put int
 			var at time.Duration
-			if _, err := fmt.Sscan(string(e.Kv.Value), &put, &at); err != nil || put != len(*late) {
-				return fmt.Errorf("watcher %d heard of %q after %d puts", number, e.Kv.Value, len(*late))
+			if _, err := fmt.Sscan(string(e.Kv.Value), &put, &at); err != nil || put != len(*latencies) {
+				return fmt.Errorf("watcher %d heard of %q after %d puts", number, e.Kv.Value, len(*latencies))
 			}
-			*late = append(*late, (now-at).Seconds()*1e3)
+			*latencies = append(*latencies, (now-at).Seconds()*1e3)
 		}
-		if len(*late) == w.puts {
+		if len(*latencies) == w.puts {
 			return nil
 		}
 		if err := r.Err(); err != nil {
 			return fmt.Errorf("watcher %d: %w", number, err)
 		}
 	}
-	return fmt.Errorf("watcher %d heard of %d puts, not of %d", number, len(*late), w.puts)
+	return fmt.Errorf("watcher %d heard of %d puts, not of %d", number, len(*latencies), w.puts)
 }

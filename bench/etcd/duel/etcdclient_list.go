@@ -14,7 +14,7 @@ import (
 const listPage = 500
 
 // measureLists repeatedly lists all objects of the point.
-func measureLists(ctx context.Context, v *visit) (figures, error) {
+func measureLists(ctx context.Context, v *trialRun) (figures, error) {
 	f := unknown()
 	before, err := serverCPU(v.side.processes())
 	if err != nil {
@@ -35,7 +35,7 @@ func measureLists(ctx context.Context, v *visit) (figures, error) {
 }
 
 // list reads the given number of objects in pages, all at the revision of the first page.
-func (t *doorTarget) list(ctx context.Context, objects int, page int64) error {
+func (t *etcdPool) list(ctx context.Context, objects int, page int64) error {
 	end := clientv3.WithRange(string(ycsb.AppendKey(nil, uint64(objects), ycsb.Ordered)))
 	options := []clientv3.OpOption{end, clientv3.WithLimit(page)}
 	found := 0

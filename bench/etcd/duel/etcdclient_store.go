@@ -18,7 +18,7 @@ import (
 
 // measureStore measures the resident memory, restart time and compaction stall of a large store
 // that has served traffic. The compaction may take minutes.
-func measureStore(ctx context.Context, v *visit) (f figures, err error) {
+func measureStore(ctx context.Context, v *trialRun) (f figures, err error) {
 	f = unknown()
 	if err := v.use(ctx); err != nil {
 		return f, err
@@ -34,9 +34,9 @@ func measureStore(ctx context.Context, v *visit) (f figures, err error) {
 }
 
 // use lists all objects through each server, and then runs puts for v.length.
-func (v *visit) use(ctx context.Context) error {
+func (v *trialRun) use(ctx context.Context) error {
 	for i := range nodes {
-		if err := (&doorTarget{clients: v.target.clients[i : i+1]}).list(ctx, v.objects, listPage); err != nil {
+		if err := (&etcdPool{clients: v.target.clients[i : i+1]}).list(ctx, v.objects, listPage); err != nil {
 			return err
 		}
 	}
@@ -63,12 +63,12 @@ func resident(c *cluster) (most float64, err error) {
 const compactionMax = 5 * time.Minute
 
 // stall returns the longest put latency in ms during a compaction and defragmentation.
-func (v *visit) stall(ctx context.Context) (float64, error) {
+func (v *trialRun) stall(ctx context.Context) (float64, error) {
 	bounded, cancel := context.WithTimeout(ctx, compactionMax)
 	defer cancel()
 	puts := startPuts(ctx, v)
 	defer puts.stop()
-	err := v.tidy(bounded)
+	err := v.compactAndDefragment(bounded)
 	if bounded.Err() != nil && ctx.Err() == nil {
 		fmt.Fprintf(v.duel.out, "  %s: compaction and defragmentation are not over after %v\n", v.side.processes().side, compactionMax)
 		return puts.stop(), nil
@@ -80,12 +80,12 @@ func (v *visit) stall(ctx context.Context) (float64, error) {
 	return puts.stop(), nil
 }
 
-// tidy compacts the history, and then defragments the servers one at a time.
-func (v *visit) tidy(ctx context.Context) error {
+// compactAndDefragment compacts the history, and then defragments the servers one at a time.
+func (v *trialRun) compactAndDefragment(ctx context.Context) error {
 	if err := v.target.prepare(ctx); err != nil {
 		return err
 	}
-	for i, address := range v.side.doors() {
+	for i, address := range v.side.etcdEndpoints() {
 		if _, err := v.target.clients[i].Defragment(ctx, address); err != nil {
 			return fmt.Errorf("defragmentation of %s: %w", address, err)
 		}
@@ -100,7 +100,7 @@ type steadyPuts struct {
 	longest atomic.Int64 // ns
 }
 
-func startPuts(ctx context.Context, v *visit) *steadyPuts {
+func startPuts(ctx context.Context, v *trialRun) *steadyPuts {
 	p := &steadyPuts{}
 	ctx, p.cancel = context.WithCancel(ctx)
 	for worker := range v.point.workers {
@@ -110,7 +110,7 @@ func startPuts(ctx context.Context, v *visit) *steadyPuts {
 				value := bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i)}, v.point.valueBytes)
 				began := time.Now()
 				for v.target.Put(ctx, key, value) != nil && ctx.Err() == nil {
-					pause(ctx, putAgainAfter) // etcd fails puts that a defragmentation blocks, so retry
+					pause(ctx, putRetryDelay) // etcd fails puts that a defragmentation blocks, so retry
 				}
 				raise(&p.longest, int64(time.Since(began)))
 			}
@@ -119,7 +119,7 @@ func startPuts(ctx context.Context, v *visit) *steadyPuts {
 	return p
 }
 
-const putAgainAfter = 10 * time.Millisecond
+const putRetryDelay = 10 * time.Millisecond
 
 func raise(a *atomic.Int64, to int64) {
 	for old := a.Load(); old < to && !a.CompareAndSwap(old, to); old = a.Load() {
@@ -135,7 +135,7 @@ func (p *steadyPuts) stop() float64 {
 
 // restart restarts the servers one at a time, so the others keep serving. It returns the median
 // time in seconds from a server's start until it serves a linearizable read.
-func (v *visit) restart(ctx context.Context) (float64, error) {
+func (v *trialRun) restart(ctx context.Context) (float64, error) {
 	var took []float64
 	for i, p := range v.side.processes().processes {
 		if err := p.child.Signal(syscall.SIGTERM); err != nil {
@@ -155,7 +155,7 @@ func (v *visit) restart(ctx context.Context) (float64, error) {
 			return 0, fmt.Errorf("%s after its start: %w", p.name, err)
 		}
 		took = append(took, time.Since(began).Seconds())
-		if err := awake(ctx, v.side, v.target, v.rest); err != nil {
+		if err := resumeSide(ctx, v.side, v.target, v.rest); err != nil {
 			return 0, err
 		}
 	}
@@ -164,9 +164,9 @@ func (v *visit) restart(ctx context.Context) (float64, error) {
 }
 
 // served waits until a server answers a linearizable read.
-func served(ctx context.Context, s doorSide, server int) error {
-	address := s.doors()[server]
-	c, err := openEtcd([]string{address}, s.doorTLS())
+func served(ctx context.Context, s etcdAPISide, server int) error {
+	address := s.etcdEndpoints()[server]
+	c, err := openEtcd([]string{address}, s.etcdTLS())
 	if err != nil {
 		return err
 	}

@@ -5,78 +5,78 @@ import (
 	"slices"
 )
 
-// doorPoints returns the points that drive both etcd and kvd's etcd port with etcd's client. They
+// etcdPoints returns the points that drive both etcd and kvd's etcd port with etcd's client. They
 // show the difference that an existing etcd application would see.
-func doorPoints() []point {
-	all := doorPuts("", "100 B", 100, 0, 2)
+func etcdPoints() []point {
+	all := etcdPuts("", "100 B", 100, 0, 2)
 	all = append(all,
 		point{
 			name: "doorget64", title: "linearizable ranges of one key, 64 clients", workload: "get", workers: 64,
-			contenders: bothByDoor(64, contender{}),
+			contenders: etcdClientPair(64, contender{}),
 			verdicts:   []verdict{{text: "linearizable ranges/s of one key by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 1.8, goal: 2.5}},
 		},
 		point{
 			name: "doorupdate64", title: "updates under the condition of a revision, as Kubernetes makes them, 64 clients", workload: "put", workers: 64,
-			contenders: bothByDoor(64, contender{guarded: true}),
+			contenders: etcdClientPair(64, contender{guarded: true}),
 			verdicts:   []verdict{{text: "guarded updates/s by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 2.2, goal: 3}},
 		},
 		point{
 			name: "doorwatched64", title: "the same updates, with a watcher of all keys at each server", workload: "put", workers: 64,
-			contenders: bothByDoor(64, contender{guarded: true, watchers: nodes}),
+			contenders: etcdClientPair(64, contender{guarded: true, watchers: nodes}),
 			verdicts:   []verdict{{text: "guarded updates/s by etcd's client with three watchers, 64 clients", metric: opsPerSecond, of: 1}},
 		},
 		point{
 			name: "doorput1", title: "puts of 100 B, one client", workload: "put", workers: 1,
-			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
+			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
 			verdicts:   []verdict{{text: "put p50 by etcd's client, one client", metric: p50MS, of: 1, floor: 0.9, goal: 0.7, atMost: true}},
 		},
 		point{
 			name: "doorscan100", title: "ranges of 100 keys, 16 clients", workload: "scan", workers: 16,
-			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
+			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
 			verdicts:   []verdict{{text: "ranges/s of 100 keys by etcd's client, 16 clients", metric: opsPerSecond, of: 1, floor: 1.5, goal: 2.5}},
 		},
 	)
 	all = append(all, point{
 		name: "doorwatch", title: "from a put to its event at each of 100 watchers, 100 puts a second", trial: measureWatch,
-		contenders: bothByDoor(watchers, contender{}),
+		contenders: etcdClientPair(watchers, contender{}),
 		verdicts:   []verdict{{text: "from put to event at 100 watchers, p99", metric: p99MS, of: 1, floor: 1, goal: 0.7, atMost: true}},
 	}, leasesPoint())
 	// Large values come last, because the 16 KB values and compaction debt that they leave behind
 	// would distort the other points.
-	all = slices.Concat(all, doorPuts("16k", "16 KB", 16<<10, 10_000, 2.5), largeDoorPoints())
+	all = slices.Concat(all, etcdPuts("16k", "16 KB", 16<<10, 10_000, 2.5), largeEtcdPoints())
 	for i := range all {
-		all[i].group = groupDoor
+		all[i].group = groupEtcd
 	}
 	return all
 }
 
-// doorPuts returns the put points for one value size, with 64 and 256 clients. If keys is 0, they
+// etcdPuts returns the put points for one value size, with 64 and 256 clients. If keys is 0, they
 // use all loaded keys.
-func doorPuts(suffix, length string, bytes, keys int, goal float64) (all []point) {
+func etcdPuts(suffix, length string, bytes, keys int, goal float64) (all []point) {
 	for _, workers := range []int{64, 256} {
 		text := fmt.Sprintf("puts/s of %s by etcd's client, %d clients", length, workers)
 		all = append(all, point{
 			name: fmt.Sprintf("doorput%d%s", workers, suffix), title: fmt.Sprintf("puts of %s, %d clients", length, workers),
 			workload: "put", workers: workers, valueBytes: bytes, keys: keys,
-			contenders: bothByDoor(workers, contender{}),
+			contenders: etcdClientPair(workers, contender{}),
 			verdicts:   []verdict{{text: text, metric: opsPerSecond, of: 1, floor: 1.3, goal: goal}},
 		})
 	}
 	return all
 }
 
-// largeDoorPoints returns the points that use dedicated clusters and need minutes and gigabytes.
+// largeEtcdPoints returns the points that use dedicated clusters and need minutes and gigabytes.
 // -scale makes them smaller.
-func largeDoorPoints() []point {
+func largeEtcdPoints() []point {
 	return []point{
 		{
-			name: "doorlist", title: "lists of 100,000 objects of 10 KB in pages of 500", trial: measureLists, objects: 100_000, valueBytes: 10_000, apart: true,
-			contenders: bothByDoor(nodes*clientsOfConnection, contender{}),
+			name: "doorlist", title: "lists of 100,000 objects of 10 KB in pages of 500", trial: measureLists, objects: 100_000, valueBytes: 10_000, dedicated: true,
+			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
 			verdicts:   []verdict{{text: "objects/s of 10 KB, listed in pages of 500", metric: opsPerSecond, of: 1, floor: 1, goal: 2}},
 		},
 		{
-			name: "doorstore", title: "1 M keys of 1 KB: a store in use, a compaction, a start", trial: measureStore, workers: 64, objects: 1_000_000, valueBytes: 1000, apart: true,
-			contenders: bothByDoor(64, contender{}),
+			name: "doorstore", title: "1 M keys of 1 KB: a store in use, a compaction, a start", trial: measureStore, workers: 64, objects: 1_000_000, valueBytes: 1000, dedicated: true,
+			contenders: etcdClientPair(64, contender{}),
 			verdicts: []verdict{
 				{text: "resident memory with 1 M keys of 1 KB, largest server", metric: residentMiB, of: 1, floor: 0.7, goal: 0.4, atMost: true},
 				{text: "start with 1 M keys of 1 KB, until a server answers", metric: startSeconds, of: 1, floor: 0.5, goal: 0.1, atMost: true},
@@ -91,7 +91,7 @@ func leasesPoint() point {
 	const leases = 13_000
 	p := point{
 		name: "doorleases", title: "puts of 100 B, 64 clients, beside 13,000 renewals of leases a second", workload: "put", workers: 64,
-		contenders: slices.Concat(bothByDoor(64, contender{}), bothByDoor(64, contender{leases: leases})),
+		contenders: slices.Concat(etcdClientPair(64, contender{}), etcdClientPair(64, contender{leases: leases})),
 		verdicts: []verdict{
 			{text: "puts/s beside 13,000 renewals of leases a second, against alone", metric: opsPerSecond, of: 3, to: 1, floor: 0.65, goal: 0.8},
 		},
@@ -106,20 +106,20 @@ func leasesPoint() point {
 	return p
 }
 
-// clientsOfConnection is how many workers share a connection.
-const clientsOfConnection = 8
+// clientsPerConnection is how many workers share a connection.
+const clientsPerConnection = 8
 
-// bothByDoor returns an etcd and a kvd contender based on c. Both use etcd's client, with
+// etcdClientPair returns an etcd and a kvd contender based on c. Both use etcd's client, with
 // connections for the given number of workers.
-func bothByDoor(clients int, c contender) []contender {
-	c.space, c.connections = spaceDoor, max(1, clients/clientsOfConnection)
+func etcdClientPair(clients int, c contender) []contender {
+	c.space, c.connections = spaceEtcd, max(1, clients/clientsPerConnection)
 	etcd, kvd := c, c
 	etcd.label, etcd.side = "etcd", "etcd"
 	kvd.label, kvd.side = "kvd", "kvd"
 	return []contender{etcd, kvd}
 }
 
-// byDoor reports whether the point needs kvd's etcd port.
-func (p point) byDoor() bool {
+// usesEtcdClient reports whether the point needs kvd's etcd port.
+func (p point) usesEtcdClient() bool {
 	return slices.ContainsFunc(p.contenders, func(c contender) bool { return c.connections > 0 })
 }

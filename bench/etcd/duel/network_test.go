@@ -34,7 +34,7 @@ func TestDistances(t *testing.T) {
 		}
 	}
 	// The client is close to its region's node, and has that node's delay to the other nodes.
-	g := &ground{delay: ms / 4, regions: d}
+	g := &network{delay: ms / 4, regions: d}
 	for _, c := range []struct {
 		region int
 		want   []time.Duration // from the client to each node
@@ -54,7 +54,7 @@ func TestDistances(t *testing.T) {
 			t.Errorf("the client in region %d is %v from the nodes, and they %v from it; want %v", c.region+1, there, back, c.want)
 		}
 	}
-	g = &ground{delay: ms}
+	g = &network{delay: ms}
 	if a, b := g.oneWay(0, 1, 0), g.oneWay(clientHost, 2, 0); a != ms || b != ms {
 		t.Errorf("without regions links are late by %v and %v, want %v", a, b, ms)
 	}
@@ -63,7 +63,7 @@ func TestDistances(t *testing.T) {
 // TestServersHaveHosts checks that each server runs on its own host, and that the recorded PID is
 // the server's.
 func TestServersHaveHosts(t *testing.T) {
-	g, err := newGround(time.Millisecond, nil)
+	g, err := newNetwork(time.Millisecond, nil)
 	if errors.Is(err, lab.ErrNotAllowed) {
 		t.Skip(err)
 	}
@@ -100,13 +100,13 @@ func TestServersHaveHosts(t *testing.T) {
 
 // Without link delays, no simulated host is created or entered.
 func TestNoHosts(t *testing.T) {
-	g, err := newGround(0, nil)
+	g, err := newNetwork(0, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer g.close()
-	if said, err := g.enter(); err != nil || said != "" || g.late() || g.host(0) != nil || g.carriers() != nil {
-		t.Errorf("%q, %v, host %v, carriers %v", said, err, g.host(0), g.carriers())
+	if message, err := g.enter(); err != nil || message != "" || g.delayed() || g.host(0) != nil || g.carriers() != nil {
+		t.Errorf("%q, %v, host %v, carriers %v", message, err, g.host(0), g.carriers())
 	}
 	if got, want := g.profiles(7, "127.0.0.1:1"), "http://127.0.0.1:1/debug/pprof/"; got != want {
 		t.Errorf("%q, want %q", got, want)

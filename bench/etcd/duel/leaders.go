@@ -9,11 +9,11 @@ import (
 )
 
 // Leaders move toward the source of writes or timestamps. They count as settled once their
-// placement is the same in followLooksMin consecutive checks.
+// placement is the same in followChecksMin consecutive checks.
 const (
-	followLook     = 2 * time.Second // duration of the writes between two checks
-	followLooksMin = 5
-	followMax      = 2 * time.Minute
+	followInterval  = 2 * time.Second // duration of the writes between two checks
+	followChecksMin = 5
+	followMax       = 2 * time.Minute
 )
 
 // awaitLeaders lets kvd's leaders settle under writes, unless they have not moved since they last
@@ -23,7 +23,7 @@ const (
 func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
 	space := c.space
-	if !ok || space == spaceDoor || c.watchers > 0 || d.ground.late() || d.paired() || k.settled[space] == k.placement(ctx, space) {
+	if !ok || space == spaceEtcd || c.watchers > 0 || d.network.delayed() || d.paired() || k.settled[space] == k.placement(ctx, space) {
 		return nil
 	}
 	err := d.follow(ctx, s, space)
@@ -40,8 +40,8 @@ func (s *kvdSide) placement(ctx context.Context, space string) string {
 // follow writes until the leaders stop moving, or followMax has passed.
 func (d *duel) follow(ctx context.Context, s side, space string) error {
 	t, before, same := s.target(space), "", 0
-	for deadline := time.Now().Add(followMax); same < followLooksMin && time.Now().Before(deadline); same++ {
-		for look := time.Now(); time.Since(look) < followLook; {
+	for deadline := time.Now().Add(followMax); same < followChecksMin && time.Now().Before(deadline); same++ {
+		for look := time.Now(); time.Since(look) < followInterval; {
 			if err := settleRound(ctx, t); err != nil {
 				return err
 			}

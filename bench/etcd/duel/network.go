@@ -10,9 +10,9 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// ground is the network of a run. Either all processes use 127.0.0.1, or each server and the client
+// network is the network of a run. Either all processes use 127.0.0.1, or each server and the client
 // run on separate simulated hosts with delayed links.
-type ground struct {
+type network struct {
 	lab      *lab.Lab      // nil without simulated hosts
 	delay    time.Duration // one way, within a region
 	regions  distances     // nil: all hosts are in one region
@@ -30,9 +30,9 @@ const delayMax = 100 * time.Millisecond
 // firstPort is the first port assigned on simulated hosts, where no other program listens.
 const firstPort = 20_000
 
-// newGround creates simulated hosts if a delay or regions are given.
-func newGround(delay time.Duration, regions distances) (*ground, error) {
-	g := &ground{delay: delay, regions: regions, nextPort: firstPort}
+// newNetwork creates simulated hosts if a delay or regions are given.
+func newNetwork(delay time.Duration, regions distances) (*network, error) {
+	g := &network{delay: delay, regions: regions, nextPort: firstPort}
 	if delay == 0 && regions == nil {
 		return g, nil
 	}
@@ -48,7 +48,7 @@ func newGround(delay time.Duration, regions distances) (*ground, error) {
 }
 
 // moveClient sets all link delays so that the client is in the given region.
-func (g *ground) moveClient(region int) error {
+func (g *network) moveClient(region int) error {
 	for from := range nodes + 1 {
 		for to := range nodes + 1 {
 			if from == to {
@@ -63,7 +63,7 @@ func (g *ground) moveClient(region int) error {
 }
 
 // oneWay returns the one-way delay between two hosts while the client is in clientRegion.
-func (g *ground) oneWay(from, to, clientRegion int) time.Duration {
+func (g *network) oneWay(from, to, clientRegion int) time.Duration {
 	regionOf := func(host int) int {
 		if host == clientHost {
 			return clientRegion
@@ -76,35 +76,35 @@ func (g *ground) oneWay(from, to, clientRegion int) time.Duration {
 	return g.delay
 }
 
-// late reports whether the run uses simulated hosts with delayed links.
-func (g *ground) late() bool { return g.lab != nil }
+// delayed reports whether the run uses simulated hosts with delayed links.
+func (g *network) delayed() bool { return g.lab != nil }
 
 // close removes the simulated hosts. The servers must have exited.
-func (g *ground) close() {
-	if g.late() {
+func (g *network) close() {
+	if g.delayed() {
 		g.lab.Close()
 	}
 }
 
 // host returns a server's simulated host, or nil if there are none.
-func (g *ground) host(server int) *lab.Host {
-	if !g.late() {
+func (g *network) host(server int) *lab.Host {
+	if !g.delayed() {
 		return nil
 	}
 	return g.lab.Hosts()[server]
 }
 
 // carriers returns the PIDs of the processes that forward packets between hosts.
-func (g *ground) carriers() []int {
-	if !g.late() {
+func (g *network) carriers() []int {
+	if !g.delayed() {
 		return nil
 	}
 	return []int{g.lab.HubPID()}
 }
 
 // addresses returns n free addresses, assigned to the servers round-robin.
-func (g *ground) addresses(n int) ([]string, error) {
-	if !g.late() {
+func (g *network) addresses(n int) ([]string, error) {
+	if !g.delayed() {
 		return child.FreeAddresses(n)
 	}
 	var all []string
@@ -117,12 +117,12 @@ func (g *ground) addresses(n int) ([]string, error) {
 
 // profiles returns the URL or command for fetching the profiles of a process, which serves them
 // only on 127.0.0.1.
-func (g *ground) profiles(pid int, admin string) string {
+func (g *network) profiles(pid int, admin string) string {
 	url := g.certs.url(admin) + "/debug/pprof/"
 	if g.certs.client != "" {
 		url += fmt.Sprintf(" --cacert %[1]s/ca.crt --cert %[1]s/tls.crt --key %[1]s/tls.key", g.certs.client)
 	}
-	if !g.late() {
+	if !g.delayed() {
 		return url
 	}
 	return fmt.Sprintf("nsenter --net --target %d curl %s", pid, url)
@@ -130,8 +130,8 @@ func (g *ground) profiles(pid int, admin string) string {
 
 // enter moves this program to the client's host, and returns a description of the configured and
 // measured link delays.
-func (g *ground) enter() (string, error) {
-	if !g.late() {
+func (g *network) enter() (string, error) {
+	if !g.delayed() {
 		return "", nil
 	}
 	const tries = 25

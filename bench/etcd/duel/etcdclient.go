@@ -11,17 +11,17 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// spaceDoor names the keyspace that etcd clients access. In kvd, it is the keyspace that
+// spaceEtcd names the keyspace that etcd clients access. In kvd, it is the keyspace that
 // --etcd-listen serves. In etcd, it stands for the whole store.
-const spaceDoor = "etcd"
+const spaceEtcd = "etcd"
 
-// doorSide is a side that serves the etcd API.
-type doorSide interface {
+// etcdAPISide is a side that serves the etcd API.
+type etcdAPISide interface {
 	side
-	// doors returns the address of each server's etcd port.
-	doors() []string
-	// doorTLS returns the client TLS configuration for those ports, or nil for plaintext.
-	doorTLS() *tls.Config
+	// etcdEndpoints returns the address of each server's etcd port.
+	etcdEndpoints() []string
+	// etcdTLS returns the client TLS configuration for those ports, or nil for plaintext.
+	etcdTLS() *tls.Config
 }
 
 // connections holds the etcd clients of each side. They stay open while the side is suspended.
@@ -29,10 +29,10 @@ type connections map[string][]*clientv3.Client
 
 // to returns n clients of s, and opens more if necessary. As in etcd's own benchmark, each client
 // connects to a single server, assigned round-robin.
-func (c connections) to(s doorSide, n int) ([]*clientv3.Client, error) {
-	name, doors := s.processes().side, s.doors()
+func (c connections) to(s etcdAPISide, n int) ([]*clientv3.Client, error) {
+	name, endpoints := s.processes().side, s.etcdEndpoints()
 	for i := len(c[name]); i < n; i++ {
-		one, err := openEtcd(doors[i%len(doors):i%len(doors)+1], s.doorTLS())
+		one, err := openEtcd(endpoints[i%len(endpoints):i%len(endpoints)+1], s.etcdTLS())
 		if err != nil {
 			return nil, err
 		}
@@ -49,43 +49,43 @@ func (c connections) close() {
 	}
 }
 
-// doorTarget spreads the requests of many workers over several etcd clients. The server may be etcd
+// etcdPool spreads the requests of many workers over several etcd clients. The server may be etcd
 // or kvd.
-type doorTarget struct {
+type etcdPool struct {
 	clients []*clientv3.Client
 	next    atomic.Uint64
 }
 
 // one returns a target for the next client in round-robin order.
-func (t *doorTarget) one() *etcdTarget {
+func (t *etcdPool) one() *etcdTarget {
 	return &etcdTarget{client: t.clients[t.next.Add(1)%uint64(len(t.clients))]}
 }
 
 // Describe implements bench.Describer.
-func (t *doorTarget) Describe() bench.Description {
+func (t *etcdPool) Describe() bench.Description {
 	return bench.Description{Name: "etcd's client", Facts: map[string]string{"connections": fmt.Sprint(len(t.clients))}}
 }
 
 // ErrorKind implements bench.Classifier.
-func (t *doorTarget) ErrorKind(err error) string { return t.one().ErrorKind(err) }
+func (t *etcdPool) ErrorKind(err error) string { return t.one().ErrorKind(err) }
 
 // Get implements bench.Target.
-func (t *doorTarget) Get(ctx context.Context, key []byte) (bench.Record, error) {
+func (t *etcdPool) Get(ctx context.Context, key []byte) (bench.Record, error) {
 	return t.one().Get(ctx, key)
 }
 
 // Put implements bench.Target.
-func (t *doorTarget) Put(ctx context.Context, key, value []byte) error {
+func (t *etcdPool) Put(ctx context.Context, key, value []byte) error {
 	return t.one().Put(ctx, key, value)
 }
 
 // Scan implements bench.Target.
-func (t *doorTarget) Scan(ctx context.Context, start, end []byte, limit int) ([]bench.Record, error) {
+func (t *etcdPool) Scan(ctx context.Context, start, end []byte, limit int) ([]bench.Record, error) {
 	return t.one().Scan(ctx, start, end, limit)
 }
 
 // CompareAndSet implements bench.Target.
-func (t *doorTarget) CompareAndSet(ctx context.Context, key []byte, version uint64, value []byte) error {
+func (t *etcdPool) CompareAndSet(ctx context.Context, key []byte, version uint64, value []byte) error {
 	return t.one().CompareAndSet(ctx, key, version, value)
 }
 
@@ -96,7 +96,7 @@ type preparer interface {
 
 // prepare compacts the history of earlier turns, as a Kubernetes control plane does every few
 // minutes.
-func (t *doorTarget) prepare(ctx context.Context) error {
+func (t *etcdPool) prepare(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, compactionMax)
 	defer cancel()
 	c := t.one().client

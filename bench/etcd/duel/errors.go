@@ -6,21 +6,23 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// witness wraps a target and keeps the message of the first error of each kind, because package
+// errorRecorder wraps a target and keeps the message of the first error of each kind, because package
 // bench only counts errors.
-type witness struct {
+type errorRecorder struct {
 	bench.Target
 	mu    sync.Mutex
 	first map[string]string // by kind
 }
 
-func newWitness(t bench.Target) *witness { return &witness{Target: t, first: map[string]string{}} }
+func newErrorRecorder(t bench.Target) *errorRecorder {
+	return &errorRecorder{Target: t, first: map[string]string{}}
+}
 
 // Unwrap implements bench.Wrapper.
-func (w *witness) Unwrap() bench.Target { return w.Target }
+func (w *errorRecorder) Unwrap() bench.Target { return w.Target }
 
 // Describe implements bench.Describer.
-func (w *witness) Describe() bench.Description {
+func (w *errorRecorder) Describe() bench.Description {
 	if d, ok := w.Target.(bench.Describer); ok {
 		return d.Describe()
 	}
@@ -28,7 +30,7 @@ func (w *witness) Describe() bench.Description {
 }
 
 // ErrorKind implements bench.Classifier.
-func (w *witness) ErrorKind(err error) string {
+func (w *errorRecorder) ErrorKind(err error) string {
 	kind := bench.ErrorKind(w.Target, err)
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -38,8 +40,8 @@ func (w *witness) ErrorKind(err error) string {
 	return kind
 }
 
-// said returns the message of the first error of a kind.
-func (w *witness) said(kind string) string {
+// message returns the message of the first error of a kind.
+func (w *errorRecorder) message(kind string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.first[kind]

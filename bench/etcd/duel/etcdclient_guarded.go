@@ -13,7 +13,7 @@ import (
 // cached revision. If the condition fails, the response carries the current object, and the put is
 // retried with its revision.
 type guardedTarget struct {
-	*doorTarget
+	*etcdPool
 	known revisionCache
 }
 
@@ -45,7 +45,7 @@ func (c *revisionCache) set(key []byte, revision int64) {
 
 // prepare compacts the history and caches the revisions of all keys.
 func (t *guardedTarget) prepare(ctx context.Context) error {
-	if err := t.doorTarget.prepare(ctx); err != nil {
+	if err := t.etcdPool.prepare(ctx); err != nil {
 		return err
 	}
 	const page = 10_000
