@@ -32,6 +32,9 @@ type Options struct {
 	Bank       BankOptions
 	Tx         TxOptions
 	Observe    Observe
+
+	// noWarmup records that WithDefaults has replaced a negative Warmup with 0.
+	noWarmup bool
 }
 
 // BankOptions configures the bank workload.
@@ -88,7 +91,7 @@ const (
 	TxRecordsMax = 10_000_000
 )
 
-// WithDefaults returns o with its zero fields set to their defaults.
+// WithDefaults returns o with its zero fields set to their defaults. It is idempotent.
 func (o Options) WithDefaults() Options {
 	set := func(field *int, value int) {
 		if *field == 0 {
@@ -117,10 +120,10 @@ func (o Options) WithDefaults() Options {
 		o.Duration = 30 * time.Second
 	}
 	switch {
-	case o.Warmup == 0:
+	case o.Warmup == 0 && !o.noWarmup:
 		o.Warmup = min(o.Duration/10, 10*time.Second)
 	case o.Warmup < 0:
-		o.Warmup = 0
+		o.Warmup, o.noWarmup = 0, true
 	}
 	if o.Seed == 0 {
 		o.Seed = 1

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"math"
+	"reflect"
 	"testing"
 	"time"
 
@@ -32,5 +33,14 @@ func TestOptions(t *testing.T) {
 	}
 	if err := (Options{}).WithDefaults().Validate(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestWithDefaultsIsIdempotent(t *testing.T) {
+	for given, want := range map[time.Duration]time.Duration{-1: 0, 0: 3 * time.Second, time.Second: time.Second} {
+		once := Options{Warmup: given}.WithDefaults()
+		if twice := once.WithDefaults(); once.Warmup != want || !reflect.DeepEqual(once, twice) {
+			t.Errorf("a warm-up of %v gives %+v, and then %+v; want %v", given, once, twice, want)
+		}
 	}
 }
