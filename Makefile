@@ -12,8 +12,8 @@ SEED     ?= 1
 # Without cgo, the binaries run even in an empty image. The storage engine then keeps its caches on the Go heap.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build install demo brokers test test-long quick check lint api generate verify-generate sim interleavings same same-tokens mutants race soak soak-engine conformance mistakes elastic churn bench bench-placement bench-etcd profile test-etcd test-etcd-suite test-dropin test-kubernetes control-plane cross dist test-packages test-python test-s3 bench-backup clean
-.PHONY: nightly scenarios differential test-bench
+# No target is a file.
+.PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile)
 
 help: ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
@@ -174,12 +174,15 @@ ROUNDS ?= 3
 bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB partition affect 5,000 puts/s; ROUNDS rounds of a minute each
 	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/elastic
 
-bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points door", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS="-baseline BINARY"
+bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
+
+bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; needs root, strace and PostgreSQL; ARGS="-only native,etcd"
+	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release
 	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile $(abspath cmd/kvd/cpu.pgo) -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
-		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,doorput64,doorget64,doorupdate64,doorwatched64,doorscan100,doorput1"
+		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,etcd-put64,etcd-get64,etcd-update64,etcd-watched64,etcd-scan100,etcd-put1"
 
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.

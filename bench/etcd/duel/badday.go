@@ -47,15 +47,15 @@ func planBadDay(s settings) (batches [][]plannedRun, err error) {
 		}
 	}
 	if len(batches) == 0 {
-		return nil, errors.New("-sides and -clients leave nothing to measure: only etcd's client can output to etcd")
+		return nil, errors.New("-sides and -clients leave nothing to measure: only etcd's client can connect to etcd")
 	}
 	return batches, nil
 }
 
-// runsOf returns the runs of one situation. The baseline runs only where the target refers to it.
+// runsOf returns the runs of one situation. The baseline runs only in failovers.
 func runsOf(sit *situation, s settings) (runs []plannedRun) {
 	sides := slices.Clone(s.sides)
-	if s.baseline != "" && slices.ContainsFunc(sit.target, func(c check) bool { return c.against == sideBaseline }) {
+	if s.baseline != "" && sit.failover {
 		sides = append(sides, sideBaseline)
 	}
 	for _, side := range sides {
@@ -71,15 +71,16 @@ func runsOf(sit *situation, s settings) (runs []plannedRun) {
 	return runs
 }
 
-// runBadDay measures all rounds and prints the table. A run that fails does not stop the others.
-func runBadDay(ctx context.Context, s settings, about string, out io.Writer) error {
+// runBadDay measures all rounds and prints the tables, and returns their summary. A run that fails
+// does not stop the others.
+func runBadDay(ctx context.Context, s settings, about string, out io.Writer) (table, error) {
 	batches, err := planBadDay(s)
 	if err != nil {
-		return err
+		return table{}, err
 	}
 	if slices.ContainsFunc(slices.Concat(batches...), func(p plannedRun) bool { return p.situation.syncs.delay > 0 }) {
 		if _, err := exec.LookPath("strace"); err != nil {
-			return fmt.Errorf("slow disks are made with strace: %w: install strace 5.3 or newer, or select other rows with -rows", err)
+			return table{}, fmt.Errorf("slow disks need strace: %w: install strace 5.3 or newer, or select other rows with -rows", err)
 		}
 	}
 	var all []observation
@@ -93,8 +94,8 @@ func runBadDay(ctx context.Context, s settings, about string, out io.Writer) err
 			}
 			for _, o := range seen {
 				fmt.Fprintf(out, "round %d  %v\n", round, o)
-				if o.failure != nil {
-					errs = append(errs, fmt.Errorf("%v: %w", o.row, o.failure))
+				if err := o.check(); err != nil {
+					errs = append(errs, fmt.Errorf("%v: %w", o.row, err))
 				}
 			}
 			all = append(all, seen...)
@@ -102,7 +103,7 @@ func runBadDay(ctx context.Context, s settings, about string, out io.Writer) err
 	}
 	tables := badDayTables(all)
 	fmt.Fprintf(out, "\n%s", tables)
-	return errors.Join(append(errs, writeFile(s.markdown, "# A bad day\n\n"+about+"\n"+tables))...)
+	return badDaySummary(all), errors.Join(append(errs, writeFile(s.markdown, "# A bad day\n\n"+about+"\n"+tables))...)
 }
 
 // runBatch takes all its runs through each phase together, so that no cluster starts or stops

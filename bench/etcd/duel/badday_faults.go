@@ -51,7 +51,7 @@ func commandAt(nice int, words ...string) *exec.Cmd {
 }
 
 // verify checks that strace delayed a sync of each victim, because a fault that has no effect would
-// meet every target.
+// pass every check.
 func (s slowSyncs) verify(victims []*process) error {
 	mark := "(DELAYED)"
 	if s.every == 1 {

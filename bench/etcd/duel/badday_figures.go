@@ -18,7 +18,7 @@ type row struct {
 }
 
 func (r row) String() string {
-	return fmt.Sprintf("%s, %s by %s's client", r.situation.name, r.side, r.client)
+	return fmt.Sprintf("%s, %s through %s's client", r.situation.name, r.side, r.client)
 }
 
 // observation holds the results of one client, for one round or for all rounds combined. An unknown

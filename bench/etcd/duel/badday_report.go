@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -8,67 +9,24 @@ import (
 	"strings"
 )
 
-// check is one condition of a situation's target.
-type check struct {
-	text    string
-	against string // the side to compare with, if any
-	// met must be false where a figure is NaN.
-	met func(o, other observation) bool
-}
-
-// gapTolerance allows for the random election timeouts: without it, one of two equal builds would
-// always miss the target.
-const gapTolerance = 1.05
-
-var (
-	noFailedWrite    = check{text: "no failed write", met: func(o, _ observation) bool { return o.writes > 0 && o.failedWrites == 0 }}
-	noFailedRead     = check{text: "no failed read", met: func(o, _ observation) bool { return o.reads > 0 && o.failedReads == 0 }}
-	fewLeaderChanges = check{text: "at most 2 leader changes a minute", met: func(o, _ observation) bool { return o.changes <= 2 }}
-	latencyRecovers  = check{text: "p99 within 2x after 5 s", met: func(o, _ observation) bool { return o.p99After <= 2*o.p99Before }}
-	throughputOfEtcd = check{text: "at least etcd's throughput", against: "etcd", met: func(o, etcd observation) bool {
-		return o.throughput >= etcd.throughput
-	}}
-	gapOfBaseline = check{text: "longest gap within 5 % of the baseline's", against: sideBaseline, met: func(o, old observation) bool {
-		return quantile(o.gaps, 1) <= gapTolerance*quantile(old.gaps, 1)
-	}}
-	resumesWithEtcd = check{text: "all clients resume, the median one no later than with etcd", against: "etcd", met: func(o, etcd observation) bool {
-		return !math.IsInf(quantile(o.resumed, 1), 1) && quantile(o.resumed, 0.5) <= quantile(etcd.resumed, 0.5)
-	}}
-	// exactlyOnce is part of every target.
-	exactlyOnce = check{text: "no write applied twice or lost", met: func(o, _ observation) bool { return o.twice+o.lost == 0 }}
-)
-
-// judgeRow compares a row of kvd with its target. The other sides are only references.
-func judgeRow(o observation, all []observation) string {
-	if o.failure != nil {
-		return "FAILED: " + oneLine(o.failure.Error())
-	}
-	if o.side != "kvd" {
-		return "-"
-	}
-	var missed, open []string
-	for _, c := range append([]check{exactlyOnce}, o.situation.target...) {
-		want := row{o.situation, c.against, o.client}
-		switch c.against {
-		case "":
-			want = o.row
-		case "etcd":
-			want.client = clientEtcd
-		}
-		switch i := slices.IndexFunc(all, func(x observation) bool { return x.row == want && x.failure == nil }); {
-		case i < 0:
-			open = append(open, c.against)
-		case !c.met(o, all[i]):
-			missed = append(missed, c.text)
-		}
-	}
+// check returns an error if the run failed, or if kvd lost, duplicated or failed a write. The other
+// sides are only references.
+func (o observation) check() error {
 	switch {
-	case len(missed) > 0:
-		return "MISSED: " + strings.Join(missed, "; ")
-	case len(open) > 0:
-		return "not compared with " + strings.Join(open, ", ") + "; the rest is met"
+	case o.failure != nil || o.side != "kvd":
+		return o.failure
+	case o.twice+o.lost > 0:
+		return fmt.Errorf("%d writes were applied twice, and %d were lost", o.twice, o.lost)
+	case o.failedWrites > 0:
+		return fmt.Errorf("%d writes failed", o.failedWrites)
+	case o.situation.graceful && o.failedReads > 0:
+		return fmt.Errorf("%d reads failed", o.failedReads)
+	case o.writes == 0 || o.situation.graceful && o.reads == 0:
+		return errors.New("the client sent no requests")
+	case math.IsInf(quantile(o.resumed, 1), 1):
+		return errors.New("a client never resumed")
 	}
-	return "met"
+	return nil
 }
 
 var figureHeads = []string{
@@ -122,34 +80,87 @@ func (o observation) String() string {
 	return fmt.Sprintf("%v: %s", o.row, strings.Join(parts, "; "))
 }
 
-// badDayTables returns the figures with their verdicts, and the errors, in Markdown.
-func badDayTables(rounds []observation) string {
-	var rows []observation
+// combineRows merges the rounds of each row, and keeps the order of the rows.
+func combineRows(rounds []observation) (rows []observation) {
 	for _, o := range rounds {
 		if !slices.ContainsFunc(rows, func(x observation) bool { return x.row == o.row }) {
 			rows = append(rows, combine(slices.DeleteFunc(slices.Clone(rounds), func(x observation) bool { return x.row != o.row })))
 		}
 	}
-	figures := table{head: slices.Concat([]string{"situation and target", "server", "client"}, figureHeads, []string{"verdict"})}
-	errors := table{head: []string{"row", "count", "error"}}
+	return rows
+}
+
+// badDayTables returns all figures and the errors, in Markdown.
+func badDayTables(rounds []observation) string {
+	rows := combineRows(rounds)
+	figures := table{head: slices.Concat([]string{"situation", "server", "client"}, figureHeads, []string{"result"})}
+	failures := table{head: []string{"row", "count", "error"}}
 	for i, o := range rows {
 		title := ""
 		if i == 0 || rows[i-1].situation != o.situation {
-			var target []string
-			for _, c := range o.situation.target {
-				target = append(target, c.text)
-			}
-			title = fmt.Sprintf("**%s**: %s", o.situation.title, strings.Join(target, "; "))
+			title = o.situation.title
 		}
-		figures.rows = append(figures.rows, slices.Concat([]string{title, o.side, o.client + "'s"}, o.cells(), []string{judgeRow(o, rows)}))
+		result := "-"
+		if err := o.check(); err != nil {
+			result = "FAILED: " + oneLine(err.Error())
+		}
+		figures.rows = append(figures.rows, slices.Concat([]string{title, o.side, o.client + "'s"}, o.cells(), []string{result}))
 		for _, text := range slices.Sorted(maps.Keys(o.errors)) {
-			errors.rows = append(errors.rows, []string{o.row.String(), fmt.Sprint(o.errors[text]), text})
+			failures.rows = append(failures.rows, []string{o.row.String(), fmt.Sprint(o.errors[text]), text})
 		}
 	}
 	var b strings.Builder
 	figures.writeMarkdown(&b)
-	if len(errors.rows) > 0 {
-		errors.writeMarkdown(&b)
+	if len(failures.rows) > 0 {
+		failures.writeMarkdown(&b)
 	}
 	return b.String()
+}
+
+// keyFigure returns the figure that best shows the effect of the situation's fault.
+func (o observation) keyFigure() (name string, value float64) {
+	switch s := o.situation; {
+	case s.steady:
+		return "Leader changes/min", o.changes
+	case s.failover || s.graceful:
+		return "Longest gap, s", quantile(o.gaps, 1)
+	case s.crowd > 0:
+		return "Median time to resume, s", quantile(o.resumed, 0.5)
+	case s.workers > 0:
+		return "Writes/s", o.throughput
+	}
+	return "Write p99 after 5 s, ms", o.p99After
+}
+
+// badDaySummary has one row per situation. A cell lists the figures of all clients of its side.
+func badDaySummary(rounds []observation) table {
+	t := table{head: []string{"Situation", "Failed writes, kvd", "etcd", "Lost or duplicated, kvd", "etcd", "Figure", "kvd", "etcd"}}
+	rows := combineRows(rounds)
+	for i, first := range rows {
+		if i > 0 && rows[i-1].situation == first.situation {
+			continue
+		}
+		cells := func(figure func(observation) string) []string {
+			bySide := map[string][]string{}
+			for _, o := range rows {
+				switch {
+				case o.situation != first.situation:
+				case o.failure != nil:
+					bySide[o.side] = append(bySide[o.side], "FAILED")
+				default:
+					bySide[o.side] = append(bySide[o.side], figure(o))
+				}
+			}
+			return []string{strings.Join(bySide["kvd"], "; "), strings.Join(bySide["etcd"], "; ")}
+		}
+		name, _ := first.keyFigure()
+		t.rows = append(t.rows, slices.Concat(
+			[]string{capitalize(first.situation.title)},
+			cells(func(o observation) string { return fmt.Sprintf("%d/%d", o.failedWrites, o.writes) }),
+			cells(func(o observation) string { return fmt.Sprint(o.lost + o.twice) }),
+			[]string{name},
+			cells(func(o observation) string { _, x := o.keyFigure(); return format(x) }),
+		))
+	}
+	return t
 }

@@ -8,14 +8,13 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
 
 // recoverMax bounds each wait for a cluster that should recover. It only keeps a broken run from
-// hanging, and is far above every target.
+// hanging.
 const recoverMax = 2 * time.Minute
 
 // faultRun is a plannedRun in progress.
@@ -82,7 +81,7 @@ func (r *faultRun) start(ctx context.Context) error {
 		}
 		r.loads = append(r.loads, newLoad(name, c))
 	}
-	if slices.ContainsFunc(r.situation.target, func(c check) bool { return c.text == fewLeaderChanges.text }) {
+	if r.situation.steady {
 		r.awaitBalance(ctx)
 	}
 	return ctx.Err()

@@ -65,7 +65,7 @@ func (s *kvdSide) newestReplicas(ctx context.Context) (map[kv.PartitionID]kv.Rep
 		return nil, err
 	}
 	if len(local.Nodes) <= nodes/2 {
-		return nil, fmt.Errorf("only %d of %d nodes answer", len(local.Nodes), nodes)
+		return nil, fmt.Errorf("only %d of %d nodes responded", len(local.Nodes), nodes)
 	}
 	newest := map[kv.PartitionID]kv.ReplicaStatus{}
 	for _, n := range local.Nodes {
@@ -90,8 +90,13 @@ func (s *kvdSide) terms(ctx context.Context) (map[kv.PartitionID]uint64, error) 
 // gatherLeaders uses the core's leader, which also serves the timestamps. Losing that node is the
 // worst case, and it is where kvd gathers the leaders itself if the nodes are in several zones.
 func (s *kvdSide) gatherLeaders(ctx context.Context) (process int, err error) {
+	return s.gatherSpaces(ctx, spaceEtcd, spaceHash1)
+}
+
+// gatherSpaces is like gatherLeaders, for the given keyspaces.
+func (s *kvdSide) gatherSpaces(ctx context.Context, spaces ...string) (process int, err error) {
 	loaded := map[kv.PartitionID]bool{}
-	for _, space := range []string{spaceEtcd, spaceHash1} {
+	for _, space := range spaces {
 		partitions, err := s.client.In(space).Admin().Partitions(ctx)
 		if err != nil {
 			return 0, err

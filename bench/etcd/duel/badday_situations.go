@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// situation is a fault scenario of -bad-day, with the target that kvd must meet in it.
+// situation is a fault scenario of -bad-day.
 type situation struct {
 	name, title string
 	// batch groups adjacent situations that need little CPU and may run concurrently. A situation
@@ -23,13 +23,16 @@ type situation struct {
 	workers int // closed-loop writers; 0 sends requests at a fixed rate
 	crowd   int // TLS clients that reconnect
 	script  func(ctx context.Context, r *faultRun) error
-	target  []check
+
+	steady   bool // no leader should change, so the run first waits for the initial rebalancing
+	failover bool // the figure of interest is the write gap, which -baseline also measures
+	graceful bool // no read may fail either
 }
 
 const (
 	warmUp     = 2 * time.Second  // unmeasured load at the start
 	calmLength = 10 * time.Second // load before a fault: 600 writes for the normal p99
-	// recoveryAllowed is how long after the start of a fault the p99 must be back to normal.
+	// recoveryAllowed is how long after the start of a fault the second p99 begins.
 	recoveryAllowed = 5 * time.Second
 	rollingPasses   = 2 // restarts of each node
 )
@@ -41,39 +44,39 @@ var situations = []*situation{
 	{
 		name: "all-slow", title: "every fsync takes 0.5 s on all nodes, 64 writers", batch: "syncs", length: 40 * time.Second,
 		syncs: slowSyncs{delay: 500 * time.Millisecond, every: 1}, workers: 64,
-		script: slowAllDisks, target: []check{noFailedWrite, throughputOfEtcd},
+		script: slowAllDisks,
 	},
 	{
 		name: "leader-slow", title: "the leader's disk takes 0.1 s per sync", batch: "leader-slow", length: 15 * time.Second,
 		syncs:  slowSyncs{delay: 100 * time.Millisecond, every: 1},
-		script: slowLeaderDisk, target: []check{noFailedWrite, latencyRecovers},
+		script: slowLeaderDisk,
 	},
 	{
 		name: "leader-hung", title: "the leader's disk hangs", batch: "leader-hung", length: 15 * time.Second,
 		syncs:  slowSyncs{delay: time.Hour, every: 1},
-		script: slowLeaderDisk, target: []check{noFailedWrite, latencyRecovers},
+		script: slowLeaderDisk,
 	},
 	{
 		name: "busy", title: "20 busy loops per CPU", length: 30 * time.Second,
-		script: starveCPUs, target: []check{noFailedWrite, fewLeaderChanges},
+		script: starveCPUs, steady: true,
 	},
 	{
 		name: "kill", title: "the leader is killed", batch: "stops",
-		script: func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGKILL) },
-		target: []check{noFailedWrite, gapOfBaseline},
+		script:   func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGKILL) },
+		failover: true,
 	},
 	{
 		name: "freeze", title: "the leader is frozen", batch: "stops",
-		script: func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGSTOP) },
-		target: []check{noFailedWrite, gapOfBaseline},
+		script:   func(ctx context.Context, r *faultRun) error { return stopLeaders(ctx, r, syscall.SIGSTOP) },
+		failover: true,
 	},
 	{
 		name: "rolling", title: "rolling restart with SIGTERM", batch: "stops",
-		script: restartOneByOne, target: []check{noFailedWrite, noFailedRead},
+		script: restartOneByOne, graceful: true,
 	},
 	{
 		name: "restart", title: "all nodes restart, 500 TLS clients reconnect, CPUs busy", crowd: 500,
-		script: restartAll, target: []check{resumesWithEtcd},
+		script: restartAll,
 	},
 }
 
@@ -81,7 +84,7 @@ func everyTenthSync(delay time.Duration) *situation {
 	return &situation{
 		name: fmt.Sprint("tenth-", delay.Seconds()), title: fmt.Sprintf("every tenth fsync takes %v s on all nodes", delay.Seconds()),
 		batch: "syncs", length: time.Minute, syncs: slowSyncs{delay: delay, every: 10},
-		script: sometimesSlowDisks, target: []check{noFailedWrite, fewLeaderChanges},
+		script: sometimesSlowDisks, steady: true,
 	}
 }
 
@@ -96,7 +99,7 @@ func situationNames() (names []string) {
 func chooseSituations(names []string) ([]*situation, error) {
 	for _, name := range names {
 		if !slices.Contains(situationNames(), name) {
-			return nil, fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(situationNames(), ", "))
+			return nil, fmt.Errorf("-rows: unknown row %q; the rows are %s", name, strings.Join(situationNames(), ", "))
 		}
 	}
 	return slices.DeleteFunc(slices.Clone(situations), func(s *situation) bool {
@@ -215,7 +218,7 @@ func stopLeaders(ctx context.Context, r *faultRun, signal syscall.Signal) error 
 // client has no request in flight to it.
 func (r *faultRun) avoidLeader(ctx context.Context, without [nodes]loadClient) (int, error) {
 	avoided := -1
-	err := retry(ctx, "waiting for a leader that stays", func(ctx context.Context) error {
+	err := retry(ctx, "waiting for a stable leader", func(ctx context.Context) error {
 		for range 2 {
 			index, err := r.cluster.gatherLeaders(ctx)
 			if err != nil || index == avoided {

@@ -99,7 +99,7 @@ func situationNamed(t *testing.T, name string) *situation {
 	return chosen[0]
 }
 
-// goodDay meets every target, at its limit, when it is compared with itself.
+// goodDay returns an observation without failures.
 func goodDay(s *situation, side, client string) observation {
 	return observation{
 		row: row{s, side, client}, writes: 100, reads: 10, changes: 2, throughput: 50,
@@ -107,51 +107,41 @@ func goodDay(s *situation, side, client string) observation {
 	}
 }
 
-func TestJudgeRow(t *testing.T) {
+func TestObservationCheck(t *testing.T) {
 	for i, c := range []struct {
 		name   string
 		change func(o *observation)
-		want   string
+		fails  bool
 	}{
-		{"tenth-2", func(o *observation) { o.failedReads = 1 }, "met"},
-		{"tenth-2", func(o *observation) { o.failedWrites = 1 }, "MISSED: " + noFailedWrite.text},
-		{"tenth-2", func(o *observation) { o.writes = 0 }, "MISSED: " + noFailedWrite.text},
-		{"busy", func(o *observation) { o.changes = 2.1 }, "MISSED: " + fewLeaderChanges.text},
-		{"all-slow", func(*observation) {}, "met"},
-		{"all-slow", func(o *observation) { o.throughput = 49 }, "MISSED: " + throughputOfEtcd.text},
-		{"leader-slow", func(*observation) {}, "met"},
-		{"leader-slow", func(o *observation) { o.p99After = 11 }, "MISSED: " + latencyRecovers.text},
-		{"leader-hung", func(o *observation) { o.p99After = math.NaN() }, "MISSED: " + latencyRecovers.text},
-		{"kill", func(o *observation) { o.gaps = []float64{1.04} }, "met"},
-		{"kill", func(o *observation) { o.gaps = []float64{0.1, 1.06} }, "MISSED: " + gapOfBaseline.text},
-		{"freeze", func(o *observation) { o.twice = 1 }, "MISSED: " + exactlyOnce.text},
-		{"rolling", func(o *observation) { o.lost, o.failedReads = 1, 1 }, "MISSED: " + exactlyOnce.text + "; " + noFailedRead.text},
-		{"restart", func(o *observation) { o.failedWrites = 1 }, "met"},
-		{"restart", func(o *observation) { o.resumed = []float64{1, 2.5, 3} }, "MISSED: " + resumesWithEtcd.text},
-		{"restart", func(o *observation) { o.resumed = []float64{1, 2, math.Inf(1)} }, "MISSED: " + resumesWithEtcd.text},
-		{"restart", func(o *observation) { o.failure = errors.New("no\nstart") }, "FAILED: no start"},
+		{"tenth-2", func(o *observation) { o.failedReads, o.changes = 1, 9 }, false},
+		{"tenth-2", func(o *observation) { o.failedWrites = 1 }, true},
+		{"tenth-2", func(o *observation) { o.side, o.failedWrites = "etcd", 1 }, false},
+		{"tenth-2", func(o *observation) { o.writes = 0 }, true},
+		{"freeze", func(o *observation) { o.twice = 1 }, true},
+		{"kill", func(o *observation) { o.lost = 1 }, true},
+		{"rolling", func(o *observation) { o.failedReads = 1 }, true},
+		{"restart", func(o *observation) { o.resumed = []float64{1, 2, math.Inf(1)} }, true},
+		{"restart", func(o *observation) { o.side, o.failure = "etcd", errors.New("no start") }, true},
 	} {
-		s := situationNamed(t, c.name)
-		o := goodDay(s, "kvd", clientKvd)
+		o := goodDay(situationNamed(t, c.name), "kvd", clientKvd)
 		c.change(&o)
-		all := []observation{goodDay(s, "etcd", clientEtcd), o, goodDay(s, sideBaseline, clientKvd)}
-		if got := judgeRow(o, all); got != c.want {
-			t.Errorf("case %d, %s: %q, want %q", i, c.name, got, c.want)
+		if err := o.check(); (err != nil) != c.fails {
+			t.Errorf("case %d, %s: %v", i, c.name, err)
 		}
 	}
 }
 
-// A comparison needs the baseline's figures for the same client.
-func TestJudgeRowWithoutReference(t *testing.T) {
+func TestBadDaySummary(t *testing.T) {
 	s := situationNamed(t, "kill")
-	o, failed := goodDay(s, "kvd", clientKvd), goodDay(s, sideBaseline, clientKvd)
-	failed.failure = errors.New("no start")
-	if got := judgeRow(o, []observation{o, failed, goodDay(s, sideBaseline, clientEtcd)}); !strings.HasPrefix(got, "not compared with baseline") {
-		t.Errorf("the verdict is %q", got)
+	all := []observation{goodDay(s, "etcd", clientEtcd), goodDay(s, "kvd", clientEtcd), goodDay(s, "kvd", clientKvd)}
+	all[0].failedWrites, all[1].lost, all[2].failure = 7, 2, errors.New("no start")
+	want := []string{"The leader is killed", "0/100; FAILED", "7/100", "2; FAILED", "0", "Longest gap, s", "1; FAILED", "1"}
+	if got := badDaySummary(all).rows; len(got) != 1 || !slices.Equal(got[0], want) {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 
-// One bad round among good ones decides the verdict.
+// One bad round among good ones decides the result.
 func TestBadDayTables(t *testing.T) {
 	good := goodDay(situationNamed(t, "busy"), "kvd", clientEtcd)
 	bad := good
@@ -159,8 +149,8 @@ func TestBadDayTables(t *testing.T) {
 	text := badDayTables([]observation{good, bad, good})
 	for _, want := range []string{
 		"| kvd | etcd's | 3 of 300 | 0 of 30 | 0, 0 | 7 | 50 | 1 (median of 6: 0.750) |",
-		"| MISSED: no failed write; at most 2 leader changes a minute |",
-		"| busy, kvd by etcd's client | 3 | write: timeout |",
+		"| FAILED: 3 writes failed |",
+		"| busy, kvd through etcd's client | 3 | write: timeout |",
 	} {
 		if strings.Count(text, want) != 1 {
 			t.Errorf("%q is not once in:\n%s", want, text)
@@ -202,7 +192,7 @@ func TestBadDayWithoutStrace(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := runBadDay(t.Context(), s, "", io.Discard); err == nil || !strings.Contains(err.Error(), "install strace") {
+	if _, err := runBadDay(t.Context(), s, "", io.Discard); err == nil || !strings.Contains(err.Error(), "install strace") {
 		t.Errorf("the error is %v", err)
 	}
 }

@@ -35,8 +35,8 @@ func scaled(n int, scale float64) int { return max(1, int(float64(n)*scale)) }
 
 func (m *modes) boundsFlags(f *flag.FlagSet) {
 	m.limits, m.crowds = []int64{512 << 20, 1 << 30}, []int{1, 10}
-	f.BoolVar(&m.bounds, "bounds", false, "instead: memory and latency under heavy loads, and the cost of deleted data, each against its target")
-	f.BoolVar(&m.growth, "growth", false, "instead: how the cost of counts, lists, watches and gets grows with the data, each against its target")
+	f.BoolVar(&m.bounds, "bounds", false, "mode: measure memory and latency under heavy loads, and the cost of deleted data")
+	f.BoolVar(&m.growth, "growth", false, "mode: measure how the cost of counts, lists, watches and gets grows with the data")
 	f.Func("limits", "with -bounds: the `SIZES` for --memory-limit (default 512MiB,1GiB)", func(text string) (err error) {
 		m.limits, err = parsePositive(text, kv.ParseBytes)
 		return err
@@ -54,7 +54,7 @@ func parsePositive[T int | int64](list string, parse func(string) (T, error)) (a
 			return nil, err
 		}
 		if n <= 0 {
-			return nil, fmt.Errorf("%s is not above 0", text)
+			return nil, fmt.Errorf("%s is not positive", text)
 		}
 		all = append(all, n)
 	}
@@ -88,15 +88,15 @@ func (b *boundsRun) record(ctx context.Context, r boundsResult, err error) {
 	fmt.Fprint(b.out, r)
 }
 
-// runBounds measures all rounds of -bounds or -growth, and prints the tables.
-func runBounds(ctx context.Context, s settings, about string, out io.Writer) error {
-	title, rows := "Bounds", boundsRows()
+// runBounds measures all rounds of -bounds or -growth, prints the tables and returns their summary.
+func runBounds(ctx context.Context, s settings, about string, out io.Writer) (table, error) {
+	title, rows, summarize := "Bounds", boundsRows(), loadTable
 	if s.growth {
-		title, rows = "Growth", growthRowNames()
+		title, rows, summarize = "Growth", growthRowNames(), ratioTable
 	}
 	for _, name := range s.rows {
 		if !slices.Contains(rows, name) {
-			return fmt.Errorf("-rows: there is no row %q, only %s", name, strings.Join(rows, ", "))
+			return table{}, fmt.Errorf("-rows: unknown row %q; the rows are %s", name, strings.Join(rows, ", "))
 		}
 	}
 	s.etcdPort = true
@@ -117,7 +117,7 @@ func runBounds(ctx context.Context, s settings, about string, out io.Writer) err
 		tables = fmt.Sprintf("All amounts of data are scaled by %v.\n\n%s", s.scale, tables)
 	}
 	fmt.Fprintf(out, "\n%s", tables)
-	return errors.Join(append(b.errs, writeFile(s.markdown, "# "+title+"\n\n"+about+"\n"+tables))...)
+	return summarize(b.results), errors.Join(append(b.errs, writeFile(s.markdown, "# "+title+"\n\n"+about+"\n"+tables))...)
 }
 
 // round begins with the garbage, whose cluster then idles beside the other rows.

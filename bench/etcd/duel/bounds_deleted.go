@@ -64,9 +64,9 @@ func measureDelete(ctx context.Context, s settings) (boundsResult, error) {
 		}
 		longest[side] = slices.Max(delays)
 		seen := slices.DeleteFunc(slices.Clone(delays), func(ms float64) bool { return math.IsInf(ms, 1) })
-		r.notes = append(r.notes, fmt.Sprintf("%s deletes in %s ms, and %d of %d puts have their event", side, format(took.Seconds()*1e3), len(seen), len(delays)))
+		r.notes = append(r.notes, fmt.Sprintf("%s deletes in %s ms, and %d of %d puts produced an event", side, format(took.Seconds()*1e3), len(seen), len(delays)))
 	}
-	r.ratios = append(r.ratios, compareLatencies(targetWatch, longest["kvd"], longest["etcd"]))
+	r.ratios = append(r.ratios, compareLatencies(figureWatch, longest["kvd"], longest["etcd"]))
 	return r, nil
 }
 
@@ -143,6 +143,7 @@ func delaysAroundDelete(ctx context.Context, s settings, side string) (delays []
 // largest engine. Half of the bytes are in values that the engine keeps in separate files.
 func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult, error) {
 	const wait, steady, group = 5 * time.Minute, 10 * time.Second, 10
+	const reclaimed = 1.3 // at this multiple of the live data, a steady size ends the wait early
 	r := boundsResult{row: rowGarbage}
 	c, err := startBounds(ctx, s, "kvd")
 	if err != nil {
@@ -177,12 +178,12 @@ func measureGarbage(ctx context.Context, s settings, idle func()) (boundsResult,
 		if math.Abs(float64(now-size)) > float64(size)/100 {
 			size, changed = now, time.Now()
 		}
-		if float64(size) <= targetSpace.goal*float64(live) && time.Since(changed) >= steady {
+		if float64(size) <= reclaimed*float64(live) && time.Since(changed) >= steady {
 			break
 		}
 	}
 	r.ratios = append(r.ratios, boundsRatio{
-		target: targetSpace, value: float64(size) / float64(live),
+		figure: figureSpace, value: float64(size) / float64(live),
 		detail: fmt.Sprintf("%s against %s MB, steady after %.0f s", format(float64(size)/1e6), format(float64(live)/1e6), changed.Sub(began).Seconds()),
 	})
 	return r, c.processes().checkAlive()
@@ -247,7 +248,7 @@ func measureQueue(ctx context.Context, s settings) (boundsResult, error) {
 			took[i] = append(took[i], time.Since(start).Seconds()*1e3)
 		}
 	}
-	r.ratios = append(r.ratios, compareLatencies(targetTake, median(took[0]), median(took[1])))
+	r.ratios = append(r.ratios, compareLatencies(figureTake, median(took[0]), median(took[1])))
 	r.notes = append(r.notes, fmt.Sprintf("the first of %d takes took %s ms", len(took[0]), format(took[0][0])))
 	return r, nil
 }

@@ -50,7 +50,7 @@ func (g *guard) watch(bytesMax int64, processes ...*process) {
 
 func (g *guard) check(p *process, bytesMax int64) {
 	if !p.child.Running() {
-		g.cancel(fmt.Errorf("%s has ended: %s", p.name, lastLine(p.logPath)))
+		g.cancel(fmt.Errorf("%s has exited: %s", p.name, lastLine(p.logPath)))
 		return
 	}
 	peak, _ := machine.PeakResidentBytes(p.pid()) // a process that is just ending has none

@@ -170,7 +170,7 @@ func (d *pressureDriver) repeat(op func(completed func()) error) error {
 
 // retryable reports whether an error of either client invites the same request again.
 func retryable(err error) bool {
-	// A commit that ran out of time may have an unknown outcome. That is no refusal for good.
+	// A commit that ran out of time may have an unknown outcome. That is not a permanent rejection.
 	return slices.Contains([]kv.Kind{kv.Unavailable, kv.NotLeader, kv.Timeout, kv.Ambiguous}, kv.KindOf(err)) ||
 		status.Code(err) == codes.Unavailable || errors.Is(rpctypes.Error(err), rpctypes.ErrTooManyRequests)
 }
@@ -215,8 +215,8 @@ func (d *pressureDriver) commit(ctx context.Context, number int) error {
 	})
 }
 
-// get asks for more than a node's memory, which cannot arrive before the deadline. Every second client
-// asks for less, so that the tally shows whether large reads progress.
+// get asks for more than a node's memory, which cannot arrive before the deadline. Every second
+// client asks for less, so that the tally shows whether large reads progress.
 func (d *pressureDriver) get(ctx context.Context, number int) error {
 	keys := slices.Repeat([][]byte{[]byte(largeKey)}, largeValueNames)
 	if number%2 == 1 {

@@ -24,8 +24,12 @@ import (
 )
 
 const (
+	// memoryFactorMax is the multiple of its memory limit that no node may exceed.
+	memoryFactorMax = 1.25
+
 	pressureSeconds = 4
 	// pressureStretch is how many times as long a load runs if none of its operations has ended.
+	// The published table does not stretch, so that its counts of completed work are comparable.
 	pressureStretch = 3
 	// smallEvery is the interval of each of the four kinds of small requests.
 	smallEvery = 10 * time.Millisecond
@@ -37,7 +41,7 @@ const (
 	// quietPeriod. After quietTries periods, the measurement begins anyway.
 	quietPeriod = 5 * time.Second
 	quietFactor = 8
-	quietTries  = 6
+	quietTries  = 4
 )
 
 // pressureBench restarts one cluster on a copy of the same data for each measurement, so that the
@@ -48,7 +52,7 @@ type pressureBench struct {
 	args     [][]string // of each process, without a memory limit
 }
 
-// measurePressures measures rows at each limit and crowd. Its error is one that stops all of them.
+// measurePressures measures rows at each limit and crowd. It returns an error if none can run.
 func (b *boundsRun) measurePressures(ctx context.Context, s settings, rows []string) error {
 	// Small files make the data quick to copy.
 	const filling, measuring = "--log-segment-bytes=4MiB", "--reserve-bytes=1MiB"
@@ -79,9 +83,11 @@ func (b *boundsRun) measurePressures(ctx context.Context, s settings, rows []str
 				order := pressureOrder{Loads: []string{row}, Crowd: crowd, Scale: s.scale}
 				if row == rowAll {
 					order.Loads = pressureNames()
+				} else if s.tables != "" && crowd > 1 {
+					continue // the published table multiplies only the combined load
 				}
 				beside, err := m.measure(ctx, limit, order)
-				b.record(ctx, pressureResult(fmt.Sprintf("%s x%d at %s", row, crowd, kv.FormatBytes(limit)), limit, alone, beside), err)
+				b.record(ctx, pressureResult(fmt.Sprintf("%s ×%d at %s", row, crowd, kv.FormatBytes(limit)), limit, alone, beside), cmp.Or(err, beside.check(limit)))
 			}
 		}
 	}
@@ -146,13 +152,23 @@ func copyData(from, to string) error {
 	})
 }
 
-// pressureFigures are what one measurement saw.
+// pressureFigures holds the results of one measurement.
 type pressureFigures struct {
 	peaks      []int64   // resident bytes of the leader, the loaded follower and the other follower
 	puts, gets []float64 // latencies in ms, ascending; +Inf for a request that failed
 	tallies    map[string]*tally
 	took       time.Duration
 	ended      error // a process was killed or crashed
+}
+
+// check returns an error if a process exited, or if a node exceeded its memory limit by too much.
+func (f pressureFigures) check(limit int64) error {
+	for _, peak := range f.peaks {
+		if float64(peak) > memoryFactorMax*float64(limit) {
+			return errors.Join(fmt.Errorf("a node used %d MiB, more than %v times its limit", peak>>20, memoryFactorMax), f.ended)
+		}
+	}
+	return f.ended
 }
 
 // measure sends small requests beside the loads of an order, which may have none.
@@ -191,7 +207,7 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 	began, least := time.Now(), time.Duration(m.settings.seconds*float64(time.Second))
 	latencies := sendSteadily(g.ctx, smallGrace, func() bool {
 		f.took = time.Since(began)
-		return f.took < least || f.took < pressureStretch*least && load.stalled()
+		return f.took < least || m.settings.tables == "" && f.took < pressureStretch*least && load.stalled()
 	}, small...)
 	if len(order.Loads) == 0 && quiet != nil {
 		latencies = quiet // a stall in the last period would flatter every ratio
@@ -314,7 +330,7 @@ func (g *generator) tallies() map[string]*tally {
 	return g.newest
 }
 
-// stalled reports whether some load has had no operation completed or refused for good.
+// stalled reports whether some load has had no operation completed or rejected permanently.
 func (g *generator) stalled() bool {
 	tallies := g.tallies()
 	for _, t := range tallies {
@@ -326,21 +342,20 @@ func (g *generator) stalled() bool {
 }
 
 func pressureResult(row string, limit int64, alone, beside pressureFigures) boundsResult {
-	r := boundsResult{row: row, tallies: beside.tallies}
+	r := boundsResult{row: row, loaded: true, tallies: beside.tallies}
 	if beside.peaks == nil {
 		return r
 	}
 	r.ratios = append(r.ratios, boundsRatio{
-		target: targetMemory, value: float64(slices.Max(beside.peaks)) / float64(limit),
+		figure: figureMemory, value: float64(slices.Max(beside.peaks)) / float64(limit),
 		detail: fmt.Sprintf("%d, %d, %d MiB in %.0f s", beside.peaks[0]>>20, beside.peaks[1]>>20, beside.peaks[2]>>20, beside.took.Seconds()),
 	})
 	if beside.ended != nil {
-		r.notes = append(r.notes, oneLine(beside.ended.Error()))
 		return r
 	}
-	p99 := func(t boundsTarget, alone, beside []float64) boundsRatio {
+	p99 := func(t boundsFigure, alone, beside []float64) boundsRatio {
 		return compareLatencies(t, quantile(beside, 0.99), quantile(alone, 0.99))
 	}
-	r.ratios = append(r.ratios, p99(targetPuts, alone.puts, beside.puts), p99(targetGets, alone.gets, beside.gets))
+	r.ratios = append(r.ratios, p99(figurePuts, alone.puts, beside.puts), p99(figureGets, alone.gets, beside.gets))
 	return r
 }

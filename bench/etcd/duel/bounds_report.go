@@ -9,33 +9,33 @@ import (
 	"strings"
 )
 
-// boundsTarget is a ratio that should be at most the goal, and must be at most the floor.
-type boundsTarget struct {
+// boundsFigure describes a ratio that -bounds or -growth measures.
+type boundsFigure struct {
 	text        string
-	floor, goal float64
 	worst       bool // the worst round counts instead of the median
-	atLeast     bool // the floor and the goal are minimums instead
+	throughput  bool // a higher ratio is better
+	againstEtcd bool // the reference is etcd's throughput
 }
 
 var (
-	targetMemory = boundsTarget{text: "peak memory against the limit", floor: 1.25, goal: 1.1, worst: true}
-	targetPuts   = boundsTarget{text: "p99 of small puts against alone", floor: 10, goal: 3}
-	targetGets   = boundsTarget{text: "p99 of small gets against alone", floor: 10, goal: 3}
-	targetWatch  = boundsTarget{text: "longest delay of an unrelated watch against etcd", floor: 1, goal: 0.5}
-	targetSpace  = boundsTarget{text: "engine bytes against live data", floor: 2, goal: 1.3}
-	targetTake   = boundsTarget{text: "median take against a new queue", floor: 3, goal: 1.2}
+	figureMemory = boundsFigure{text: "peak memory against the limit", worst: true}
+	figurePuts   = boundsFigure{text: "p99 of small puts against alone"}
+	figureGets   = boundsFigure{text: "p99 of small gets against alone"}
+	figureWatch  = boundsFigure{text: "longest delay of an unrelated watch against etcd"}
+	figureSpace  = boundsFigure{text: "engine bytes against live data"}
+	figureTake   = boundsFigure{text: "median take against a new queue"}
 )
 
 // boundsRatio is a measured ratio, with the figures behind it.
 type boundsRatio struct {
-	target boundsTarget
+	figure boundsFigure
 	value  float64
 	detail string
 }
 
 // compareLatencies divides milliseconds. A base that failed gives no ratio.
-func compareLatencies(t boundsTarget, x, base float64) boundsRatio {
-	r := boundsRatio{target: t, value: ratio(x, base), detail: fmt.Sprintf("%s against %s ms", format(x), format(base))}
+func compareLatencies(t boundsFigure, x, base float64) boundsRatio {
+	r := boundsRatio{figure: t, value: ratio(x, base), detail: fmt.Sprintf("%s against %s ms", format(x), format(base))}
 	if math.IsInf(base, 1) {
 		r.value = math.NaN()
 	}
@@ -45,6 +45,7 @@ func compareLatencies(t boundsTarget, x, base float64) boundsRatio {
 // boundsResult is one row in one round.
 type boundsResult struct {
 	row     string
+	loaded  bool // the row runs heavy loads under a memory limit
 	ratios  []boundsRatio
 	tallies map[string]*tally // by load
 	notes   []string
@@ -54,11 +55,11 @@ func (r boundsResult) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "  %s\n", strings.Join(append([]string{r.row}, r.notes...), "; "))
 	for _, x := range r.ratios {
-		fmt.Fprintf(&b, "    %s: %s (%s)\n", x.target.text, format(x.value), x.detail)
+		fmt.Fprintf(&b, "    %s: %s (%s)\n", x.figure.text, format(x.value), x.detail)
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.tallies)) {
 		t := r.tallies[name]
-		fmt.Fprintf(&b, "    %s: %d begun, %d completed, %d refused retryably, %d refused for good\n", name, t.Begun, t.Completed, t.Retryable, t.Refused)
+		fmt.Fprintf(&b, "    %s: %d begun, %d completed, %d rejected temporarily, %d rejected permanently\n", name, t.Begun, t.Completed, t.Retryable, t.Refused)
 	}
 	return b.String()
 }
@@ -66,19 +67,11 @@ func (r boundsResult) String() string {
 // boundsTables merges the rounds of each row. The tables hold a summary of the heavy loads, the
 // ratios, the progress of the loads, and notes and errors.
 func boundsTables(results []boundsResult) string {
-	summary := table{head: []string{"row", targetMemory.text, targetPuts.text, targetGets.text, "completed in all rounds"}}
-	ratios := table{head: []string{"row", "point", "ratio", "rounds", "floor", "goal", "verdict", "that round"}}
-	progress := table{head: []string{"row", "load", "begun", "completed", "refused retryably", "refused for good", "progress"}}
+	summary := loadTable(results)
+	ratios := ratioTable(results)
+	progress := table{head: []string{"row", "load", "begun", "completed", "rejected temporarily", "rejected permanently", "progress"}}
 	notes := table{head: []string{"row", "count", "note or error"}}
-	byRow := map[string][]boundsResult{}
-	for _, r := range results {
-		byRow[r.row] = append(byRow[r.row], r)
-	}
-	for _, r := range results {
-		rounds := byRow[r.row]
-		delete(byRow, r.row)
-		summary.rows = append(summary.rows, summaryRows(rounds)...)
-		ratios.rows = append(ratios.rows, ratioRows(rounds)...)
+	for _, rounds := range groupByRow(results) {
 		progress.rows = append(progress.rows, progressRows(rounds)...)
 		counts := map[string]int{}
 		for _, round := range rounds {
@@ -92,7 +85,7 @@ func boundsTables(results []boundsResult) string {
 			}
 		}
 		for _, text := range slices.Sorted(maps.Keys(counts)) {
-			notes.rows = append(notes.rows, []string{r.row, fmt.Sprint(counts[text]), text})
+			notes.rows = append(notes.rows, []string{rounds[0].row, fmt.Sprint(counts[text]), text})
 		}
 	}
 	var b strings.Builder
@@ -104,58 +97,91 @@ func boundsTables(results []boundsResult) string {
 	return b.String()
 }
 
-// summaryRows has one line if the row has loads. It shows their completed work beside memory and
-// latency, which a node could otherwise improve by starving the loads.
-func summaryRows(rounds []boundsResult) [][]string {
-	var work []string
-	for _, line := range progressRows(rounds) {
-		load, completed, state := line[1], line[3], line[6]
-		if state != "yes" {
-			completed += " (" + state + ")"
+// groupByRow returns the rounds of each row, and keeps the order of the rows.
+func groupByRow(results []boundsResult) (rows [][]boundsResult) {
+	for _, r := range results {
+		i := slices.IndexFunc(rows, func(rounds []boundsResult) bool { return rounds[0].row == r.row })
+		if i < 0 {
+			i, rows = len(rows), append(rows, nil)
 		}
-		work = append(work, load+": "+completed)
+		rows[i] = append(rows[i], r)
 	}
-	if work == nil {
-		return nil
+	return rows
+}
+
+// loadTable has a line for each row with loads. It shows their completed work beside memory and
+// latency, which a node could otherwise improve by starving the loads.
+func loadTable(results []boundsResult) table {
+	t := table{head: []string{"Load", "Peak memory / limit", "Put p99, against alone", "Get p99, against alone", "Completed operations"}}
+	for _, rounds := range groupByRow(results) {
+		if !rounds[0].loaded {
+			continue
+		}
+		var work []string
+		for _, line := range progressRows(rounds) {
+			load, completed, state := line[1], line[3], line[6]
+			if state != "yes" && len(rounds) > 1 {
+				completed += " (" + state + ")"
+			}
+			work = append(work, load+": "+completed)
+		}
+		row := []string{rounds[0].row, "FAILED", "FAILED", "FAILED", strings.Join(work, ", ")}
+		for _, line := range ratioRows(rounds) {
+			switch figure, measured, ratio := line[1], line[2], line[3]; figure {
+			case figureMemory.text:
+				row[1] = ratio
+			case figurePuts.text:
+				row[2] = measured
+			case figureGets.text:
+				row[3] = measured
+			}
+		}
+		t.rows = append(t.rows, row)
 	}
-	ratios := map[string]string{}
-	for _, line := range ratioRows(rounds) {
-		ratios[line[1]] = line[2]
+	return t
+}
+
+// ratioTable has a line for each ratio of each row.
+func ratioTable(results []boundsResult) table {
+	t := table{head: []string{"Row", "Figure", "Measured", "Ratio", "Range", "Result"}}
+	for _, rounds := range groupByRow(results) {
+		t.rows = append(t.rows, ratioRows(rounds)...)
 	}
-	return [][]string{{rounds[0].row, ratios[targetMemory.text], ratios[targetPuts.text], ratios[targetGets.text], strings.Join(work, ", ")}}
+	return t
 }
 
 // ratioRows has a line for each ratio of a row. Of two middle rounds the worse one counts.
 func ratioRows(rounds []boundsResult) (rows [][]string) {
-	var targets []boundsTarget
+	var figures []boundsFigure
 	for _, r := range rounds {
 		for _, x := range r.ratios {
-			if !slices.Contains(targets, x.target) {
-				targets = append(targets, x.target)
+			if !slices.Contains(figures, x.figure) {
+				figures = append(figures, x.figure)
 			}
 		}
 	}
-	for _, t := range targets {
+	if figures == nil {
+		return [][]string{{rounds[0].row, "-", "-", "-", "-", "FAILED"}}
+	}
+	for _, t := range figures {
 		var all []boundsRatio
 		for _, r := range rounds {
-			all = append(all, slices.DeleteFunc(slices.Clone(r.ratios), func(x boundsRatio) bool { return x.target != t })...)
+			all = append(all, slices.DeleteFunc(slices.Clone(r.ratios), func(x boundsRatio) bool { return x.figure != t })...)
 		}
 		slices.SortFunc(all, func(a, b boundsRatio) int { return cmp.Compare(a.value, b.value) })
 		chosen, worst := all[len(all)/2], all[len(all)-1]
 		if t.worst {
 			chosen = worst
-		} else if t.atLeast {
+		} else if t.throughput {
 			chosen = all[(len(all)-1)/2]
 		}
-		v := verdict{floor: t.floor, goal: t.goal, atMost: !t.atLeast}
-		judged := v.judge(chosen.value)
+		result := ""
 		if len(all) < len(rounds) {
-			judged += fmt.Sprintf(" in %d of %d rounds; the others FAILED", len(all), len(rounds))
+			result = fmt.Sprintf("FAILED in %d of %d rounds", len(rounds)-len(all), len(rounds))
+		} else if t.againstEtcd {
+			result = standing(all[0].value, worst.value)
 		}
-		rows = append(rows, []string{
-			rounds[0].row, t.text, format(chosen.value), format(all[0].value) + " - " + format(worst.value),
-			v.limit(t.floor), v.limit(t.goal), judged, chosen.detail,
-		})
+		rows = append(rows, []string{rounds[0].row, t.text, chosen.detail, format(chosen.value), formatRange(all[0].value, worst.value), result})
 	}
 	return rows
 }
@@ -180,9 +206,9 @@ func progressRows(rounds []boundsResult) (rows [][]string) {
 		case ran == 0:
 			continue
 		case stalled > 0:
-			state = fmt.Sprintf("NONE in %d of %d rounds", stalled, ran)
+			state = fmt.Sprintf("none in %d of %d rounds", stalled, ran)
 		case sum.Completed == 0:
-			state = "only refusals"
+			state = "only rejections"
 		}
 		rows = append(rows, []string{rounds[0].row, name, fmt.Sprint(sum.Begun), fmt.Sprint(sum.Completed), fmt.Sprint(sum.Retryable), fmt.Sprint(sum.Refused), state})
 	}

@@ -78,16 +78,25 @@ func TestBoundsTables(t *testing.T) {
 		round(110, 1, tally{Begun: 1}, errors.New("kvd1 has ended")),
 	})
 	for _, want := range []string{
-		"| r | peak memory against the limit | 1.20 | 0.900 - 1.20 | <= 1.25 | <= 1.10 | floor reached |",
-		"| r | p99 of small puts against alone | 2.50 | 2 - 4 | <= 10 | <= 3 | goal reached in 3 of 4 rounds; the others FAILED |",
-		"| r | p99 of small gets against alone | +Inf | +Inf - +Inf | <= 10 | <= 3 | BELOW THE FLOOR",
-		"| r | get | 10 | 2 | 4 | 1 | NONE in 2 of 4 rounds |",
-		"| r | 1.20 | 2.50 | +Inf | get: 2 (NONE in 2 of 4 rounds) |",
+		"| r | peak memory against the limit | 1, 120, 2 MiB in 0 s | 1.20 | 0.900–1.20 |",
+		"| r | p99 of small puts against alone | 5 against 2 ms | 2.50 | 2–4 | FAILED in 1 of 4 rounds |",
+		"| r | get | 10 | 2 | 4 | 1 | none in 2 of 4 rounds |",
+		"| r | 1.20 | 5 against 2 ms | +Inf against 1 ms | get: 2 (none in 2 of 4 rounds) |",
 		"| r | 4 | get: busy |",
-		"| r | 1 | kvd1 has ended |",
 	} {
 		if strings.Count(got, want) != 1 {
 			t.Errorf("want once: %s\ngot:\n%s", want, got)
+		}
+	}
+}
+
+func TestMemoryCheck(t *testing.T) {
+	if err := (pressureFigures{peaks: []int64{1, 125, 1}}).check(100); err != nil {
+		t.Error(err)
+	}
+	for _, f := range []pressureFigures{{peaks: []int64{1, 1, 126}}, {ended: errors.New("kvd1 has exited")}} {
+		if f.check(100) == nil {
+			t.Errorf("%+v passes with a limit of 100", f)
 		}
 	}
 }

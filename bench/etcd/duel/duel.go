@@ -32,7 +32,8 @@ type settings struct {
 	stages        bool   // profile kvd's nodes in each round
 	profile       string // file for the sum of those profiles; may be empty
 	tls           bool
-	etcdPort      bool          // kvd nodes open their etcd port
+	etcdPort      bool          // kvd start opens its etcd port
+	variant       variant       // of the kvd cluster to start
 	kvdFlags      string        // extra flags for kvd start
 	scale         float64       // size factor for the large points
 	delay         time.Duration // one-way link delay; with regions, the delay within a region
@@ -51,6 +52,9 @@ type modes struct {
 	size       float64 // size of the large store in GB
 
 	snapshotCost bool
+
+	tables string   // the Markdown file whose tables are regenerated
+	only   []string // names of those tables; empty means all
 
 	badDay   bool
 	rows     []string // rows of -bad-day, -bounds or -growth; empty means all
@@ -99,6 +103,7 @@ type errorKey struct{ point, contender, operation, kind string }
 // outcome holds the results of one point.
 type outcome struct {
 	point   point
+	objects int         // after scaling; 0 if the point has none
 	rounds  [][]figures // by contender
 	medians []figures   // by contender
 	errors  []int64     // by contender, over all rounds
@@ -107,7 +112,7 @@ type outcome struct {
 
 var errInterrupted = errors.New("interrupted: points that were not finished have no figures")
 
-// side returns the named side, or nil if it is not part of the run.
+// side returns the named cluster, or nil if it has not been started.
 func (d *duel) side(name string) side {
 	for _, s := range d.order {
 		if s.processes().side == name {
@@ -117,9 +122,29 @@ func (d *duel) side(name string) side {
 	return nil
 }
 
+// start returns the contender's cluster, and starts it on first use.
+func (d *duel) start(ctx context.Context, c contender) (side, error) {
+	if s := d.side(c.cluster()); s != nil {
+		return s, nil
+	}
+	own := d.settings
+	own.variant = c.variant
+	s, err := startSide(ctx, own, c.side, d.out)
+	if err == nil {
+		d.order = append(d.order, s)
+	}
+	return s, err
+}
+
 func (d *duel) stop() {
 	d.etcds.close()
 	for _, s := range d.order {
+		// A leader waits for a successor if all nodes shut down at once, and the data is not needed.
+		for _, p := range s.processes().processes {
+			if !p.family {
+				p.child.Kill()
+			}
+		}
 		s.stop()
 	}
 }
@@ -130,7 +155,7 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	d.loaded, d.errors, d.etcds = map[string]time.Time{}, errorCounts{}, connections{}
 	var all []outcome
 	var errs []error
-	for _, p := range chosen {
+	for i, p := range chosen {
 		measure := d.measure
 		if p.dedicated {
 			measure = d.measureDedicated
@@ -148,6 +173,9 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 		}
 		for _, s := range d.order {
 			if err := s.processes().checkAlive(); err != nil {
+				for _, skipped := range chosen[i+1:] {
+					all = append(all, outcome{point: skipped, failure: err})
+				}
 				return all, errors.Join(append(errs, err)...)
 			}
 		}
@@ -158,6 +186,9 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 // measure loads the data of a point and runs all its rounds.
 func (d *duel) measure(ctx context.Context, p point) outcome {
 	o := outcome{point: p, rounds: make([][]figures, len(p.contenders)), errors: make([]int64, len(p.contenders))}
+	if p.objects > 0 {
+		o.objects = d.scaled(p.objects)
+	}
 	fmt.Fprintf(d.out, "\n%s: %s\n", p.name, p.title)
 	for _, c := range p.contenders {
 		if o.failure = d.load(ctx, p, c); o.failure != nil {
@@ -181,12 +212,34 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 	return o
 }
 
-// alone suspends all sides except s. With delayed links or in a paired comparison, the others stay
-// idle instead, because a suspended cluster elects new leaders, and those measurements depend on
-// where the leaders are.
+// suspends reports whether clusters are suspended between their turns. Otherwise they stay idle,
+// because a resumed cluster elects new leaders, which takes longer than a short turn.
+func (s settings) suspends() bool { return !s.network.delayed() && !s.paired() && s.tables == "" }
+
+// awaitIdle lets the flushes and compactions of earlier turns finish, so that a cluster that is not
+// suspended does not slow another one down.
+func (d *duel) awaitIdle(ctx context.Context) error {
+	if d.suspends() || d.paired() {
+		return nil
+	}
+	const step, stepsMax = 100 * time.Millisecond, 30
+	var all cluster
+	for _, s := range d.order {
+		all.processes = append(all.processes, s.processes().processes...)
+	}
+	for range stepsMax {
+		used, err := cpuDuring(&all, func() error { pause(ctx, step); return ctx.Err() })
+		if err != nil || used <= step/5 {
+			return err
+		}
+	}
+	return nil
+}
+
+// alone suspends all clusters except s, if the run suspends any.
 func (d *duel) alone(s side) {
 	for _, other := range d.order {
-		if other != s && !other.processes().suspended && !d.network.delayed() && !d.paired() {
+		if other != s && !other.processes().suspended && d.suspends() {
 			other.processes().suspend()
 		}
 	}
@@ -194,7 +247,7 @@ func (d *duel) alone(s side) {
 
 // turn suspends the other sides, resumes the contender's side and waits until it is ready.
 func (d *duel) turn(ctx context.Context, c contender) (side, bench.Target, error) {
-	s := d.side(c.side)
+	s := d.side(c.cluster())
 	d.alone(s)
 	t, err := d.target(ctx, s, c)
 	if err != nil {
@@ -238,7 +291,7 @@ func (d *duel) target(ctx context.Context, s side, c contender) (bench.Target, e
 func (d *duel) stale(ctx context.Context, c contender, t bench.Target) (bench.Target, error) {
 	place, ok := t.(staleReader)
 	if !ok {
-		return nil, fmt.Errorf("%s cannot read what is not the newest", c.side)
+		return nil, fmt.Errorf("%s does not support stale reads", c.side)
 	}
 	if at, ok := d.loaded[c.place()]; ok {
 		pause(ctx, time.Until(at.Add(c.stale+staleMargin)))
@@ -257,11 +310,14 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 	if _, ok := d.loaded[name]; ok {
 		return nil
 	}
-	s := d.side(c.side)
+	s, err := d.start(ctx, c)
+	if err != nil {
+		return err
+	}
 	d.alone(s)
 	s.processes().resume()
 	if err := d.makeSpace(ctx, s, c.space); err != nil {
-		return fmt.Errorf("%s: key space %s: %w", c.side, c.space, err)
+		return fmt.Errorf("%s: keyspace %s: %w", c.side, c.space, err)
 	}
 	if p.workload == workloadBank {
 		return nil
@@ -283,7 +339,7 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
 	}
 	fmt.Fprintf(d.out, "  loaded %d keys into %s in %.1f s\n", d.keys, name, time.Since(began).Seconds())
-	if d.network.delayed() && d.network.regions == nil { // with regions, regionRow calls follow
+	if d.network.delayed() && d.paired() {
 		if err := d.follow(ctx, s, c.space); err != nil {
 			return err
 		}
@@ -314,15 +370,18 @@ func warmupOf(measured time.Duration) time.Duration { return min(measured/4, 3*t
 func (d *duel) round(ctx context.Context, p point, c contender, number int) (f figures, failed int64, err error) {
 	if p.trial != nil {
 		if f, err = d.runTrial(ctx, p, c); err == nil {
-			writeTurn(d.out, c.label, number+1, f, d.side(c.side).leaders(ctx, c.space))
+			writeTurn(d.out, c.label, number+1, f, d.side(c.cluster()).leaders(ctx, c.space))
 		}
 		return f, 0, err
 	}
 	r, f, err := d.drive(ctx, p, c, number)
+	if err == nil && c.variant == variantSpread {
+		err = d.side(c.cluster()).(*kvdSide).checkSpread(ctx, c.space)
+	}
 	if err != nil {
 		return f, 0, err
 	}
-	writeRound(d.out, c.label, number+1, f, r, d.side(c.side).leaders(ctx, c.space))
+	writeRound(d.out, c.label, number+1, f, r, d.side(c.cluster()).leaders(ctx, c.space))
 	return f, r.Total.Errors, nil
 }
 
@@ -330,6 +389,9 @@ func (d *duel) round(ctx context.Context, p point, c contender, number int) (f f
 func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*bench.Result, figures, error) {
 	s, t, err := d.ready(ctx, c)
 	if err != nil {
+		return nil, figures{}, err
+	}
+	if err := d.awaitIdle(ctx); err != nil {
 		return nil, figures{}, err
 	}
 	return d.work(ctx, p, c, t, d.options(p, c, number, s))
@@ -381,10 +443,10 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 		d.errors.add(errorKey{p.name, c.label, e.Operation, e.Kind}, e.Count, seen.message(e.Kind))
 	}
 	if n := beside.failed.Load(); n > 0 {
-		d.errors.add(errorKey{p.name, c.label, "scan beside", "any"}, n, beside.message)
+		d.errors.add(errorKey{p.name, c.label, "background scan", "any"}, n, beside.message)
 	}
 	if r.Verdict == bench.VerdictInvalid {
-		return nil, figures{}, kv.Errorf(kv.Corruption, "something wrong was read: %s", strings.Join(r.ViolationExamples, "; "))
+		return nil, figures{}, kv.Errorf(kv.Corruption, "the workload read wrong data: %s", strings.Join(r.ViolationExamples, "; "))
 	}
 	f := figuresOf(r, rate+renewed)
 	err = finishStages(&f)

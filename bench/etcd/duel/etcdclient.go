@@ -12,7 +12,7 @@ import (
 )
 
 // spaceEtcd names the keyspace that etcd clients access. In kvd, it is the keyspace that
-// --etcd-listen serves. In etcd, it stands for the whole store.
+// the etcd port serves. In etcd, it stands for the whole store.
 const spaceEtcd = "etcd"
 
 // etcdAPISide is a side that serves the etcd API.

@@ -70,7 +70,7 @@ func (v *trialRun) stall(ctx context.Context) (float64, error) {
 	defer puts.stop()
 	err := v.compactAndDefragment(bounded)
 	if bounded.Err() != nil && ctx.Err() == nil {
-		fmt.Fprintf(v.duel.out, "  %s: compaction and defragmentation are not over after %v\n", v.side.processes().side, compactionMax)
+		fmt.Fprintf(v.duel.out, "  %s: compaction and defragmentation did not finish within %v\n", v.side.processes().side, compactionMax)
 		return puts.stop(), nil
 	}
 	if err != nil {
@@ -142,7 +142,7 @@ func (v *trialRun) restart(ctx context.Context) (float64, error) {
 			return 0, err
 		}
 		if _, err := p.child.Wait(stopMax); err != nil {
-			return 0, fmt.Errorf("%s does not stop: %w", p.name, err)
+			return 0, fmt.Errorf("%s did not stop: %w", p.name, err)
 		}
 		began := time.Now()
 		if err := p.start(); err != nil {
@@ -152,7 +152,7 @@ func (v *trialRun) restart(ctx context.Context) (float64, error) {
 			return 0, err
 		}
 		if err := served(ctx, v.side, i); err != nil {
-			return 0, fmt.Errorf("%s after its start: %w", p.name, err)
+			return 0, fmt.Errorf("%s after its restart: %w", p.name, err)
 		}
 		took = append(took, time.Since(began).Seconds())
 		if err := resumeSide(ctx, v.side, v.target, v.rest); err != nil {

@@ -75,7 +75,7 @@ func (w *watching) listen(events clientv3.WatchChan, number int) error {
 			var put int
 			var at time.Duration
 			if _, err := fmt.Sscan(string(e.Kv.Value), &put, &at); err != nil || put != len(*latencies) {
-				return fmt.Errorf("watcher %d heard of %q after %d puts", number, e.Kv.Value, len(*latencies))
+				return fmt.Errorf("watcher %d received %q after %d puts", number, e.Kv.Value, len(*latencies))
 			}
 			*latencies = append(*latencies, (now-at).Seconds()*1e3)
 		}
@@ -86,5 +86,5 @@ func (w *watching) listen(events clientv3.WatchChan, number int) error {
 			return fmt.Errorf("watcher %d: %w", number, err)
 		}
 	}
-	return fmt.Errorf("watcher %d heard of %d puts, not of %d", number, len(*latencies), w.puts)
+	return fmt.Errorf("watcher %d received %d of %d puts", number, len(*latencies), w.puts)
 }

@@ -36,12 +36,6 @@ const (
 	pollInterval = 20 * time.Millisecond
 )
 
-// The targets for the p99 write gap, in seconds.
-const (
-	gapFloor = 1.2
-	gapGoal  = 0.9
-)
-
 // failover kills leaders of one side.
 type failover struct {
 	side    failoverSide
@@ -53,8 +47,7 @@ type failover struct {
 
 // runFailover measures the sides sequentially, so only one cluster runs at a time.
 func runFailover(ctx context.Context, s settings, about string, out io.Writer) error {
-	t := table{head: []string{"side", "kills", "gaps", "p50 s", "p99 s", "max s", "max s where the leader lived", "errors by kind"}}
-	verdict := ""
+	t := table{head: []string{"side", "kills", "gaps", "p50 s", "p99 s", "max s", "max s of other partitions", "errors by kind"}}
 	for _, name := range s.sides {
 		f, err := failoverOf(ctx, s, name, out)
 		if err != nil {
@@ -64,30 +57,20 @@ func runFailover(ctx context.Context, s settings, about string, out io.Writer) e
 		t.rows = append(t.rows, []string{
 			name, fmt.Sprint(s.failovers), fmt.Sprint(led.count), format(led.p50), format(led.p99), format(led.max), format(others.max), f.errors(),
 		})
-		if name == "kvd" {
-			v := verdictOfGap(led.p99)
-			verdict = fmt.Sprintf("kvd's write gap, p99: %s s; floor <= %v s, goal <= %v s: %s", format(led.p99), gapFloor, gapGoal, v)
-		}
 	}
 	fmt.Fprintln(out)
 	t.writeText(out)
-	fmt.Fprintln(out, verdict)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Write gap after kill -9 of the node that leads\n\n%s\n%s\n", about, gapMethod)
+	fmt.Fprintf(&b, "# Write gap after the leader is killed\n\n%s\n%s\n", about, gapMethod)
 	t.writeMarkdown(&b)
-	fmt.Fprintln(&b, verdict)
 	return writeFile(s.markdown, b.String())
 }
 
 // gapMethod describes the method in the Markdown report.
-const gapMethod = "One prober a partition (etcd: 30, all on its one group) writes a key of its own, with 100 ms of pause after each acknowledged write. " +
-	"The gap of a partition is the longest time from the kill on without an acknowledged write, as its prober saw it through the usual client. " +
-	"kvd's client repeats a write by itself until its deadline of 10 s; etcd's does not repeat a put whose outcome it does not know, " +
-	"so there the prober gives up after 200 ms and writes again. Only one side's cluster runs at a time.\n"
-
-func verdictOfGap(p99 float64) string {
-	return verdict{floor: gapFloor, goal: gapGoal, atMost: true}.judge(p99)
-}
+const gapMethod = "Each partition has one prober (etcd's single group has 30), which writes its own key and pauses for 100 ms after each acknowledgement. " +
+	"A partition's gap is the longest time after the kill without an acknowledged write. " +
+	"kvd's client retries a write until its deadline of 10 s. etcd's client does not retry a put with an unknown outcome, " +
+	"so its prober times out after 200 ms and writes again. Only one cluster runs at a time.\n"
 
 func failoverOf(ctx context.Context, s settings, name string, out io.Writer) (*failover, error) {
 	fmt.Fprintf(out, "\n%s\n", name)
@@ -181,7 +164,7 @@ func (f *failover) await(ctx context.Context, t time.Time, most time.Duration) e
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case time.Now().After(deadline):
-			return fmt.Errorf("%d of %d partitions took no write for %v", missing, len(f.probers), most)
+			return fmt.Errorf("%d of %d partitions accepted no write for %v", missing, len(f.probers), most)
 		}
 		pause(ctx, pollInterval)
 	}

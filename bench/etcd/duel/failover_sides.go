@@ -81,7 +81,7 @@ func (s *kvdSide) restarted(process int, ready string) error {
 		return fmt.Errorf("kvd %w", err)
 	}
 	if m.Node != s.members[process].Node {
-		return fmt.Errorf("node %d came back as node %d", s.members[process].Node, m.Node)
+		return fmt.Errorf("node %d restarted as node %d", s.members[process].Node, m.Node)
 	}
 	s.members[process] = m
 	return nil
@@ -158,7 +158,7 @@ func (s *etcdSide) caughtUp(ctx context.Context, process int) error {
 		return err
 	}
 	if got.RaftAppliedIndex < want.RaftAppliedIndex {
-		return fmt.Errorf("it has applied %d of %d", got.RaftAppliedIndex, want.RaftAppliedIndex)
+		return fmt.Errorf("the member has applied %d of %d entries", got.RaftAppliedIndex, want.RaftAppliedIndex)
 	}
 	return nil
 }

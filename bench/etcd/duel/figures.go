@@ -32,7 +32,7 @@ const (
 // metricNames holds the column headings.
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
-	"dev bytes/op", "flushes/op", "others %", "others/s beside", "attempts/tx", "busiest stage µs/op",
+	"dev bytes/op", "flushes/op", "others %", "background ops/s", "attempts/tx", "busiest stage µs/op",
 	"resident MiB", "start s", "longest put ms",
 }
 

@@ -36,7 +36,7 @@ func (t *etcdPool) fill(ctx context.Context, from, to, bytes int) error {
 					return
 				}
 				if err := t.putObjects(ctx, first, min(first+each, to), bytes); err != nil {
-					cancel(fmt.Errorf("objects from %d on: %w", first, err))
+					cancel(fmt.Errorf("writing the batch at object %d: %w", first, err))
 				}
 			}
 		})

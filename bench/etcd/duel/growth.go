@@ -26,7 +26,7 @@ const (
 // growthSide is one of the two clusters that a row compares.
 type growthSide struct {
 	name           string // "etcd" or "kvd"
-	flags          string // for kvd start
+	flags          string // kvd's own settings
 	objects, bytes int
 }
 
@@ -36,7 +36,7 @@ type growthRow struct {
 	name    string
 	sides   [2]growthSide
 	unit    string
-	targets []boundsTarget // one for each figure
+	figures []boundsFigure
 	measure func(g *growthCluster, ctx context.Context) ([]float64, error)
 }
 
@@ -50,43 +50,43 @@ var growthRows = []growthRow{
 		"count",
 		[2]growthSide{{"kvd", "", fewKeys, shortBytes}, {"kvd", "", manyKeys, shortBytes}},
 		"µs",
-		[]boundsTarget{{text: "CPU of a repeated count, 1,000,000 keys against 10,000", floor: 2, goal: 1.2}},
+		[]boundsFigure{{text: "CPU of a repeated count"}},
 		(*growthCluster).counts,
 	},
 	{
 		"keys-only",
 		[2]growthSide{{"kvd", smallCaches, 2 * fewKeys, shortBytes}, {"kvd", smallCaches, 2 * fewKeys, objectBytes}},
 		"µs",
-		[]boundsTarget{{text: "CPU per key of keys_only, values of 10 KB against 100 B", floor: 2, goal: 1.2}},
+		[]boundsFigure{{text: "CPU per listed key"}},
 		(*growthCluster).keysOnly,
 	},
 	{
 		"catch-up",
 		[2]growthSide{{"kvd", "", fewKeys, shortBytes}, {"kvd", "", manyKeys, shortBytes}},
 		"µs",
-		[]boundsTarget{
-			{text: "CPU per old event, 1,000,000 keys against 10,000", floor: 2, goal: 1.2},
-			{text: "CPU per old event with its previous value, 1,000,000 keys against 10,000", floor: 2, goal: 1.2},
+		[]boundsFigure{
+			{text: "CPU per old event"},
+			{text: "CPU per old event with its previous value"},
 		},
 		(*growthCluster).catchUp,
 	},
 	{
 		rowLists,
 		[2]growthSide{{"etcd", "", 10 * fewKeys, 300}, {"kvd", "", 10 * fewKeys, 300}},
-		"a second",
-		[]boundsTarget{
-			{text: "objects listed in pages of 10,000 beside 64 writers, against etcd", floor: 1.3, goal: 2.5, atLeast: true},
-			{text: "objects listed in a stream beside 64 writers, against etcd", floor: 1.3, goal: 2.5, atLeast: true},
+		"per second",
+		[]boundsFigure{
+			{text: "objects listed in pages of 10,000 beside 64 writers", throughput: true, againstEtcd: true},
+			{text: "objects listed in a stream beside 64 writers", throughput: true, againstEtcd: true},
 		},
 		(*growthCluster).lists,
 	},
 	{
 		"large",
 		[2]growthSide{{"kvd", smallMemory, 2 * fewKeys, objectBytes}, {"kvd", smallMemory, 20 * fewKeys, objectBytes}},
-		"a second",
-		[]boundsTarget{
-			{text: "gets on 2 GB against 200 MB, both within 512 MiB", floor: 0.5, goal: 0.7, atLeast: true},
-			{text: "guarded updates on 2 GB against 200 MB, both within 512 MiB", floor: 0.5, goal: 0.7, atLeast: true},
+		"per second",
+		[]boundsFigure{
+			{text: "gets within 512 MiB", throughput: true},
+			{text: "guarded updates within 512 MiB", throughput: true},
 		},
 		(*growthCluster).getsAndUpdates,
 	},
@@ -112,24 +112,36 @@ func (b *boundsRun) growth(ctx context.Context, s settings) {
 			other, err = row.rounds(ctx, s, 1)
 		}
 		if err != nil {
-			b.record(ctx, boundsResult{row: row.name}, err)
+			b.record(ctx, boundsResult{row: row.title(s.scale)}, err)
 			continue
 		}
 		for round := range base {
-			r := boundsResult{row: row.name}
-			for i, t := range row.targets {
+			r := boundsResult{row: row.title(s.scale)}
+			for i, t := range row.figures {
 				x, to := other[round][i], base[round][i]
-				r.ratios = append(r.ratios, boundsRatio{target: t, value: ratio(x, to), detail: fmt.Sprintf("%s against %s %s", format(x), format(to), row.unit)})
+				r.ratios = append(r.ratios, boundsRatio{figure: t, value: ratio(x, to), detail: fmt.Sprintf("%s against %s %s", format(x), format(to), row.unit)})
 			}
 			b.record(ctx, r, nil)
 		}
 	}
 }
 
+// title names the row and the sizes of its data.
+func (row growthRow) title(scale float64) string {
+	describe := func(x growthSide) string {
+		if x.name == "etcd" {
+			return x.name
+		}
+		return describeObjects(scaled(x.objects, scale), x.bytes)
+	}
+	return fmt.Sprintf("%s: %s against %s", row.name, describe(row.sides[1]), describe(row.sides[0]))
+}
+
 // rounds returns the figures of each round on one side.
 func (row growthRow) rounds(ctx context.Context, s settings, side int) (all [][]float64, err error) {
 	x := row.sides[side]
 	s.dir, s.kvdFlags = filepath.Join(s.dir, fmt.Sprint(row.name, ".", side)), x.flags+" "+s.kvdFlags
+	s.variant = variantEtcd
 	c, err := startBounds(ctx, s, x.name)
 	if err != nil {
 		return nil, err
@@ -165,25 +177,12 @@ func (g *growthCluster) settle(ctx context.Context) error {
 	const step, stepsMax = 500 * time.Millisecond, 120
 	writeBack()
 	for range stepsMax {
-		used, err := g.cpuOf(func() error { pause(ctx, step); return ctx.Err() })
+		used, err := cpuDuring(g.processes(), func() error { pause(ctx, step); return ctx.Err() })
 		if err != nil || used < step/10 {
 			return err
 		}
 	}
 	return nil
-}
-
-// cpuOf returns the CPU time that the servers use during a call.
-func (g *growthCluster) cpuOf(call func() error) (time.Duration, error) {
-	before, err := serverCPU(g.processes())
-	if err == nil {
-		err = call()
-	}
-	if err != nil {
-		return 0, err
-	}
-	after, err := serverCPU(g.processes())
-	return after - before, err
 }
 
 // cpuPer calls do once to warm up, and then for g.length. Each call does the given number of units
@@ -193,7 +192,7 @@ func (g *growthCluster) cpuPer(units int, do func() error) ([]float64, error) {
 		return nil, err
 	}
 	calls := 0
-	used, err := g.cpuOf(func() (err error) {
+	used, err := cpuDuring(g.processes(), func() (err error) {
 		for began := time.Now(); err == nil && time.Since(began) < g.length; calls++ {
 			err = do()
 		}

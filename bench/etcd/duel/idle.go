@@ -13,12 +13,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The targets for idle partitions: percent of one CPU per node, and bytes per replica.
-const (
-	idleCPUFloor, idleCPUGoal     = 3.0, 1.0
-	idleBytesFloor, idleBytesGoal = 20_000.0, 8_000.0
-)
-
 // Parameters of the wait for a cluster to become idle.
 const (
 	asleepShare    = 0.99 // fraction of groups that must sleep before the measurement
@@ -45,8 +39,7 @@ func (f idleFigures) bytesPerReplica() float64 {
 
 // runIdle measures the sides one after the other.
 func runIdle(ctx context.Context, s settings, about string, out io.Writer) error {
-	t := table{head: []string{"node", "replicas", "leads", "asleep of these", "CPU % of a core", "RSS MiB", "RSS before MiB", "RSS bytes/replica", "live heap MiB"}}
-	verdicts := ""
+	t := table{head: []string{"node", "replicas", "leaders", "sleeping leaders", "CPU % of a core", "RSS MiB", "RSS before MiB", "RSS bytes/replica", "live heap MiB"}}
 	for _, name := range s.sides {
 		figures, err := idleOf(ctx, s, name, out)
 		if err != nil {
@@ -55,18 +48,13 @@ func runIdle(ctx context.Context, s settings, about string, out io.Writer) error
 		for _, f := range figures {
 			t.rows = append(t.rows, f.row())
 		}
-		if name == "kvd" {
-			verdicts = idleVerdicts(figures)
-		}
 	}
 	fmt.Fprintln(out)
 	t.writeText(out)
-	fmt.Fprint(out, verdicts)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %d idle partitions\n\n%s\nOver %v s, nothing else asked of them. The resident size is that of the process as it is, with what the collector has not given back; "+
-		"per replica: what was added since there were no partitions. etcd beside: its one group, idle.\n\n", s.idle, about, s.seconds)
+	fmt.Fprintf(&b, "# %d idle partitions\n\n%s\nMeasured for %v s without requests. The resident size includes memory that the garbage collector has not released. "+
+		"The size per replica is the growth since before the partitions were created. etcd has one idle group.\n\n", s.idle, about, s.seconds)
 	t.writeMarkdown(&b)
-	fmt.Fprint(&b, verdicts)
 	return writeFile(s.markdown, b.String())
 }
 
@@ -82,17 +70,6 @@ func (f idleFigures) row() []string {
 		f.name, fmt.Sprint(f.replicas), fmt.Sprint(f.leaders), fmt.Sprint(f.asleep), format(f.cpuPercent), format(float64(f.residentBytes) / (1 << 20)),
 		format(float64(f.baseBytes) / (1 << 20)), perReplica, heap,
 	}
-}
-
-// idleVerdicts compares the worst node with the targets.
-func idleVerdicts(figures []idleFigures) string {
-	cpu, size := 0.0, 0.0
-	for _, f := range figures {
-		cpu, size = max(cpu, f.cpuPercent), max(size, f.bytesPerReplica())
-	}
-	return fmt.Sprintf("kvd, worst node: CPU %s %% of a core; floor <= %v, goal <= %v: %s\n\nkvd, worst node: %s bytes a replica; floor <= %v, goal <= %v: %s\n",
-		format(cpu), idleCPUFloor, idleCPUGoal, verdict{floor: idleCPUFloor, goal: idleCPUGoal, atMost: true}.judge(cpu),
-		format(size), idleBytesFloor, idleBytesGoal, verdict{floor: idleBytesFloor, goal: idleBytesGoal, atMost: true}.judge(size))
 }
 
 func idleOf(ctx context.Context, s settings, name string, out io.Writer) ([]idleFigures, error) {
@@ -181,11 +158,11 @@ func (s *kvdSide) createIdle(ctx context.Context, partitions int, into []idleFig
 		err := s.client.Admin().CreateKeyspace(opCtx, fmt.Sprintf("idle%d", n), client.ByHash(part))
 		cancel()
 		if err != nil {
-			return fmt.Errorf("after %.0f s, making %d of %d partitions: %w", time.Since(began).Seconds(), part, partitions, err)
+			return fmt.Errorf("after %.0f s, creating %d of %d partitions: %w", time.Since(began).Seconds(), part, partitions, err)
 		}
 		left -= part
 	}
-	fmt.Fprintf(out, "  made %d partitions in %.1f s\n", partitions, time.Since(began).Seconds())
+	fmt.Fprintf(out, "  created %d partitions in %.1f s\n", partitions, time.Since(began).Seconds())
 	for deadline := time.Now().Add(asleepMax); ; {
 		pause(ctx, asleepInterval)
 		all, asleep, err := s.countAsleep(ctx, into)

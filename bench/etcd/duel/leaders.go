@@ -3,9 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
-
-	"github.com/kvd-db/kvd/kv"
 )
 
 // Leaders move toward the source of writes or timestamps. They count as settled once their
@@ -16,32 +15,44 @@ const (
 	followMax       = 2 * time.Minute
 )
 
-// awaitLeaders lets kvd's leaders settle under writes, unless they have not moved since they last
-// settled. It does nothing with delayed links, where they settle once after loading, or in a paired
-// comparison, which places them itself. Points with a watcher write too little to move leaders, so
-// they are measured with spread leaders.
+// awaitLeaders waits until kvd's leaders are spread or gathered, as the contender requires. It
+// gathers them itself, because kvd would need about 20 s of writes for that.
+//
+// Paired comparisons and -regions have their own placement, and points with a watcher write too
+// little for kvd to gather their leaders.
 func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
-	space := c.space
-	if !ok || space == spaceEtcd || c.watchers > 0 || d.network.delayed() || d.paired() || k.settled[space] == k.placement(ctx, space) {
+	if !ok || c.connections > 0 || c.watchers > 0 || d.paired() || d.network.regions != nil {
 		return nil
 	}
-	err := d.follow(ctx, s, space)
-	k.settled[space] = k.placement(ctx, space)
-	return err
+	if c.variant == variantSpread || slices.Contains(environmentOf(d.kvdFlags), "KVD_LEADERS=spread") {
+		return retry(ctx, "waiting for the leaders to spread", func(ctx context.Context) error { return k.checkSpread(ctx, c.space) })
+	}
+	return retry(ctx, "gathering the leaders", func(ctx context.Context) error {
+		_, err := k.gatherSpaces(ctx, c.space)
+		return err
+	})
 }
 
-// placement describes where the leaders of a keyspace and of the core are.
-func (s *kvdSide) placement(ctx context.Context, space string) string {
-	replicas, err := s.newestReplicas(ctx)
-	return fmt.Sprint(s.leaders(ctx, space), " ", replicas[kv.SystemPartition].Leader, err)
+// checkSpread returns an error if one node leads more than half of a keyspace's partitions,
+// rounded up.
+func (s *kvdSide) checkSpread(ctx context.Context, space string) error {
+	counts, err := s.leaderCounts(ctx, space)
+	all, most := 0, 0
+	for _, n := range counts {
+		all, most = all+n, max(most, n)
+	}
+	if most > (all+1)/2 {
+		return fmt.Errorf("the leaders are not spread: one node leads %d of %d partitions", most, all)
+	}
+	return err
 }
 
 // follow writes until the leaders stop moving, or followMax has passed.
 func (d *duel) follow(ctx context.Context, s side, space string) error {
 	t, before, same := s.target(space), "", 0
 	for deadline := time.Now().Add(followMax); same < followChecksMin && time.Now().Before(deadline); same++ {
-		for look := time.Now(); time.Since(look) < followInterval; {
+		for began := time.Now(); time.Since(began) < followInterval; {
 			if err := settleRound(ctx, t); err != nil {
 				return err
 			}

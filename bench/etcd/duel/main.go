@@ -43,47 +43,53 @@ func main() {
 // parse reads the flags.
 func parse(args []string) (settings, error) {
 	var s settings
-	var sides, rows, clients string
+	var sides, rows, clients, only string
 	f := flag.NewFlagSet("duel", flag.ContinueOnError)
 	f.StringVar(&s.kvd, "kvd", "../../bin/kvd", "the kvd binary")
-	f.StringVar(&s.baseline, "baseline", "", "instead: compare kvd with the `BINARY` of another build, in short turns. With -bad-day: the build whose gaps kvd must match")
-	f.BoolVar(&s.snapshotCost, "snapshot-cost", false, "instead, or with -baseline: compare the default snapshots of kvd's client with lazy ones, in short turns")
+	f.StringVar(&s.baseline, "baseline", "", "mode: compare kvd with the `BINARY` of another build, in short turns. With -bad-day: also measure that build's failovers")
+	f.BoolVar(&s.snapshotCost, "snapshot-cost", false, "mode, alone or with -baseline: compare the default snapshots of kvd's client with lazy ones, in short turns")
 	f.StringVar(&s.etcdnode, "etcdnode", "", "the etcdnode binary (default: built by go build)")
-	f.StringVar(&s.postgres, "postgres", "postgres", "the postgres binary, of PostgreSQL 15 or newer; without one that side is left out")
-	f.StringVar(&s.dir, "dir", os.TempDir(), "where the data of all servers is put, in a directory of its own that is removed at the end")
-	f.StringVar(&s.points, "points", "", "points or groups of them to measure, with commas between (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
-	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "sides that take part, as far as points need them")
+	f.StringVar(&s.postgres, "postgres", "postgres", "the server binary of PostgreSQL 15 or newer; that side is skipped if it is missing")
+	f.StringVar(&s.dir, "dir", os.TempDir(), "parent of the temporary directory for the servers' data")
+	f.StringVar(&s.points, "points", "", "comma-separated points or groups to measure (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
+	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "the systems to measure, if the points use them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured part of a round, 10 by default; a quarter of it, 3 at most, is warm-up before it. With -idle: how long is looked on, 30 by default. With -bad-day: how long a lasting fault lasts, 15 to 60 by default. With -bounds: how long a load lasts at least, 4 by default. With -growth: 3 by default")
-	f.IntVar(&s.keys, "keys", 100_000, "keys that are loaded")
-	f.DurationVar(&s.rest, "rest", time.Second, "pause after a side was resumed")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -idle: length of the observation (default 30). With -bad-day: length of a sustained fault (default 15 to 60). With -bounds: minimum length of a load (default 4). With -growth, the default is 3")
+	f.IntVar(&s.keys, "keys", 100_000, "number of keys to load")
+	f.DurationVar(&s.rest, "rest", time.Second, "pause before each turn")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
-	f.Float64Var(&s.scale, "scale", 1, "part of the objects that large points have, as 0.01 for a quick run")
-	f.StringVar(&s.kvdFlags, "kvd-flags", "", "more flags for kvd start, as \"--memory-limit 512MiB\"")
+	f.Float64Var(&s.scale, "scale", 1, "factor for the data size of the large points, -bounds and -growth, such as 0.01 for a quick run")
+	f.StringVar(&s.kvdFlags, "kvd-flags", "", "additional flags of kvd start, such as \"--memory-limit 512MiB\"; kvd etcd receives them as KVD_* variables")
 	f.StringVar(&s.profile, "profile", "", "with -stages: write the sum of all CPU profiles to `FILE`")
 	f.BoolVar(&s.stages, "stages", false, "profile kvd's nodes in each round of a workload, and print the CPU time per operation of the event loop, the applier and the log")
-	f.BoolVar(&s.tls, "tls", false, "etcd and kvd encrypt all connections, and check the certificates of clients and peers; postgres is left out")
+	f.BoolVar(&s.tls, "tls", false, "use TLS with client certificates on all connections of etcd and kvd, and skip PostgreSQL")
 	f.BoolVar(&s.keep, "keep", false, "keep the directory with data and logs; with -bad-day, only the logs")
-	f.DurationVar(&s.delay, "delay", 0, "run the client and the three servers of each side on hosts of their own, whose links are late by so much one way, as 0.5ms; needs Linux and root")
-	f.IntVar(&s.failovers, "failover", 0, "instead: kill -9 of the node that leads, so many times, on each side")
+	f.DurationVar(&s.delay, "delay", 0, "run the client and each server on its own simulated host, with this one-way link delay, such as 0.5ms; needs Linux and root")
+	f.IntVar(&s.failovers, "failover", 0, "mode: kill the leader `N` times on each side, and measure the gaps in writes")
 	f.IntVar(&s.partitions, "partitions", 300, "with -failover: hash partitions of kvd")
-	f.IntVar(&s.idle, "idle", 0, "instead: the cost of so many idle partitions")
-	f.Float64Var(&s.size, "size", 0, "instead: a store of so many GB, objects and their history, against a tenth of it, by etcd's client")
-	f.Func("regions", "instead: what a client waits for beside each node of kvd, if each node is in a region of its own. `DELAYS` are three, one way, between regions 1 and 2, 1 and 3, 2 and 3, as 1ms,15ms,15ms; "+
-		"-delay is that within a region", func(text string) (err error) {
+	f.IntVar(&s.idle, "idle", 0, "mode: measure the cost of `N` idle partitions")
+	f.Float64Var(&s.size, "size", 0, "mode: compare a store of this many `GB`, including history, with a tenth of that, through etcd's client")
+	f.Func("regions", "mode: put each kvd node in its own region, and measure the latency of a client in each. The one-way `DELAYS` are between regions 1 and 2, 1 and 3, and 2 and 3, such as 1ms,15ms,15ms; "+
+		"-delay applies within a region", func(text string) (err error) {
 		s.regions, err = parseDistances(text)
 		return err
 	})
-	f.BoolVar(&s.badDay, "bad-day", false, "instead: slow disks, busy CPUs, lost leaders and restarts, each against its target; slow disks need strace")
+	f.BoolVar(&s.badDay, "bad-day", false, "mode: inject slow disks, busy CPUs, lost leaders and restarts; slow disks need strace")
 	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ",")+". With -growth: "+strings.Join(growthRowNames(), ","))
-	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: whose client libraries send the requests")
+	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: the client libraries that send the requests")
 	f.IntVar(&s.stops, "stops", 10, "with -bad-day: how often the leader is killed, and how often it is frozen")
 	f.BoolVar(&s.parallel, "parallel", false, "with -bad-day: run clusters side by side in the situations that need little CPU")
+	f.StringVar(&s.tables, "tables", "", "mode: measure with fixed settings, and rewrite the marked tables in the Markdown `FILE`")
+	f.StringVar(&only, "only", "", "with -tables: the tables to regenerate (default all): "+strings.Join(publishedNames(), ","))
 	s.boundsFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
 	s.sides, s.rows, s.clients = splitList(sides), splitList(rows), splitList(clients)
+	s.only = splitList(only)
+	if err := s.validateTables(f); err != nil {
+		return s, err
+	}
 	if s.points == "" && s.delay > 0 {
 		s.points = groupCloud
 	}
@@ -144,49 +150,49 @@ func (m modes) given() (n int) {
 func (s settings) validate(rest []string) error {
 	switch {
 	case len(rest) > 0:
-		return fmt.Errorf("what is %q? there are only flags", rest[0])
+		return fmt.Errorf("unexpected argument %q: duel takes only flags", rest[0])
 	case s.rounds < 1 || s.rounds > bench.RoundsMax:
-		return fmt.Errorf("-rounds is %d, it must lie in 1..%d", s.rounds, bench.RoundsMax)
+		return fmt.Errorf("-rounds is %d, but must be between 1 and %d", s.rounds, bench.RoundsMax)
 	case s.seconds < 0.1 && s.seconds != 0:
-		return fmt.Errorf("-seconds is %v, it must be 0.1 or more", s.seconds)
+		return fmt.Errorf("-seconds is %v, but must be 0.1 or more", s.seconds)
 	case s.profile != "" && !s.stages:
 		return errors.New("-profile needs -stages")
 	case s.stages && s.seconds < 1:
 		return errors.New("-stages needs rounds of at least a second: raise -seconds")
 	case s.scale <= 0 || s.scale > 1:
-		return fmt.Errorf("-scale is %v, it must be more than 0 and at most 1", s.scale)
+		return fmt.Errorf("-scale is %v, but must be more than 0 and at most 1", s.scale)
 	case s.keys < 100:
-		return fmt.Errorf("-keys is %d, it must be 100 or more", s.keys)
+		return fmt.Errorf("-keys is %d, but must be 100 or more", s.keys)
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
-		return fmt.Errorf("-partitions is %d, it must lie in 1..%d", s.partitions, kv.HashPartitionsMax)
+		return fmt.Errorf("-partitions is %d, but must be between 1 and %d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds and -growth are modes of their own: give one of them")
+		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds and -growth are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
-		return errors.New("-baseline and -snapshot-cost compare points, and go with no other mode except -baseline with -bad-day")
+		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
 		return errors.New("-failover, -idle and -size must not be negative")
 	case s.delay < 0 || s.delay > delayMax:
-		return fmt.Errorf("-delay is %v, it must lie in 0s..%v", s.delay, delayMax)
+		return fmt.Errorf("-delay is %v, but must be between 0s and %v", s.delay, delayMax)
 	case s.delay > 0 && s.idle > 0:
-		return errors.New("-idle asks for nothing that late links would change: leave out -delay")
+		return errors.New("-idle sends no requests that a delay would affect: omit -delay")
 	case (s.bounds || s.growth) && (s.tls || !slices.Contains(s.sides, "kvd")):
-		return errors.New("-bounds and -growth measure kvd, without TLS: leave out -tls and -sides")
+		return errors.New("-bounds and -growth measure kvd, without TLS: omit -tls and -sides")
 	case s.delay > 0 && (s.badDay || s.bounds || s.growth):
-		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: leave out -delay")
+		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: omit -delay")
 	case s.stops < 1:
-		return fmt.Errorf("-stops is %d, it must be 1 or more", s.stops)
+		return fmt.Errorf("-stops is %d, but must be 1 or more", s.stops)
 	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth:
 		return errors.New("-rows selects rows of -bad-day, -bounds or -growth: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
-		return fmt.Errorf("-clients is %q: there are only etcd and kvd", s.clients)
+		return fmt.Errorf("-clients is %q: the clients are etcd and kvd", s.clients)
 	}
 	for _, side := range s.sides {
 		if side != "etcd" && side != "kvd" && side != "postgres" {
-			return fmt.Errorf("-sides: there is no side %q, only etcd, kvd and postgres", side)
+			return fmt.Errorf("-sides: unknown side %q; the sides are etcd, kvd and postgres", side)
 		}
 	}
 	if len(s.sides) == 0 {
-		return errors.New("-sides names no side: it is some of etcd, kvd and postgres")
+		return errors.New("-sides is empty: choose among etcd, kvd and postgres")
 	}
 	return nil
 }
@@ -197,6 +203,18 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	if s.tables != "" {
+		return runTables(ctx, s, out)
+	}
+	return s.withEnvironment(ctx, out, func(about string, chosen []point) error {
+		_, err := runMode(ctx, s, about, chosen, out)
+		return err
+	})
+}
+
+// withEnvironment completes s with the network, the directory and the binaries of a run, and calls
+// measure with the report's header and the selected points. It then removes what it has created.
+func (s *settings) withEnvironment(ctx context.Context, out io.Writer, measure func(about string, chosen []point) error) error {
 	chosen, err := s.selectSides(out)
 	if err != nil {
 		return err
@@ -230,24 +248,30 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	about += links
 	fmt.Fprint(out, about)
+	return measure(about, chosen)
+}
+
+// runMode runs the selected mode. The modes that -tables uses also return a summary.
+func runMode(ctx context.Context, s settings, about string, chosen []point, out io.Writer) (summary table, err error) {
 	switch {
 	case s.paired():
-		return runPaired(ctx, s, about, chosen, out)
+		err = runPaired(ctx, s, about, chosen, out)
 	case s.badDay:
-		return runBadDay(ctx, s, about, out)
+		summary, err = runBadDay(ctx, s, about, out)
 	case s.bounds || s.growth:
-		return runBounds(ctx, s, about, out)
+		summary, err = runBounds(ctx, s, about, out)
 	case s.failovers > 0:
-		return runFailover(ctx, s, about, out)
+		err = runFailover(ctx, s, about, out)
 	case s.idle > 0:
-		return runIdle(ctx, s, about, out)
+		err = runIdle(ctx, s, about, out)
 	case s.regions != nil:
-		return runRegions(ctx, s, about, out)
+		err = runRegions(ctx, s, about, out)
 	case s.size > 0:
-		s.etcdPort = true
-		return runSize(ctx, s, about, out)
+		err = runSize(ctx, s, about, out)
+	default:
+		summary, err = runDuel(ctx, s, about, chosen, out)
 	}
-	return runDuel(ctx, s, about, chosen, out)
+	return summary, err
 }
 
 // selectSides reduces s.sides to the sides that the run needs, and drops PostgreSQL if it is not
@@ -268,7 +292,7 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 		return nil, nil
 	}
 	if s.paired() {
-		chosen, err := choose(s.points, []string{"etcd", "kvd", "postgres"}) // keep all verdicts, which select the metrics
+		chosen, err := choose(s.points, []string{"etcd", "kvd", "postgres"}) // keep all comparisons, which select the metrics
 		s.sides = []string{"kvd"}
 		return chosen, err
 	}
@@ -286,28 +310,20 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	if s.postgres, err = exec.LookPath(s.postgres); err == nil {
 		return chosen, nil
 	}
-	fmt.Fprintf(out, "postgres is left out: %v: install PostgreSQL 15 or newer, or name its server with -postgres\n", err)
+	fmt.Fprintf(out, "postgres is skipped: %v: install PostgreSQL 15 or newer, or name its server with -postgres\n", err)
 	s.sides = without("postgres")
 	return choose(s.points, s.sides)
 }
 
-func runDuel(ctx context.Context, s settings, about string, chosen []point, out io.Writer) error {
-	s.etcdPort = slices.ContainsFunc(chosen, point.usesEtcdClient)
+func runDuel(ctx context.Context, s settings, about string, chosen []point, out io.Writer) (table, error) {
 	d := &duel{settings: s, out: out}
 	defer d.stop()
-	for _, name := range s.needed(slices.DeleteFunc(slices.Clone(chosen), func(p point) bool { return p.dedicated })) {
-		started, err := startSide(ctx, s, name, out)
-		if err != nil {
-			return err
-		}
-		d.order = append(d.order, started)
-	}
 	all, err := d.run(ctx, chosen)
 	if len(all) > 0 {
 		d.writeEnd(all)
 		err = errors.Join(err, writeFile(s.markdown, d.markdownText(about, all)))
 	}
-	return err
+	return comparisonTable(all), err
 }
 
 // needed returns the sides that the points use.

@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/host/child"
 )
 
-// network is the network of a run. Either all processes use 127.0.0.1, or each server and the client
-// run on separate simulated hosts with delayed links.
+// network connects the processes of a run. Either all processes use 127.0.0.1, or each server and
+// the client run on separate simulated hosts with delayed links.
 type network struct {
 	lab      *lab.Lab      // nil without simulated hosts
 	delay    time.Duration // one way, within a region
@@ -137,11 +137,11 @@ func (g *network) enter() (string, error) {
 	const tries = 25
 	var b strings.Builder
 	if g.regions == nil {
-		fmt.Fprintf(&b, "links are %v late, one way", g.delay)
+		fmt.Fprintf(&b, "one-way link delay: %v", g.delay)
 	} else {
-		fmt.Fprintf(&b, "links are late, one way: %v; %v within a region", g.regions, g.delay)
+		fmt.Fprintf(&b, "one-way link delays: %v; %v within a region", g.regions, g.delay)
 	}
-	b.WriteString("; there and back over TCP, in ms:")
+	b.WriteString("; TCP round trips in ms:")
 	hosts := g.lab.Hosts()
 	for from := range hosts {
 		for to := range from {

@@ -56,7 +56,7 @@ func TestDistances(t *testing.T) {
 	}
 	g = &network{delay: ms}
 	if a, b := g.oneWay(0, 1, 0), g.oneWay(clientHost, 2, 0); a != ms || b != ms {
-		t.Errorf("without regions links are late by %v and %v, want %v", a, b, ms)
+		t.Errorf("without regions links are delayed by %v and %v, want %v", a, b, ms)
 	}
 }
 

@@ -34,11 +34,11 @@ type pairing struct {
 	ofBuilds bool
 }
 
-// pairingsOf returns the pairings for each kvd contender that has a verdict in p.
+// pairingsOf returns the pairings for each kvd contender that has a comparison in p.
 func pairingsOf(p point, s settings) (all []pairing) {
 	for i, c := range p.contenders {
 		var metrics []metric
-		for _, v := range p.verdicts {
+		for _, v := range p.comparisons {
 			if v.of == i && c.side == "kvd" {
 				metrics = append(metrics, v.metric)
 			}
@@ -89,10 +89,6 @@ func (p pairing) schedule(s settings) (pairs int, seconds float64) {
 
 // runPaired implements -baseline and -snapshot-cost.
 func runPaired(ctx context.Context, s settings, about string, chosen []point, out io.Writer) error {
-	s.etcdPort, s.sides = slices.ContainsFunc(chosen, point.usesEtcdClient), []string{"kvd"}
-	if s.baseline != "" {
-		s.sides = []string{sideBaseline, "kvd"}
-	}
 	groups := [][]pairing{nil} // the pairings of a group share clusters
 	for _, p := range chosen {
 		if p.dedicated {
@@ -132,13 +128,6 @@ func comparePairings(ctx context.Context, s settings, pairings []pairing, out io
 	}
 	d := &duel{settings: s, out: out, loaded: map[string]time.Time{}, errors: errorCounts{}, etcds: connections{}}
 	defer d.stop()
-	for _, name := range s.sides {
-		started, err := startSide(ctx, s, name, out)
-		if err != nil {
-			return nil, err
-		}
-		d.order = append(d.order, started)
-	}
 	var errs []error
 	for _, p := range pairings {
 		began := time.Now()
@@ -172,13 +161,13 @@ type turnFunc func(number int) (f figures, ops, failed int64, err error)
 // comparePairing takes the turns in the order AB BA AB BA, so that neither variant always follows
 // the other and a drift of the machine's speed cancels.
 func (d *duel) comparePairing(ctx context.Context, r *pairedResult) error {
-	own := *d
+	defer func(seconds float64) { d.seconds = seconds }(d.seconds)
 	var pairs int
-	pairs, own.seconds = r.schedule(d.settings)
+	pairs, d.seconds = r.schedule(d.settings)
 	var turns [2]turnFunc
 	var err error
 	for i, c := range r.variants {
-		if turns[i], err = own.prepareTurns(ctx, r.point, c); err != nil {
+		if turns[i], err = d.prepareTurns(ctx, r.point, c); err != nil {
 			return fmt.Errorf("%s: %w", c.side, err)
 		}
 	}
@@ -205,7 +194,7 @@ func (d *duel) comparePairing(ctx context.Context, r *pairedResult) error {
 
 func (d *duel) cpuOf(variants [2]contender) (used [2]time.Duration, err error) {
 	for i, c := range variants {
-		if used[i], err = serverCPU(d.side(c.side).processes()); err != nil {
+		if used[i], err = serverCPU(d.side(c.cluster()).processes()); err != nil {
 			break
 		}
 	}
@@ -218,7 +207,7 @@ func (d *duel) prepareTurns(ctx context.Context, p point, c contender) (turnFunc
 	if err := d.load(ctx, p, c); err != nil {
 		return nil, err
 	}
-	s := d.side(c.side).(*kvdSide)
+	s := d.side(c.cluster()).(*kvdSide)
 	if !d.network.delayed() { // with delayed links, kvd places the leaders by latency
 		if err := retry(ctx, "placing the leaders", s.placeLeaders); err != nil {
 			return nil, err

@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// regressionAllowed is how much worse than its baseline a build may be.
-const regressionAllowed = 0.05
-
 // pairedResult holds the results of a pairing. Each array has an element for each variant.
 type pairedResult struct {
 	pairing
@@ -24,11 +21,8 @@ type pairedResult struct {
 // estimate is a median of ratios with its confidence interval.
 type estimate struct{ median, low, high float64 }
 
-// pairsMin is the fewest ratios whose range is a 95 % confidence interval for their median.
-const pairsMin = 6
-
 // estimateOf returns the median with its 95 % confidence interval by the sign test, which assumes no
-// distribution. Fewer than pairsMin ratios get their range.
+// distribution. Fewer than six ratios get their range.
 func estimateOf(ratios []float64) estimate {
 	sorted := slices.DeleteFunc(slices.Clone(ratios), math.IsNaN)
 	slices.Sort(sorted)
@@ -55,26 +49,6 @@ func (r pairedResult) ratios(m metric) estimate {
 	return estimateOf(all)
 }
 
-// judgeBuild returns the verdict for the median. It marks the verdict as uncertain if there are too
-// few pairs, or if the interval also allows the opposite verdict.
-func judgeBuild(e estimate, pairs int, m metric) string {
-	good := func(x float64) bool { return x <= 1+regressionAllowed }
-	if m == opsPerSecond {
-		good = func(x float64) bool { return x >= 1-regressionAllowed }
-	}
-	text := "WORSE"
-	switch {
-	case math.IsNaN(e.median):
-		return "not measured"
-	case good(e.median):
-		text = "met"
-	}
-	if pairs < pairsMin || good(e.low) != good(e.high) {
-		text += ", uncertain"
-	}
-	return text
-}
-
 // rows returns one table row per metric.
 func (r pairedResult) rows() (rows [][]string) {
 	for _, m := range r.metrics {
@@ -83,28 +57,22 @@ func (r pairedResult) rows() (rows [][]string) {
 			rows = append(rows, append(cells, "-", "-", "-", "-", "-", "-", "FAILED: "+oneLine(r.failure.Error())))
 			continue
 		}
-		e, cpu, verdict := r.ratios(m), r.ratios(serverCPUMicros).median, "reported"
-		if r.ofBuilds {
-			verdict = judgeBuild(e, len(r.turns[1]), m)
-			if r.point.trial == nil {
-				cpu = ratio(r.wholeCPU[1], r.wholeCPU[0])
-			}
-		}
-		if r.errors != [2]int64{} {
-			verdict += fmt.Sprintf("; %d and %d ERRORS", r.errors[0], r.errors[1])
+		e, cpu := r.ratios(m), r.ratios(serverCPUMicros).median
+		if r.ofBuilds && r.point.trial == nil {
+			cpu = ratio(r.wholeCPU[1], r.wholeCPU[0])
 		}
 		rows = append(rows, append(cells, format(medians(r.turns[0])[m]), format(medians(r.turns[1])[m]),
-			format(e.median), format(e.low)+" - "+format(e.high), fmt.Sprint(len(r.turns[1])), format(cpu), verdict))
+			format(e.median), format(e.low)+" - "+format(e.high), fmt.Sprint(len(r.turns[1])), format(cpu), fmt.Sprintf("%d, %d", r.errors[0], r.errors[1])))
 	}
 	return rows
 }
 
 // pairedTables returns the comparison of builds and that of snapshot semantics, in Markdown.
 func pairedTables(all []pairedResult) string {
-	head := func(reference, other, verdict string) table {
-		return table{head: []string{"point", "figure", reference, other, "ratio", "interval", "pairs", "ratio of server CPU/op", verdict}}
+	head := func(reference, other string) table {
+		return table{head: []string{"point", "figure", reference, other, "ratio", "interval", "pairs", "ratio of server CPU/op", "errors"}}
 	}
-	builds, snapshots := head("baseline", "kvd", "at most 5 % worse"), head("lazy snapshots", "default", "verdict")
+	builds, snapshots := head("baseline", "kvd"), head("lazy snapshots", "default")
 	for _, r := range all {
 		t := &snapshots
 		if r.ofBuilds {

@@ -21,26 +21,6 @@ func TestEstimateOf(t *testing.T) {
 	}
 }
 
-func TestJudgeBuild(t *testing.T) {
-	for _, c := range []struct {
-		e    estimate
-		m    metric
-		want string
-	}{
-		{estimate{1.2, 1.1, 1.3}, opsPerSecond, "met"},
-		{estimate{1.2, 1.1, 1.3}, p99MS, "WORSE"},
-		{estimate{0.9, 0.8, 0.94}, opsPerSecond, "WORSE"},
-		{estimate{0.9, 0.8, 0.94}, p50MS, "met"},
-		{estimate{0.96, 0.9, 1}, opsPerSecond, "met, uncertain"},
-		{estimate{1.06, 1, 1.1}, serverCPUMicros, "WORSE, uncertain"},
-		{estimateOf(nil), opsPerSecond, "not measured"},
-	} {
-		if got := judgeBuild(c.e, pairsMin, c.m); got != c.want {
-			t.Errorf("%v of %s: %q, want %q", c.e, metricNames[c.m], got, c.want)
-		}
-	}
-}
-
 // The machine's speed varies by a factor of four, and the ratio within each pair does not.
 func TestPairedTables(t *testing.T) {
 	r := pairedResult{pairing: pairingsOf(speedPoints[0], settings{baseline: "old"})[0], wholeCPU: [2]float64{2, 3}, errors: [2]int64{0, 7}}
@@ -50,7 +30,7 @@ func TestPairedTables(t *testing.T) {
 	failed := r
 	failed.failure = errors.New("no start")
 	text := pairedTables([]pairedResult{r, failed})
-	for _, want := range []string{"| put64 | ops/s | 2000 | 1800 | 0.900 | 0.900 - 0.900 | 3 | 1.50 | WORSE, uncertain; 0 and 7 ERRORS |", "| FAILED: no start |"} {
+	for _, want := range []string{"| put64 | ops/s | 2000 | 1800 | 0.900 | 0.900 - 0.900 | 3 | 1.50 | 0, 7 |", "| FAILED: no start |"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("%q is not in:\n%s", want, text)
 		}
@@ -65,7 +45,7 @@ func TestPairings(t *testing.T) {
 			a, b := x.variants[0], x.variants[1]
 			if x.ofBuilds {
 				builds += len(x.metrics)
-				if a.side != sideBaseline || b.side != "kvd" || a.lazy != b.lazy || a.lazy == p.usesEtcdClient() {
+				if a.side != sideBaseline || b.side != "kvd" || a.lazy != b.lazy || a.lazy == (p.group == groupEtcd) || a.variant != b.variant {
 					t.Errorf("%s compares the builds by %+v and %+v", p.name, a, b)
 				}
 				continue
@@ -75,8 +55,8 @@ func TestPairings(t *testing.T) {
 				t.Errorf("%s compares the snapshots by %+v and %+v", p.name, a, b)
 			}
 		}
-		if builds != len(p.verdicts) {
-			t.Errorf("%s has %d verdicts, and the builds are compared by %d figures", p.name, len(p.verdicts), builds)
+		if builds != len(p.comparisons) {
+			t.Errorf("%s has %d comparisons, and the builds are compared by %d figures", p.name, len(p.comparisons), builds)
 		}
 	}
 	if !slices.Contains(affected, "view10") || !slices.Contains(affected, "putsbesidescan") || slices.Contains(affected, "get64") {
@@ -86,7 +66,7 @@ func TestPairings(t *testing.T) {
 
 func TestPairedDefaults(t *testing.T) {
 	s, err := parse([]string{"-baseline", "old", "-rounds", "3"})
-	if err != nil || s.rounds != 3 || s.seconds != pairedSeconds || s.scale != pairedScale || s.points != "speed,transactions,door" {
+	if err != nil || s.rounds != 3 || s.seconds != pairedSeconds || s.scale != pairedScale || s.points != "speed,transactions,etcd" {
 		t.Errorf("%+v, %v", s, err)
 	}
 	if s, err = parse([]string{"-baseline", "old", "-bad-day"}); err != nil || s.rounds != 3 || s.seconds != 0 {

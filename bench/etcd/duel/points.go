@@ -19,17 +19,17 @@ type point struct {
 	oneKey   bool // all operations on one key
 	// longer multiplies the length of a round; 0 means 1. If contenders share servers and turns are
 	// short, the writes of one contender are flushed and compacted during the other's turn.
-	longer     int
-	rate       float64         // open-loop operations per second; 0 means a closed loop
-	keys       int             // limit on the loaded keys to use; 0 means all
-	valueBytes int             // 0 means 100
-	trial      trial           // runs instead of a workload
-	accounts   int             // for the bank workload; 0 means 100
-	objects    int             // number of objects for a trial, each of valueBytes
-	dedicated  bool            // the point runs on dedicated clusters
-	tx         bench.TxOptions // for the tx workload
-	contenders []contender
-	verdicts   []verdict
+	longer      int
+	rate        float64         // open-loop operations per second; 0 means a closed loop
+	keys        int             // limit on the loaded keys to use; 0 means all
+	valueBytes  int             // 0 means 100
+	trial       trial           // runs instead of a workload
+	accounts    int             // for the bank workload; 0 means 100
+	objects     int             // number of objects for a trial, each of valueBytes
+	dedicated   bool            // the point has its own clusters
+	tx          bench.TxOptions // for the tx workload
+	contenders  []contender
+	comparisons []comparison
 }
 
 // contender is a side together with a way of using it. The first contender of a point is the
@@ -37,6 +37,7 @@ type point struct {
 type contender struct {
 	label     string
 	side      string
+	variant   variant // how the nodes are started, if the side is a build of kvd
 	space     string
 	pinned    bool          // send all requests to the leader
 	scanners  int           // background workers that scan scanRows rows
@@ -55,17 +56,23 @@ type contender struct {
 	leases      int  // background leases, each renewed once per second
 }
 
-// place returns the keyspace name, qualified by the side.
-func (c contender) place() string { return strings.Trim(c.side+"/"+c.space, "/") }
+// cluster returns the name of the cluster that the contender uses.
+func (c contender) cluster() string { return c.variant.cluster(c.side) }
 
-// verdict defines the targets for the ratio of a metric between two contenders of a point.
-type verdict struct {
+// place returns the keyspace name, qualified by the cluster.
+func (c contender) place() string { return strings.Trim(c.cluster()+"/"+c.space, "/") }
+
+// spread returns the same contender on a cluster whose leaders are spread over the nodes.
+func (c contender) spread() contender {
+	c.label, c.variant = c.label+", spread", variantSpread
+	return c
+}
+
+// comparison is the ratio of a metric between two contenders of a point.
+type comparison struct {
 	text   string
 	metric metric
-	of, to int     // indexes of the contenders
-	floor  float64 // if 0, the ratio is only reported
-	goal   float64 // 0 if there is no goal beyond the floor
-	atMost bool    // a smaller ratio is better
+	of, to int // indexes of the contenders
 }
 
 // workloadBank names the bank workload of package bench, which loads its own records.
@@ -85,7 +92,7 @@ const (
 	groupSpeed        = "speed"
 	groupTransactions = "transactions"
 	groupCloud        = "cloud"
-	groupEtcd         = "door"
+	groupEtcd         = "etcd"
 )
 
 var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd}
@@ -96,23 +103,23 @@ var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPo
 var speedPoints = []point{
 	{
 		group: groupSpeed, name: "put64", title: "puts, 64 workers, 100 B, 8 hash partitions", workload: "put", workers: 64,
-		contenders: []contender{etcdAll, kvdHash},
-		verdicts:   []verdict{{text: "puts/s, 64 workers", metric: opsPerSecond, of: 1, floor: 2.5, goal: 5}},
+		contenders:  []contender{etcdAll, kvdHash},
+		comparisons: []comparison{{text: "puts/s, 64 workers", metric: opsPerSecond, of: 1}},
 	},
 	{
 		group: groupSpeed, name: "put256", title: "puts, 256 workers, 100 B, 8 hash partitions", workload: "put", workers: 256,
-		contenders: []contender{etcdAll, kvdHash},
-		verdicts:   []verdict{{text: "puts/s, 256 workers", metric: opsPerSecond, of: 1, floor: 3, goal: 6}},
+		contenders:  []contender{etcdAll, kvdHash},
+		comparisons: []comparison{{text: "puts/s, 256 workers", metric: opsPerSecond, of: 1}},
 	},
 	{
 		group: groupSpeed, name: "put1", title: "puts, 1 worker, 100 B, 8 hash partitions", workload: "put", workers: 1,
-		contenders: []contender{etcdAll, kvdHash},
-		verdicts:   []verdict{{text: "put p50, 1 worker", metric: p50MS, of: 1, floor: 0.85, goal: 0.6, atMost: true}},
+		contenders:  []contender{etcdAll, kvdHash},
+		comparisons: []comparison{{text: "put p50 in ms, 1 worker", metric: p50MS, of: 1}},
 	},
 	{
-		group: groupSpeed, name: "onekey", title: "puts to one single key, 64 workers, 100 B", workload: "put", workers: 64, oneKey: true,
-		contenders: []contender{etcdAll, kvdHash},
-		verdicts:   []verdict{{text: "puts/s to one single key, 64 workers", metric: opsPerSecond, of: 1, floor: 1.5, goal: 4}},
+		group: groupSpeed, name: "onekey", title: "puts to one key, 64 workers, 100 B", workload: "put", workers: 64, oneKey: true,
+		contenders:  []contender{etcdAll, kvdHash},
+		comparisons: []comparison{{text: "puts/s to one key, 64 workers", metric: opsPerSecond, of: 1}},
 	},
 	{
 		group: groupSpeed, name: "put1scan", title: "puts, 1 worker, while the same node serves scans of 10,000 rows", workload: "put", workers: 1,
@@ -122,9 +129,9 @@ var speedPoints = []point{
 			{label: "kvd, alone", side: "kvd", space: spaceHash1, pinned: true},
 			{label: "kvd, with scans", side: "kvd", space: spaceHash1, pinned: true, scanners: 1},
 		},
-		verdicts: []verdict{{
-			text: "put p50, 1 worker, with scans of 10,000 rows on the same node, against alone", metric: p50MS,
-			of: 3, to: 2, floor: 2, goal: 1.3, atMost: true,
+		comparisons: []comparison{{
+			text: "put p50 in ms, 1 worker, with scans of 10,000 rows on the same node, against alone", metric: p50MS,
+			of: 3, to: 2,
 		}},
 	},
 	{
@@ -133,15 +140,15 @@ var speedPoints = []point{
 			{label: "kvd, 1 partition", side: "kvd", space: spaceHash1},
 			{label: "kvd, 16 partitions", side: "kvd", space: spaceHash16},
 		},
-		verdicts: []verdict{{
-			text: "16 partitions against 1, server CPU a put", metric: serverCPUMicros,
-			of: 1, floor: 1.4, goal: 1.1, atMost: true,
+		comparisons: []comparison{{
+			text: "16 partitions against 1, server CPU per put", metric: serverCPUMicros,
+			of: 1,
 		}},
 	},
 	{
-		group: groupSpeed, name: "get64", title: "strong gets, 64 workers, 8 hash partitions", workload: "get", workers: 64,
-		contenders: []contender{etcdAll, kvdHash},
-		verdicts:   []verdict{{text: "strong gets/s, 64 workers", metric: opsPerSecond, of: 1, floor: 2.5, goal: 4}},
+		group: groupSpeed, name: "get64", title: "linearizable gets, 64 workers, 8 hash partitions", workload: "get", workers: 64,
+		contenders:  []contender{etcdAll, kvdHash},
+		comparisons: []comparison{{text: "linearizable gets/s, 64 workers", metric: opsPerSecond, of: 1}},
 	},
 	{
 		group: groupSpeed, name: "scan100", title: "scans of 100 rows, 16 workers (etcd: bounded range)", workload: "scan", workers: 16,
@@ -150,9 +157,9 @@ var speedPoints = []point{
 			{label: "kvd, 8 ranges", side: "kvd", space: spaceRange8},
 			{label: "kvd, 8 hash partitions", side: "kvd", space: spaceHash8},
 		},
-		verdicts: []verdict{
-			{text: "scans/s of 100, 16 workers, keyspace of scheme range", metric: opsPerSecond, of: 1, floor: 2, goal: 4},
-			{text: "scans/s of 100, 16 workers, merged over 8 hash partitions", metric: opsPerSecond, of: 2, floor: 2, goal: 4},
+		comparisons: []comparison{
+			{text: "scans/s of 100 keys, range keyspace, 16 workers", metric: opsPerSecond, of: 1},
+			{text: "scans/s of 100 keys, hash keyspace, 16 workers", metric: opsPerSecond, of: 2},
 		},
 	},
 }
@@ -176,6 +183,15 @@ func namesOf(group string) []string {
 	return names
 }
 
+// currentName translates the names of earlier releases, in which the group etcd was called door.
+func currentName(name string) string {
+	rest, ok := strings.CutPrefix(name, "door")
+	if !ok {
+		return name
+	}
+	return strings.TrimSuffix(groupEtcd+"-"+strings.Replace(rest, "16k", "-16k", 1), "-")
+}
+
 // choose returns the points selected by a list of point and group names, restricted to the
 // contenders of the given sides. An empty list selects the speed group.
 func choose(list string, sides []string) ([]point, error) {
@@ -183,9 +199,10 @@ func choose(list string, sides []string) ([]point, error) {
 	if len(want) == 0 {
 		want = []string{groupSpeed}
 	}
-	for _, w := range want {
-		if len(namesOf(w)) == 0 && !slices.Contains(pointNames(), w) {
-			return nil, fmt.Errorf("there is no point %q: they are %s, and the groups %s", w, strings.Join(pointNames(), " "), strings.Join(groups, " "))
+	for i, w := range want {
+		want[i] = currentName(w)
+		if len(namesOf(want[i])) == 0 && !slices.Contains(pointNames(), want[i]) {
+			return nil, fmt.Errorf("unknown point %q: the points are %s, and the groups are %s", w, strings.Join(pointNames(), " "), strings.Join(groups, " "))
 		}
 	}
 	var chosen []point
@@ -193,33 +210,33 @@ func choose(list string, sides []string) ([]point, error) {
 		if !slices.Contains(want, p.name) && !slices.Contains(want, p.group) {
 			continue
 		}
-		if p = p.only(sides); len(p.contenders) > 0 {
+		if p = p.only(func(i int) bool { return slices.Contains(sides, p.contenders[i].side) }); len(p.contenders) > 0 {
 			chosen = append(chosen, p)
 		}
 	}
 	return chosen, nil
 }
 
-// only returns p with just the contenders of the given sides. It drops verdicts that refer to a
+// only returns p with just the selected contenders. It drops comparisons that refer to a
 // removed contender.
-func (p point) only(sides []string) point {
+func (p point) only(keep func(contender int) bool) point {
 	index := make([]int, len(p.contenders))
 	var kept []contender
 	for i, c := range p.contenders {
 		index[i] = -1
-		if slices.Contains(sides, c.side) {
+		if keep(i) {
 			index[i] = len(kept)
 			kept = append(kept, c)
 		}
 	}
-	var verdicts []verdict
-	for _, v := range p.verdicts {
+	var comparisons []comparison
+	for _, v := range p.comparisons {
 		v.of, v.to = index[v.of], index[v.to]
 		if v.of >= 0 && v.to >= 0 {
-			verdicts = append(verdicts, v)
+			comparisons = append(comparisons, v)
 		}
 	}
-	p.contenders, p.verdicts = kept, verdicts
+	p.contenders, p.comparisons = kept, comparisons
 	return p
 }
 

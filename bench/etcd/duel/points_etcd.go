@@ -5,45 +5,50 @@ import (
 	"slices"
 )
 
-// etcdPoints returns the points that drive both etcd and kvd's etcd port with etcd's client. They
+// etcdPoints returns the points that drive both etcd and kvd etcd with etcd's client. They
 // show the difference that an existing etcd application would see.
 func etcdPoints() []point {
-	all := etcdPuts("", "100 B", 100, 0, 2)
+	lease := etcdClientPair(64, contender{})[1]
+	lease.label, lease.variant = "kvd, lease reads", variantLease
+	all := etcdPuts("", "100 B", 100, 0)
 	all = append(all,
 		point{
-			name: "doorget64", title: "linearizable ranges of one key, 64 clients", workload: "get", workers: 64,
-			contenders: etcdClientPair(64, contender{}),
-			verdicts:   []verdict{{text: "linearizable ranges/s of one key by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 1.8, goal: 2.5}},
+			name: "etcd-get64", title: "linearizable ranges of one key, 64 clients", workload: "get", workers: 64,
+			contenders: append(etcdClientPair(64, contender{}), lease),
+			comparisons: []comparison{
+				{text: "linearizable gets/s, 64 clients", metric: opsPerSecond, of: 1},
+				{text: "linearizable gets/s with `KVD_READ_MODE=lease`, 64 clients", metric: opsPerSecond, of: 2},
+			},
 		},
 		point{
-			name: "doorupdate64", title: "updates under the condition of a revision, as Kubernetes makes them, 64 clients", workload: "put", workers: 64,
-			contenders: etcdClientPair(64, contender{guarded: true}),
-			verdicts:   []verdict{{text: "guarded updates/s by etcd's client, 64 clients", metric: opsPerSecond, of: 1, floor: 2.2, goal: 3}},
+			name: "etcd-update64", title: "updates that are conditional on a revision, as in Kubernetes, 64 clients", workload: "put", workers: 64,
+			contenders:  etcdClientPair(64, contender{guarded: true}),
+			comparisons: []comparison{{text: "guarded updates/s, 64 clients", metric: opsPerSecond, of: 1}},
 		},
 		point{
-			name: "doorwatched64", title: "the same updates, with a watcher of all keys at each server", workload: "put", workers: 64,
-			contenders: etcdClientPair(64, contender{guarded: true, watchers: nodes}),
-			verdicts:   []verdict{{text: "guarded updates/s by etcd's client with three watchers, 64 clients", metric: opsPerSecond, of: 1}},
+			name: "etcd-watched64", title: "the same updates, with a watcher of all keys at each server", workload: "put", workers: 64,
+			contenders:  etcdClientPair(64, contender{guarded: true, watchers: nodes}),
+			comparisons: []comparison{{text: "guarded updates/s with three watchers, 64 clients", metric: opsPerSecond, of: 1}},
 		},
 		point{
-			name: "doorput1", title: "puts of 100 B, one client", workload: "put", workers: 1,
-			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
-			verdicts:   []verdict{{text: "put p50 by etcd's client, one client", metric: p50MS, of: 1, floor: 0.9, goal: 0.7, atMost: true}},
+			name: "etcd-put1", title: "puts of 100 B, one client", workload: "put", workers: 1,
+			contenders:  etcdClientPair(nodes*clientsPerConnection, contender{}),
+			comparisons: []comparison{{text: "put p50 in ms, 1 client", metric: p50MS, of: 1}},
 		},
 		point{
-			name: "doorscan100", title: "ranges of 100 keys, 16 clients", workload: "scan", workers: 16,
-			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
-			verdicts:   []verdict{{text: "ranges/s of 100 keys by etcd's client, 16 clients", metric: opsPerSecond, of: 1, floor: 1.5, goal: 2.5}},
+			name: "etcd-scan100", title: "ranges of 100 keys, 16 clients", workload: "scan", workers: 16,
+			contenders:  etcdClientPair(nodes*clientsPerConnection, contender{}),
+			comparisons: []comparison{{text: "ranges/s of 100 keys, 16 clients", metric: opsPerSecond, of: 1}},
 		},
 	)
 	all = append(all, point{
-		name: "doorwatch", title: "from a put to its event at each of 100 watchers, 100 puts a second", trial: measureWatch,
-		contenders: etcdClientPair(watchers, contender{}),
-		verdicts:   []verdict{{text: "from put to event at 100 watchers, p99", metric: p99MS, of: 1, floor: 1, goal: 0.7, atMost: true}},
+		name: "etcd-watch", title: "from a put to its event at each of 100 watchers, 100 puts a second", trial: measureWatch,
+		contenders:  etcdClientPair(watchers, contender{}),
+		comparisons: []comparison{{text: "put-to-event p99 in ms, 100 watchers", metric: p99MS, of: 1}},
 	}, leasesPoint())
 	// Large values come last, because the 16 KB values and compaction debt that they leave behind
 	// would distort the other points.
-	all = slices.Concat(all, etcdPuts("16k", "16 KB", 16<<10, 10_000, 2.5), largeEtcdPoints())
+	all = slices.Concat(all, etcdPuts("-16k", "16 KB", 16<<10, 10_000), largeEtcdPoints())
 	for i := range all {
 		all[i].group = groupEtcd
 	}
@@ -52,14 +57,14 @@ func etcdPoints() []point {
 
 // etcdPuts returns the put points for one value size, with 64 and 256 clients. If keys is 0, they
 // use all loaded keys.
-func etcdPuts(suffix, length string, bytes, keys int, goal float64) (all []point) {
+func etcdPuts(suffix, length string, bytes, keys int) (all []point) {
 	for _, workers := range []int{64, 256} {
-		text := fmt.Sprintf("puts/s of %s by etcd's client, %d clients", length, workers)
+		text := fmt.Sprintf("puts/s of %s, %d clients", length, workers)
 		all = append(all, point{
-			name: fmt.Sprintf("doorput%d%s", workers, suffix), title: fmt.Sprintf("puts of %s, %d clients", length, workers),
+			name: fmt.Sprintf("etcd-put%d%s", workers, suffix), title: fmt.Sprintf("puts of %s, %d clients", length, workers),
 			workload: "put", workers: workers, valueBytes: bytes, keys: keys,
-			contenders: etcdClientPair(workers, contender{}),
-			verdicts:   []verdict{{text: text, metric: opsPerSecond, of: 1, floor: 1.3, goal: goal}},
+			contenders:  etcdClientPair(workers, contender{}),
+			comparisons: []comparison{{text: text, metric: opsPerSecond, of: 1}},
 		})
 	}
 	return all
@@ -70,17 +75,17 @@ func etcdPuts(suffix, length string, bytes, keys int, goal float64) (all []point
 func largeEtcdPoints() []point {
 	return []point{
 		{
-			name: "doorlist", title: "lists of 100,000 objects of 10 KB in pages of 500", trial: measureLists, objects: 100_000, valueBytes: 10_000, dedicated: true,
-			contenders: etcdClientPair(nodes*clientsPerConnection, contender{}),
-			verdicts:   []verdict{{text: "objects/s of 10 KB, listed in pages of 500", metric: opsPerSecond, of: 1, floor: 1, goal: 2}},
+			name: "etcd-list", title: "lists of objects of 10 KB in pages of 500", trial: measureLists, objects: 100_000, valueBytes: 10_000, dedicated: true,
+			contenders:  etcdClientPair(nodes*clientsPerConnection, contender{}),
+			comparisons: []comparison{{text: "objects/s listed in pages of 500", metric: opsPerSecond, of: 1}},
 		},
 		{
-			name: "doorstore", title: "1 M keys of 1 KB: a store in use, a compaction, a start", trial: measureStore, workers: 64, objects: 1_000_000, valueBytes: 1000, dedicated: true,
+			name: "etcd-store", title: "memory, restart and compaction of a large store", trial: measureStore, workers: 64, objects: 1_000_000, valueBytes: 1000, dedicated: true,
 			contenders: etcdClientPair(64, contender{}),
-			verdicts: []verdict{
-				{text: "resident memory with 1 M keys of 1 KB, largest server", metric: residentMiB, of: 1, floor: 0.7, goal: 0.4, atMost: true},
-				{text: "start with 1 M keys of 1 KB, until a server answers", metric: startSeconds, of: 1, floor: 0.5, goal: 0.1, atMost: true},
-				{text: "longest put beside compaction and defragmentation", metric: stallMS, of: 1, floor: 0.5, goal: 0.05, atMost: true},
+			comparisons: []comparison{
+				{text: "resident MiB", metric: residentMiB, of: 1},
+				{text: "seconds to restart", metric: startSeconds, of: 1},
+				{text: "longest put in ms during compaction and defragmentation", metric: stallMS, of: 1},
 			},
 		},
 	}
@@ -90,10 +95,10 @@ func largeEtcdPoints() []point {
 func leasesPoint() point {
 	const leases = 13_000
 	p := point{
-		name: "doorleases", title: "puts of 100 B, 64 clients, beside 13,000 renewals of leases a second", workload: "put", workers: 64,
+		name: "etcd-leases", title: "puts of 100 B, 64 clients, beside 13,000 lease renewals per second", workload: "put", workers: 64,
 		contenders: slices.Concat(etcdClientPair(64, contender{}), etcdClientPair(64, contender{leases: leases})),
-		verdicts: []verdict{
-			{text: "puts/s beside 13,000 renewals of leases a second, against alone", metric: opsPerSecond, of: 3, to: 1, floor: 0.65, goal: 0.8},
+		comparisons: []comparison{
+			{text: "puts/s beside 13,000 lease renewals per second, against alone", metric: opsPerSecond, of: 3, to: 1},
 		},
 	}
 	for i := range p.contenders {
@@ -115,11 +120,6 @@ func etcdClientPair(clients int, c contender) []contender {
 	c.space, c.connections = spaceEtcd, max(1, clients/clientsPerConnection)
 	etcd, kvd := c, c
 	etcd.label, etcd.side = "etcd", "etcd"
-	kvd.label, kvd.side = "kvd", "kvd"
+	kvd.label, kvd.side, kvd.variant = "kvd", "kvd", variantEtcd
 	return []contender{etcd, kvd}
-}
-
-// usesEtcdClient reports whether the point needs kvd's etcd port.
-func (p point) usesEtcdClient() bool {
-	return slices.ContainsFunc(p.contenders, func(c contender) bool { return c.connections > 0 })
 }

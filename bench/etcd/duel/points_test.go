@@ -19,15 +19,18 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Every point is valid: its workloads and keyspaces exist, its verdicts refer to existing
-// contenders, and its goals are at least as strict as its floors.
+// Every point is valid: its workloads and keyspaces exist, its comparisons refer to existing
+// contenders, and their texts state the placement of the leaders.
 func TestPoints(t *testing.T) {
 	for _, p := range points {
-		if p.trial == nil && (!slices.Contains(bench.Workloads(), p.workload) || p.workers < 1) || len(p.verdicts) == 0 {
-			t.Errorf("%s: workload %q with %d workers and %d verdicts", p.name, p.workload, p.workers, len(p.verdicts))
+		if p.trial == nil && (!slices.Contains(bench.Workloads(), p.workload) || p.workers < 1) || len(p.comparisons) == 0 {
+			t.Errorf("%s: workload %q with %d workers and %d comparisons", p.name, p.workload, p.workers, len(p.comparisons))
 		}
 		for _, c := range p.contenders {
 			if c.side == "kvd" {
+				if c.variant.asEtcd() != (c.connections > 0) {
+					t.Errorf("%s, %s: variant %q with %d etcd connections", p.name, c.label, c.variant, c.connections)
+				}
 				if _, err := schemeOf(c.space, 1000); err != nil {
 					t.Errorf("%s, %s: %v", p.name, c.label, err)
 				}
@@ -42,9 +45,10 @@ func TestPoints(t *testing.T) {
 				t.Errorf("%s, %s: %v", p.name, c.label, err)
 			}
 		}
-		for _, v := range p.verdicts {
-			if v.of == v.to || v.of >= len(p.contenders) || v.to >= len(p.contenders) || v.goal != 0 && (v.goal < v.floor) != v.atMost {
-				t.Errorf("%s: verdict %+v", p.name, v)
+		for _, v := range p.comparisons {
+			if v.of == v.to || v.of >= len(p.contenders) || v.to >= len(p.contenders) ||
+				strings.HasSuffix(v.text, ", spread") != (p.contenders[v.of].variant == variantSpread) {
+				t.Errorf("%s: comparison %+v", p.name, v)
 			}
 		}
 	}
@@ -64,11 +68,11 @@ func TestChoose(t *testing.T) {
 	if err != nil || len(cloud) != len(cloudPoints) || cloud[0].name != "cloudput1" {
 		t.Errorf("%v, %v; want the points of cloud", cloud, err)
 	}
-	door, err := choose("door", both)
-	if err != nil || len(door) != 13 || door[0].name != "doorput64" || door[1].name != "doorput256" || !door[0].usesEtcdClient() || speed[0].usesEtcdClient() {
-		t.Errorf("%v, %v; want the thirteen points of door", door, err)
+	etcd, err := choose("etcd", both)
+	if err != nil || len(etcd) != 13 || etcd[0].name != "etcd-put64" || etcd[1].name != "etcd-put256" {
+		t.Errorf("%v, %v; want the thirteen points of etcd", etcd, err)
 	}
-	if all, err := choose("transactions,speed,cloud,door", both); err != nil || len(all) != len(points) {
+	if all, err := choose("transactions,speed,cloud,etcd", both); err != nil || len(all) != len(points) {
 		t.Errorf("%d points, %v; want all %d", len(all), err, len(points))
 	}
 	if mixed, err := choose("transactions,put64", both); err != nil || len(mixed) != 16 || mixed[0].name != "put64" {
@@ -83,20 +87,20 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-// Without etcd the points that compare kvd with itself keep their verdicts, with the indexes
+// Without etcd the points that compare kvd with itself keep their comparisons, with the indexes
 // of the contenders that are left.
 func TestOnly(t *testing.T) {
 	left, err := choose("put64,put1scan", []string{"kvd"})
 	if err != nil || len(left) != 2 {
 		t.Fatalf("%v, %v", left, err)
 	}
-	if len(left[0].contenders) != 1 || len(left[0].verdicts) != 0 {
+	if len(left[0].contenders) != 1 || len(left[0].comparisons) != 0 {
 		t.Errorf("put64 without etcd: %+v", left[0])
 	}
-	if v := left[1].verdicts; len(left[1].contenders) != 2 || len(v) != 1 || v[0].of != 1 || v[0].to != 0 {
+	if v := left[1].comparisons; len(left[1].contenders) != 2 || len(v) != 1 || v[0].of != 1 || v[0].to != 0 {
 		t.Errorf("put1scan without etcd: %+v", left[1])
 	}
-	if points[4].verdicts[0].of != 3 {
+	if points[4].comparisons[0].of != 3 {
 		t.Error("the table itself was changed")
 	}
 	if left, err = choose("partitions", []string{"etcd"}); err != nil || len(left) != 0 {
@@ -104,30 +108,24 @@ func TestOnly(t *testing.T) {
 	}
 }
 
-func TestJudge(t *testing.T) {
-	more, less := verdict{floor: 2.5, goal: 5}, verdict{floor: 0.85, goal: 0.6, atMost: true}
-	atMostFloor, atLeastFloor := verdict{floor: 1.2, atMost: true}, verdict{floor: 0.5}
-	for _, c := range []struct {
-		v    verdict
-		x    float64
-		want string
-	}{
-		{more, 2.4, "BELOW THE FLOOR"},
-		{more, 2.5, "floor reached"},
-		{more, 5, "goal reached"},
-		{less, 0.9, "BELOW THE FLOOR"},
-		{less, 0.85, "floor reached"},
-		{less, 0.6, "goal reached"},
-		{less, math.NaN(), "not measured"},
-		{atMostFloor, 0.5, "floor reached"},
-		{atMostFloor, 1.3, "BELOW THE FLOOR"},
-		{atLeastFloor, 9, "floor reached"},
-		{atLeastFloor, 0.4, "BELOW THE FLOOR"},
-		{verdict{}, 7, "reported"},
-		{verdict{}, math.NaN(), "not measured"},
+func TestOldNames(t *testing.T) {
+	for _, list := range []string{
+		"door",
+		"doorput64,doorput256,doorget64,doorupdate64,doorwatched64,doorput1,doorscan100,doorwatch,doorleases,doorput6416k,doorput25616k,doorlist,doorstore",
 	} {
-		if got := c.v.judge(c.x); got != c.want {
-			t.Errorf("%v of floor %v, goal %v: %q, want %q", c.x, c.v.floor, c.v.goal, got, c.want)
+		chosen, err := choose(list, []string{"kvd"})
+		if err != nil || !slices.EqualFunc(chosen, namesOf(groupEtcd), func(p point, name string) bool { return p.name == name }) {
+			t.Errorf("%s selects %d points, %v; want the group etcd", list, len(chosen), err)
+		}
+	}
+}
+
+func TestStanding(t *testing.T) {
+	for r, want := range map[[2]float64]string{
+		{1.01, 2}: "ahead", {1, 2}: "tie", {0.9, 1.1}: "tie", {0.5, 1}: "tie", {0.5, 0.99}: "behind", {math.NaN(), math.NaN()}: "not measured",
+	} {
+		if got := standing(r[0], r[1]); got != want {
+			t.Errorf("%v: %q, want %q", r, got, want)
 		}
 	}
 }
@@ -147,12 +145,13 @@ func TestCrossingPoint(t *testing.T) {
 	o := outcomeOf("tx2cross",
 		[]figures{{opsPerSecond: 1000, serverCPUMicros: 900}},
 		[]figures{{opsPerSecond: 1900, serverCPUMicros: 700, attemptsPerTx: 1.25}},
+		[]figures{{opsPerSecond: 900}},
 		[]figures{{opsPerSecond: 4000, serverCPUMicros: 400}})
-	rows := verdictTable([]outcome{o}).rows
-	if len(rows) != 2 || rows[0][1] != "etcd" || rows[0][6] != "floor reached" || rows[1][1] != "kvd, one partition" || rows[1][2] != "1.75" || rows[1][6] != "floor reached" {
+	rows := comparisonTable([]outcome{o}).rows
+	if len(rows) != 3 || rows[0][5] != "ahead" || rows[1][5] != "behind" || rows[2][3] != "1.75" || rows[2][5] != "" {
 		t.Errorf("%q", rows)
 	}
-	if p := o.point; p.txOptions(p.contenders[1]).Cross != 1 || p.txOptions(p.contenders[2]).Cross != 0 {
+	if p := o.point; p.txOptions(p.contenders[1]).Cross != 1 || p.txOptions(p.contenders[3]).Cross != 0 {
 		t.Errorf("%+v", p.contenders)
 	}
 	var text bytes.Buffer
@@ -162,16 +161,17 @@ func TestCrossingPoint(t *testing.T) {
 	}
 }
 
-func TestVerdictTable(t *testing.T) {
+func TestComparisonTable(t *testing.T) {
 	good := outcomeOf("put64",
 		[]figures{{opsPerSecond: 1000}, {opsPerSecond: 2000}, {opsPerSecond: 1100}},
 		[]figures{{opsPerSecond: 5000}, {opsPerSecond: 6000}, {opsPerSecond: 5500}})
+	good.errors[1] = 2
 	bad := outcomeOf("put1")
 	bad.failure = errors.New("broken")
-	got := verdictTable([]outcome{good, bad}).rows
+	got := comparisonTable([]outcome{good, bad}).rows
 	want := [][]string{
-		{"puts/s, 64 workers", "etcd", "5", "3 - 5", ">= 2.50", ">= 5", "goal reached"},
-		{"put p50, 1 worker", "etcd", "-", "-", "<= 0.850", "<= 0.600", "FAILED"},
+		{"Puts/s, 64 workers", "5500", "1100", "5", "3–5", "ahead; 2 errors on kvd"},
+		{"Put p50 in ms, 1 worker", "-", "-", "-", "-", "FAILED"},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("%q, want %q", got, want)
@@ -183,7 +183,7 @@ func TestMarkdown(t *testing.T) {
 	d.errors.add(errorKey{"put64", "kvd", "update", "timeout"}, 3, "it took | too\nlong")
 	d.errors.add(errorKey{"put64", "kvd", "update", "timeout"}, 4, "another")
 	text := d.markdownText("about\n", []outcome{outcomeOf("put64", []figures{{opsPerSecond: 1000, deviceBytes: nan}}, []figures{{opsPerSecond: 2000}})})
-	for _, want := range []string{"| puts/s, 64 workers | etcd | 2 |", "| kvd | 2000 | 2 |", "BELOW THE FLOOR", "| put64 | kvd | update | timeout | 7 | it took / too long |"} {
+	for _, want := range []string{"| Puts/s, 64 workers | 2000 | 1000 | 2 |", "| kvd | 2000 | 2 |", "| Workload | kvd | etcd |", "| put64 | kvd | update | timeout | 7 | it took / too long |"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("there is no %q in\n%s", want, text)
 		}
@@ -210,16 +210,16 @@ func TestParseFlags(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 	if s.points != "" || s.delay != 0 {
-		t.Errorf("nothing was said of links, and the points are %q with links that are %v late", s.points, s.delay)
+		t.Errorf("the default points are %q, with a delay of %v", s.points, s.delay)
 	}
 	if s, err = parse([]string{"-delay", "0.5ms"}); err != nil || s.points != groupCloud || s.delay != 500*time.Microsecond {
-		t.Errorf("-delay 0.5ms measures %q with links that are %v late, %v", s.points, s.delay, err)
+		t.Errorf("-delay 0.5ms measures %q with a delay of %v, %v", s.points, s.delay, err)
 	}
 	if s, err = parse([]string{"-delay", "0.5ms", "-points", "put64"}); err != nil || s.points != "put64" {
 		t.Errorf("points that are named become %q, %v", s.points, err)
 	}
 	if s, err = parse([]string{"-idle", "100"}); err != nil || s.seconds != 30 {
-		t.Errorf("-idle looks on for %v s, %v; want 30", s.seconds, err)
+		t.Errorf("-idle observes for %v s, %v; want 30", s.seconds, err)
 	}
 	for _, bad := range [][]string{
 		{"x"},
@@ -237,6 +237,9 @@ func TestParseFlags(t *testing.T) {
 		{"-delay", "1s"},
 		{"-delay", "1ms", "-idle", "1"},
 		{"-scale", "0"},
+		{"-only", "native"},
+		{"-tables", "f", "-only", "nothing"},
+		{"-tables", "f", "-rounds", "30"},
 		{"-size", "-1"},
 		{"-size", "1", "-idle", "1"},
 	} {
@@ -258,15 +261,15 @@ func TestSelectSides(t *testing.T) {
 	}{
 		{"speed", "", "/bin/sh", 0, []string{"etcd", "kvd"}, 3, false},
 		{"one", "putsbesidescan", "/bin/sh", 0, []string{"kvd"}, 2, false},
-		{"bank", "bank100", "/bin/sh", 0, []string{"kvd", "postgres"}, 2, false},
-		{"bank alone", "bank100", "/does/not/exist", 0, []string{"kvd"}, 1, true},
+		{"bank", "bank100", "/bin/sh", 0, []string{"kvd", "postgres"}, 3, false},
+		{"bank alone", "bank100", "/does/not/exist", 0, []string{"kvd"}, 2, true},
 		{"none asked for", "put1", "/does/not/exist", 0, []string{"etcd", "kvd"}, 2, false},
 		{"failover", "", "/does/not/exist", 3, []string{"etcd", "kvd"}, 0, false},
 	} {
 		var message strings.Builder
 		s := settings{points: c.points, postgres: c.postgres, sides: all, modes: modes{failovers: c.failovers}}
 		chosen, err := s.selectSides(&message)
-		if err != nil || !slices.Equal(s.sides, c.want) || strings.Contains(message.String(), "left out") != c.says || strings.Count(message.String(), "\n") > 1 {
+		if err != nil || !slices.Equal(s.sides, c.want) || strings.Contains(message.String(), "skipped") != c.says || strings.Count(message.String(), "\n") > 1 {
 			t.Errorf("%s: %v, %v, message %q", c.name, s.sides, err, message.String())
 		}
 		if n := len(chosen); (n > 0) != (c.contenders > 0) || n > 0 && len(chosen[n-1].contenders) != c.contenders {
@@ -275,19 +278,19 @@ func TestSelectSides(t *testing.T) {
 	}
 }
 
-// A verdict without a floor is shown as "reported".
+// A comparison with PostgreSQL has no standing.
 func TestReportedPoint(t *testing.T) {
 	p, err := choose("bank100", []string{"kvd", "postgres"})
 	if err != nil || len(p) != 1 {
 		t.Fatalf("%v, %v", p, err)
 	}
-	o := outcome{point: p[0], errors: make([]int64, 2)}
-	for _, f := range []figures{{opsPerSecond: 1000, p99MS: 5}, {opsPerSecond: 2000, p99MS: 20}} {
+	o := outcome{point: p[0], errors: make([]int64, 3)}
+	for _, f := range []figures{{opsPerSecond: 1000, p99MS: 5}, {opsPerSecond: 2000, p99MS: 20}, {}} {
 		o.rounds, o.medians = append(o.rounds, []figures{f}), append(o.medians, f)
 	}
-	got := verdictTable([]outcome{o}).rows
-	if len(got) != 2 || !slices.Equal(got[0][1:], []string{"postgres", "2", "2 - 2", ">= 0.500", "-", "floor reached"}) ||
-		!slices.Equal(got[1][1:], []string{"postgres", "4", "4 - 4", "-", "-", "reported"}) {
+	got := comparisonTable([]outcome{o}).rows
+	if len(got) != 4 || !slices.Equal(got[0][1:], []string{"2000", "1000", "2", "2–2", ""}) ||
+		!slices.Equal(got[2][1:], []string{"20", "5", "4", "4–4", ""}) {
 		t.Errorf("%q", got)
 	}
 }

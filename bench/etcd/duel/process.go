@@ -25,6 +25,7 @@ type process struct {
 	name    string
 	path    string
 	args    []string
+	env     []string // additional environment variables
 	logPath string
 	serves  func(line string) bool // matches the ready line; nil for kvd and etcdnode
 	family  bool                   // suspend and resume its child processes too
@@ -46,7 +47,7 @@ func (p *process) pid() int { return p.child.PID() }
 // start starts the process without waiting for it to become ready.
 func (p *process) start() error {
 	cmd := p.command()
-	cmd.SysProcAttr = attributes(p.as)
+	cmd.Env, cmd.SysProcAttr = append(os.Environ(), p.env...), attributes(p.as)
 	start := func() error {
 		started, err := child.Start(cmd, child.Options{Log: p.logPath, Serves: p.serves})
 		if err != nil {
@@ -164,7 +165,7 @@ func (c *cluster) checkAlive() error {
 	var errs []error
 	for _, p := range c.processes {
 		if !p.child.Running() {
-			errs = append(errs, fmt.Errorf("%s has ended: %s", p.name, lastLine(p.logPath)))
+			errs = append(errs, fmt.Errorf("%s has exited: %s", p.name, lastLine(p.logPath)))
 		}
 	}
 	return errors.Join(errs...)

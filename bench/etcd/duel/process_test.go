@@ -70,7 +70,7 @@ func TestSuspendAndStop(t *testing.T) {
 		t.Errorf("the process is still there, in state %q", stateOf(pid))
 	}
 	if err := c.checkAlive(); err == nil || !strings.Contains(err.Error(), "ready to serve") {
-		t.Errorf("%v; want that it has ended, with the last line of its log", err)
+		t.Errorf("%v; want that it has exited, with the last line of its log", err)
 	}
 }
 

@@ -24,12 +24,12 @@ func parseDistances(text string) (distances, error) {
 			return nil, err
 		}
 		if d < 0 || d > delayMax {
-			return nil, fmt.Errorf("%v must lie in 0s..%v", d, delayMax)
+			return nil, fmt.Errorf("%v must be between 0s and %v", d, delayMax)
 		}
 		all = append(all, d)
 	}
 	if len(all) != len(distancePairs) {
-		return nil, fmt.Errorf("it takes %d distances: between regions 1 and 2, 1 and 3, 2 and 3", len(distancePairs))
+		return nil, fmt.Errorf("%d delays are required: between regions 1 and 2, 1 and 3, 2 and 3", len(distancePairs))
 	}
 	return all, nil
 }
@@ -59,9 +59,9 @@ func regionName(region int) string { return fmt.Sprintf("region=%d", region+1) }
 // regionPoints are measured from each region, with one worker.
 var regionPoints = []point{
 	{name: "put", title: "put", workload: "put", workers: 1, contenders: []contender{kvdHash}},
-	{name: "get", title: "strong get", workload: "get", workers: 1, contenders: []contender{kvdHash}},
+	{name: "get", title: "linearizable get", workload: "get", workers: 1, contenders: []contender{kvdHash}},
 	{
-		name: "stale", title: fmt.Sprintf("get of %v ago", staleReads), workload: "get", workers: 1,
+		name: "stale", title: fmt.Sprintf("get, stale by %v", staleReads), workload: "get", workers: 1,
 		contenders: []contender{{label: "kvd", side: "kvd", space: spaceHash8, stale: staleReads}},
 	},
 	{name: "tx", title: "transaction of 2 keys, 2 partitions", workload: "tx", workers: 1, contenders: []contender{kvdCross}},

@@ -127,74 +127,90 @@ func trialTable(o outcome) table {
 
 func writeText(w io.Writer, o outcome) { figuresTable(o).writeText(w) }
 
-// ratioOf returns the ratio of the two medians that the verdict compares.
-func (v verdict) ratioOf(o outcome) float64 {
-	return ratio(o.medians[v.of][v.metric], o.medians[v.to][v.metric])
-}
-
-// limit formats a floor or a goal.
-func (v verdict) limit(x float64) string {
-	switch {
-	case x == 0:
-		return "-"
-	case v.atMost:
-		return "<= " + format(x)
-	}
-	return ">= " + format(x)
-}
-
-// judge reports whether a ratio reaches the goal, the floor, or neither.
-func (v verdict) judge(x float64) string {
-	reaches := func(limit float64) bool { return x >= limit }
-	if v.atMost {
-		reaches = func(limit float64) bool { return x <= limit }
-	}
-	switch {
-	case math.IsNaN(x):
-		return "not measured"
-	case v.floor == 0:
-		return "reported"
-	case v.goal != 0 && reaches(v.goal):
-		return "goal reached"
-	case reaches(v.floor):
-		return "floor reached"
-	}
-	return "BELOW THE FLOOR"
-}
-
-// spread formats the range of the verdict's ratio over the individual rounds.
-func (v verdict) spread(o outcome) string {
-	low, high := math.Inf(1), math.Inf(-1)
+// ratioRange returns the smallest and the largest ratio of a single round, or NaN if there is none.
+func (v comparison) ratioRange(o outcome) (low, high float64) {
+	var ratios []float64
 	for r := range o.rounds[v.of] {
 		if x := ratio(o.rounds[v.of][r][v.metric], o.rounds[v.to][r][v.metric]); !math.IsNaN(x) {
-			low, high = min(low, x), max(high, x)
+			ratios = append(ratios, x)
 		}
 	}
-	if low > high {
-		return "-"
-	}
-	return format(low) + " - " + format(high)
+	slices.Sort(ratios)
+	return quantile(ratios, 0), quantile(ratios, 1)
 }
 
-// verdictTable compares all outcomes with their floors and goals.
-func verdictTable(all []outcome) table {
-	t := table{head: []string{"point", "against", "ratio", "rounds", "floor", "goal", "verdict"}}
-	for _, o := range all {
-		for _, v := range o.point.verdicts {
-			row := []string{v.text, o.point.contenders[v.to].label, "-", "-", v.limit(v.floor), v.limit(v.goal), "FAILED"}
-			if o.failure == nil {
-				x := v.ratioOf(o)
-				row[2], row[3], row[6] = format(x), v.spread(o), v.judge(x)
-			}
-			t.rows = append(t.rows, row)
+func formatRange(low, high float64) string { return format(low) + "–" + format(high) }
+
+// standing classifies the range of kvd's throughput relative to etcd's.
+func standing(low, high float64) string {
+	switch {
+	case math.IsNaN(low):
+		return "not measured"
+	case low > 1:
+		return "ahead"
+	case high < 1:
+		return "behind"
+	}
+	return "tie"
+}
+
+// cells returns the comparison's row of comparisonTable.
+func (v comparison) cells(o outcome) []string {
+	text := capitalize(v.text)
+	if o.objects > 0 {
+		text += fmt.Sprintf(" (%s)", describeObjects(o.objects, o.point.valueBytes))
+	}
+	if o.failure != nil {
+		return []string{text, "-", "-", "-", "-", "FAILED"}
+	}
+	x, base := o.medians[v.of][v.metric], o.medians[v.to][v.metric]
+	low, high := v.ratioRange(o)
+	var result []string
+	if v.metric == opsPerSecond && o.point.contenders[v.to].side == "etcd" {
+		result = append(result, standing(low, high))
+	}
+	for _, i := range []int{v.of, v.to} {
+		if o.errors[i] > 0 {
+			result = append(result, fmt.Sprintf("%d errors on %s", o.errors[i], o.point.contenders[i].side))
 		}
+	}
+	return []string{text, format(x), format(base), format(ratio(x, base)), formatRange(low, high), strings.Join(result, "; ")}
+}
+
+// comparisonTable has a row for each comparison. If all have the same other system as their
+// reference, its name heads the column.
+func comparisonTable(all []outcome) table {
+	t := table{head: []string{"Workload", "kvd", "Reference", "Ratio", "Range", "Result"}}
+	nameClient := slices.ContainsFunc(all, func(o outcome) bool { return o.point.group != groupEtcd })
+	var references []string
+	for _, o := range all {
+		for _, v := range o.point.comparisons {
+			row := v.cells(o)
+			if nameClient && o.point.group == groupEtcd {
+				row[0] += ", etcd's client"
+			}
+			t.rows, references = append(t.rows, row), append(references, o.point.contenders[v.to].side)
+		}
+	}
+	if references = slices.Compact(references); len(references) == 1 && references[0] != "kvd" {
+		t.head[2] = strings.Replace(references[0], "postgres", "PostgreSQL", 1)
 	}
 	return t
 }
 
+func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+
+// describeObjects formats the size of a data set.
+func describeObjects(objects, bytes int) string {
+	if bytes%1000 == 0 {
+		return fmt.Sprintf("%d × %d KB", objects, bytes/1000)
+	}
+	return fmt.Sprintf("%d × %d B", objects, bytes)
+}
+
 // errorTable lists errors by failed operation and error kind.
 func errorTable(errors errorCounts) table {
-	t := table{head: []string{"point", "contender", "operation", "kind", "count", "the first one said"}}
+	t := table{head: []string{"point", "contender", "operation", "kind", "count", "first message"}}
 	for _, k := range slices.SortedFunc(maps.Keys(errors), func(a, b errorKey) int {
 		return cmp.Or(cmp.Compare(a.point, b.point), cmp.Compare(a.contender, b.contender),
 			cmp.Compare(a.operation, b.operation), cmp.Compare(a.kind, b.kind))
@@ -209,38 +225,22 @@ func oneLine(s string) string {
 	return strings.Join(strings.Fields(strings.ReplaceAll(s, "|", "/")), " ")
 }
 
-// writeEnd prints the final summary of verdicts and errors.
+// writeEnd prints the final summary of comparisons and errors.
 func (d *duel) writeEnd(all []outcome) {
 	fmt.Fprintf(d.out, "\nmedians of %d rounds of %v s\n", d.rounds, d.seconds)
-	verdictTable(all).writeText(d.out)
+	comparisonTable(all).writeText(d.out)
 	if t := errorTable(d.errors); len(t.rows) > 0 {
 		fmt.Fprintln(d.out, "\nerrors")
 		t.writeText(d.out)
 	}
 }
 
-// fairness describes the method in the Markdown report.
-const fairness = "Three processes a side (of PostgreSQL one server, at serializable isolation) and the client on one machine, " +
-	"one disk, fsync on, each side's own defaults (PostgreSQL: but without sequential scans, which lock a small table whole). " +
-	"The sides take turns; those that are not measured are stopped (SIGSTOP), dirty pages are written back before each turn, " +
-	"and a turn begins once the side takes writes to all its partitions again. Figures are medians over the rounds, each on its own. " +
-	"Server CPU is utime+stime of the three processes, of PostgreSQL that of all it forks; device bytes and flushes are those of the whole disk; " +
-	"others % is what neither these servers nor the client used of the machine: ops/s and latencies hold below 15. " +
-	"With scans beside, and with a bank's audits, server and client CPU and device figures are of both together, per put or transfer.\n"
-
-// delayedLinks describes how the method differs with delayed links.
-const delayedLinks = "Each server and the client has a host of its own, a network namespace, and the links between them are late. " +
-	"There the side that is not measured goes on, idle: a cluster that was stopped elects other leaders.\n"
-
 // markdownText returns the Markdown report of the run.
 func (d *duel) markdownText(about string, all []outcome) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "# kvd beside etcd\n\n%s\n%s\n", about, fairness)
-	if d.network.delayed() {
-		fmt.Fprintf(&b, "%s\n", delayedLinks)
-	}
-	fmt.Fprintf(&b, "## Against floor and goal (medians of %d rounds of %v s, %d keys)\n\n", d.rounds, d.seconds, d.keys)
-	verdictTable(all).writeMarkdown(&b)
+	fmt.Fprintf(&b, "# kvd compared with etcd\n\n%s\nbench/etcd/README.md describes the method.\n\n", about)
+	fmt.Fprintf(&b, "## Summary (medians of %d rounds of %v s, %d keys)\n\n", d.rounds, d.seconds, d.keys)
+	comparisonTable(all).writeMarkdown(&b)
 	for _, o := range all {
 		fmt.Fprintf(&b, "## %s: %s\n\n", o.point.name, o.point.title)
 		if o.failure != nil {

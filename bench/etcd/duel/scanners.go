@@ -28,7 +28,7 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 	s := &scanners{began: time.Now(), keys: keys}
 	all, ok := t.(snapshotter)
 	if !ok && c.snapshots > 0 {
-		return nil, fmt.Errorf("%s cannot read a whole key space at one time", c.side)
+		return nil, fmt.Errorf("%s does not support snapshots of a whole keyspace", c.side)
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
 	for i := range c.scanners {

@@ -40,8 +40,8 @@ func TestScanners(t *testing.T) {
 		place         *fakePlace
 		works, failed bool
 	}{
-		{"scanRanges", contender{scanners: 2}, &fakePlace{rows: 500}, true, false},
-		{"scanRanges that are short", contender{scanners: 1}, &fakePlace{rows: 499}, false, true},
+		{"ranges", contender{scanners: 2}, &fakePlace{rows: 500}, true, false},
+		{"ranges that are short", contender{scanners: 1}, &fakePlace{rows: 499}, false, true},
 		{"snapshots, with other keys beside", contender{snapshots: 1}, &fakePlace{rows: 500 + settleKeys}, true, false},
 		{"snapshots that are short", contender{snapshots: 1}, &fakePlace{rows: 499}, false, true},
 		{"snapshots that fail", contender{snapshots: 1}, &fakePlace{rows: 500, err: errors.New("gone")}, false, true},
@@ -60,7 +60,7 @@ func TestScanners(t *testing.T) {
 		})
 	}
 	if _, err := startScanners(t.Context(), &etcdTarget{}, contender{label: "x", side: "etcd", snapshots: 1}, 1); err == nil || !strings.Contains(err.Error(), "etcd") {
-		t.Errorf("%v; want that etcd has no such thing", err)
+		t.Errorf("%v; want an error that names etcd", err)
 	}
 }
 
@@ -76,10 +76,10 @@ func TestStale(t *testing.T) {
 		}
 		began = time.Now()
 		if _, err := d.stale(t.Context(), c, &fakePlace{}); err != nil || time.Since(began) != 0 {
-			t.Errorf("%v, after %v more; the keys had been there for long", err, time.Since(began))
+			t.Errorf("%v, after %v more; the keys were already old enough", err, time.Since(began))
 		}
 	})
 	if _, err := (&duel{}).stale(t.Context(), contender{side: "x"}, newErrorRecorder(nil)); err == nil {
-		t.Error("a target that knows only the newest reads the past")
+		t.Error("a target without stale reads is accepted")
 	}
 }

@@ -61,7 +61,7 @@ func resumeSide(ctx context.Context, s side, t bench.Target, rest time.Duration)
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case time.Now().After(deadline):
-			return fmt.Errorf("%s takes no writes for %v after it was resumed: %w", s.processes().side, settleMax, err)
+			return fmt.Errorf("%s accepted no writes for %v after it was resumed: %w", s.processes().side, settleMax, err)
 		default:
 			good = 0
 			pause(ctx, 50*time.Millisecond)

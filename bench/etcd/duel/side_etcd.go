@@ -123,7 +123,7 @@ func (s *etcdSide) leaderIndex(ctx context.Context) (int, error) {
 		}
 		errs = append(errs, err)
 	}
-	return 0, fmt.Errorf("no member of etcd leads: %w", errors.Join(errs...))
+	return 0, fmt.Errorf("etcd has no leader: %w", errors.Join(errs...))
 }
 
 func (s *etcdSide) stop() {

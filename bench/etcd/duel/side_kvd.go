@@ -23,8 +23,7 @@ const openMax = 30 * time.Second
 type kvdSide struct {
 	cluster cluster
 	certs   certificates
-	members []child.Ready     // the ready line of each process
-	settled map[string]string // by keyspace: the placement at which its leaders stopped moving
+	members []child.Ready // the ready line of each process
 
 	addresses []string // addresses of the etcd ports
 	client    *client.Client
@@ -44,31 +43,21 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 	if err != nil {
 		return nil, err
 	}
-	ports, endpoints := all[:nodes], all[nodes:]
-	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), settled: map[string]string{}, addresses: endpoints, certs: g.certs}
-	for i, address := range ports {
+	peers, endpoints := all[:nodes], all[nodes:]
+	side = settings.variant.cluster(side)
+	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), addresses: endpoints, certs: g.certs}
+	configure := settings.configureStart
+	if settings.variant.asEtcd() {
+		configure = settings.configureEtcd
+		if s.certs, err = g.certs.asPeer(filepath.Join(dir, "certs-"+side)); err != nil {
+			return nil, err
+		}
+	}
+	for i := range nodes {
 		name := fmt.Sprint(side, i+1)
-		locality := ""
-		if g.regions != nil {
-			locality = regionName(i)
-		}
-		args := []string{
-			"start", "--data", filepath.Join(dir, name), "--listen", address,
-			"--admin-listen", "127.0.0.1:0", "--join", strings.Join(ports, ","), "--log-level", "warn",
-			"--locality", locality,
-		}
-		if settings.tls {
-			args = append(args, "--certs", g.certs.node)
-		} else {
-			args = append(args, "--insecure") // allows listening on a non-loopback address
-		}
-		if settings.etcdPort {
-			args = append(args, "--etcd-listen", endpoints[i])
-		}
-		s.cluster.processes = append(s.cluster.processes, &process{
-			name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs,
-			args: append(args, strings.Fields(settings.kvdFlags)...),
-		})
+		p := &process{name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs}
+		configure(p, i, peers, endpoints[i])
+		s.cluster.processes = append(s.cluster.processes, p)
 	}
 	if err := s.connect(ctx); err != nil {
 		s.stop()

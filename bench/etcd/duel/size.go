@@ -17,7 +17,6 @@ const (
 	sizeObjectBytes = 10_000
 	sizeVersions    = 2
 	sizeSmall       = 0.1 // size of the small store relative to the large store
-	sizeFloor       = 0.8 // minimum ratio of throughput, and of inverse latency
 )
 
 // sizeFigures holds puts per second, objects listed per second, and the p99 event latency in ms.
@@ -27,7 +26,7 @@ type sizeFigures struct{ puts, listed, event float64 }
 // large stores would not fit on a small disk.
 func runSize(ctx context.Context, s settings, about string, out io.Writer) error {
 	t := table{head: []string{"side", "GB", "puts/s of 10 KB, 64 clients", "objects/s listed", "from put to event, p99 ms"}}
-	verdicts := ""
+	ratios := ""
 	for _, name := range s.sides {
 		small, large, err := sizeOf(ctx, s, name, out)
 		if err != nil {
@@ -39,19 +38,19 @@ func runSize(ctx context.Context, s settings, about string, out io.Writer) error
 		}{{s.size * sizeSmall, small}, {s.size, large}} {
 			t.rows = append(t.rows, []string{name, format(row.gb), format(row.f.puts), format(row.f.listed), format(row.f.event)})
 		}
-		verdicts += sizeVerdicts(name, small, large)
+		ratios += sizeRatios(name, small, large)
 	}
 	fmt.Fprintln(out)
 	t.writeText(out)
-	fmt.Fprint(out, verdicts)
+	fmt.Fprint(out, ratios)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# Large stores, by etcd's client\n\n%s\nObjects of %d bytes, each written %d times. Medians of %d rounds of %v s.\n\n", about, sizeObjectBytes, sizeVersions, s.rounds, s.seconds)
+	fmt.Fprintf(&b, "# Large stores, through etcd's client\n\n%s\nObjects of %d bytes, each written %d times. Medians of %d rounds of %v s.\n\n", about, sizeObjectBytes, sizeVersions, s.rounds, s.seconds)
 	t.writeMarkdown(&b)
-	fmt.Fprint(&b, verdicts)
+	fmt.Fprint(&b, ratios)
 	return writeFile(s.markdown, b.String())
 }
 
-func sizeVerdicts(name string, small, large sizeFigures) string {
+func sizeRatios(name string, small, large sizeFigures) string {
 	text := ""
 	for _, x := range []struct {
 		what  string
@@ -61,7 +60,7 @@ func sizeVerdicts(name string, small, large sizeFigures) string {
 		{"lists", ratio(large.listed, small.listed)},
 		{"events", ratio(small.event, large.event)}, // inverted, so that higher is better
 	} {
-		text += fmt.Sprintf("%s, %s: %s of the small store's speed; floor >= %v: %s\n\n", name, x.what, format(x.ratio), sizeFloor, verdict{floor: sizeFloor}.judge(x.ratio))
+		text += fmt.Sprintf("%s, %s: %s of the small store's speed\n\n", name, x.what, format(x.ratio))
 	}
 	return text
 }
@@ -76,6 +75,7 @@ func sizeOf(ctx context.Context, s settings, name string, out io.Writer) (small,
 	if !s.keep {
 		defer os.RemoveAll(s.dir)
 	}
+	s.variant = variantEtcd
 	started, err := startSide(ctx, s, name, out)
 	if err != nil {
 		return small, large, err

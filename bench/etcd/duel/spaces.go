@@ -28,7 +28,7 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 	if space == spaceRange8 {
 		return client.ByRange(evenSplits(8, keys)...), nil
 	}
-	return client.Scheme{}, fmt.Errorf("there is no key space %q", space)
+	return client.Scheme{}, fmt.Errorf("unknown keyspace %q", space)
 }
 
 // bucketsOf returns the number of hash partitions of a keyspace, or 0 if it is not hashed.

@@ -89,8 +89,8 @@ func (d *duel) saveProfiles(more []*profile.Profile) error {
 	return os.WriteFile(d.profile, encoded.Bytes(), 0o644)
 }
 
-// nanosecondsIn returns the CPU time of the samples whose stack includes a function, for the event loop
-// that has the most. It also returns that of all samples.
+// nanosecondsIn returns the CPU time of the samples whose stack includes a function, for the event
+// loop that has the most. It also returns that of all samples.
 func nanosecondsIn(p *profile.Profile, function string) (busiest, all float64) {
 	byLoop := map[string]float64{}
 	for _, s := range p.Sample {
@@ -112,18 +112,18 @@ func fetchProfile(ctx context.Context, c certificates, admin, page string) ([]by
 	if err != nil {
 		return nil, err
 	}
-	answer, err := (&http.Transport{TLSClientConfig: c.config, DisableKeepAlives: true}).RoundTrip(req)
+	response, err := (&http.Transport{TLSClientConfig: c.config, DisableKeepAlives: true}).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	return io.ReadAll(answer.Body)
+	defer response.Body.Close()
+	return io.ReadAll(response.Body)
 }
 
 // startStages profiles the measured part of a round, if -stages is given and the side is kvd. finish
 // waits for the profiles, prints the stages' times and adds the largest to the figures.
 func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time.Duration) (finish func(*figures) error) {
-	s, ok := d.side(c.side).(*kvdSide)
+	s, ok := d.side(c.cluster()).(*kvdSide)
 	if !ok || !d.stages {
 		return func(*figures) error { return nil }
 	}
@@ -142,7 +142,7 @@ func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time
 		}
 		var text string
 		text, f[stageMicros] = load.describe(f[opsPerSecond])
-		fmt.Fprintf(d.out, "           %s, µs/op of the serial stages: %s\n", c.side, text)
+		fmt.Fprintf(d.out, "           %s, µs/op of the serial stages: %s\n", c.cluster(), text)
 		return d.saveProfiles(profiles)
 	}
 }

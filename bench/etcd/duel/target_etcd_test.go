@@ -116,7 +116,7 @@ func testStale(t *testing.T, target *etcdTarget) {
 		t.Errorf("%v; want that there is no such key", err)
 	}
 	if target.Describe().StaleReads || !newErrorRecorder(stale).Describe().StaleReads {
-		t.Error("the harness must be told whether what it reads may be old")
+		t.Error("the description must say whether reads may be stale")
 	}
 }
 
@@ -136,7 +136,7 @@ func testOneRevision(t *testing.T, target *etcdTarget) {
 		}
 		found, err := tx.GetMany(ctx, d)
 		if err == nil && (found[0].Version == 0) != first {
-			t.Errorf("first attempt: %v; what was written after its first read is %+v", first, found[0])
+			t.Errorf("first attempt: %v; the record written after its first read is %+v", first, found[0])
 		}
 		first = false
 		tx.Put(c, []byte("w"))

@@ -3,6 +3,7 @@ package main
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"os"
 	"path/filepath"
 
 	"github.com/kvd-db/kvd/certs"
@@ -28,8 +29,8 @@ func makeCertificates(dir string, g *network) (certificates, error) {
 	if err != nil {
 		return c, err
 	}
-	var hosts []string
-	for i := 0; i < nodes && g.delayed(); i++ {
+	var hosts []string // the client is included because it also connects to the peer URLs of kvd etcd
+	for i := 0; i <= clientHost && g.delayed(); i++ {
 		hosts = append(hosts, g.host(i).Address())
 	}
 	if _, err := ca.MakeNode(certs.Request{Dir: c.node}, hosts...); err != nil {
@@ -50,4 +51,20 @@ func (c certificates) url(address string) string {
 		return "http://" + address
 	}
 	return "https://" + address
+}
+
+// asPeer returns the certificates with which kvd's client reaches the peer URLs of kvd etcd. It
+// creates their directory.
+func (c certificates) asPeer(dir string) (certificates, error) {
+	if c.config == nil {
+		return c, nil
+	}
+	c.client = dir
+	if err := os.CopyFS(dir, os.DirFS(c.node)); err != nil {
+		return c, err
+	}
+	if err := os.Chmod(filepath.Join(dir, certs.KeyFile), 0o600); err != nil {
+		return c, err
+	}
+	return c, os.Rename(filepath.Join(dir, certs.CAFile), filepath.Join(dir, certs.PeerCAFile))
 }

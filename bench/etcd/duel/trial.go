@@ -36,14 +36,17 @@ func (d *duel) runTrial(ctx context.Context, p point, c contender) (figures, err
 	if err := v.target.prepare(ctx); err != nil {
 		return figures{}, err
 	}
+	if err := d.awaitIdle(ctx); err != nil {
+		return figures{}, err
+	}
 	return p.trial(ctx, v)
 }
 
 // scaled applies -scale to a number of objects.
 func (d *duel) scaled(objects int) int { return max(1, int(float64(objects)*d.scale)) }
 
-// measureDedicated measures a point on dedicated clusters and then removes them, so that its large data
-// set does not affect other points.
+// measureDedicated measures a point on dedicated clusters and then removes them, so that its large
+// data set does not affect other points.
 func (d *duel) measureDedicated(ctx context.Context, p point) outcome {
 	for _, s := range d.order {
 		s.processes().suspend()
@@ -57,13 +60,6 @@ func (d *duel) measureDedicated(ctx context.Context, p point) outcome {
 		defer os.RemoveAll(own.dir)
 	}
 	defer own.stop()
-	for _, name := range own.needed([]point{p}) {
-		s, err := startSide(ctx, own.settings, name, d.out)
-		if err != nil {
-			return outcome{point: p, failure: err}
-		}
-		own.order = append(own.order, s)
-	}
 	return own.measure(ctx, p)
 }
 
@@ -85,4 +81,17 @@ func serverCPU(c *cluster) (sum time.Duration, err error) {
 		sum += p.CPU
 	}
 	return sum, nil
+}
+
+// cpuDuring returns the CPU time that the cluster's servers use during a call.
+func cpuDuring(c *cluster, call func() error) (time.Duration, error) {
+	before, err := serverCPU(c)
+	if err == nil {
+		err = call()
+	}
+	if err != nil {
+		return 0, err
+	}
+	after, err := serverCPU(c)
+	return after - before, err
 }

@@ -36,13 +36,13 @@ func run(args []string) error {
 	var m member
 	f := flag.NewFlagSet("etcdnode", flag.ContinueOnError)
 	f.StringVar(&m.name, "name", "", "name of the member in -cluster")
-	f.StringVar(&m.data, "data", "", "its directory")
+	f.StringVar(&m.data, "data", "", "data directory")
 	f.StringVar(&m.client, "client", "", "HOST:PORT for clients")
 	f.StringVar(&m.peer, "peer", "", "HOST:PORT for the other members")
-	f.StringVar(&m.cluster, "cluster", "", "NAME=http://HOST:PORT of every member's peer port, with commas between")
-	f.DurationVar(&m.progress, "progress", 0, "how often an idle watch is told how far it has come; 0: as etcd does by itself")
-	f.Int64Var(&m.quota, "quota", 0, "bytes that its file may have; 0: as etcd does by itself")
-	f.StringVar(&m.certs, "certs", "", "folder with ca.crt, tls.crt and tls.key: TLS, and certificates are required of clients and peers")
+	f.StringVar(&m.cluster, "cluster", "", "NAME=http://HOST:PORT of every member's peer port, separated by commas")
+	f.DurationVar(&m.progress, "progress", 0, "interval of progress notifications for idle watches; 0 selects etcd's default")
+	f.Int64Var(&m.quota, "quota", 0, "size limit of the database in bytes; 0 selects etcd's default")
+	f.StringVar(&m.certs, "certs", "", "directory with ca.crt, tls.crt and tls.key; enables TLS and requires certificates from clients and peers")
 	if err := f.Parse(args); err != nil {
 		return err
 	}
