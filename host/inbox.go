@@ -23,7 +23,6 @@ type inbox struct {
 	ids     requestIDs
 	waiting int  // receivers waiting on room
 	awake   bool // the loop is running, or a wake-up is pending
-	writing bool // the loop sleeps until a write of the log completes, at the latest
 	closed  bool
 	wake    chan struct{} // capacity 1
 	metrics *requestMetrics
@@ -117,14 +116,14 @@ func (b *inbox) take(empty *inputs, ended []endedRequest) (closed bool) {
 }
 
 // trySleep marks the loop as asleep, or returns false if there is work. The loop calls it before it
-// blocks. writing tells whether the loop has a write of the log in flight.
-func (b *inbox) trySleep(writing bool) bool {
+// blocks.
+func (b *inbox) trySleep() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.in.empty() || b.closed {
 		return false
 	}
-	b.awake, b.writing = false, writing
+	b.awake = false
 	return true
 }
 
@@ -186,12 +185,7 @@ func (b *inbox) submit(batch []*kv.Submission) {
 	if !closed && refused > 0 {
 		err = b.overloaded()
 	}
-	// The log could not take these writes yet, and the loop handles them faster as one batch.
-	if b.writing && !slices.ContainsFunc(requests, func(r request) bool { return r.prepared == nil }) {
-		b.mu.Unlock()
-	} else {
-		b.unlockAndWake()
-	}
+	b.unlockAndWake()
 	for _, s := range batch[:refused] {
 		b.metrics.refuse(s, err)
 	}

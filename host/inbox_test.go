@@ -88,7 +88,7 @@ func TestInboxBoundsBytes(t *testing.T) {
 
 func TestInboxWakesOnce(t *testing.T) {
 	b := newTestInbox(1000, 1)
-	if !b.trySleep(false) {
+	if !b.trySleep() {
 		t.Fatal("an empty inbox has work")
 	}
 	var a countingCaller
@@ -99,12 +99,12 @@ func TestInboxWakesOnce(t *testing.T) {
 		t.Errorf("%d wake-ups wait", len(b.wake))
 	}
 	<-b.wake
-	if b.trySleep(false) {
+	if b.trySleep() {
 		t.Error("the loop may sleep though there is work")
 	}
 	var in inputs
 	b.take(&in, nil)
-	if !b.trySleep(false) {
+	if !b.trySleep() {
 		t.Error("the loop may not sleep though there is none")
 	}
 }
@@ -132,7 +132,7 @@ func TestInboxLosesNothing(t *testing.T) {
 				seen <- n
 				return
 			}
-			if !b.trySleep(false) {
+			if !b.trySleep() {
 				continue
 			}
 			select {
@@ -238,22 +238,5 @@ func TestInboxCountsRevisionedWrites(t *testing.T) {
 	var a countingCaller
 	if newTestInbox(10, 1000).submit(asks(2, &a, q)); a.answers.Load() != 1 {
 		t.Errorf("%d of two writes of 600 bytes were refused, with room for 1000", a.answers.Load())
-	}
-}
-
-func TestPreparedWritesWaitForTheLog(t *testing.T) {
-	put := kv.Operation{Put: &kv.RevisionPut{Key: kv.MakeKey(1<<31|1, []byte("k"))}}
-	write := &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{put}}}}
-	engine := newTestLoop(t, 1, 1).engine
-	for i, c := range []struct {
-		request        *kv.Request
-		writing, wakes bool
-	}{{write, true, false}, {write, false, true}, {get(1, kv.Key("k")), true, true}} {
-		b := newTestInbox(10, 1000)
-		b.engine = engine
-		b.trySleep(c.writing)
-		if b.submit(asks(1, &countingCaller{}, c.request)); len(b.wake) == 1 != c.wakes {
-			t.Errorf("case %d: %d wake-ups", i, len(b.wake))
-		}
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
-	"github.com/kvd-db/kvd/replication"
 )
 
 // loop is an event loop. It owns one node.Node, which holds some or all of the node's replicas.
@@ -29,10 +28,8 @@ type loop struct {
 	requests  requestTable
 	responder responder
 
-	in      inputs              // inputs of the current iteration
-	carried carried             // left over from the previous iteration
-	writing int                 // appends that the log has not stored yet
-	large   *replication.Append // the last of them that has largeAppendBytes, or nil
+	in      inputs  // inputs of the current iteration
+	carried carried // left over from the previous iteration
 	scratch scratch
 	tickTimer
 	usage     usage
@@ -125,13 +122,9 @@ func (l *loop) run() {
 	}
 }
 
-// largeAppendBytes is the size from which new writes wake the loop during an append, because they may
-// be able to overtake it (rule S15).
-const largeAppendBytes = 1 << 20
-
 // trySleep reports whether the loop has no work and may block.
 func (l *loop) trySleep() bool {
-	return l.carried.empty() && l.inbox.trySleep(l.writing > 0 && l.large == nil)
+	return l.carried.empty() && l.inbox.trySleep()
 }
 
 // iterate runs one iteration. now must have been read after the inputs were taken.
@@ -151,10 +144,6 @@ func (l *loop) iterate(now kv.Instant) {
 		fn(now)
 	}
 	for _, s := range in.stored {
-		l.writing -= len(s.appends)
-		if slices.Contains(s.appends, l.large) {
-			l.large = nil
-		}
 		n.Stored(now, s.appends, s.positions)
 	}
 	if len(in.applied) > 0 {
@@ -262,14 +251,10 @@ func (l *loop) dispatch(e *node.Effects) {
 	l.published.observed.Store(uint64(l.node.Observed()))
 	l.published.answered.Store(int64(l.node.Answered()))
 	l.send(e)
-	l.writing += len(e.Appends)
 	if len(e.Appends) > 0 || e.ReleaseLog != 0 {
 		work := l.scratch.disk[:0]
 		for _, a := range e.Appends {
-			w := diskWork{append: a}
-			if work = append(work, w); w.bytes() >= largeAppendBytes {
-				l.large = a
-			}
+			work = append(work, diskWork{append: a})
 		}
 		if e.ReleaseLog != 0 {
 			work = append(work, diskWork{release: e.ReleaseLog, loop: l.index})
