@@ -14,7 +14,6 @@ import (
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/identity"
-	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -163,7 +162,7 @@ func (p *ports) openAdmin(l net.Listener) *mux.Listener {
 func (p *ports) open(port string, l net.Listener, protocols mux.Protocols, o mux.Options) *mux.Listener {
 	p.metrics.refused.WithLabelValues(port, mux.Undecided, mux.ReasonTooMany) // export the series before the first refusal
 	o.Refused = func(r mux.Report) { p.noteRefusal(port, r) }
-	d := mux.OpenWith(socket.Listener(l), protocols, o)
+	d := mux.OpenWith(l, protocols, o)
 	p.metrics.connections.opened(port, d)
 	return d
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/identity"
-	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -30,14 +29,10 @@ const (
 	handshakeTimeout = 20 * time.Second
 )
 
-func (l *link) connectTCP(ctx context.Context, address string) (net.Conn, error) {
+func connectTCP(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	c, err := certs.TCP(ctx, address)
-	if l.router.config.Local != nil {
-		c = socket.Wrap(c)
-	}
-	return c, err
+	return certs.TCP(ctx, address)
 }
 
 // dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
@@ -109,7 +104,7 @@ func (l *link) openPipe(ctx context.Context) (stream, error) {
 	began := time.Now()
 	dialing, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
-	conn, err := l.router.config.Certs.Dial(dialing, l.connectTCP, l.address, identity.Protocol, certs.ProtocolKVD, certs.ProtocolGRPC)
+	conn, err := l.router.config.Certs.Dial(dialing, connectTCP, l.address, identity.Protocol, certs.ProtocolKVD, certs.ProtocolGRPC)
 	if err != nil {
 		return nil, err
 	}

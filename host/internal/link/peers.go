@@ -15,7 +15,6 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/internal/pace"
-	"github.com/kvd-db/kvd/internal/socket"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -81,8 +80,7 @@ func NewPeers(o Options) *Peers {
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	d := net.Dialer{Timeout: ConnectTimeout}
-	c, err := d.DialContext(ctx, "tcp", address)
-	return socket.Wrap(c), err
+	return d.DialContext(ctx, "tcp", address)
 }
 
 // Get returns the peer with the given ID, or nil if it is unknown.
