@@ -8,7 +8,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/proto/wire"
@@ -41,39 +40,19 @@ func (r randomResponses) rows() *pb.RangeResponse {
 	return m
 }
 
-func (r randomResponses) put() *pb.PutResponse {
-	return &pb.PutResponse{Header: r.header(), PrevKv: []*mvccpb.KeyValue{nil, r.row()}[r.IntN(2)]}
-}
-
-func (r randomResponses) txn() *pb.TxnResponse {
-	m := &pb.TxnResponse{Header: r.header(), Succeeded: r.IntN(2) == 0}
-	for range r.IntN(3) {
-		m.Responses = append(m.Responses, []*pb.ResponseOp{
-			{Response: &pb.ResponseOp_ResponsePut{ResponsePut: r.put()}},
-			{Response: &pb.ResponseOp_ResponseRange{ResponseRange: r.rows()}},
-			{Response: &pb.ResponseOp_ResponseDeleteRange{ResponseDeleteRange: &pb.DeleteRangeResponse{Deleted: 1}}},
-		}[r.IntN(3)])
-	}
-	return m
-}
-
 func TestResponsesAreEncodedAsByProtobuf(t *testing.T) {
 	r, forms := randomResponses{rand.New(rand.NewPCG(1, 2))}, map[string]bool{}
 	for range 300 {
-		for _, m := range []proto.Message{r.rows(), r.put(), r.txn()} {
-			want, _ := proto.Marshal(m)
-			form := encoded(m)
-			forms[fmt.Sprintf("%T", form)] = true
-			if got, err := wire.Marshal(form); err != nil || !bytes.Equal(got.Materialize(), want) {
-				t.Fatalf("%T differs from proto.Marshal (error %v) for %v", form, err, m)
-			}
-			if e, ok := form.(wire.Encoder); ok && e.EncodedLen() != len(want) {
-				t.Fatalf("%T predicts %d bytes, want %d", form, e.EncodedLen(), len(want))
-			}
+		m := r.rows()
+		want, _ := proto.Marshal(m)
+		form := encoded(m)
+		forms[fmt.Sprintf("%T", form)] = true
+		if got, err := wire.Marshal(form); err != nil || !bytes.Equal(got.Materialize(), want) {
+			t.Fatalf("%T differs from proto.Marshal (error %v) for %v", form, err, m)
 		}
 	}
-	if len(forms) != 5 {
-		t.Errorf("got the forms %v, want three encoders, pieces, and a plain transaction", forms)
+	if len(forms) != 2 {
+		t.Errorf("got the forms %v, want pieces and a plain response", forms)
 	}
 }
 
@@ -81,55 +60,11 @@ func TestResponsesAreEncodedAsByProtobuf(t *testing.T) {
 // request that sizeBound estimates.
 func TestEncodersKnowAllFields(t *testing.T) {
 	for m, want := range map[proto.Message]int{
-		&pb.ResponseHeader{}: 4, &mvccpb.KeyValue{}: 6, &pb.RangeResponse{}: 4, &pb.PutResponse{}: 2, &pb.TxnResponse{}: 3,
+		&pb.ResponseHeader{}: 4, &mvccpb.KeyValue{}: 6, &pb.RangeResponse{}: 4,
 		&pb.RangeStreamResponse{}: 1, &pb.RangeRequest{}: 13, &pb.PutRequest{}: 6, &pb.Compare{}: 9,
 	} {
 		if got := m.ProtoReflect().Descriptor().Fields().Len(); got != want {
 			t.Errorf("%T has %d fields, but this package knows %d", m, got, want)
-		}
-	}
-}
-
-func commonRequests() []proto.Message {
-	get := &pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b"), Limit: 3, Revision: -1, Serializable: true}
-	put := &pb.PutRequest{Key: []byte("a"), Value: bytes.Repeat([]byte("v"), 200), Lease: 7, PrevKv: true}
-	return []proto.Message{get, put, &pb.TxnRequest{
-		Compare: []*pb.Compare{{Key: []byte("a"), Result: pb.Compare_LESS, Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{}}},
-		Success: []*pb.RequestOp{{Request: &pb.RequestOp_RequestPut{RequestPut: put}}},
-		Failure: []*pb.RequestOp{{Request: &pb.RequestOp_RequestRange{RequestRange: get}}},
-	}}
-}
-
-// FuzzDecodeCommon checks that decodeCommon agrees with protobuf on every request that it accepts.
-func FuzzDecodeCommon(f *testing.F) {
-	for _, m := range commonRequests() {
-		b, _ := proto.Marshal(m)
-		if !decodeCommon(m.ProtoReflect().New().Interface(), mem.BufferSlice{mem.SliceBuffer(b)}) {
-			f.Errorf("%v was left to protobuf", m)
-		}
-		f.Add(b)
-		f.Add(b[:len(b)-1])
-		f.Add(append(b, b...))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		for _, m := range commonRequests() {
-			got, want := m.ProtoReflect().New().Interface(), m.ProtoReflect().New().Interface()
-			if !decodeCommon(got, mem.BufferSlice{mem.SliceBuffer(b)}) {
-				continue
-			}
-			if err := proto.Unmarshal(b, want); err != nil || !proto.Equal(got, want) {
-				t.Fatalf("%x was decoded as %v, but protobuf gives %v (error %v)", b, got, want, err)
-			}
-		}
-	})
-}
-
-func TestLargeRequestsAreLeftToProtobuf(t *testing.T) {
-	const aroundValue = 4 // the tag and the length
-	for size, want := range map[int]bool{decodedBytesMax: true, decodedBytesMax + 1: false} {
-		b, _ := proto.Marshal(&pb.PutRequest{Value: make([]byte, size-aroundValue)})
-		if got := decodeCommon(&pb.PutRequest{}, mem.BufferSlice{mem.SliceBuffer(b)}); got != want || len(b) != size {
-			t.Errorf("a request of %d bytes: decoded is %v, want %v at %d bytes", len(b), got, want, size)
 		}
 	}
 }

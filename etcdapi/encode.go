@@ -4,14 +4,15 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// This file encodes the responses of the most frequent calls. The bytes are those of proto.Marshal,
-// which takes several times as long and copies every value.
+// This file encodes listings without the copies that proto.Marshal would need, so that the memory
+// budget can charge their values once. The bytes are those of proto.Marshal.
 
 // pieceBytesMin is the minimum length of a value that is sent without copying. Shorter values are
 // cheaper to copy.
@@ -19,47 +20,25 @@ const pieceBytesMin = memory.SharedValueBytesMin
 
 // Field numbers of the responses, other than the header.
 const (
-	fieldKVs, fieldMore, fieldCount      = 2, 3, 4
-	fieldStreamedRange                   = 1
-	fieldPrevKV                          = 2
-	fieldSucceeded, fieldResponses       = 2, 3
-	fieldResponseRange, fieldResponsePut = 1, 2
+	fieldKVs, fieldMore, fieldCount = 2, 3, 4
+	fieldStreamedRange              = 1
 )
 
-type (
-	encodedRange pb.RangeResponse
-	encodedPut   pb.PutResponse
-	encodedTxn   pb.TxnResponse
-)
-
-// encoded returns a response in a form that gRPC's codec encodes without reflection, or unchanged if
-// there is none. A large range is encoded without its long values, since copying megabytes would
-// delay the client.
+// encoded returns a large range in pieces that share its long values, and any other response
+// unchanged.
 func encoded(response any) any {
-	switch r := response.(type) {
-	case *pb.RangeResponse:
-		if x := (*encodedRange)(r); x != nil {
-			if copied, long := x.copiedBytes(); long > 0 && (len(r.Kvs) >= localPageKeysMin || x.EncodedLen() >= memory.SmallBytesMax) {
-				return x.inPieces(copied, long)
-			}
-			return x
-		}
-	case *pb.PutResponse:
-		if r != nil {
-			return (*encodedPut)(r)
-		}
-	case *pb.TxnResponse:
-		for _, op := range r.GetResponses() {
-			if _, m := encodedOperation(op); m == nil {
-				return response
-			}
-		}
-		if r != nil {
-			return (*encodedTxn)(r)
-		}
+	r, _ := response.(*pb.RangeResponse)
+	if r == nil {
+		return response
 	}
-	return response
+	x := (*encodedRange)(r)
+	if copied, long := x.copiedBytes(); long > 0 && (len(r.Kvs) >= localPageKeysMin || proto.Size(r) >= memory.SmallBytesMax) {
+		return x.inPieces(copied, long)
+	}
+	return r
 }
+
+type encodedRange pb.RangeResponse
 
 // appendPrefix appends the tag and the length of a field that holds a message or bytes.
 func appendPrefix(b []byte, field protowire.Number, length int) []byte {
@@ -74,13 +53,6 @@ func sizeOfMessage(field protowire.Number, length int) int {
 func headerBytes(h *pb.ResponseHeader) int {
 	return sizeOfNumber(fieldClusterID, h.ClusterId) + sizeOfNumber(fieldMemberID, h.MemberId) +
 		sizeOfNumber(fieldRevision, uint64(h.Revision)) + sizeOfNumber(fieldRaftTerm, h.RaftTerm)
-}
-
-func sizeOfHeader(h *pb.ResponseHeader) int {
-	if h == nil {
-		return 0
-	}
-	return sizeOfMessage(fieldHeader, headerBytes(h))
 }
 
 func appendHeader(b []byte, h *pb.ResponseHeader) []byte {
@@ -110,24 +82,6 @@ func appendUpToValue(b []byte, field protowire.Number, x *mvccpb.KeyValue) []byt
 
 func appendKeyValue(b []byte, field protowire.Number, x *mvccpb.KeyValue) []byte {
 	return appendNumber(appendBytes(appendUpToValue(b, field, x), fieldValue, x.Value), fieldLease, uint64(x.Lease))
-}
-
-// EncodedLen implements wire.Encoder.
-func (r *encodedRange) EncodedLen() int {
-	size := sizeOfHeader(r.Header) + sizeOfNumber(fieldMore, number(r.More)) + sizeOfNumber(fieldCount, uint64(r.Count))
-	for _, x := range r.Kvs {
-		size += sizeOfMessage(fieldKVs, keyValueBytes(x))
-	}
-	return size
-}
-
-// AppendTo implements wire.Encoder.
-func (r *encodedRange) AppendTo(b []byte) []byte {
-	b = appendHeader(b, r.Header)
-	for _, x := range r.Kvs {
-		b = appendKeyValue(b, fieldKVs, x)
-	}
-	return r.appendEnd(b)
 }
 
 func (r *encodedRange) appendEnd(b []byte) []byte {
@@ -162,55 +116,6 @@ func (r *encodedRange) inPieces(copied, long int) wire.Pieces {
 	return append(pieces, r.appendEnd(b))
 }
 
-// EncodedLen implements wire.Encoder.
-func (r *encodedPut) EncodedLen() int {
-	if r.PrevKv == nil {
-		return sizeOfHeader(r.Header)
-	}
-	return sizeOfHeader(r.Header) + sizeOfMessage(fieldPrevKV, keyValueBytes(r.PrevKv))
-}
-
-// AppendTo implements wire.Encoder.
-func (r *encodedPut) AppendTo(b []byte) []byte {
-	if b = appendHeader(b, r.Header); r.PrevKv == nil {
-		return b
-	}
-	return appendKeyValue(b, fieldPrevKV, r.PrevKv)
-}
-
-// encodedOperation returns the response to a range or a put, with its field number. It returns nil
-// for other operations.
-func encodedOperation(op *pb.ResponseOp) (protowire.Number, wire.Encoder) {
-	if r := op.GetResponsePut(); r != nil {
-		return fieldResponsePut, (*encodedPut)(r)
-	}
-	if r := op.GetResponseRange(); r != nil {
-		return fieldResponseRange, (*encodedRange)(r)
-	}
-	return 0, nil
-}
-
-// EncodedLen implements wire.Encoder.
-func (r *encodedTxn) EncodedLen() int {
-	size := sizeOfHeader(r.Header) + sizeOfNumber(fieldSucceeded, number(r.Succeeded))
-	for _, op := range r.Responses {
-		field, m := encodedOperation(op)
-		size += sizeOfMessage(fieldResponses, sizeOfMessage(field, m.EncodedLen()))
-	}
-	return size
-}
-
-// AppendTo implements wire.Encoder.
-func (r *encodedTxn) AppendTo(b []byte) []byte {
-	b = appendNumber(appendHeader(b, r.Header), fieldSucceeded, number(r.Succeeded))
-	for _, op := range r.Responses {
-		field, m := encodedOperation(op)
-		size := m.EncodedLen()
-		b = m.AppendTo(appendPrefix(appendPrefix(b, fieldResponses, sizeOfMessage(field, size)), field, size))
-	}
-	return b
-}
-
 // streamPage represents a pb.RangeStreamResponse, which it encodes directly from the store's rows.
 type streamPage struct {
 	rows []kv.KeyValue
@@ -218,7 +123,7 @@ type streamPage struct {
 }
 
 func (p *streamPage) rangeBytes() int {
-	size := p.end.EncodedLen()
+	size := proto.Size((*pb.RangeResponse)(&p.end))
 	for i := range p.rows {
 		size += sizeOfMessage(fieldKVs, sizeOfRow(&p.rows[i]))
 	}

@@ -69,7 +69,7 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt, Inspect: inspectRequest, Decode: decodeCommon,
+		Exempt: exempt, Inspect: inspectRequest,
 		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }

@@ -150,9 +150,6 @@ func flag(f bool) byte {
 
 func appendFrame(b []byte, f *replication.Frame, heard kv.Timestamp) []byte {
 	b = words(b, uint64(f.Partition), f.Tag, uint64(f.Commit), uint64(heard))
-	if isPlain(f.Message) {
-		return appendPlain(b, f.Message)
-	}
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, f.Message)
 	if err != nil {
 		// Unreachable: a Raft message can always be encoded. The receiver would drop an empty
@@ -300,11 +297,8 @@ func decodeFrame(b []byte) (Message, error) {
 		return Message{}, err
 	}
 	f := &replication.Frame{Partition: kv.PartitionID(ws[0]), Tag: ws[1], Commit: kv.LogIndex(ws[2])}
-	if f.Message = decodePlain(b); f.Message == nil {
-		f.Message = &raftpb.Message{}
-		err = proto.Unmarshal(b, f.Message)
-	}
-	if err != nil {
+	f.Message = &raftpb.Message{}
+	if err := proto.Unmarshal(b, f.Message); err != nil {
 		return Message{}, kv.Errorf(kv.Corruption, "cannot decode Raft message from peer: %v", err)
 	}
 	if f.Message.Type == nil || !fromPeers(f.Message.GetType()) {

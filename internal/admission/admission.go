@@ -48,8 +48,6 @@ type Port struct {
 	// Inspect, if set, sees each encoded request. It returns the memory that decoding needs beyond
 	// the charge for the request's size, which is then charged until the call ends.
 	Inspect func(request any, data mem.BufferSlice) (int64, *kv.Error)
-	// Decode, if set, is tried before the generic decoder. It reports whether it decoded the request.
-	Decode func(request any, data mem.BufferSlice) bool
 }
 
 // Registrar wraps r so that the calls of all services registered through it are charged to the

@@ -63,9 +63,6 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 	if err := p.inspect(ctx, message, data); err != nil {
 		return p.Status(err)
 	}
-	if p.Decode != nil && p.Decode(message, data) {
-		return nil
-	}
 	if err := wire.Unmarshal(data, message); err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
