@@ -33,7 +33,6 @@ type hub struct {
 	group  *sync.WaitGroup
 	stop   context.Context
 	health pollHealth
-	source source
 	memory *watchMemory
 
 	queueReads chan struct{} // semaphore for readQueue calls in flight
@@ -73,7 +72,7 @@ const (
 
 func newHub(s *Server, stop context.Context) *hub {
 	return &hub{
-		server: s, source: source{server: s}, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
+		server: s, group: &s.group, stop: stop, streams: map[*watchStream]struct{}{}, progressWanted: map[*watchStream]kv.Revision{},
 		connections: map[string]*connection{}, waiters: map[*watcher]struct{}{},
 		memory: newWatchMemory(s.options.Memory), queueReads: make(chan struct{}, queueReadsMax),
 		recentBytesMax: recentBytesDefault, queueBytesMax: queueBytesDefault,
@@ -229,7 +228,7 @@ func (h *hub) follow(ctx context.Context, interrupt func()) *kv.Error {
 		h.interrupt = interrupt
 	}
 	h.mu.Unlock()
-	a, err := h.source.poll(ctx, q)
+	a, err := h.server.leaderFirst(ctx, &kv.Revised{Changes: &q})
 	if err != nil {
 		return err
 	}

@@ -90,7 +90,7 @@ func (s *Server) leaderFirst(ctx context.Context, q *kv.Revised) (*kv.Response, 
 			return a, err
 		}
 	}
-	if q.Changes != nil { // a request that waits would get only the newest changes
+	if q.Changes != nil { // only a leader waits for changes
 		applied := *q.Changes
 		applied.Wait = 0
 		q = &kv.Revised{Changes: &applied}

@@ -237,9 +237,6 @@ const (
 	CompactionEatsDelete  Mutant = "CompactionEatsDelete"  // compaction removes a deletion at exactly the compacted revision
 	PreparedStale         Mutant = "PreparedStale"         // a prepared transaction keeps its rows although the engine has changed
 	PreparedOvertaken     Mutant = "PreparedOvertaken"     // a prepared evaluation is used although its key has a newer change
-	TailSkips             Mutant = "TailSkips"             // a follower's tail serves a request that starts before its first revision
-	TailUnapplied         Mutant = "TailUnapplied"         // a follower reads a previous value from the engine although it is not applied
-	TailEarly             Mutant = "TailEarly"             // a new tail serves before the entries that it missed are applied
 	RingGap               Mutant = "RingGap"               // a change is missed between the engine's history and the in-memory history
 	MarkAhead             Mutant = "MarkAhead"             // changes are reported as complete up to a revision that they omit
 	OmittedSpanShort      Mutant = "OmittedSpanShort"      // the span of an omitted revision excludes its last key

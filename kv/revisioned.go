@@ -37,7 +37,7 @@ type Revised struct {
 	// leases.
 	Scope *LeaseScope
 	// Local lets any replica serve a Range or Digest from the state that it has applied, which may
-	// be stale. A follower serves Changes with a Wait from its log, or responds without progress.
+	// be stale. A follower serves Changes from that state too, and does not wait.
 	Local bool
 }
 

@@ -25,7 +25,6 @@ import (
 type applies struct {
 	loop        *loop
 	reads       *leaderReads
-	tails       *tails
 	reports     *coreReports
 	sizes       *sizes
 	leaderships *leaderships
@@ -123,9 +122,6 @@ func (s *applies) committed(g *replication.Group, entries []*raftpb.Entry, confs
 		} else if r.leading && kv.Term(e.GetTerm()) == r.term {
 			waits = r.server.Committed(r.term, kv.LogIndex(e.GetIndex())) || waits
 		}
-	}
-	if s.tails.committed(r, entries); r.revisioned != nil && r.revisioned.Tailed() {
-		s.loop.groups.AnnounceCommit(g)
 	}
 	a.deferred = !waits && !r.applying.awaited
 	s.add(a)

@@ -41,10 +41,9 @@ func (n *Node) assemble() {
 		unproven: map[uint64]*indexRead{},
 	}
 	*follows = followerReads{loop: l, closedReceiver: closed, outbound: out, requests: &n.requests, open: map[RequestID]*followerRead{}}
-	follows.tails = tails{loop: l, requests: &n.requests}
 
 	n.applies = applies{
-		loop: l, reads: leads, tails: &follows.tails, reports: reports, splits: &n.leading.splits, sizes: &n.maintenance.sizes,
+		loop: l, reads: leads, reports: reports, splits: &n.leading.splits, sizes: &n.maintenance.sizes,
 		leaderships: &n.leading.terms, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage,
 	}
 	n.maintenance.assemble(n)

@@ -17,7 +17,6 @@ type followerReads struct {
 	requests       *requests
 	open           map[RequestID]*followerRead // waiting reads; never iterated, as map order is not deterministic
 	list           []*followerRead             // in start order; finished reads are no longer in open
-	tails          tails
 }
 
 // followerRead is a follower read that found locks and is waiting for their transactions' outcomes
@@ -84,8 +83,7 @@ func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
 	return true
 }
 
-// serveRevisioned serves a local read of a revisioned keyspace from the state that r has applied, or
-// from its log if the request waits for changes.
+// serveRevisioned serves a local read of a revisioned keyspace from the state that r has applied.
 func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Request) {
 	if r.group.Applied() == 0 { // without its first snapshot, it would pass for an empty keyspace (rule O8)
 		s.requests.reply(id, nil, notLeader(r.group))
@@ -94,10 +92,6 @@ func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Reques
 	t, err := revision.FromReplica(req.Revised, r.group.Descriptor())
 	if err != nil {
 		s.requests.reply(id, nil, err)
-		return
-	}
-	if q := req.Revised.Changes; q != nil && q.Wait > 0 && r.revisioned != nil {
-		s.tails.admit(r, id, q)
 		return
 	}
 	t.Request, t.Partition, t.Term = id, r.group.Partition(), r.group.Term()
@@ -162,12 +156,10 @@ func (s *followerReads) refuse(f *followerRead) {
 // cancel forgets a read whose caller is no longer waiting.
 func (s *followerReads) cancel(id RequestID) {
 	delete(s.open, id)
-	s.tails.cancel(id)
 }
 
 // tick redirects the reads that have timed out.
 func (s *followerReads) tick() {
-	s.tails.tick()
 	for len(s.list) > 0 && (s.open[s.list[0].id] != s.list[0] || s.loop.now-s.list[0].at > followerReadTimeout) {
 		f := s.list[0]
 		s.list[0], s.list = nil, s.list[1:]
@@ -179,7 +171,6 @@ func (s *followerReads) tick() {
 
 // drop fails the waiting reads of a replica that is being closed.
 func (s *followerReads) drop(r *replica) {
-	s.tails.drop(r)
 	for _, f := range s.list {
 		if f.rep == r && s.open[f.id] == f {
 			delete(s.open, f.id)

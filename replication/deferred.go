@@ -13,7 +13,7 @@ import (
 // later. A leader therefore defers empty appends until the node's next tick, and drops them if it
 // sends entries to the same follower first. This halves the messages of a busy group.
 //
-// Only watchers wait for a follower to learn the commit index (see AnnounceCommit). Follower reads
+// No request waits for a follower to learn the commit index. Follower reads
 // depend on closed timestamps, and a leader sleeps only after the follower has responded (L26). An
 // empty probe is delayed by one tick.
 
@@ -27,6 +27,8 @@ type appendFilter struct {
 func (a *appendFilter) end() { a.deferred, a.large = nil, largeAppends{} }
 
 // AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be committed.
+//
+// Deprecated: The next tick sends them.
 func (s *Set) AnnounceCommit(g *Group) {
 	if g.lead.uncommitted.bytes == 0 {
 		g.lead.appends.sendDeferred()

@@ -30,8 +30,7 @@
 //   - feed serves requests for changes, on which watches are built.
 //   - receipts, with rebuild.go, reports the outcome of a write whose response was lost.
 //
-// Prepared is the work on a small transaction that is done before it reaches the event loop. Tail is
-// the counterpart of feed on a follower.
+// Prepared is the work on a small transaction that is done before it reaches the event loop.
 //
 // timestamps.go relates revisions to timestamps for backups, and gaps.go handles the revisions that
 // a restore skips. Types whose names end in Look are engine reads (see view.Look). Rule numbers

@@ -20,11 +20,11 @@ type feed struct {
 	previous bool
 
 	added     int        // revisions since the last tick
-	busyUntil kv.Instant // until then, followers may be serving the watchers of their nodes
+	busyUntil kv.Instant // until then, Partition.Tailed is true
 }
 
 // busyRevisions is the number of revisions between two ticks that makes a keyspace count as busy for
-// a second. That is less than half the rate from which an etcd port follows its own replica (rule R39).
+// a second.
 const busyRevisions = 10
 
 // feedIdleTimeout is how long recent changes are kept in memory after the last request.

@@ -9,8 +9,10 @@ import (
 )
 
 // Tail serves requests for the newest changes on a follower, from the committed entries of its own
-// log (rule R39). It handles only ordinary revisions. In every other case its response makes no
+// log. It handles only ordinary revisions. In every other case its response makes no
 // progress, and the sender asks the leader. It must be used only from the node's event loop.
+//
+// Deprecated: Nodes read changes at the leader.
 type Tail struct {
 	ring     ring // empty, with from 0, until the first revision arrives
 	bytesMax int

@@ -119,10 +119,10 @@ func revisedLed() *Scenario {
 	return c
 }
 
-// revisedTailed has many watchers at followers, whose tails start again after each leadership (R39).
+// revisedTailed has many watchers at followers (rule R39).
 func revisedTailed() *Scenario {
 	c := revisedLed()
-	c.Name, c.About = "revised-tailed", "watchers that follow the logs of followers, whose engines lag, while the leader keeps changing"
+	c.Name, c.About = "revised-tailed", "watchers that read at followers, whose engines lag, while the leader keeps changing"
 	c.Load.Mix, c.Load.Clients = []Share{{"revise", 1}, {"objects", 1}, {"watch", 4}}, 24
 	c.Disk.ApplyMax, c.Duration = 30*ms, 5*time.Second
 	return c
@@ -221,9 +221,6 @@ func revisedMutants() []MutantCase {
 		{Mutant: invariant.RingGap, Scenarios: []string{"revised-led"}, Seeds: 5},
 		{Mutant: invariant.PreparedStale, Scenarios: quick, Seeds: 10},
 		{Mutant: invariant.PreparedOvertaken, Scenarios: quick, Seeds: 5},
-		{Mutant: invariant.TailSkips, Scenarios: quick, Seeds: 10},
-		{Mutant: invariant.TailUnapplied, Scenarios: quick, Seeds: 5},
-		{Mutant: invariant.TailEarly, Scenarios: []string{"revised-tailed"}, Seeds: 30},
 		{Mutant: invariant.MarkAhead, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.OmittedSpanShort, Scenarios: quick, Seeds: 5},
 		{Mutant: invariant.PieceSkipsKeys, Scenarios: quick, Seeds: 5},

@@ -13,8 +13,8 @@ type watcher struct {
 	keys  kv.Keys
 	after kv.Revision
 	piece *kv.Keys // the rest of revision after+1, which was omitted
-	// replica, unless it is 0, is the node whose log the watcher follows, as an etcd port does. After a
-	// request that this node has declined, the next one goes to the leader.
+	// replica, unless it is 0, is the node at which the watcher reads, as an etcd port does without a
+	// leader. After a request that made no progress there, the next one goes to the leader.
 	replica  kv.NodeID
 	declined bool
 }

@@ -41,8 +41,8 @@ type Pipe struct {
 	split   split
 }
 
-// pairWriter is implemented by encrypted connections, and by those of package socket. Two separate
-// writes would cost two system calls, and two TLS records.
+// pairWriter is implemented by encrypted connections. Two separate writes would cost two
+// system calls, and two TLS records.
 type pairWriter interface {
 	WritePair(head, body []byte) error
 }

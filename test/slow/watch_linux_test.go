@@ -132,8 +132,8 @@ func revokeLargeLease(ctx context.Context, conn *grpc.ClientConn) error {
 	return err
 }
 
-// TestWatchersAtFollowers checks rule R39: whether or not a node's own log can serve its watchers, they
-// receive every event with its previous value.
+// TestWatchersAtFollowers checks that the watchers at every node receive every event with its
+// previous value.
 func TestWatchersAtFollowers(t *testing.T) {
 	cluster.NeedStrace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -155,7 +155,7 @@ func TestWatchersAtFollowers(t *testing.T) {
 		}
 		churned := make(chan error, 1)
 		go func() { churned <- churn(ctx, store, 48, 150, 5000) }()
-		time.Sleep(time.Second) // followers switch to their logs only once the keyspace is busy
+		time.Sleep(time.Second) // the step should meet a busy keyspace
 		err := errors.Join(beside(), <-churned)
 		_, ended := store.Put(ctx, &pb.PutRequest{Key: []byte("end")})
 		if running.Wait(); errors.Join(append(errs, err, ended)...) != nil {
@@ -180,8 +180,8 @@ func TestWatchersAtFollowers(t *testing.T) {
 	})
 }
 
-// TestWatchersOfManyKeyspaces checks that no event is lost when more keyspaces are watched at a
-// follower than the eight that it can serve from its own log (rule R39).
+// TestWatchersOfManyKeyspaces checks that no event is lost when many keyspaces are watched at one
+// follower.
 func TestWatchersOfManyKeyspaces(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
@@ -201,8 +201,6 @@ func TestWatchersOfManyKeyspaces(t *testing.T) {
 		go func() { followed <- m.follow() }()
 	}
 	moveEtcdLeader(t, c, c.Nodes[0])
-	// Two CPUs cannot keep all keyspaces busy at once, but each counts toward the limit for several
-	// seconds after its last write.
 	for group := range slices.Chunk(conns, 4) {
 		var writers sync.WaitGroup
 		for _, conn := range group {
