@@ -24,6 +24,7 @@ type readMeter struct {
 	want   int64 // bytes to wait for; 0 if the budget sufficed
 
 	kept     int         // the total of the last call of Keep
+	rows     int64       // the number of those calls
 	short    bool        // the read must stop once it has kept more than shortBytesMax
 	outgrown bool        // it has stopped for that reason
 	pace     *pace.Pacer // throttles a large read after each row
@@ -70,15 +71,27 @@ func (m *readMeter) Keep(total int) error {
 		m.outgrown = true
 		return errOutgrown
 	}
-	m.kept = total
+	m.kept, m.rows = total, m.rows+1
 	if m.pace != nil {
 		m.pace.Pause()
 	}
 	if err := m.cover(memory.RowCost(total)); err != nil {
-		m.want = min(4*m.want, m.budget.Max()) // wait for extra, since the final size is unknown
+		m.want = min(m.estimate(), m.budget.Max())
 		return err
 	}
 	return nil
+}
+
+// estimate returns how much to wait for after the rows so far did not fit in m.want. Too little makes
+// the read queue twice, and too much makes it wait until the budget is nearly empty.
+func (m *readMeter) estimate() int64 {
+	const growthMax = 4
+	q := m.work.read.Task.Read
+	if q == nil {
+		return growthMax * m.want
+	}
+	expected := m.want * max(int64(len(q.Keys)), m.rows) / m.rows
+	return min(expected+expected/16, growthMax*m.want)
 }
 
 // cover grows the charge to at least total.

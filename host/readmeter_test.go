@@ -118,3 +118,23 @@ func TestEachReadOfAChunkIsChargedBeforeTheNext(t *testing.T) {
 		t.Errorf("the chunk has %d reads, want %d", len(chunk), reads)
 	}
 }
+
+func TestReadOfKeysWaitsForItsExpectedSize(t *testing.T) {
+	const rowBytes = 1 << 20
+	b := memory.New(256 << 20)
+	other := b.Open(memory.Bulk)
+	if err := other.Grow(b.Max()); err != nil {
+		t.Fatal(err)
+	}
+	task := &view.Task{Read: &kv.Read{Keys: make([]kv.Key, 20)}}
+	var m readMeter
+	m.begin(b, &readWork{read: &node.Read{Task: task}, request: &openRequest{submission: &kv.Submission{}}, large: true}, nil)
+	for i := range task.Read.Keys {
+		if m.Keep((i+1)*rowBytes) != nil {
+			break
+		}
+	}
+	if need := memory.RowCost(len(task.Read.Keys) * rowBytes); m.want < need || m.want > need*5/4 {
+		t.Errorf("the read waits for %d bytes, but needs %d", m.want, need)
+	}
+}
