@@ -229,8 +229,8 @@ else
 endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
-NIGHTLY = test-etcd-suite test-dropin test-kubernetes control-plane differential \
-	conformance mistakes soak soak-engine churn sim scenarios interleavings mutants
+NIGHTLY = scenarios sim interleavings churn soak soak-engine conformance mistakes \
+	differential test-dropin control-plane test-kubernetes test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
 nightly: ## run etcd's suite, other users of etcd, the planted bugs, and every checker on fresh seeds; DURATION and SEEDS apply to each
 	KVD_SOAK=$(DURATION) $(MAKE) --keep-going $(NIGHTLY) SEED=$(SEED)
