@@ -147,6 +147,8 @@ func badDaySummary(rounds []observation) table {
 				case o.situation != first.situation:
 				case o.failure != nil:
 					bySide[o.side] = append(bySide[o.side], "FAILED")
+				case o.side == "kvd" && o.check() != nil:
+					bySide[o.side] = append(bySide[o.side], figure(o)+" FAILED")
 				default:
 					bySide[o.side] = append(bySide[o.side], figure(o))
 				}

@@ -126,8 +126,13 @@ func (s *kvdSide) moveLeaders(ctx context.Context, place func(id kv.PartitionID,
 	}
 	var errs []error
 	for id, r := range replicas {
-		if node, ok := place(id, core); ok && r.Leader != node {
-			errs = append(errs, fmt.Errorf("node %d does not lead partition %d", node, id), s.client.Admin().MoveLeader(ctx, id, node))
+		node, ok := place(id, core)
+		if !ok {
+			continue
+		}
+		// The request also keeps the balancer from moving a leader that is in place.
+		if errs = append(errs, s.client.Admin().MoveLeader(ctx, id, node)); r.Leader != node {
+			errs = append(errs, fmt.Errorf("node %d does not lead partition %d", node, id))
 		}
 	}
 	return errors.Join(errs...)

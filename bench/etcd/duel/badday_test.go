@@ -135,7 +135,7 @@ func TestBadDaySummary(t *testing.T) {
 	s := situationNamed(t, "kill")
 	all := []observation{goodDay(s, "etcd", clientEtcd), goodDay(s, "kvd", clientEtcd), goodDay(s, "kvd", clientKvd)}
 	all[0].failedWrites, all[1].lost, all[2].failure = 7, 2, errors.New("no start")
-	want := []string{"The leader is killed", "0/100; FAILED", "7/100", "2; FAILED", "0", "Longest gap, s", "1; FAILED", "1"}
+	want := []string{"The leader is killed", "0/100 FAILED; FAILED", "7/100", "2 FAILED; FAILED", "0", "Longest gap, s", "1 FAILED; FAILED", "1"}
 	if got := badDaySummary(all).rows; len(got) != 1 || !slices.Equal(got[0], want) {
 		t.Errorf("%q, want %q", got, want)
 	}

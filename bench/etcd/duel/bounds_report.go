@@ -129,7 +129,7 @@ func loadTable(results []boundsResult) table {
 		for _, line := range ratioRows(rounds) {
 			switch figure, measured, ratio := line[1], line[2], line[3]; figure {
 			case figureMemory.text:
-				row[1] = ratio
+				row[1] = strings.TrimSpace(ratio + " " + line[5])
 			case figurePuts.text:
 				row[2] = measured
 			case figureGets.text:
@@ -178,6 +178,8 @@ func ratioRows(rounds []boundsResult) (rows [][]string) {
 		result := ""
 		if len(all) < len(rounds) {
 			result = fmt.Sprintf("FAILED in %d of %d rounds", len(rounds)-len(all), len(rounds))
+		} else if t == figureMemory && worst.value > memoryFactorMax {
+			result = "FAILED"
 		} else if t.againstEtcd {
 			result = standing(all[0].value, worst.value)
 		}

@@ -156,6 +156,7 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	var all []outcome
 	var errs []error
 	for i, p := range chosen {
+		d.suspendUnused(chosen[i:])
 		measure := d.measure
 		if p.dedicated {
 			measure = d.measureDedicated
@@ -181,6 +182,22 @@ func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 		}
 	}
 	return all, errors.Join(errs...)
+}
+
+// suspendUnused suspends the clusters that none of the remaining points needs, because even an idle
+// cluster uses CPU.
+func (d *duel) suspendUnused(remaining []point) {
+	used := map[string]bool{}
+	for _, p := range remaining {
+		for _, c := range p.contenders {
+			used[c.cluster()] = true
+		}
+	}
+	for _, s := range d.order {
+		if c := s.processes(); !used[c.side] && !c.suspended {
+			c.suspend()
+		}
+	}
 }
 
 // measure loads the data of a point and runs all its rounds.
@@ -382,7 +399,10 @@ func (d *duel) round(ctx context.Context, p point, c contender, number int) (f f
 		return f, 0, err
 	}
 	writeRound(d.out, c.label, number+1, f, r, d.side(c.cluster()).leaders(ctx, c.space))
-	return f, r.Total.Errors, nil
+	for _, e := range r.Errors { // r.Total omits the bank's audits
+		failed += e.Count
+	}
+	return f, failed, nil
 }
 
 // drive prepares a contender and runs the point's workload on it.
@@ -429,14 +449,15 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 	if err != nil {
 		return nil, figures{}, err
 	}
+	stopWatchers := func() error { return nil }
 	if c.watchers > 0 {
-		defer t.(watchable).watchAll(ctx, c.watchers)()
+		stopWatchers = t.(watchable).watchAll(ctx, c.watchers)
 	}
 	finishStages := d.startStages(ctx, c, o.Warmup, o.Duration)
 	r, err := bench.Run(ctx, seen, o)
 	rate := beside.stop()
 	renewed, leasesErr := leases.stop(ctx)
-	if err := cmp.Or(err, leasesErr); err != nil {
+	if err := cmp.Or(err, leasesErr, stopWatchers()); err != nil {
 		return nil, figures{}, err
 	}
 	for _, e := range r.Errors {
@@ -449,6 +470,9 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 		return nil, figures{}, kv.Errorf(kv.Corruption, "the workload read wrong data: %s", strings.Join(r.ViolationExamples, "; "))
 	}
 	f := figuresOf(r, rate+renewed)
+	if o.Rate == 0 { // the report counts until the last response, so one straggler would lower a short round
+		f[opsPerSecond] = float64(r.Total.Ops) / o.Duration.Seconds()
+	}
 	err = finishStages(&f)
 	return r, f, err
 }

@@ -147,7 +147,7 @@ func (row growthRow) rounds(ctx context.Context, s settings, side int) (all [][]
 		return nil, err
 	}
 	defer c.close()
-	g := &growthCluster{boundsCluster: c, objects: scaled(x.objects, s.scale), bytes: x.bytes, length: time.Duration(s.seconds * float64(time.Second))}
+	g := &growthCluster{boundsCluster: c, objects: scaled(x.objects, s.scale), bytes: x.bytes, scale: s.scale, length: time.Duration(s.seconds * float64(time.Second))}
 	if err := c.pool.fill(ctx, 0, g.objects, g.bytes); err != nil {
 		return nil, err
 	}
@@ -168,6 +168,7 @@ func (row growthRow) rounds(ctx context.Context, s settings, side int) (all [][]
 type growthCluster struct {
 	*boundsCluster
 	objects, bytes int
+	scale          float64
 	length         time.Duration // of one measurement
 }
 
@@ -245,7 +246,7 @@ func (g *growthCluster) catchUp(ctx context.Context) ([]float64, error) {
 		return nil, err
 	}
 	var updates []clientv3.Op
-	for len(updates) < min(oldEvents, 5*g.objects) {
+	for len(updates) < scaled(oldEvents, g.scale) {
 		first, stride := rand.IntN(g.objects), max(g.objects/fillOpsMax, 1)
 		for i := range fillOpsMax { // the keys of a transaction must differ
 			updates = append(updates, clientv3.OpPut(objectKey(first%stride+i*stride), value))

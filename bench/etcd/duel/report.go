@@ -154,6 +154,9 @@ func standing(low, high float64) string {
 	return "tie"
 }
 
+// othersPercentMax is the share of the machine from which other processes distort a figure.
+const othersPercentMax = 15
+
 // cells returns the comparison's row of comparisonTable.
 func (v comparison) cells(o outcome) []string {
 	text := capitalize(v.text)
@@ -172,6 +175,9 @@ func (v comparison) cells(o outcome) []string {
 	for _, i := range []int{v.of, v.to} {
 		if o.errors[i] > 0 {
 			result = append(result, fmt.Sprintf("%d errors on %s", o.errors[i], o.point.contenders[i].side))
+		}
+		if others := o.medians[i][othersPercent]; others >= othersPercentMax {
+			result = append(result, fmt.Sprintf("%.0f%% other load beside %s", others, o.point.contenders[i].side))
 		}
 	}
 	return []string{text, format(x), format(base), format(ratio(x, base)), formatRange(low, high), strings.Join(result, "; ")}

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -149,23 +150,28 @@ func (d *duel) startStages(ctx context.Context, c contender, warmUp, length time
 
 // watchable is a target that can run n watchers of all keys until stop is called.
 type watchable interface {
-	watchAll(ctx context.Context, n int) (stop func())
+	watchAll(ctx context.Context, n int) (stop func() error)
 }
 
 // watchAll watches all keys with their previous values, as an API server does, on the first n
-// connections. stop ends the watches.
-func (t *etcdPool) watchAll(ctx context.Context, n int) (stop func()) {
+// connections. stop ends the watches, and fails if one has ended by itself.
+func (t *etcdPool) watchAll(ctx context.Context, n int) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
-	for _, c := range t.clients[:n] {
+	errs := make([]error, n)
+	for i, c := range t.clients[:n] {
 		events := c.Watch(ctx, "", clientv3.WithPrefix(), clientv3.WithPrevKV())
 		group.Go(func() {
 			for range events {
 			}
+			if ctx.Err() == nil {
+				errs[i] = errors.New("the server ended a watch")
+			}
 		})
 	}
-	return func() {
+	return func() error {
 		cancel()
 		group.Wait()
+		return errors.Join(errs...)
 	}
 }

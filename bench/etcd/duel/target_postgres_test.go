@@ -248,15 +248,14 @@ func testTurns(t *testing.T, s *postgresSide, target *postgresTarget) {
 		for _, p := range append(machine.ChildrenOf(pid), pid) {
 			states += stateOf(p)
 		}
-		if strings.Trim(states, "T") == "" {
+		if strings.Trim(states, "TZ") == "" {
 			break
 		}
 		if time.Now().After(deadline) {
 			t.Fatalf("the server's processes are in states %q", states)
 		}
 	}
-	s.cluster.resume()
-	if err := settleRound(t.Context(), target); err != nil {
+	if err := resumeSide(t.Context(), s, target, 0); err != nil {
 		t.Error(err)
 	}
 }
