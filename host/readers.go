@@ -63,6 +63,7 @@ type readWork struct {
 	charge  *memory.Charge
 	credit  memory.Credited
 	refused bool // the wait for memory timed out; the result holds the error
+	waited  bool // the read has waited for memory
 	large   bool // the read has outgrown laneShort
 }
 

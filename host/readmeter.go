@@ -87,7 +87,7 @@ func (m *readMeter) Keep(total int) error {
 func (m *readMeter) estimate() int64 {
 	const growthMax = 4
 	q := m.work.read.Task.Read
-	if q == nil {
+	if q == nil || m.work.waited { // a read that has waited before was underestimated
 		return growthMax * m.want
 	}
 	expected := m.want * max(int64(len(q.Keys)), m.rows) / m.rows
@@ -168,6 +168,7 @@ const readWaitMax = 5 * time.Second
 // awaitMemory waits in a new goroutine until memory is available or the wait times out, and then
 // queues the read again.
 func (r *readers) awaitMemory(x readWork, bytes int64) {
+	x.waited = true
 	r.group.Go(func() {
 		ctx, cancel := context.WithTimeout(r.ending, readWaitMax)
 		defer cancel()

@@ -137,4 +137,11 @@ func TestReadOfKeysWaitsForItsExpectedSize(t *testing.T) {
 	if need := memory.RowCost(len(task.Read.Keys) * rowBytes); m.want < need || m.want > need*5/4 {
 		t.Errorf("the read waits for %d bytes, but needs %d", m.want, need)
 	}
+	// The last value is much larger than the others, so the estimate was too low.
+	m.work.waited = true
+	m.begin(b, m.work, nil)
+	m.rows = int64(len(task.Read.Keys))
+	if total := 21 * rowBytes; m.Keep(total) == nil || m.want < 2*memory.RowCost(total) {
+		t.Errorf("the second wait is for only %d bytes", m.want)
+	}
 }
