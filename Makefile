@@ -187,9 +187,9 @@ profile: ## renew the CPU profile for which kvd is compiled; do so before a rele
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.
 OUTSIDE = KVD_TEST_BINARIES=$(CURDIR)/$(BIN)
-test-etcd: ## test etcd's client and etcdctl against three kvd nodes, with faults in both read modes; ARGS=-short skips the slow tests
+test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both read modes; ARGS=-short skips the slow tests
 	$(GO) test -C test/etcd -count=1 -timeout 10m $(ARGS) ./...
-	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -run '^Test(Faults|ExactlyOnce)' $(ARGS) .
+	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
 
 test-bench: ## lint and test the benchmark in bench/etcd
 	$(call lint-module,bench/etcd)

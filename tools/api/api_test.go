@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -55,6 +56,9 @@ func TestCheck(t *testing.T) {
 		kv, moved, otel, pb, list = "kv/kv.go", "internal/lead/lead.go", "client/kvotel/otel.go", "proto/kvpb/pb.go", "list.txt"
 		breaks                    = "breaks programs written for HEAD: "
 	)
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("git is not installed")
+	}
 	root, cache := t.TempDir(), t.TempDir()
 	base := map[string]string{
 		"go.mod": "module " + modulePath + "\ngo 1.26\n", "client/kvotel/go.mod": "module " + modulePath + "/client/kvotel\ngo 1.26\n",
