@@ -9,9 +9,8 @@ import (
 // Replica is this node's replica of the keyspace. Its methods do not contact other nodes.
 type Replica interface {
 	// Store serves reads from the replica's applied state: a Range, a Digest, a read-only
-	// Transaction, Changes, the State and the list of leases. Changes that wait are served from the
-	// log, and may make no progress. If the node has no replica that can serve, the error is
-	// WrongPartition, NotLeader, Unavailable or Closed.
+	// Transaction, Changes, the State and the list of leases. Changes never wait. If the node has no
+	// replica that can serve, the error is WrongPartition, NotLeader, Unavailable or Closed.
 	Store
 	// Leader returns the leader known to the replica, or 0. ok is false if the node has no replica.
 	Leader(ctx context.Context) (leader kv.NodeID, ok bool)
