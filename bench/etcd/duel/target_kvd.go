@@ -135,21 +135,23 @@ func (t adderTarget) Transfer(ctx context.Context, from, to []byte, amount int64
 }
 
 // watchAll implements watchable.
-func (t *kvdTarget) watchAll(ctx context.Context, n int) (stop func()) {
+func (t *kvdTarget) watchAll(ctx context.Context, n int) (stop func() error) {
 	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
-	for range n {
+	errs := make([]error, n)
+	for i := range n {
 		group.Go(func() {
 			for _, err := range t.client.Watch(ctx, client.All()) {
 				if err != nil && ctx.Err() == nil {
-					panic(fmt.Sprint("the watch beside the workload failed: ", err)) // the figures would be too good
+					errs[i] = fmt.Errorf("the watch beside the workload failed: %w", err)
 				}
 			}
 		})
 	}
-	return func() {
+	return func() error {
 		cancel()
 		group.Wait()
+		return errors.Join(errs...)
 	}
 }
 
