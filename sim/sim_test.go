@@ -239,7 +239,7 @@ func TestRevisedWorkIsDone(t *testing.T) {
 	skipIfShort(t)
 	counts := map[string]int{}
 	for seed := range uint64(4) {
-		r := mustRun(t, Config{Seed: seed, Scenario: Find("revised-quick"), Duration: 5 * time.Second})
+		r := mustRun(t, Config{Seed: seed, Scenario: Find("revised-quick")})
 		if r.Violation != nil {
 			t.Fatal(r.Violation)
 		}
