@@ -109,12 +109,10 @@ var smoke = []struct {
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
 // are in the subtest "long", which `make test` leaves to `make test-long`.
 func TestSeedsTwice(t *testing.T) {
-	const briefEvery, shortEvery = 12, 24
+	const briefEvery = 24
 	t.Run("brief", func(t *testing.T) {
 		for i := 0; i < len(smoke); i += briefEvery {
-			if !testing.Short() || i%shortEvery == 0 {
-				runSmoke(t, i)
-			}
+			runSmoke(t, i)
 		}
 	})
 	t.Run("long", func(t *testing.T) {
