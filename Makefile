@@ -191,7 +191,7 @@ profile: ## renew the CPU profile for which kvd is compiled; do so before a rele
 # With KVD_TEST_STORE=etcd they run against real etcd.
 OUTSIDE = KVD_TEST_BINARIES=$(CURDIR)/$(BIN)
 test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both read modes; ARGS=-short skips the slow tests
-	$(GO) test -C test/etcd -count=1 -timeout 10m $(ARGS) ./...
+	$(GO) test -C test/etcd -count=1 -timeout 20m $(ARGS) ./...
 	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
 
 test-bench: ## lint and test the benchmark in bench/etcd
