@@ -272,12 +272,14 @@ func (cs *comparisons) finish(c *comparison) bool {
 }
 
 // pin keeps the partitions with an alarm from moving for balance, even while comparisons are off. A
-// move would replace a replica that may be right with a copy of the leader's (rule Y6).
+// move would replace a replica that may be right with a copy of the leader's, and another leader
+// would serve other data than the one that the operator has chosen (rule Y6).
 func (cs *comparisons) pin() {
 	for _, p := range sortedKeys(cs.state.compared.alarms) {
 		if _, ok := cs.state.partition(p); ok {
 			ps := cs.partitions.edit(p)
-			ps.pinnedUntil = max(ps.pinnedUntil, cs.env.now.Add(cs.env.opts.OperatorPause))
+			until := cs.env.now.Add(cs.env.opts.OperatorPause)
+			ps.pinnedUntil, ps.place.cooldownUntil = max(ps.pinnedUntil, until), max(ps.place.cooldownUntil, until)
 		}
 	}
 }
