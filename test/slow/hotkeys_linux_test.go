@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -151,7 +152,9 @@ func TestHotKeysTakeTurns(t *testing.T) {
 		}
 		c.WaitHealthy(t)
 	}) {
-		if err != nil && !errors.Is(err, client.ErrNoKeyspace) {
+		// The outcome of a commit that is in flight is deleted with its partition.
+		inFlight := errors.Is(err, client.ErrAmbiguous) && strings.Contains(err.Error(), "has been dropped")
+		if err != nil && !errors.Is(err, client.ErrNoKeyspace) && !inFlight {
 			t.Fatalf("in a dropped keyspace: %v", err)
 		}
 	}
