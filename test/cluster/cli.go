@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -119,6 +120,22 @@ type Partition struct {
 		Node kv.NodeID `json:"node"`
 		Role string    `json:"role"`
 	} `json:"replicas"`
+}
+
+// MoveLeader returns once a node leads a partition. The command alone only starts the transfer, which
+// can fail or cross one that the balancer has ordered.
+func (c *Cluster) MoveLeader(t testing.TB, partition string, to *Node) {
+	t.Helper()
+	c.Eventually(t, fmt.Sprintf("node %d leads partition %s", to.ID, partition), func() error {
+		if r := c.CLI(t, "move-leader", partition, fmt.Sprint(to.ID)); r.Code != 0 {
+			return errors.New(r.String())
+		}
+		all, err := c.Partitions(t)
+		if err == nil && !slices.ContainsFunc(all, func(p Partition) bool { return fmt.Sprint(p.ID) == partition && p.Leader == to.ID }) {
+			err = fmt.Errorf("the partitions are %v", all)
+		}
+		return err
+	})
 }
 
 // Partitions lists all partitions.

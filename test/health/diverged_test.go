@@ -46,16 +46,6 @@ func compareEvery(t *testing.T, c *cluster.Cluster, interval string) {
 	c.Restart(t)
 }
 
-func awaitSuccess(t *testing.T, c *cluster.Cluster, args ...string) {
-	t.Helper()
-	c.Eventually(t, strings.Join(args, " "), func() error {
-		if r := c.CLI(t, args...); r.Code != 0 {
-			return errors.New(r.String())
-		}
-		return nil
-	})
-}
-
 // TestDivergedLeaderIsRebuilt revives a key below the compacted revision, with the default interval.
 func TestDivergedLeaderIsRebuilt(t *testing.T) {
 	t.Parallel()
@@ -83,7 +73,7 @@ func TestDivergedLeaderIsRebuilt(t *testing.T) {
 			t.Fatalf("the node returns %v, want %d keys", r.Kvs, want)
 		}
 	}
-	awaitSuccess(t, c, "move-leader", p, fmt.Sprint(bad.ID))
+	c.MoveLeader(t, p, bad)
 	count(1)
 	c.Eventually(t, "the replica stops", func() error {
 		c.CLI(t, "check")
@@ -145,7 +135,7 @@ func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	if r := c.CLI(t, "status", "--strict"); r.Code == 0 {
 		t.Errorf("status --strict succeeds: %v", r)
 	}
-	awaitSuccess(t, c, "move-leader", p, id(voters[0]))
+	c.MoveLeader(t, p, voters[0])
 	c.MustCLI(t, "move-replica", p, id(voters[1]), id(spare))
 	awaitCLI(t, c, "status", `\[\d \d\].*no majority`)
 	c.MustCLI(t, "move-replica", p, id(voters[2]), id(voters[1]))

@@ -76,7 +76,7 @@ func moveEtcdLeader(t *testing.T, c *cluster.Cluster, to *cluster.Node) {
 		t.Fatalf("no partition of an etcd keyspace was found: %v", err)
 	}
 	for _, p := range all {
-		c.MustCLI(t, "move-leader", fmt.Sprint(p.ID), fmt.Sprint(to.ID))
+		c.MoveLeader(t, fmt.Sprint(p.ID), to)
 	}
 }
 

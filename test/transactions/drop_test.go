@@ -218,7 +218,7 @@ func strand(t *testing.T, c *cluster.Cluster, w *crossWriters, name string) (kil
 		t.Fatal(err)
 	}
 	stay := slices.DeleteFunc(on(kept), func(n *cluster.Node) bool { return slices.Contains(killed, n) || n.ID == status.CoreLeader })
-	c.MustCLI(t, "move-leader", fmt.Sprint(kept.ID), fmt.Sprint(stay[0].ID))
+	c.MoveLeader(t, fmt.Sprint(kept.ID), stay[0])
 	stop := w.start(t, c, c.Client(t), name, false)
 	for _, n := range killed {
 		n.Kill(t)
