@@ -70,9 +70,9 @@ func pressureNames() (names []string) {
 	return names
 }
 
-// pressureVariable holds a pressureOrder as JSON, and makes this program the load generator. In a
-// process of its own the generator's garbage collector does not delay the small requests, and a
-// kill ends tens of thousands of calls at once.
+// pressureVariable holds a pressureOrder as JSON, and makes this program a load generator. In a
+// process of its own, a load's goroutines and garbage delay neither the small requests nor the other
+// loads, and a kill ends tens of thousands of calls at once.
 const pressureVariable = "KVD_DUEL_PRESSURE"
 
 // pressureOrder tells the load generator what to do.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"io/fs"
 	"math"
 	"os"
@@ -198,12 +199,15 @@ func (m *pressureBench) measure(ctx context.Context, limit int64, order pressure
 	processes := m.processes().processes
 	g := newGuard(ctx)
 	g.watch(killFactor*limit, processes...)
-	load, err := startGenerator(m.dir, order)
-	if err != nil {
-		return f, errors.Join(err, g.stop())
+	load := generators{newest: map[string]*tally{}}
+	for _, name := range order.Loads {
+		p, err := load.start(m.dir, order, name)
+		if err != nil {
+			return f, errors.Join(err, g.stop())
+		}
+		defer p.child.Kill()
+		g.watch(memoryShare(2), p)
 	}
-	defer load.child.Kill()
-	g.watch(memoryShare(2), load.process)
 	began, least := time.Now(), time.Duration(m.settings.seconds*float64(time.Second))
 	latencies := sendSteadily(g.ctx, smallGrace, func() bool {
 		f.took = time.Since(began)
@@ -292,53 +296,58 @@ func sendSteadily(ctx context.Context, grace time.Duration, more func() bool, se
 	return latencies
 }
 
-// generator is a running load generator: see pressureMain.
-type generator struct {
-	*process
+// generators collects the tallies of the running load generators: see pressureMain.
+type generators struct {
 	mu     sync.Mutex
 	newest map[string]*tally
 }
 
-func startGenerator(dir string, order pressureOrder) (*generator, error) {
+// start starts the generator of one of the order's loads.
+func (g *generators) start(dir string, order pressureOrder, load string) (*process, error) {
 	self, err := os.Executable()
 	if err != nil {
 		return nil, err
 	}
+	order.Loads = []string{load}
 	text, err := json.Marshal(order)
 	if err != nil {
 		return nil, err
 	}
 	cmd := exec.Command(self)
 	cmd.Env, cmd.SysProcAttr = append(os.Environ(), pressureVariable+"="+string(text)), attributes(nil)
-	g := &generator{process: &process{name: "the load generator", logPath: filepath.Join(dir, "generator.log")}}
-	// The generator is never ready in the sense of package child, which therefore passes on each line.
-	g.child, err = child.Start(cmd, child.Options{Log: g.logPath, Serves: func(line string) bool {
+	p := &process{name: "the generator of " + load, logPath: filepath.Join(dir, "generator-"+load+".log")}
+	g.update(map[string]*tally{load: {}})
+	// A generator is never ready in the sense of package child, which therefore passes on each line.
+	p.child, err = child.Start(cmd, child.Options{Log: p.logPath, Serves: func(line string) bool {
 		var tallies map[string]*tally
 		if json.Unmarshal([]byte(line), &tallies) == nil {
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			g.newest = tallies
+			g.update(tallies)
 		}
 		return false
 	}})
-	return g, err
+	return p, err
 }
 
-func (g *generator) tallies() map[string]*tally {
+func (g *generators) update(tallies map[string]*tally) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.newest
+	maps.Copy(g.newest, tallies)
+}
+
+func (g *generators) tallies() map[string]*tally {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return maps.Clone(g.newest)
 }
 
 // stalled reports whether some load has had no operation completed or rejected permanently.
-func (g *generator) stalled() bool {
-	tallies := g.tallies()
-	for _, t := range tallies {
+func (g *generators) stalled() bool {
+	for _, t := range g.tallies() {
 		if t.Completed+t.Refused == 0 {
 			return true
 		}
 	}
-	return tallies == nil
+	return false
 }
 
 func pressureResult(row string, limit int64, alone, beside pressureFigures) boundsResult {
