@@ -99,7 +99,7 @@ func TestNohup(t *testing.T) {
 	c.Args = append([]string{sh, "-c", `trap "" HUP; exec "$0" "$@"`}, c.Args...)
 	c.Path = sh
 	s := waitReady(t, c)
-	s.topology(t, func(m *kv.Topology) bool { return len(m.Partitions) > 0 && m.Partitions[0].Leader == 1 })
+	s.awaitServing(t)
 	s.signal(t, syscall.SIGHUP)
 	if code, body := s.http(t, "/readyz"); code != http.StatusOK {
 		t.Errorf("after the end of the terminal: %d, %q", code, body)

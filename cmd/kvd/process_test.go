@@ -161,6 +161,18 @@ func (s *daemon) http(t *testing.T, path string) (int, string) {
 	return r.StatusCode, string(body)
 }
 
+// awaitServing waits until /readyz succeeds. The ready line can precede the elections of the data
+// partitions.
+func (s *daemon) awaitServing(t *testing.T) {
+	t.Helper()
+	until(t, "/readyz", func(context.Context) error {
+		if code, body := s.http(t, "/readyz"); code != http.StatusOK {
+			return fmt.Errorf("status %d: %s", code, body)
+		}
+		return nil
+	})
+}
+
 // topology asks until the cluster has nodes of these addresses.
 func (s *daemon) topology(t *testing.T, want func(*kv.Topology) bool) *kv.Topology {
 	t.Helper()
@@ -182,6 +194,7 @@ func TestOneNodeFromStartToStop(t *testing.T) {
 	dir := t.TempDir()
 	s := startServer(t, "--data", dir, "--listen", "127.0.0.1:0")
 	s.topology(t, func(m *kv.Topology) bool { return len(m.Partitions) > 0 && m.Partitions[0].Leader == 1 })
+	s.awaitServing(t)
 	for path, want := range map[string]string{"/livez": "ok", "/readyz": "ok", "/metrics": "kvd_log_syncs_total", "/debug/pprof/": "goroutine"} {
 		if code, body := s.http(t, path); code != http.StatusOK || !strings.Contains(body, want) {
 			t.Errorf("%s: %d, %q", path, code, body)
