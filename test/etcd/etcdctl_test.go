@@ -210,8 +210,7 @@ func TestEtcdctlElect(t *testing.T) {
 // TestEtcdctlMoveLeader moves the lead to another member.
 func TestEtcdctlMoveLeader(t *testing.T) {
 	u := newUser(t)
-	leader, err := shared.Leader(u.ctx)
-	u.check(err)
+	leader := u.leader()
 	members, err := u.MemberList(u.ctx)
 	u.check(err)
 	for _, m := range members.Members {
@@ -222,8 +221,7 @@ func TestEtcdctlMoveLeader(t *testing.T) {
 		if len(out) != 1 || !strings.HasPrefix(out[0], "Leadership transferred from ") || !strings.HasSuffix(out[0], fmt.Sprintf(" to %x", m.ID)) {
 			t.Errorf("it said %q", out)
 		}
-		now, err := shared.Leader(u.ctx)
-		u.check(err)
+		now := u.leader() // kvd responds before the successor is elected
 		if now.URL() != m.ClientURLs[0] {
 			t.Errorf("%s leads; want %s", now.URL(), m.ClientURLs[0])
 		}
