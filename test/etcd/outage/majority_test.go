@@ -39,6 +39,8 @@ func TestWithoutMajority(t *testing.T) {
 // testOutage checks one node before, during and after an outage of the others.
 func (s *store) testOutage(n *cluster.Node, begin, end func()) {
 	t, c, strict := s.t, s.dial(n), clientv3.WithRequireLeader(s.ctx)
+	// A node that has never been ready reports a second error in its status.
+	s.Eventually(t, "the node is ready", func() error { return n.Serving(s.ctx) })
 	s.fill(c)
 	strictWatch, watch := c.Watch(strict, "k", clientv3.WithCreatedNotify()), c.Watch(s.ctx, "after", clientv3.WithRev(3))
 	<-strictWatch
