@@ -48,21 +48,6 @@ func freeAddresses(t *testing.T, n int) []string {
 	return at
 }
 
-// until retries a step until it succeeds. Each attempt has a deadline of its own.
-func until(t *testing.T, what string, step func(context.Context) error) {
-	t.Helper()
-	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		err := step(ctx)
-		if cancel(); err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
-}
-
 func (s *daemon) awaitLog(t *testing.T, text string) {
 	t.Helper()
 	until(t, "waiting for "+text, func(context.Context) error {

@@ -161,6 +161,21 @@ func (s *daemon) http(t *testing.T, path string) (int, string) {
 	return r.StatusCode, string(body)
 }
 
+// until retries a step until it succeeds. Each attempt has a deadline of its own.
+func until(t *testing.T, what string, step func(context.Context) error) {
+	t.Helper()
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(50 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		err := step(ctx)
+		if cancel(); err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%s: %v", what, err)
+		}
+	}
+}
+
 // awaitServing waits until /readyz succeeds. The ready line can precede the elections of the data
 // partitions.
 func (s *daemon) awaitServing(t *testing.T) {
