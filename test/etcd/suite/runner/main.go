@@ -44,7 +44,8 @@ func main() {
 	flag.DurationVar(&s.timeout, "timeout", 15*time.Minute, "time limit for each test")
 	list := flag.String("exceptions", "exceptions.txt", "`file` that lists the tests that fail")
 	pattern := flag.String("run", "", "run only the tests and subtests that match the `pattern`, as in go test")
-	jobs := flag.Int("jobs", 2*runtime.NumCPU(), "number of tests that run at once")
+	// Many tests allow only ten seconds, including the start of three members, so each needs a CPU.
+	jobs := flag.Int("jobs", runtime.NumCPU(), "number of tests that run at once")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
