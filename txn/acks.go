@@ -2,7 +2,7 @@ package txn
 
 import "github.com/kvd-db/kvd/invariant"
 
-// AckSet tracks which of a fixed number of participants have responded, when all of them must.
+// AckSet tracks which participants have responded, when all of them must.
 // Two-phase commit uses it to count Prepare acknowledgments (rules H4, H5) and confirmations that
 // locks were resolved (rules H7, H8). Participants are numbered from 0.
 type AckSet struct {
@@ -12,6 +12,9 @@ type AckSet struct {
 
 // NewAckSet returns an AckSet for n participants.
 func NewAckSet(n int) *AckSet { return &AckSet{make([]bool, n), n} }
+
+// Grow adds a participant, which has not responded yet.
+func (r *AckSet) Grow() { r.answered, r.left = append(r.answered, false), r.left+1 }
 
 // Answered records the response of participant i and reports whether it was the last one missing.
 // Duplicate responses are ignored.

@@ -66,11 +66,16 @@ func (t *Table) LocksOn(key kv.Key, f func(key kv.Key, g *Guard) bool) {
 	}
 }
 
-// eachLock calls f for the exclusive locks of the key, oldest first, including those that were handed
+// eachLock calls f for the exclusive and Add locks of the key, including those that were handed
 // on as pending versions. It stops and returns false if f does.
 func (k *keyState) eachLock(f func(key kv.Key, g *Guard) bool) bool {
 	for l := k.pending.head; l != nil; l = l.position.next {
 		if x := l.guard.locks; x != nil && x.handedOn && !f(k.key, l.guard) {
+			return false
+		}
+	}
+	for l := k.shared.head; l != nil && l.Mode == Add; l = l.position.next {
+		if !f(k.key, l.guard) {
 			return false
 		}
 	}

@@ -15,9 +15,15 @@ const (
 	// Adjacent Blind latches in a queue can be granted together, because their guards request
 	// timestamps in queue order within one event-loop iteration (rule C5b).
 	Blind Mode = 3
+	// Add is the mode for additions that commute (rule N1). It is compatible with other Add latches.
+	// A guard with such a latch must become a lock, and must neither be proposed nor handed on.
+	Add Mode = 4
 )
 
-func conflicts(a, b Mode) bool { return a != Shared || b != Shared }
+// joint reports whether several guards can lock a key in this mode.
+func (m Mode) joint() bool { return m == Shared || m == Add }
+
+func conflicts(a, b Mode) bool { return a != b || !a.joint() }
 
 // Latch covers one key or one span for a Guard. When the guard is proposed, each key latch that is
 // not Shared becomes a pending version of its key.
@@ -39,6 +45,10 @@ type Latch struct {
 	blocks     int
 	dependents []dependent // waiting latches whose blocks field counts this latch
 	awaits     *awaitNode
+}
+
+func (l *Latch) overlaps(s kv.Span) bool {
+	return s.Contains(l.Span.Start) || l.Wide && s.Overlaps(l.Span)
 }
 
 // Pending is a version that was proposed in this term but is not applied yet. Later writers can
@@ -98,13 +108,15 @@ type keyState struct {
 	queue   latchList // held and waiting latches, in arrival order
 	length  int       // number of latches in queue
 	writers int       // number of latches in queue that are not Shared
+	adders  int       // number of Add latches in queue
 	pending latchList // pending versions, by ascending timestamp
 	// asked is the last latch in queue whose guard has requested a timestamp. The guards ahead of
 	// it have requested theirs too.
 	asked *Latch
 	// lock is the exclusive lock. It is not in queue, and it joins pending once it is proposed.
-	lock   *Latch
-	shared latchList // shared locks, oldest first; empty if lock is set
+	lock     *Latch
+	shared   latchList // Shared locks or Add locks, in the order taken; empty if lock is set
+	reserved reservations
 }
 
 // count updates the queue's counters when l is added (n = 1) or removed (n = -1).
@@ -113,10 +125,13 @@ func (k *keyState) count(l *Latch, n int) {
 	if l.Mode != Shared {
 		k.writers += n
 	}
+	if l.Mode == Add {
+		k.adders += n
+	}
 }
 
 func (k *keyState) empty() bool {
-	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil
+	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil && len(k.reserved) == 0
 }
 
 // undecided returns the last write of the key that has requested a timestamp and not received it
@@ -149,7 +164,7 @@ const (
 	asked                // holds latches or locks, and has requested its timestamp
 	pending              // proposed but not applied
 	locked               // has converted its latches into locks
-	parked               // holds nothing, and waits for another guard's locks
+	parked               // holds no latch, and waits for another guard's locks or reservations
 )
 
 // Guard is the set of latches of one request. The request proceeds only when it holds all of them
@@ -158,13 +173,16 @@ const (
 type Guard struct {
 	Owner   any
 	Latches []Latch // each key at most once, in key order
+	Age     kv.Age  // orders the guards that wait; zero is the youngest
 
-	state   state
-	waits   int32  // latches not yet held; int32 because every commit embeds a Guard
-	order   uint64 // Table.sequence when the guard was last queued or proposed
-	arrival uint64 // Table.sequence at Acquire; unchanged by waits for locks
-	locks   *locks // nil if the guard holds no locks
-	holder  *Guard // while this guard waits for a lock, the guard that holds it
+	state    state
+	reserves bool     // the latches are listed as reservations
+	waits    int32    // latches not yet held; int32 because every commit embeds a Guard
+	order    uint64   // Table.sequence when the guard was last queued or proposed
+	arrival  uint64   // Table.sequence at Acquire; unchanged by waits for locks
+	locks    *locks   // nil if the guard holds no locks
+	holder   *Guard   // the guard that this one waits for while it is parked
+	waiters  []*Guard // the guards whose holder is this one, ordered by byAge
 }
 
 // Held reports whether the guard holds all its latches and is not proposed yet. It returns false

@@ -1,5 +1,7 @@
 package txn
 
+import "slices"
+
 // EachLock calls f for each lock of g, in latch order, with the number of guards that wait for that
 // lock. A guard that waits for several locks is counted only for the first. f must not modify the
 // table.
@@ -14,8 +16,8 @@ func (t *Table) EachLock(g *Guard, f func(l *Latch, waiters int)) {
 		}
 	}
 	waiters := map[*Latch]int{} // never iterated
-	for _, w := range g.locks.waiters {
-		waiters[t.firstBlockingLock(g, wide, w)]++
+	for all := slices.Clone(g.waiters); len(all) > 0; all = append(all[1:], all[0].waiters...) {
+		waiters[t.firstBlockingLock(g, wide, all[0])]++
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -38,7 +40,7 @@ func (t *Table) firstBlockingLock(holder *Guard, wide []*Latch, w *Guard) *Latch
 			first = k.lockOf(holder, l)
 		}
 		for _, o := range wide {
-			if first == nil && conflicts(l.Mode, o.Mode) && (o.Span.Contains(l.Span.Start) || l.Wide && o.Span.Overlaps(l.Span)) {
+			if first == nil && conflicts(l.Mode, o.Mode) && l.overlaps(o.Span) {
 				first = o
 			}
 		}
@@ -54,10 +56,7 @@ func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	if k.lock != nil && k.lock.guard == holder {
 		return k.lock
 	}
-	if l.Mode == Shared {
-		return nil
-	}
-	for o := k.shared.head; o != nil; o = o.position.next {
+	for o := k.shared.head; o != nil && conflicts(l.Mode, o.Mode); o = o.position.next {
 		if o.guard == holder {
 			return o
 		}
@@ -65,10 +64,10 @@ func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	return nil
 }
 
-// Waiters returns the number of guards that wait for g's locks.
+// Waiters returns the number of guards that wait for g's locks, without those that wait behind them.
 func (g *Guard) Waiters() int {
 	if g.locks == nil {
 		return 0
 	}
-	return len(g.locks.waiters)
+	return len(g.waiters)
 }

@@ -9,8 +9,7 @@ import (
 
 // locks is the additional state of a guard whose latches have been converted into locks.
 type locks struct {
-	order   uint64   // Table.sequence when the locks were taken
-	waiters []*Guard // guards that wait for these locks, in arrival order
+	order uint64 // Table.sequence when the locks were taken
 	// handedOn is true once the locks no longer block writers. resolved is true if HandOnResolved
 	// has also made them pending versions.
 	handedOn, resolved bool
@@ -45,6 +44,7 @@ func (t *Table) Lock(g *Guard) {
 		t.release(l)
 		t.advance(k)
 	}
+	t.unreserve(g)
 }
 
 // Restore is like Lock for a guard that was never queued. A new leader uses it to load the locks
@@ -85,10 +85,10 @@ func (t *Table) lockSpan(l *Latch) {
 
 func (k *keyState) setLock(l *Latch) {
 	last := k.shared.tail
-	if k.lock != nil || last != nil && (l.Mode != Shared || last.guard == l.guard) {
+	if k.lock != nil || last != nil && (conflicts(l.Mode, last.Mode) || last.guard == l.guard) {
 		violated("a guard must not contain a key twice: %x", k.key)
 	}
-	if l.Mode == Shared {
+	if l.Mode.joint() {
 		k.shared.push(l)
 	} else {
 		k.lock = l
@@ -97,7 +97,7 @@ func (k *keyState) setLock(l *Latch) {
 
 // Unlock releases the locks of a guard that is not proposed, after its transaction has aborted or
 // its outcome has been applied. Reads that waited for the guard move to the preceding in-flight
-// writes. Guards that waited for the locks are queued again in arrival order, without the queue
+// writes. Guards that waited for the locks are queued again, oldest first and without the queue
 // limit of Acquire.
 func (t *Table) Unlock(g *Guard) {
 	invariant.Check(g.locks != nil, "Unlock requires a guard that holds locks")
@@ -150,16 +150,14 @@ func (t *Table) dropLocks(g *Guard) {
 			continue
 		}
 		k := l.position.key
-		if l.Mode == Shared {
+		if l.Mode.joint() {
 			k.shared.remove(l)
 		} else {
 			k.lock = nil
 		}
 		t.removeIfEmpty(k)
 	}
-	waiters := g.locks.waiters
-	g.locks.waiters = nil
-	t.declareAgain(waiters)
+	t.wake(g)
 }
 
 // Locks returns the number of guards that hold locks.
@@ -176,9 +174,9 @@ func (t *Table) LockOn(key kv.Key) *Guard {
 	return nil
 }
 
-// LocksIn calls f for each exclusive lock in a span, in key order, until f returns false. A key may
-// have several, if the earlier ones were handed on and are not applied yet. f must not modify the
-// table.
+// LocksIn calls f for each exclusive or Add lock in a span, in key order, until f returns false. A
+// key may have several exclusive ones, if the earlier ones were handed on and are not applied yet.
+// f must not modify the table.
 func (t *Table) LocksIn(s kv.Span, f func(key kv.Key, g *Guard) bool) {
 	if t.locks == 0 {
 		return

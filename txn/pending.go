@@ -13,6 +13,7 @@ func (t *Table) Asked(g *Guard) {
 	if g.locks != nil {
 		return
 	}
+	t.unreserve(g)
 	if invariant.Expensive {
 		invariant.Check(t.Blocker(g) == nil, "a guard must not request a timestamp while another guard's lock blocks it (rule C2)")
 	}

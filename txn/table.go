@@ -28,6 +28,10 @@ type Table struct {
 	free        []*keyState
 	handedOn    []*Guard // guards whose locks were handed on, until their release is applied
 
+	reservedSpans  reservations
+	reserving      int    // number of guards that have reservations
+	swept, stalled uint64 // sequence at the last call of Sweep, and at the one before
+
 	granted FIFO[granted]
 	ready   FIFO[*Await]
 
@@ -132,7 +136,7 @@ func (t *Table) insertKey(l *Latch, waitersMax int) bool {
 	if last != nil && last.guard == l.guard {
 		violated("a guard must not contain a key twice: %x", k.key)
 	}
-	free := last == nil || l.Mode == Shared && k.writers == 0
+	free := last == nil || l.Mode == Shared && k.writers == 0 || l.Mode == Add && k.adders == k.length
 	l.position.key = k
 	k.queue.push(l)
 	k.count(l, 1)
@@ -222,6 +226,7 @@ func (t *Table) Drop(g *Guard) {
 	default:
 		t.dropFirst(g, len(g.Latches))
 	}
+	t.unreserve(g)
 }
 
 // leave removes a latch from its queue and unblocks the latches behind it.
@@ -278,16 +283,16 @@ func (t *Table) release(l *Latch) {
 	}
 }
 
-// advance grants the latches at the head of a key's queue: one Exclusive latch, a run of Shared
-// latches, or a run of Blind latches. A Blind latch never joins one that is already held, because
+// advance grants the latches at the head of a key's queue: one Exclusive latch, or a run of latches
+// of one other mode. A Blind latch never joins one that is already held, because
 // the whole run must request its timestamps in the same event-loop iteration.
 func (t *Table) advance(k *keyState) {
 	l := k.queue.head
-	if l == nil || l.held && l.Mode != Shared {
+	if l == nil || l.held && !l.Mode.joint() {
 		return
 	}
 	for mode := l.Mode; l != nil && l.Mode == mode; l = l.position.next {
-		if l.blocks > 0 && mode != Shared {
+		if l.blocks > 0 && !mode.joint() {
 			return
 		}
 		if l.blocks == 0 && !l.held {

@@ -8,8 +8,8 @@ import (
 )
 
 // User returns a guard that holds or waits for a latch, lock or pending version in the span, or nil
-// if there is none. It may scan the whole table, because a guard that waits for a lock is reachable
-// only through the holder, whose keys may be outside the span.
+// if there is none. It may scan the whole table, because a guard that waits for a stalled lock is
+// reachable only through the holder, whose keys may be outside the span.
 func (t *Table) User(s kv.Span) (user *Guard) {
 	seen := map[*Guard]bool{} // a guard may have thousands of keys
 	look := func(l *Latch) bool {
@@ -22,12 +22,18 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		for l := k.shared.head; l != nil; l = l.position.next {
 			look(l)
 		}
+		if len(k.reserved) > 0 {
+			look(k.reserved[0])
+		}
 		return look(k.lock) && look(k.queue.head) && look(k.pending.head)
 	}
 	if i := slices.IndexFunc(t.handedOn, func(g *Guard) bool { return g.touches(s) }); i >= 0 {
 		return t.handedOn[i]
 	}
 	t.eachKey(s, lookAtKey)
+	for _, l := range t.reservedSpans {
+		look(l)
+	}
 	t.spans.Ascend(look)
 	t.lockedSpans.Ascend(look)
 	if user == nil && t.locks > 0 {
@@ -54,8 +60,8 @@ func (g *Guard) userOf(s kv.Span) *Guard {
 		return g
 	}
 	if g.locks != nil {
-		if i := slices.IndexFunc(g.locks.waiters, func(w *Guard) bool { return w.touches(s) }); i >= 0 {
-			return g.locks.waiters[i]
+		if i := slices.IndexFunc(g.waiters, func(w *Guard) bool { return w.touches(s) }); i >= 0 {
+			return g.waiters[i]
 		}
 	}
 	return nil
@@ -63,7 +69,7 @@ func (g *Guard) userOf(s kv.Span) *Guard {
 
 func (g *Guard) touches(s kv.Span) bool {
 	for i := range g.Latches {
-		if l := &g.Latches[i]; s.Contains(l.Span.Start) || l.Wide && s.Overlaps(l.Span) {
+		if g.Latches[i].overlaps(s) {
 			return true
 		}
 	}

@@ -2,7 +2,6 @@ package txn
 
 import (
 	"bytes"
-	"cmp"
 	"math"
 	"slices"
 
@@ -59,7 +58,7 @@ func (t *Table) blockerAround(l *Latch, b *Guard) *Guard {
 		if l.endsBefore(w.Span.Start) {
 			return false
 		}
-		if w.Span.Contains(l.Span.Start) || l.Wide && w.Span.Overlaps(l.Span) {
+		if l.overlaps(w.Span) {
 			b = earlierBlocker(b, l, w)
 		}
 		return true
@@ -87,48 +86,49 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 	return earlierBlocker(b, l, first)
 }
 
-// Wait releases the latches of the granted guard g and parks it until holder's locks are released.
-// A parked guard holds nothing (rules C2, F2). NextGranted returns g again once it has reacquired
-// its latches, and Drop cancels the wait. Waiters are served in the order of their Acquire calls,
-// no matter how often they are parked.
+// Wait releases the latches of the granted guard g, and parks it behind a guard that Blocker or Elder
+// has returned. A parked guard delays only younger ones (rules C2, F7). NextGranted returns g again
+// once it has reacquired its latches, and Drop cancels the wait.
 func (t *Table) Wait(g, holder *Guard) {
 	invariant.Check(g.state == held, "Wait requires a guard that holds its latches")
-	invariant.Check(holder.locks != nil, "Wait requires a holder that has locks")
+	invariant.Check(holder.locks != nil || holder.reserves, "Wait requires a holder that has locks or reservations")
+	if t.isStalled(holder) {
+		t.unreserve(g)
+	} else {
+		t.reserve(g)
+	}
 	t.dropFirst(g, len(g.Latches))
 	g.state, g.holder = parked, holder
-	i, _ := holder.findWaiter(g)
-	holder.locks.waiters = slices.Insert(holder.locks.waiters, i, g)
+	i, _ := slices.BinarySearchFunc(holder.waiters, g, byAge)
+	holder.waiters = slices.Insert(holder.waiters, i, g)
 }
 
 // unpark removes a parked guard from its holder's waiters.
 func (t *Table) unpark(g *Guard) {
-	i, ok := g.holder.findWaiter(g)
+	h := g.holder
+	i, ok := slices.BinarySearchFunc(h.waiters, g, byAge)
 	invariant.Check(ok, "a parked guard is missing from its holder's waiters")
-	h := g.holder.locks
 	h.waiters = slices.Delete(h.waiters, i, i+1)
 	g.state, g.holder = idle, nil
 }
 
-func (g *Guard) findWaiter(w *Guard) (int, bool) {
-	return slices.BinarySearchFunc(g.locks.waiters, w.arrival, func(x *Guard, arrival uint64) int {
-		return cmp.Compare(x.arrival, arrival)
-	})
-}
-
-func (t *Table) declareAgain(waiters []*Guard) {
+// wake queues the guards that wait for g, oldest first.
+func (t *Table) wake(g *Guard) {
+	waiters := g.waiters
+	g.waiters = nil
 	for _, w := range waiters {
 		w.state, w.holder = idle, nil
 		t.declare(w, math.MaxInt)
 	}
 }
 
-// Waiters calls f for each guard that waits for holder's locks, in arrival order, until f returns
+// Waiters calls f for each guard that waits for holder's locks, oldest first, until f returns
 // false. f must not modify the table.
 func (t *Table) Waiters(holder *Guard, f func(*Guard) bool) {
 	if holder.locks == nil {
 		return
 	}
-	for _, w := range holder.locks.waiters {
+	for _, w := range holder.waiters {
 		if !f(w) {
 			return
 		}

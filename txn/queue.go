@@ -1,0 +1,122 @@
+package txn
+
+import (
+	"cmp"
+	"slices"
+)
+
+// byAge orders guards from the oldest to the youngest, and those of equal age by arrival (rule F7).
+func byAge(a, b *Guard) int {
+	switch {
+	case a.Age.OlderThan(b.Age):
+		return -1
+	case b.Age.OlderThan(a.Age):
+		return 1
+	}
+	return cmp.Compare(a.arrival, b.arrival)
+}
+
+// reservations lists the latches of guards that have had to wait, ordered by byAge. A reservation
+// keeps younger guards from passing, also on keys that are free.
+type reservations []*Latch
+
+// olderThan returns the number of reservations whose guards are older than g.
+func (r reservations) olderThan(g *Guard) int {
+	i, _ := slices.BinarySearchFunc(r, g, func(l *Latch, g *Guard) int { return byAge(l.guard, g) })
+	return i
+}
+
+// elder returns the younger of e and the youngest guard that is older than l's and conflicts with l.
+// Blind latches do not wait for each other, because they could then no longer be granted together.
+func (r reservations) elder(l *Latch, e *Guard) *Guard {
+	for _, o := range slices.Backward(r[:r.olderThan(l.guard)]) {
+		if e != nil && byAge(o.guard, e) <= 0 {
+			break
+		}
+		if (o.Mode != l.Mode || l.Mode == Exclusive) && (!o.Wide || l.overlaps(o.Span)) {
+			return o.guard
+		}
+	}
+	return e
+}
+
+// Elder returns a waiting guard that is older than the granted guard g and conflicts with it, or nil.
+// Of several it returns the youngest, so that the waiters of a key form a chain, and a release wakes
+// only its head.
+func (t *Table) Elder(g *Guard) (e *Guard) {
+	if t.reserving == 0 {
+		return nil
+	}
+	for i := range g.Latches {
+		l := &g.Latches[i]
+		if e = t.reservedSpans.elder(l, e); !l.Wide {
+			e = l.position.key.reserved.elder(l, e)
+			continue
+		}
+		t.eachKey(l.Span, func(k *keyState) bool {
+			e = k.reserved.elder(l, e)
+			return true
+		})
+	}
+	return e
+}
+
+// reserve makes the reservations of a guard that holds its latches.
+func (t *Table) reserve(g *Guard) {
+	if g.reserves {
+		return
+	}
+	g.reserves = true
+	t.reserving++
+	for i := range g.Latches {
+		l, r := &g.Latches[i], &t.reservedSpans
+		if !l.Wide {
+			r = &l.position.key.reserved
+		}
+		*r = slices.Insert(*r, r.olderThan(g), l)
+	}
+}
+
+// unreserve removes the reservations of a guard, if any, and queues the guards that waited for them.
+func (t *Table) unreserve(g *Guard) {
+	if !g.reserves {
+		return
+	}
+	g.reserves = false
+	t.reserving--
+	remove := func(r *reservations) {
+		i := r.olderThan(g)
+		*r = slices.Delete(*r, i, i+1)
+	}
+	for i := range g.Latches {
+		if l := &g.Latches[i]; l.Wide {
+			remove(&t.reservedSpans)
+		} else {
+			k := t.find(l.Span.Start)
+			remove(&k.reserved)
+			t.removeIfEmpty(k)
+		}
+	}
+	t.wake(g)
+}
+
+// Sweep marks the locks that already existed at its previous call as stalled. The guards that wait for
+// those have no reservations, so that a transaction with an unreachable anchor blocks only its own keys.
+func (t *Table) Sweep() {
+	t.stalled, t.swept = t.swept, t.sequence
+	if t.reserving == 0 {
+		return
+	}
+	all := slices.Clone(t.reservedSpans)
+	t.keys.Ascend(func(k *keyState) bool {
+		all = append(all, k.reserved...)
+		return true
+	})
+	for _, l := range all {
+		if h := l.guard.holder; h != nil && t.isStalled(h) {
+			t.unreserve(l.guard)
+		}
+	}
+}
+
+func (t *Table) isStalled(g *Guard) bool { return g.locks != nil && g.locks.order <= t.stalled }
