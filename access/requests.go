@@ -28,7 +28,7 @@ func (r *Rights) Request(q *kv.Request, revisioned kv.KeyspaceID) *kv.Error {
 		if err := r.anchor(q.Prepare.Anchor); err != nil {
 			return err
 		}
-		return r.part(q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes)
+		return r.part(kv.VerbRead, q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes)
 	}
 	return r.refuse("act as a node", "only nodes may send this request")
 }
@@ -42,6 +42,9 @@ func (r *Rights) read(q *kv.Read) *kv.Error {
 		if err := r.Key(v, k); err != nil {
 			return err
 		}
+	}
+	if q.Protect != nil {
+		return r.part(kv.VerbWrite, q.Protect.Reads, q.Protect.Spans, q.Protect.Writes)
 	}
 	return r.Known()
 }
@@ -59,29 +62,29 @@ func (r *Rights) portions(all []kv.Portion) (err *kv.Error) {
 }
 
 func (r *Rights) commit(q *kv.Commit) *kv.Error {
-	err := r.part(q.Reads, q.Spans, q.Writes)
+	err := r.part(kv.VerbRead, q.Reads, q.Spans, q.Writes)
 	for i := 0; err == nil && i < len(q.Parts); i++ {
 		p := &q.Parts[i]
-		err = r.part(p.Reads, p.Spans, p.Writes)
+		err = r.part(kv.VerbRead, p.Reads, p.Spans, p.Writes)
 	}
 	return err
 }
 
-// part authorizes a transaction's reads and writes in one partition. Reads are checked because a
+// part authorizes a transaction's reads and writes in one partition. Reads need the verb v, because a
 // conflict reveals that a key has changed.
-func (r *Rights) part(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *kv.Error {
+func (r *Rights) part(v kv.Verb, reads []kv.ReadMark, spans []kv.Span, writes []kv.Write) *kv.Error {
 	for i := range writes {
 		if err := r.write(&writes[i]); err != nil {
 			return err
 		}
 	}
 	for i := range reads {
-		if err := r.Key(kv.VerbRead, reads[i].Key); err != nil {
+		if err := r.Key(v, reads[i].Key); err != nil {
 			return err
 		}
 	}
 	for _, s := range spans {
-		if err := r.Span(kv.VerbRead, s); err != nil {
+		if err := r.Span(v, s); err != nil {
 			return err
 		}
 	}

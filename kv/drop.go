@@ -15,11 +15,11 @@ type LostWrite struct {
 	AsOf    Timestamp  // approximate time at which the commit began
 	Dropped KeyspaceID // the dropped keyspace that stored the outcome
 	Key     Key
-	// Kind is WritePut or WriteDelete for a write that was not applied, although its transaction
+	// Kind is the operation of a write that was not applied, although its transaction
 	// may have committed. It is 0 for a transaction that was applied in all remaining keyspaces,
 	// although it may have aborted; Key is then its first write.
 	Kind  WriteKind
-	Value []byte
+	Value []byte // for WriteAdd, the delta as a decimal integer
 }
 
 // LostWritesPageBytes is the size at which a page of lost writes ends. The last write of a page may

@@ -1,5 +1,7 @@
 package kv
 
+import "time"
+
 // Request is one operation on one partition. Exactly one of its pointer fields is set; Kind reports
 // which. A Request has no deadline of its own: the node's host cancels requests that time out.
 type Request struct {
@@ -32,7 +34,7 @@ type Read struct {
 	Stamped bool
 	// Claim, if set, is the priority (Age) of a transaction that is about to write the keys. The
 	// read waits for its turn among the transactions that claim those keys. If Timestamp is 0, a
-	// timestamp is allocated after that wait. Other writers of the keys are then delayed briefly,
+	// timestamp is allocated after that wait. Younger writers of the keys are then delayed briefly,
 	// until this transaction's writes arrive. Keys must not contain duplicates.
 	Claim Age
 	// Newest reads the newest version of each key without allocating a timestamp. It applies only
@@ -48,7 +50,25 @@ type Read struct {
 	// Across, if set, makes the node read these portions instead of Keys. Rows and Found of the
 	// response cover the keys of all portions in order. Both are empty if any portion was not read.
 	Across []Portion
+	// Protect, if set together with Claim, is claimed instead of Keys, and replaces the transaction's
+	// other claims in the partition. Nodes before release 0.4.0 reject it.
+	Protect *Protection
 }
+
+// Protection lists the reads of a transaction that keeps losing conflicts (rule F9).
+type Protection struct {
+	Reads  []ReadMark    // claimed in shared mode
+	Spans  []Span        // likewise
+	Writes []Write       // claimed exclusively; only the keys matter
+	For    time.Duration // reduced to ClaimTimeoutMax
+}
+
+// A claim ends if its transaction's commit has not arrived after ClaimTimeout, or after Protection.For.
+// Leaders check that about every 100 ms.
+const (
+	ClaimTimeout    = 100 * time.Millisecond
+	ClaimTimeoutMax = time.Second
+)
 
 // Stale lets a replica other than the leader serve a read, possibly from an older state.
 type Stale struct {

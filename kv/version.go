@@ -106,6 +106,9 @@ const VersionRecreated = 10
 // address, and in which nodes witness each other's logs.
 const VersionIdentities = 10
 
+// VersionAdditions is the first version in which additions take add locks.
+const VersionAdditions = 10
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

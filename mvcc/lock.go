@@ -18,14 +18,15 @@ const (
 )
 
 // Lock is a durable lock held by a prepared or staged transaction (rules A3 and P2). A key has at
-// most one exclusive lock and any number of shared locks.
+// most one exclusive lock and any number of shared locks. Add locks (rule N1) are stored as exclusive
+// locks with WriteAdd, of which a key may have several. LockOn and ExclusiveLocks return only the first.
 type Lock struct {
 	Key        kv.Key
 	Strength   Strength
 	kv.Attempt              // the transaction attempt that holds the lock
 	End        kv.Key       // if Shared, the lock covers [Key, End); empty means Key only
-	Write      kv.WriteKind // if Exclusive, WritePut or WriteDelete
-	Value      []byte       // value of a WritePut
+	Write      kv.WriteKind // set if Exclusive
+	Value      []byte       // value of a WritePut, or the delta and bounds of a WriteAdd
 	// Staged is the holder's commit timestamp in a parallel commit (rule P2); the holder may still
 	// abort. It is 0 in a two-phase commit, where the timestamp is allocated after the prepare.
 	Staged kv.Timestamp
@@ -71,8 +72,8 @@ func decodeLock(b []byte, l *Lock) error {
 		return unknownFormat("the format of a lock", f, lockFormat)
 	}
 	readAttempt(&c, &l.Attempt)
-	if l.Write = kv.WriteKind(c.Byte()); l.Write > kv.WriteDelete {
-		return unknownFormat("the kind of write in a lock", byte(l.Write), byte(kv.WriteDelete))
+	if l.Write = kv.WriteKind(c.Byte()); l.Write > kv.WriteAdd {
+		return unknownFormat("the kind of write in a lock", byte(l.Write), byte(kv.WriteAdd))
 	}
 	l.Staged = kv.Timestamp(c.Uint64())
 	l.Anchor = c.BytesCopy()

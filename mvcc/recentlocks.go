@@ -58,7 +58,7 @@ func (r *recentLocks) clear() {
 
 // PutLock writes a lock.
 func (b *Batch) PutLock(l *Lock) error {
-	if l.Strength != Exclusive && l.Strength != Shared || l.Write > kv.WriteDelete {
+	if l.Strength != Exclusive && l.Strength != Shared || l.Write > kv.WriteAdd {
 		return kv.Errorf(kv.Internal, "lock on key %x has an invalid strength (%d) or write kind (%d); report this as a bug", l.Key, l.Strength, l.Write)
 	}
 	if invariant.Expensive && l.Strength == Exclusive {
@@ -126,7 +126,7 @@ func (b *Batch) lockAt(ek []byte, l *Lock) (found bool, err error) {
 	return true, err
 }
 
-// checkExclusive asserts that a key has at most one exclusive lock, which LockOn relies on.
+// checkExclusive asserts that a key has at most one exclusive lock or only add locks, which LockOn relies on.
 func (b *Batch) checkExclusive(l *Lock) error {
 	r, err := b.e.NewReader()
 	if err != nil {
@@ -138,13 +138,15 @@ func (b *Batch) checkExclusive(l *Lock) error {
 	if err != nil {
 		return err
 	}
-	if ok {
+	commutes := func(o *Lock) bool { return o.Write == kv.WriteAdd && l.Write == kv.WriteAdd }
+	if ok && !commutes(other) {
 		if _, known := b.locks.get(appendLockKey(nil, l.Key, Exclusive, other.ID), l.Key); !known {
 			holder = other.ID
 		}
 	}
 	if last, ok := b.holders[string(l.Key)]; ok {
-		if stored, _ := b.locks.get(appendLockKey(nil, l.Key, Exclusive, last), l.Key); stored != nil {
+		var o Lock
+		if stored, _ := b.locks.get(appendLockKey(nil, l.Key, Exclusive, last), l.Key); stored != nil && (decodeLock(stored, &o) != nil || !commutes(&o)) {
 			holder = last
 		}
 	}

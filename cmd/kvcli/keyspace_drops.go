@@ -102,6 +102,8 @@ func lostRecord(t *kv.Topology, w *kv.LostWrite) output.Record {
 	switch w.Kind {
 	case kv.WritePut:
 		write, value = "put", output.Bytes(w.Value)
+	case kv.WriteAdd:
+		write, value = "add", output.Bytes(w.Value)
 	case kv.WriteDelete:
 		write = "delete"
 	}

@@ -39,8 +39,11 @@ const Format = 1
 //	             number of versions (uvarint), per version: revision (uvarint), version; rows as in revise
 //	seal       = 16
 //	revoke     = 17, revision (8), prefix of the rows that list the keys to delete; rows as in revise
+//	fold       = 18, the fields of resolve; number of versions (uvarint), the sums of the add locks as
+//	             versions in key order
 //	attempt    = id (16), term (8), asOf (8), age (16), partition of the anchor (uvarint), anchor key
 //	lock       = 1, version                          exclusive, with the value to write
+//	           | 1, 3, key, addition                 an add lock; see Addition
 //	           | 2, key, end                         shared; an empty end locks only the key
 //	descriptor = 5, generation that it replaces (uvarint), partition (uvarint), keyspace (uvarint),
 //	             start, end, generation (uvarint), next replica (uvarint), number of replicas
@@ -68,6 +71,7 @@ const (
 	KindImport  Kind = 15
 	KindSeal    Kind = 16 // since cluster version 9
 	KindRevoke  Kind = 17 // since cluster version 9
+	KindFold    Kind = 18 // since cluster version 10, like add locks and a record without versions
 )
 
 // Version is a key version that a command writes.
@@ -116,6 +120,7 @@ const (
 	TimestampBytes        = 1 + 8
 	versionKindPut   byte = 1
 	versionKindDel   byte = 2
+	versionKindAdd   byte = 3 // only in a lock
 )
 
 func UvarintLen(x uint64) (n int) {
@@ -225,11 +230,14 @@ func (d *decoder) timestamp() kv.Timestamp {
 }
 
 func (d *decoder) versions(dst []Version) []Version {
-	n := d.Count(2)
-	if n == 0 {
+	if dst = d.optionalVersions(dst); len(dst) == 0 {
 		d.Fail("no versions to write")
 	}
-	for range n {
+	return dst
+}
+
+func (d *decoder) optionalVersions(dst []Version) []Version {
+	for range d.Count(2) {
 		dst = append(dst, d.version())
 	}
 	return dst

@@ -36,6 +36,10 @@ func appendExclusive(dst []byte, key kv.Key, value []byte, tombstone bool) []byt
 	return appendVersion(append(dst, byte(mvcc.Exclusive)), key, value, tombstone)
 }
 
+func appendAddLock(dst []byte, key kv.Key, addition []byte) []byte {
+	return AppendBytes(AppendBytes(append(dst, byte(mvcc.Exclusive), versionKindAdd), key), addition)
+}
+
 // AppendShared encodes a shared lock. The span of a key lock has no End.
 func AppendShared(dst []byte, s kv.Span) []byte {
 	dst = AppendBytes(append(dst, byte(mvcc.Shared)), s.Start)
@@ -72,7 +76,11 @@ func AppendRecordHeader(dst []byte, kind Kind, a *kv.Attempt, c kv.Timestamp, wh
 
 // AppendResolveHeader encodes the fields of a resolve command that precede its locks.
 func AppendResolveHeader(dst []byte, id kv.TxID, c kv.Timestamp, first bool) []byte {
-	dst = append(append(dst, byte(KindResolve)), id[:]...)
+	return appendOutcome(dst, KindResolve, id, c, first)
+}
+
+func appendOutcome(dst []byte, kind Kind, id kv.TxID, c kv.Timestamp, first bool) []byte {
+	dst = append(append(dst, byte(kind)), id[:]...)
 	dst = binary.BigEndian.AppendUint64(dst, uint64(c))
 	if first {
 		return append(dst, 1)
@@ -99,6 +107,9 @@ func appendTransaction(dst []byte, c *Command) []byte {
 	case KindResolve:
 		dst = AppendResolveHeader(dst, c.ID, c.Timestamp, c.First)
 		dst = appendLockKeys(dst, c.Locks)
+	case KindFold:
+		dst = appendLockKeys(appendOutcome(dst, KindFold, c.ID, c.Timestamp, c.First), c.Locks)
+		dst = appendVersions(binary.AppendUvarint(dst, uint64(len(c.Versions))), c.Versions)
 	case KindForget:
 		dst = append(append(dst, byte(KindForget)), c.ID[:]...)
 		dst = AppendBytes(dst, c.Anchor)
@@ -111,7 +122,9 @@ func appendTransaction(dst []byte, c *Command) []byte {
 func appendLocks(dst []byte, locks []mvcc.Lock) []byte {
 	for i := range locks {
 		k := &locks[i]
-		if k.Strength == mvcc.Exclusive {
+		if k.Write == kv.WriteAdd {
+			dst = appendAddLock(dst, k.Key, k.Value)
+		} else if k.Strength == mvcc.Exclusive {
 			dst = appendExclusive(dst, k.Key, k.Value, k.Write == kv.WriteDelete)
 		} else {
 			dst = AppendShared(dst, kv.Span{Start: k.Key, End: k.End})
@@ -157,7 +170,7 @@ func (d *decoder) transaction(c *Command) {
 		d.attempt(&c.Attempt)
 		c.Timestamp = d.timestamp()
 		d.participants(c)
-		c.Versions = d.versions(c.Versions)
+		c.Versions = d.optionalVersions(c.Versions)
 	case KindStage:
 		d.attempt(&c.Attempt)
 		c.Timestamp = d.timestamp()
@@ -168,11 +181,13 @@ func (d *decoder) transaction(c *Command) {
 		c.Timestamp = kv.Timestamp(d.Uint64())
 		d.participants(c)
 		d.lockKeys(c)
-	case KindResolve:
+	case KindResolve, KindFold:
 		d.id(&c.ID)
 		c.Timestamp = kv.Timestamp(d.Uint64())
 		c.First = d.bool()
-		d.lockKeys(c)
+		if d.lockKeys(c); c.Kind == KindFold {
+			c.Versions = d.optionalVersions(c.Versions)
+		}
 	case KindForget:
 		d.id(&c.ID)
 		c.Anchor = d.bytes()
@@ -219,6 +234,11 @@ func (d *decoder) locks(c *Command) {
 			k.Key = d.bytes()
 			if end := d.bytes(); len(end) > 0 {
 				k.End = end
+			}
+		} else if rest := d.Rest(); len(rest) > 0 && rest[0] == versionKindAdd {
+			d.Byte()
+			if k.Key, k.Value, k.Write = d.bytes(), d.bytes(), kv.WriteAdd; len(k.Value) != additionBytes {
+				d.Fail("invalid add lock")
 			}
 		} else {
 			v := d.version()

@@ -122,7 +122,7 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
-	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition || len(q.Anchor) == 0 || n == 0:
+	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition && (q.Ahead || q.InMemory) || len(q.Anchor) == 0 || n == 0:
 		return kv.Errorf(kv.Invalid, "the Prepare of transaction %v needs an ID, an anchor (the commit's first written key) in another partition and at least one key or span to lock", q.ID)
 	case n > kv.CommitKeysMax:
 		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n), "split the transaction")
@@ -263,7 +263,22 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 	if q.Unchanged != 0 {
 		return l.checkUnchanged(q)
 	}
+	if q.Protect != nil {
+		if err := l.checkProtection(q.Protect); err != nil {
+			return err
+		}
+	}
 	return l.checkBound(q.Timestamp, q.NotBefore)
+}
+
+func (l Limits) checkProtection(p *kv.Protection) *kv.Error {
+	if n := len(p.Reads) + len(p.Spans) + len(p.Writes); n > kv.CommitKeysMax {
+		return kv.LimitError("the number of keys and spans of a claim", kv.CommitKeysMax, int64(n), "split the transaction")
+	}
+	if _, err := l.checkWrites(p.Writes); err != nil {
+		return err
+	}
+	return l.checkReads(kv.TxID{}, p.Reads, p.Spans)
 }
 
 // checkUnchanged validates a query for how long keys have remained unchanged (rule D12).

@@ -3,6 +3,9 @@
 package machine
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -143,7 +146,7 @@ func (m *Machine) transaction(c *command.Command, b *mvcc.Batch, res *Result) er
 			return err
 		}
 		return b.PutRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordCommitted, Timestamp: c.Timestamp, Participants: c.Participants})
-	case command.KindResolve:
+	case command.KindResolve, command.KindFold:
 		return m.resolve(c, b)
 	case command.KindForget:
 		return b.DeleteRecord(c.Anchor, c.ID)
@@ -174,7 +177,21 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 		put = b.PutFirst
 	}
 	return takeLocks(c, b, func(k *mvcc.Lock) error {
-		return put(k.Key, c.Timestamp, kv.TxID{}, k.Value, k.Write == kv.WriteDelete)
+		id := kv.TxID{}
+		if c.Kind == command.KindFold && bytes.Equal(k.Key, k.Anchor) { // rule N6
+			if err := b.CheckOutcome(k.Key, c.ID, k.AsOf, c.Timestamp); err != nil {
+				return err
+			}
+			id = c.ID
+		}
+		if k.Write != kv.WriteAdd {
+			return put(k.Key, c.Timestamp, id, k.Value, k.Write == kv.WriteDelete)
+		}
+		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int { return bytes.Compare(v.Key, key) })
+		if !found {
+			return kv.Errorf(kv.Corruption, "the log has no sum for the add lock of transaction %v on key %x; replace this replica", c.ID, []byte(k.Key))
+		}
+		return put(k.Key, c.Timestamp, id, c.Versions[i].Value, false)
 	})
 }
 

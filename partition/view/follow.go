@@ -1,6 +1,8 @@
 package view
 
 import (
+	"slices"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -116,7 +118,7 @@ func (t *Task) checkFollower(kept *mvcc.Retained) error {
 // and without their values.
 func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 	add := func(k *mvcc.Lock) error {
-		if ignoredByFollower(k, t.At) {
+		if k.Write != kv.WriteAdd && ignoredByFollower(k, t.At) { // an add lock stands for all on its key
 			return nil
 		}
 		k.Value = nil
@@ -144,7 +146,7 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 // read instead.
 func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	f := t.Follow
-	if len(res.Locks) > FollowLocksMax {
+	if len(res.Locks) > FollowLocksMax || slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd }) {
 		return nil, false
 	}
 	numbers := make(map[kv.TxID]int)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
 )
 
 // Restore requests the locks and transaction records on disk, from which a new leader initializes
@@ -14,9 +15,37 @@ type Restore struct{ Span kv.Span }
 
 // Restored is the result of a Restore.
 type Restored struct {
-	Locks   []mvcc.Lock // in key order, without values
-	Records []mvcc.Record
-	Sealed  bool
+	Locks     []mvcc.Lock // in key order, without values
+	Records   []mvcc.Record
+	Sealed    bool
+	Additions []RestoredAddition // one for each add lock in Locks
+}
+
+// RestoredAddition is the value of an add lock, and the newest version of its key.
+type RestoredAddition struct {
+	command.Addition
+	Base FoundVersion
+}
+
+// readAdditions fills in Additions, from the values of the add locks.
+func (x *Restored) readAdditions(r *mvcc.Reader) error {
+	for i := range x.Locks {
+		k := &x.Locks[i]
+		if k.Write != kv.WriteAdd {
+			continue
+		}
+		a, err := command.DecodeAddition(k.Value)
+		if err != nil {
+			return err
+		}
+		v, _, err := r.Get(k.Key, mvcc.MaxTimestamp)
+		if err != nil {
+			return err
+		}
+		k.Value = nil
+		x.Additions = append(x.Additions, RestoredAddition{a, FoundVersion{v.Timestamp, v.Value, v.Tombstone}})
+	}
+	return nil
 }
 
 func (x *Restore) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
@@ -26,10 +55,15 @@ func (x *Restore) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 	}
 	found := &Restored{Sealed: state.Sealed}
 	err = r.Locks(x.Span, func(k *mvcc.Lock) error {
-		k.Value = nil
+		if k.Write != kv.WriteAdd {
+			k.Value = nil
+		}
 		found.Locks = append(found.Locks, *k)
 		return nil
 	})
+	if err == nil {
+		err = found.readAdditions(r)
+	}
 	if err == nil {
 		err = r.Records(x.Span, func(k *mvcc.Record) error {
 			found.Records = append(found.Records, *k)

@@ -1,8 +1,11 @@
 package view
 
 import (
+	"strconv"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/partition/command"
 )
 
 // LockValues is a Look that reads the values of lost writes, whose outcome was deleted with their
@@ -25,6 +28,13 @@ func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
 		k, ok, err := r.LockOf(w.Key, w.ID)
 		if err != nil {
 			return Failed(err)
+		}
+		if ok && k.Write == kv.WriteAdd {
+			a, err := command.DecodeAddition(k.Value)
+			if err != nil {
+				return Failed(err)
+			}
+			k.Value = strconv.AppendInt(nil, a.Delta, 10)
 		}
 		if ok {
 			w.Kind, w.Value = k.Write, k.Value

@@ -5418,7 +5418,7 @@ type LostWrite struct {
 	AsOf    uint64                 `protobuf:"varint,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // a timestamp close to the start of the commit
 	Dropped uint32                 `protobuf:"varint,4,opt,name=dropped,proto3" json:"dropped,omitempty"`       // the ID of the dropped keyspace that stored the outcome
 	Key     []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                // a full key
-	// The number of a kv.WriteKind (1 put, 2 delete) for a write that was not applied, although its
+	// The number of a kv.WriteKind (1 put, 2 delete, 3 add) for a write that was not applied, although its
 	// transaction may have committed. 0 means that the transaction was applied, although it may have
 	// aborted.
 	Kind          uint32 `protobuf:"varint,6,opt,name=kind,proto3" json:"kind,omitempty"`

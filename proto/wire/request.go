@@ -56,7 +56,8 @@ const (
 	// The first release does not know the following flags, and rejects the request.
 	readNewest    = 8
 	readUnchanged = 16 // the Read.Unchanged timestamp follows
-	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged
+	readProtect   = 32 // Read.Protect follows the age; unknown before release 0.4.0
+	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged | readProtect
 )
 
 // Op is a decoded request with inline storage for its operation, so that a single-key read or write
@@ -124,10 +125,13 @@ func appendRead(b []byte, q *kv.Read) []byte {
 	switch {
 	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0:
 		b = append(b, partReadStale, flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
-			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged))
+			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect))
 		b = appendTimestamp(b, q.NotBefore)
 		if !q.Claim.IsZero() {
 			b = append(b, q.Claim[:]...)
+		}
+		if p := q.Protect; p != nil {
+			b = appendBody(appendVarint(b, int64(p.For)), p.Reads, p.Spans, p.Writes, nil)
 		}
 		if q.Unchanged != 0 {
 			b = appendTimestamp(b, q.Unchanged)
@@ -293,6 +297,9 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 				r.fail()
 			}
 		}
+		if flags&readProtect != 0 {
+			op.decodeProtection(r)
+		}
 		if flags&readUnchanged != 0 {
 			if op.read.Unchanged = r.timestamp(); op.read.Unchanged == 0 {
 				r.fail()
@@ -340,6 +347,14 @@ func (op *Op) decodeRead(r *reader) {
 	}
 	op.read.Keys = keys
 	op.Request.Read = &op.read
+}
+
+func (op *Op) decodeProtection(r *reader) {
+	p := &kv.Protection{For: time.Duration(r.varint())}
+	p.Reads, p.Spans, p.Writes = decodeBody(r, nil)
+	if op.read.Protect = p; op.read.Claim.IsZero() {
+		r.fail()
+	}
 }
 
 func (op *Op) decodeScan(r *reader) {
