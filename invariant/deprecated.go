@@ -8,3 +8,12 @@ const (
 	TailUnapplied Mutant = "TailUnapplied"
 	TailEarly     Mutant = "TailEarly"
 )
+
+// These bugs were planted in a queue that ordered the commits of one event loop.
+//
+// Deprecated: Commits wait at their keys, so planting these bugs has no effect.
+const (
+	TurnEarly   Mutant = "TurnEarly"
+	TurnOlder   Mutant = "TurnOlder"
+	TurnStarved Mutant = "TurnStarved"
+)

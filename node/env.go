@@ -65,7 +65,10 @@ func (e env) Faulty(g *replication.Group, err error)         { e.n.lifecycle.dam
 // partitionSink carries out the side effects of the node's partition leaders.
 type partitionSink struct{ n *Node }
 
+var _ partition.Versioned = partitionSink{}
+
 func (s partitionSink) Now() kv.Instant     { return s.n.loop.now }
+func (s partitionSink) Version() kv.Version { return s.n.loop.id.Version() }
 func (s partitionSink) Heard() kv.Timestamp { return s.n.loop.observed }
 
 func (s partitionSink) Draw(p *partition.Partition, token uint64) {
@@ -109,7 +112,6 @@ type revisionSink struct{ partitionSink }
 
 func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
 func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
-func (s revisionSink) Version() kv.Version           { return s.n.loop.id.Version() }
 func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.present() }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 

@@ -68,8 +68,6 @@ type timestamped interface {
 	Settle(s *kv.Settlement)
 	Restoring() bool
 	Transactions(most int) (list []kv.TransactionStatus, more int)
-	// Blocks reports whether a transaction makes other writers of its keys wait (F8).
-	Blocks(id kv.TxID) bool
 }
 
 // resident is a leader whose state lives in the event loop, on followers as well. The engine only

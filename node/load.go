@@ -22,7 +22,7 @@ const unbounded = math.MaxInt64
 // call in every event-loop iteration.
 func (n *Node) Load() []Gauge {
 	return slices.Concat(
-		n.draws.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(), n.requests.turns.gauges(),
+		n.draws.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(),
 		n.reads.follower.gauges(), n.maintenance.checks.gauges(), n.lifecycle.gauges(), n.loop.gauges(), n.loop.groupGauges(), n.loop.partitionGauges(),
 	)
 }

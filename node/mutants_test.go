@@ -23,9 +23,6 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ClosedAppliedIdx: closedNamesWhatIsProposed,
 	invariant.ClosedGhost:      closedUnderTheLease,
 	invariant.ClosedKeepsIndex: closedTable,
-	invariant.TurnEarly:        turnsAvoidConflicts,
-	invariant.TurnOlder:        turnsAvoidConflicts,
-	invariant.TurnStarved:      turnsAvoidConflicts,
 
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,

@@ -180,9 +180,9 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 func (n *Node) Flush(now kv.Instant) *Effects {
 	n.at(now)
 	n.leading.splits.advance()
-	n.propose()
+	n.leading.proposer.propose()
 	n.loop.groups.Drain()
-	n.propose() // commands that the committed entries have unblocked
+	n.leading.proposer.propose() // commands that the committed entries have unblocked
 	n.loop.groups.Drain()
 	n.closed.sender.publish()
 	n.draws.send()
@@ -193,14 +193,6 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 	out := n.loop.out
 	n.loop.out = &Effects{}
 	return out
-}
-
-// propose starts the commits whose turn has come, and proposes the queued commands.
-func (n *Node) propose() {
-	n.requests.turns.advance()
-	if !n.requests.turns.delaysProposals() {
-		n.leading.proposer.propose()
-	}
 }
 
 // Recycle returns processed effects to the node, which reuses their slices.

@@ -19,19 +19,11 @@ type requests struct {
 	inbound   *inboundRequests
 	followers *followerReads
 	draws     *draws
-	turns     turns
 	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
 // route passes a request to the replica of its partition, or rejects it. prepared may be nil.
 func (q *requests) route(id RequestID, req *kv.Request, prepared *revision.Prepared) {
-	if !q.turns.add(id, req) {
-		q.dispatch(id, req, prepared)
-	}
-}
-
-// dispatch is like route, for a request that need not wait for its turn.
-func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	r := q.loop.replicas[req.Partition]
 	switch {
 	case req.IsDraw():
@@ -85,9 +77,6 @@ func (q *requests) reply(id RequestID, resp *kv.Response, err *kv.Error) {
 	if resp != nil {
 		resp.Heard = q.loop.observed
 	}
-	if waited := q.turns.finish(id); waited > 0 {
-		err = addLockWait(resp, err, waited)
-	}
 	if id&InboundRequest != 0 {
 		q.inbound.reply(id, resp, err)
 		return
@@ -124,7 +113,6 @@ const leaderWaitMax = kv.Instant(500 * time.Millisecond)
 // tick fails the requests that have waited too long for a leader, and redirects those whose overdue
 // leader has resumed.
 func (q *requests) tick() {
-	q.turns.tick()
 	list := q.waiting
 	q.waiting = nil
 	for _, r := range list {
@@ -192,7 +180,6 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 
 // cancel forgets a request whose caller is no longer waiting.
 func (q *requests) cancel(id RequestID, p kv.PartitionID) {
-	q.turns.finish(id)
 	q.followers.cancel(id)
 	q.draws.clients.waiting.cancel(id)
 	if p == 0 {

@@ -1,6 +1,10 @@
 package partition
 
 import (
+	"encoding/binary"
+	"math"
+	"slices"
+
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -50,14 +54,24 @@ type results struct {
 	// unwritten is true if the commit wrote nothing. No log entry then proves leadership, so every
 	// response to it requires the leader lease.
 	unwritten bool
-	timing    *kv.Timing // nil unless timing was requested
+	// unfolded is true while sums is incomplete, because the commit has taken add locks (rule N7).
+	unfolded bool
+	timing   *kv.Timing // nil unless timing was requested
 }
 
 func newCommit(in *commits, q *kv.Commit) *commit {
 	c := &commit{in: in}
-	c.owner, c.req = c, q
+	c.owner, c.req, c.guard.Age = c, q, q.Age
+	// A plain write ranks by its arrival (rule F7). Over several partitions, all must agree on the age.
+	if q.Age.IsZero() && len(q.Parts) == 0 {
+		binary.BigEndian.PutUint64(c.guard.Age[:], uint64(in.sink.Heard()))
+		binary.BigEndian.PutUint64(c.guard.Age[8:], math.MaxUint64)
+	}
 	return c
 }
+
+// awaitsSums reports whether the commit lies in one partition and waits for its add locks to be folded.
+func (c *commit) awaitsSums() bool { return c.results != nil && c.results.unfolded }
 
 // admit handles an arriving commit, which may be a duplicate (rule C1). If the commit belongs to
 // this term and is recent enough for the set of seen IDs to cover it, that set alone decides (rule
@@ -99,10 +113,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	c := newCommit(cs, q)
-	c.timer = t
-	if len(q.Parts) > 0 {
-		c.coordination, c.locks = cs.distributed.coordinate(c), true
-	}
+	c.timer, c.locks = t, len(q.Parts) > 0
 	if err := c.declare(cs.opts.EncodeAheadBytes); err != nil {
 		cs.sink.Reply(id, nil, err)
 		return
@@ -115,12 +126,18 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		cs.sink.Reply(id, nil, cs.overloaded("recent transaction IDs", cs.opts.SeenIDsMax))
 		return
 	}
+	if !c.declared.blind && cs.distributed.contended(c) {
+		cs.enter(c, id)
+		cs.distributed.prepareOwnPart(c)
+		return
+	}
 	if !cs.table.Acquire(&c.guard) {
 		cs.sink.Reply(id, nil, cs.overloaded("commits waiting for the same key", cs.opts.WaitersPerKeyMax))
 		return
 	}
 	cs.enter(c, id)
 	if len(q.Parts) > 0 {
+		c.coordination = cs.distributed.coordinate(c)
 		c.coordination.begin()
 	}
 }
@@ -143,7 +160,19 @@ func (c *commit) wanted() bool {
 	return false
 }
 
-func (c *commit) transaction() (kv.TxID, kv.Age) { return c.req.ID, c.req.Age }
+func (c *commit) transaction() kv.TxID { return c.req.ID }
+
+// blocked makes the commit take add locks instead of its own, if it can. A commit with reads here keeps
+// its place, because a younger writer could invalidate them in between.
+func (c *commit) blocked() bool {
+	if len(c.req.Reads)+len(c.req.Spans) > 0 || !c.in.distributed.contended(c) {
+		return false
+	}
+	c.in.distributed.prepareOwnPart(c)
+	return true
+}
+
+func (c *commit) unblocked() {}
 
 func (c *commit) refuse(err *kv.Error) { c.in.abort(c, err) }
 
@@ -168,10 +197,14 @@ func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
 }
 
 // awaited is called when waiter starts waiting for the commit's locks. It aborts the commit if it
-// is still preparing and the waiter is older (wound-wait). If the commit is proposed, the waiter may
-// be able to pass.
+// is still preparing and the waiter is older (wound-wait), unless both can take add locks. If the
+// commit is proposed, the waiter may be able to pass.
 func (c *commit) awaited(waiter *intent) {
-	id, age := waiter.owner.transaction()
+	adds := func(l txn.Latch) bool { return l.Mode == txn.Add }
+	if c.phase == phasePreparing && slices.ContainsFunc(waiter.guard.Latches, adds) && c.blocked() {
+		return
+	}
+	id, age := waiter.owner.transaction(), waiter.guard.Age
 	if age.OlderThan(c.req.Age) && c.phase == phasePreparing {
 		c.in.abort(c, c.in.wounded(c, id))
 	} else if c.phase >= phaseQueued {
@@ -186,14 +219,8 @@ func (c *commit) ready() {
 		c.coordination.ready()
 		return
 	}
-	for i := range c.req.Writes {
-		if c.req.Writes[i].Kind != kv.WriteAdd {
-			continue
-		}
-		if c.results == nil {
-			c.results = &results{}
-		}
-		c.results.sums = append(c.results.sums, c.declared.values[i].Sum)
+	if sums := c.sums(); sums != nil {
+		c.results = &results{sums: sums}
 	}
 	c.in.ask(c)
 }
@@ -227,7 +254,7 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 	}
 	c.timestamp = ts
 	c.timer.End(cs.sink.Now(), view.Drawing)
-	if len(c.req.Writes) == 0 {
+	if len(c.req.Writes) == 0 && c.coordination == nil {
 		cs.validated(c)
 		return
 	}
@@ -262,7 +289,9 @@ func (c *commit) Taken() { c.phase = phaseProposed }
 func (c *commit) Committed() bool {
 	c.phase = phaseCommitted
 	c.timer.End(c.in.sink.Now(), view.Agreeing)
-	c.in.answerAll(c)
+	if !c.awaitsSums() {
+		c.in.answerAll(c)
+	}
 	c.in.answerOutcomeWaiters(c)
 	c.in.feeds.committed(&c.guard, c.timestamp)
 	if c.coordination == nil {
@@ -334,20 +363,11 @@ func (cs *commits) kill(c *commit) *lead.Ticket {
 	}
 	cs.over(c)
 	c.task = nil
-	cs.release(&c.guard)
+	cs.releaseGuard(&c.guard)
 	if c.coordination != nil {
 		c.coordination.killed()
 	}
 	return ts
-}
-
-// release frees the latches or locks of a guard that is not proposed.
-func (cs *commits) release(g *txn.Guard) {
-	if g.Locked() {
-		cs.table.Unlock(g)
-		return
-	}
-	cs.table.Drop(g)
 }
 
 func (cs *commits) over(c *commit) {
@@ -426,6 +446,6 @@ func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Err
 // the ID of that transaction, or zero if it is unknown.
 func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
 	e := kv.Errorf(kv.Conflict, "transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID", c.req.ID)
-	e.Partition, e.Key, e.ID = cs.id, c.req.Writes[0].Key, by
+	e.Partition, e.Key, e.ID = cs.id, c.coordination.anchor(), by
 	return e
 }

@@ -35,7 +35,7 @@ func newDistributed(l *leader) distributedLayer {
 	ds.remote = remoteRequests{services: s, byToken: make(map[uint64]remoteRequest)}
 	ds.coordinator = coordinator{services: s, commits: &l.commits, outcomes: &l.outcomes, remote: &ds.remote, resolver: &ds.resolver, undecided: make(map[kv.TxID]kv.Timestamp)}
 	ds.resolver = resolver{services: s, remote: &ds.remote, records: make(map[kv.TxID]*record)}
-	ds.participant = participant{services: s, commits: &l.commits, claims: &l.claims, feeds: &l.feeds, remote: &ds.remote, lockedReads: &ds.lockedReads, byID: make(map[kv.TxID]*prepared)}
+	ds.participant = participant{services: s, commits: &l.commits, feeds: &l.feeds, remote: &ds.remote, lockedReads: &ds.lockedReads, byID: make(map[kv.TxID]*prepared), counters: map[string]*counter{}}
 	ds.recoverer = recoverer{
 		services: s, outcomes: &l.outcomes, remote: &ds.remote, coordinator: &ds.coordinator, resolver: &ds.resolver, participant: &ds.participant,
 		recoveries: make(map[kv.TxID]*recovery),
@@ -67,6 +67,8 @@ func (ds *distributed) readLocked(r *read, id RequestID) (waits bool) {
 func (ds *distributed) cancelRead(r *read) { ds.lockedReads.cancelRead(r) }
 
 func (ds *distributed) restore() { ds.recoverer.restore() }
+
+func (ds *distributed) fold() { ds.participant.folds.run() }
 
 func (ds *distributed) tick() {
 	ds.remote.tick()
@@ -128,6 +130,11 @@ func (ds *distributed) outcome(id RequestID, q *kv.OutcomeOf) bool {
 }
 
 func (ds *distributed) join(id kv.TxID, t *lead.Ticket) bool {
+	// The anchor key's version does not exist until the anchor's own part is resolved (rule N6).
+	if r := ds.resolver.records[id]; r != nil {
+		ds.outcomes.answerCommitted(t, r.timestamp, &results{unfolded: r.participants[0].Partition == ds.id})
+		return true
+	}
 	r := ds.recoverer.recoveries[id]
 	if r != nil {
 		r.join(t)

@@ -20,6 +20,7 @@ type distributedCommit struct {
 	participants []mvcc.Participant // in the order of Commit.Parts
 	acks         *txn.AckSet        // participants that acknowledged the Prepare
 	locked       bool               // whether the anchor's own part is locked
+	ownPart      bool               // whether the anchor's own part is the last of the participants (rule N6)
 	staging      *staging           // nil unless this is a parallel commit
 }
 
@@ -49,6 +50,8 @@ func extent(p *kv.Part) (s kv.Span) {
 	}
 	return s
 }
+
+func (o *distributedCommit) anchor() kv.Key { return o.attempt.Anchor }
 
 func (o *distributedCommit) begin() {
 	for i := range o.c.req.Parts {
@@ -125,6 +128,8 @@ func (o *distributedCommit) answered(i int, resp *kv.Response, err *kv.Error) {
 	case err == nil:
 	case retryable(err):
 		o.in.remote.retryLater(o, i)
+	case err.Kind == kv.WrongPartition && o.participants[i].Partition == o.in.id:
+		o.in.commits.abort(c, o.in.aborted(c.req.ID)) // so that the ID is not sent to another partition
 	case c.phase < phaseQueued:
 		o.in.commits.abort(c, err)
 	}

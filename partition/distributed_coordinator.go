@@ -44,22 +44,7 @@ func (co *coordinator) begin(c *commit) *distributedCommit {
 // (docs/adr/0017).
 func (co *coordinator) inParallel(q *kv.Commit) bool {
 	elsewhere := func(p kv.Part) bool { return !co.sink.Leads(p.Partition) }
-	return co.opts.Commit == Parallel || co.opts.Commit == Auto && !slices.ContainsFunc(q.Parts, elsewhere) && !co.queues(q)
-}
-
-// queues reports whether a commit without reads will wait for its anchor key. In two-phase commit its
-// participants log their locks during that wait, and it then holds the key only until it has a
-// timestamp. A parallel commit would hold it for another round of consensus.
-func (co *coordinator) queues(q *kv.Commit) bool {
-	if q.Start != 0 {
-		return false
-	}
-	g := co.table.Holder(q.Writes[0].Key)
-	if g == nil {
-		return false
-	}
-	id, _ := g.Owner.(*intent).owner.transaction()
-	return co.distributed.blocks(id)
+	return co.opts.Commit == Parallel || co.opts.Commit == Auto && !slices.ContainsFunc(q.Parts, elsewhere)
 }
 
 func (co *coordinator) prepareAt(c *commit, i int) {

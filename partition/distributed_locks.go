@@ -52,6 +52,8 @@ func (pa *participant) remove(p *prepared) {
 		p.next.prev = p.prev
 	}
 	p.prev, p.next = nil, nil
+	p.detach()
+	p.resumeReaders()
 }
 
 // admitResolve handles a Resolve, which delivers a transaction's outcome. If the transaction has no
@@ -105,9 +107,6 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 	switch p.phase {
 	case locked:
 		pa.resolve(p)
-		if p.finalOutcome.commit != 0 {
-			pa.claims.beginEarly(&p.guard)
-		}
 	case inMemory:
 		// A part that is locked only in memory cannot have committed, so it is a late duplicate or
 		// was aborted (rule P12).
@@ -116,15 +115,37 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 }
 
 func (pa *participant) resolve(p *prepared) {
+	if len(p.additions) > 0 && p.finalOutcome.commit != 0 {
+		pa.folds.add(p)
+	} else {
+		pa.queueResolution(p)
+	}
+}
+
+// queueResolution proposes the removal of the locks. Resolutions enter the log in the order of these
+// calls, which folds rely on.
+func (pa *participant) queueResolution(p *prepared) {
 	p.phase = resolving
-	r := &resolution{p: p}
-	if p.guard.Waiters() > 0 {
-		pa.proposals.Add(r)
-		p.handOn()
-		return
+	r, committed := &resolution{p: p}, p.finalOutcome.commit != 0
+	if committed && (len(p.additions) > 0 || p.Partition == pa.id && !p.staged.inMemory) {
+		r.fold = p.foldCommand()
 	}
 	pa.proposals.AddDeferred(r)
+	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal must
+	// precede the add locks that are admitted without regard to it.
+	if p.withdraw(); p.urgent() || p.arrived.unclaimed {
+		pa.proposals.FlushDeferred()
+	}
+	if p.guard.Waiters() > 0 {
+		p.handOn()
+	}
+	if committed && p.alone != nil {
+		p.answerSums()
+	}
 }
+
+// urgent reports whether a request waits for the part.
+func (p *prepared) urgent() bool { return p.guard.Waiters() > 0 || len(p.readers) > 0 }
 
 // neverResolved reports whether the keys are known to have no versions from this transaction yet.
 // Had the transaction been resolved here before, in any term, its commit timestamp would not be above
@@ -139,8 +160,12 @@ const handOnBytesMax = 4 << 10
 
 // handOn lets the waiting writers pass the locks, whose resolution must be queued ahead of all later
 // commands (rule F8). It returns false if the writers must wait until the resolution is applied:
-// either the values are only in the engine, or the locks may be a late duplicate below newer versions.
+// the part has add locks, its values are only in the engine, or it may be a late duplicate below newer
+// versions.
 func (p *prepared) handOn() bool {
+	if len(p.additions) > 0 {
+		return false
+	}
 	c := p.finalOutcome.commit
 	if c != 0 && !(p.filled && p.neverResolved()) {
 		return false
@@ -152,9 +177,15 @@ func (p *prepared) handOn() bool {
 // resolution is the command that converts a transaction's locks into versions, or drops them if it
 // aborted. It is proposed once, and only while the locks are in the log, so it always finds them
 // (rules F5, F6).
-type resolution struct{ p *prepared }
+type resolution struct {
+	p    *prepared
+	fold []byte // the encoded command, if it is a fold
+}
 
 func (r *resolution) EncodedLen() int {
+	if r.fold != nil {
+		return len(r.fold)
+	}
 	n := 1 + len(kv.TxID{}) + 8 + 1 + command.UvarintLen(uint64(len(r.p.guard.Latches)))
 	for i := range r.p.guard.Latches {
 		n += 1 + command.BytesLen(r.p.guard.Latches[i].Span.Start)
@@ -163,6 +194,9 @@ func (r *resolution) EncodedLen() int {
 }
 
 func (r *resolution) Append(dst []byte) []byte {
+	if r.fold != nil {
+		return append(dst, r.fold...)
+	}
 	dst = command.AppendResolveHeader(dst, r.p.ID, r.p.finalOutcome.commit, r.p.neverResolved())
 	dst = binary.AppendUvarint(dst, uint64(len(r.p.guard.Latches)))
 	for i := range r.p.guard.Latches {
@@ -184,7 +218,7 @@ func (r *resolution) Committed() bool {
 		r.p.in.requests.Answer(t, r.p.in.acknowledgement(), nil)
 	}
 	p.resolves = nil
-	return p.guard.Waiters() > 0
+	return p.urgent()
 }
 
 // Applied releases the locks in memory, which unblocks their waiters.
@@ -199,8 +233,9 @@ func (r *resolution) Applied() {
 // awaited queries the anchor on behalf of a waiter. An older waiter wounds (aborts) the lock
 // holder, while a younger one only requests its outcome.
 func (p *prepared) awaited(waiter *intent) {
-	_, age := waiter.owner.transaction()
 	switch p.phase {
+	case folding:
+		p.in.folds.want(p.finalOutcome.commit)
 	case resolving:
 		p.in.proposals.FlushDeferred()
 		p.handOn()
@@ -209,7 +244,7 @@ func (p *prepared) awaited(waiter *intent) {
 			p.in.sink.Hasten(p.in.partition)
 		}
 	}
-	p.in.queryAnchor(p, pushKind(p, age))
+	p.in.queryAnchor(p, pushKind(p, waiter.guard.Age))
 }
 
 func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
@@ -272,15 +307,10 @@ func (p *prepared) retry(_ int) {
 	if p.phase != locked && p.phase != inMemory || p.anchorQuery.pending {
 		return
 	}
-	waits, ask := false, kv.AskQuery
-	p.in.table.Waiters(&p.guard, func(g *txn.Guard) bool {
-		_, age := g.Owner.(*intent).owner.transaction()
-		waits, ask = true, pushKind(p, age)
-		return ask != kv.AskWound
+	p.in.table.Waiters(&p.guard, func(oldest *txn.Guard) bool {
+		p.in.queryAnchor(p, pushKind(p, oldest.Age))
+		return false
 	})
-	if waits {
-		p.in.queryAnchor(p, ask)
-	}
 }
 
 // lockQueryInterval is how often the anchor is queried about a lock even if no request waits for
@@ -292,6 +322,7 @@ const lockQueryInterval = 5 * time.Second
 // H9).
 func (pa *participant) tick() {
 	pa.dropUnclaimed()
+	pa.folds.tick(pa.newestCommit)
 	old := pa.sink.Now().Add(-lockQueryInterval)
 	for p := pa.first; p != nil && p.arrived.at <= old; p = p.next {
 		if p.anchorQuery.at <= old {

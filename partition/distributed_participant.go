@@ -16,7 +16,6 @@ import (
 type participant struct {
 	*services
 	commits     *commits
-	claims      *claims
 	feeds       *feeds
 	remote      *remoteRequests
 	lockedReads *lockedReads
@@ -24,6 +23,8 @@ type participant struct {
 	byID         map[kv.TxID]*prepared // never iterated
 	first, last  *prepared             // list in arrival order
 	newestCommit kv.Timestamp          // highest commit timestamp that anchors reported in this term
+	counters     map[string]*counter   // by key; never iterated
+	folds        folds
 }
 
 // preparedPhase is the progress of a transaction's part at a participant. It only increases.
@@ -34,16 +35,18 @@ const (
 	inMemory                       // parallel commit: locked in memory and acknowledged (rule P1)
 	locking                        // locks are being written to the log
 	locked                         // locks are committed and acknowledged
+	folding                        // committed; the add locks wait for those with lower timestamps (rule N3)
 	resolving                      // removal of the locks is being written to the log
 	unlocking                      // removal is committed and confirmed, but not applied
 	resolved
 )
 
-// prepared is the local part of a transaction that is anchored in another partition. It exists from
-// the arrival of the Prepare until the locks are resolved.
+// prepared is the local part of a transaction that is anchored in another partition, or that takes add
+// locks at its anchor. It exists from the arrival of the Prepare until the locks are resolved.
 type prepared struct {
 	intent
 	kv.Attempt
+	adding
 	in    *participant
 	phase preparedPhase
 	// oldest is the oldest timestamp that the transaction depends on, which the GC threshold must
@@ -52,7 +55,7 @@ type prepared struct {
 	oldest       kv.Timestamp
 	tickets      *lead.Ticket // Prepare and Stage requests awaiting a response
 	resolves     *lead.Ticket // Resolve requests waiting for the removal to commit
-	readers      []*read      // reads waiting for the locks to be applied
+	readers      []*read      // reads waiting for the locks or their fold to be applied
 	finalOutcome finalOutcome
 	since        since
 	anchorQuery  anchorQuery
@@ -132,6 +135,8 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, err)
 		return
 	}
+	p.guard.Age, p.alone = q.Age, pa.aloneCommit(q)
+	p.takeAddLocks()
 	switch {
 	case pa.admitted > 0 && pa.admitted+p.declared.bytes > pa.opts.CommitBytesMax:
 		pa.sink.Reply(id, nil, pa.overloaded("bytes of unapplied commits", pa.opts.CommitBytesMax))
@@ -180,7 +185,9 @@ func (p *prepared) acknowledgement() *kv.Response {
 
 func (p *prepared) wanted() bool { return p.phase == preparing }
 
-func (p *prepared) transaction() (kv.TxID, kv.Age) { return p.ID, p.Age }
+func (p *prepared) transaction() kv.TxID { return p.ID }
+
+func (p *prepared) blocked() bool { return false }
 
 // ready proposes the locks together with the evaluated values. In a parallel commit it takes the
 // locks in memory instead.
@@ -188,6 +195,12 @@ func (p *prepared) ready() {
 	if p.oldest < p.in.retained.gcProposed {
 		p.refuse(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
 		return
+	}
+	if !p.admitAdditions() {
+		return
+	}
+	if p.alone != nil {
+		p.alone.results.sums = p.sums()
 	}
 	if p.declared.bytes <= handOnBytesMax {
 		p.fillLatches()
@@ -264,7 +277,7 @@ func (b *barrier) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Er
 func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 	invariant.Check(p.phase < locking, "a proposed Prepare must not be dropped outside the log: %v", p.ID)
 	p.phase, p.task = resolved, nil
-	pa.commits.release(&p.guard)
+	pa.releaseGuard(&p.guard)
 	pa.releaseClosing(p)
 	pa.admitted -= p.declared.bytes
 	pa.remove(p)
@@ -302,10 +315,15 @@ func (p *prepared) Applied() {
 	p.in.admitted -= p.declared.bytes
 	p.unapplied = false
 	p.req, p.declared = nil, declared{}
-	for _, r := range p.readers {
+	p.resumeReaders()
+}
+
+func (p *prepared) resumeReaders() {
+	readers := p.readers
+	p.readers = nil
+	for _, r := range readers {
 		p.in.lockedReads.lockAnswered(r)
 	}
-	p.readers = nil
 }
 
 // newestKnown returns the newest timestamp that the node has observed or that this leader has

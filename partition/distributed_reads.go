@@ -27,8 +27,9 @@ type conflicts struct {
 }
 
 type lockConflict struct {
-	key kv.Key
-	p   *prepared
+	key  kv.Key
+	p    *prepared
+	adds bool // it is an add lock, which has no value until it is folded
 }
 
 // readLocked reports whether locks affect the read. If so, it takes over the read and serves it
@@ -72,7 +73,7 @@ func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	if r.conflicts == nil {
 		r.conflicts = &conflicts{asked: map[*prepared]int{}}
 	}
-	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p})
+	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p, p.adds(key)})
 }
 
 // askFor queries a transaction's anchor for the outcome, once per read (rule D8).
@@ -83,6 +84,11 @@ func (lr *lockedReads) askFor(r *read, p *prepared) {
 	n := len(conflictsOf(r).asked)
 	conflictsOf(r).asked[p] = n
 	conflictsOf(r).left++
+	if len(p.additions) > 0 {
+		p.probe.next = append(p.probe.next, r)
+		prober{p}.start()
+		return
+	}
 	lockQuery{lr, r, p}.ask(n)
 }
 
@@ -146,7 +152,7 @@ func (lr *lockedReads) serveRead(r *read) {
 		return
 	}
 	for _, k := range conflictsOf(r).locks {
-		if c := k.seen(r); c != 0 {
+		if c := k.seen(r); c != 0 && !k.adds {
 			r.task.Candidates = append(r.task.Candidates, view.Candidate{Key: k.key, ID: k.p.ID, Timestamp: c})
 		}
 	}
@@ -166,11 +172,19 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 }
 
 // awaitLocks makes the read wait for locks that it must see and that are committed but not applied.
-// The read takes their values from the engine (docs/adr/0025).
+// The read takes their values from the engine (docs/adr/0025). For an add lock, it waits until the fold
+// is applied (rule N5).
 func (lr *lockedReads) awaitLocks(r *read) {
 	for _, k := range conflictsOf(r).locks {
 		if k.p.phase == unlocking { // reads are cheaper once the lock is removed
 			lr.sink.Hasten(lr.partition)
+		}
+		if c := k.seen(r); k.adds && c != 0 && k.p.phase != resolved {
+			k.p.readers = append(k.p.readers, r)
+			conflictsOf(r).left++
+			lr.participant.folds.want(c)
+			lr.proposals.FlushDeferred()
+			continue
 		}
 		if k.p.unapplied && k.seen(r) != 0 {
 			k.p.readers = append(k.p.readers, r)

@@ -157,7 +157,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 	if r.Restored.Sealed {
 		x.in.barrier.seal = sealDurable
 	}
-	x.in.participant.restoreLocks(r.Restored.Locks)
+	x.in.participant.restoreLocks(r.Restored.Locks, r.Restored.Additions)
 	for i := range r.Restored.Records {
 		k := &r.Restored.Records[i]
 		if k.State == mvcc.RecordStaging {
@@ -172,7 +172,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 func (x restoring) retry(_ int) { x.in.distributed.restore() }
 
 // restoreLocks rebuilds the lock table from the locks on disk.
-func (pa *participant) restoreLocks(locks []mvcc.Lock) {
+func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.RestoredAddition) {
 	for i := range locks {
 		k := &locks[i]
 		p := pa.byID[k.ID]
@@ -187,6 +187,12 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock) {
 		x := txn.Latch{Span: kv.Span{Start: k.Key}, Mode: txn.Exclusive}
 		if k.Strength == mvcc.Shared {
 			x = txn.Latch{Span: kv.Span{Start: k.Key, End: k.End}, Wide: len(k.End) > 0, Mode: txn.Shared}
+		}
+		if k.Write == kv.WriteAdd {
+			a := p.attach(k.Key, additions[0].Addition)
+			a.counter.load(&additions[0].Base)
+			a.counter.holders = append(a.counter.holders, a)
+			x.Mode, additions = txn.Add, additions[1:]
 		}
 		p.guard.Latches = append(p.guard.Latches, x)
 	}

@@ -78,6 +78,7 @@ func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d", c, p.declared.newest)
 	}
 	p.phase, p.unapplied, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
+	pa.folds.changed = true
 	pa.releaseClosing(p)
 	pa.awaitStaged(p, id)
 	pa.proposals.Add(p)

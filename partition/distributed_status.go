@@ -116,7 +116,7 @@ func missing(participants []mvcc.Participant, acks *txn.AckSet) (ids []kv.Partit
 	return ids
 }
 
-var participantStates = [...]string{preparing: "preparing", inMemory: "locked in memory", locking: "locking", locked: "locked", resolving: "resolving", unlocking: "resolving", resolved: "over"}
+var participantStates = [...]string{preparing: "preparing", inMemory: "locked in memory", locking: "locking", locked: "locked", folding: "resolving", resolving: "resolving", unlocking: "resolving", resolved: "over"}
 
 func (p *prepared) status() kv.TransactionStatus {
 	since := time.Duration(0)
@@ -148,8 +148,8 @@ func (ds *distributed) listLocks(s *kv.TransactionStatus, g *txn.Guard, room *in
 	if g == nil {
 		return
 	}
-	s.Waiters = g.Waiters()
 	ds.table.EachLock(g, func(x *txn.Latch, waiters int) {
+		s.Waiters += waiters
 		n := len(x.Span.Start) + len(x.Span.End)
 		if s.MoreLocks > 0 || n > *room {
 			s.MoreLocks++

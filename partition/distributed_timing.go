@@ -35,11 +35,8 @@ func (co *coordinator) timeStaged(c *commit, i int, resp *kv.Response) {
 }
 
 func partTiming(t *view.Timer, c *commit, i int) *kv.PartTiming {
-	if t.Spent.Parts == nil {
-		t.Spent.Parts = make([]kv.PartTiming, len(c.req.Parts))
-		for j := range t.Spent.Parts {
-			t.Spent.Parts[j].Partition = c.req.Parts[j].Partition
-		}
+	for _, p := range c.req.Parts[len(t.Spent.Parts):] {
+		t.Spent.Parts = append(t.Spent.Parts, kv.PartTiming{Partition: p.Partition})
 	}
 	return &t.Spent.Parts[i]
 }

@@ -42,7 +42,13 @@ type intentOwner interface {
 	refuse(err *kv.Error)
 	// refuseOnValue is called when the intent fails because of a key's current value.
 	refuseOnValue(key kv.Key, err *kv.Error)
-	transaction() (kv.TxID, kv.Age)
+	// transaction returns the transaction's ID, or zero for a claim.
+	transaction() kv.TxID
+	// blocked is called before the intent waits for another. It reports whether the owner has given up
+	// its latches instead.
+	blocked() bool
+	// unblocked is called when nothing conflicts with the intent, before it is evaluated.
+	unblocked()
 	// headerBytes returns the maximum number of bytes that precede the writes in a log entry, or 0
 	// if the owner writes nothing. It also reports whether the writes are logged as locks.
 	headerBytes() (bytes int, locks bool)
@@ -52,11 +58,12 @@ type intentOwner interface {
 
 // declared holds the data derived from an intent's request during latching and evaluation.
 type declared struct {
-	bytes  int             // total size of the written keys and values
-	blind  bool            // no reads, conditions or additions, so no evaluation
-	at     []int           // latch index of each write; nil for a single write and latch
-	newest kv.Timestamp    // newest version timestamp seen during evaluation
-	values []command.Value // evaluated values; nil if the request's values apply
+	bytes  int                 // total size of the written keys and values
+	blind  bool                // no reads, conditions or additions, so no evaluation
+	at     []int               // latch index of each write; nil for a single write and latch
+	newest kv.Timestamp        // newest version timestamp seen during evaluation
+	values []command.Value     // evaluated values; nil if the request's values apply
+	bases  []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
 }
 
 // spansLatchedMax limits the number of span latches of a commit. Beyond it, neighboring spans share
@@ -183,6 +190,16 @@ func (x *intent) fillLatches() {
 		v, tombstone := x.written(i)
 		x.latchOf(i).Write = txn.Pending{Value: v, Tombstone: tombstone}
 	}
+}
+
+// sums returns the evaluated sum of each WriteAdd.
+func (x *intent) sums() (sums []int64) {
+	for i := range x.req.Writes {
+		if x.req.Writes[i].Kind == kv.WriteAdd {
+			sums = append(sums, x.declared.values[i].Sum)
+		}
+	}
+	return sums
 }
 
 // reads reports whether the intent's read set includes key.

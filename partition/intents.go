@@ -9,6 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
 	"github.com/kvd-db/kvd/partition/view"
+	"github.com/kvd-db/kvd/txn"
 )
 
 // intents validates and evaluates latched intents, for both single-partition and multi-partition
@@ -18,29 +19,57 @@ type intents struct {
 	claims *claims
 }
 
-// granted evaluates an intent that has received all its latches. If another transaction's lock
-// conflicts, the intent instead releases its latches and waits for that lock (rules C2, F2).
+// granted evaluates an intent that has received all its latches, unless it must wait for another
+// transaction.
 func (in *intents) granted(x *intent) {
 	if !x.owner.wanted() {
 		in.table.Drop(&x.guard)
 		return
 	}
-	for holder := in.table.Blocker(&x.guard); holder != nil; holder = in.table.Blocker(&x.guard) {
-		h := holder.Owner.(*intent)
-		if k, ok := h.owner.(*claim); ok && in.claims.resolveConflict(k, x) {
-			continue
-		} else if !ok {
-			in.table.Wait(&x.guard, holder)
-			h.owner.awaited(x)
-		}
+	// The latches take the place of the transaction's claims.
+	if len(in.claims.byAge) > 0 && len(x.guard.Latches) > 0 && !x.owner.transaction().IsZero() {
+		in.claims.release(x.guard.Age)
+	}
+	if !in.passes(x) {
 		return
 	}
+	x.owner.unblocked()
 	x.timer.End(in.sink.Now(), view.Waiting)
 	if x.declared.blind {
 		in.finishEvaluation(x)
 		return
 	}
 	in.evaluate(x)
+}
+
+// passes reports whether neither an older waiter nor a lock conflicts with a latched intent. Otherwise
+// the intent has released its latches, normally to wait (rules C2, F1, F7, F9).
+func (in *intents) passes(x *intent) bool {
+	for {
+		g := in.table.Elder(&x.guard)
+		if g == nil {
+			if g = in.table.Blocker(&x.guard); g == nil {
+				return true
+			}
+		}
+		other := g.Owner.(*intent).owner
+		if k, ok := other.(*claim); ok {
+			if !g.Age.OlderThan(x.guard.Age) {
+				k.end()
+				continue
+			}
+			if err := k.overtakenBy(x); err != nil {
+				x.owner.refuse(err)
+				return false
+			}
+		}
+		if !x.owner.blocked() {
+			if in.table.Wait(&x.guard, g); g.Locked() {
+				other.awaited(x)
+			}
+		}
+		return false
+	}
 }
 
 // evaluator receives the result of a view.Task that the leader started for its own use, as opposed
@@ -142,7 +171,7 @@ func (in *intents) pendingConflict(x *intent) kv.Key {
 // there is none.
 func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 	if g := in.table.Writer(key); g != nil {
-		id, _ = g.Owner.(*intent).owner.transaction()
+		id = g.Owner.(*intent).owner.transaction()
 	}
 	return id
 }
@@ -150,17 +179,27 @@ func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 // conflict returns the error for a key that was written after the transaction read it. by is the
 // writer's ID, or zero if it is unknown.
 func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
-	id, _ := x.owner.transaction()
+	id := x.owner.transaction()
 	e := limits.KeyError(kv.Conflict, key, "modified after %v, when commit %v read it; read it again and commit with a new ID", x.req.Start, id)
 	e.Partition, e.ID = in.id, by
 	return e
 }
 
 // resolve checks the condition of write i against v, the newest version of its key. For a WriteAdd
-// it also computes the sum.
+// it also computes the sum. Under an add lock, both depend on the other holders (rules N2, N3).
 func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
 	x.declared.newest = max(x.declared.newest, v.Timestamp)
+	if w.Kind == kv.WriteAdd && x.declared.values == nil {
+		x.declared.values = make([]command.Value, len(x.req.Writes))
+	}
+	if x.latchOf(i).Mode == txn.Add {
+		if x.declared.bases == nil {
+			x.declared.bases = make([]view.FoundVersion, len(x.req.Writes))
+		}
+		x.declared.bases[i], x.declared.values[i] = *v, command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
+		return nil
+	}
 	if !meets(&w.Expect, v) {
 		e := limits.KeyError(kv.Expectation, w.Key, "the condition was not met, so nothing was written")
 		if v.Present() {
@@ -174,9 +213,6 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	sum, err := add(w, v)
 	if err != nil {
 		return err
-	}
-	if x.declared.values == nil {
-		x.declared.values = make([]command.Value, len(x.req.Writes))
 	}
 	x.declared.values[i] = command.Value{Bytes: strconv.AppendInt(nil, sum, 10), Sum: sum}
 	return nil

@@ -11,6 +11,12 @@ type distributedLayer interface {
 	// admit handles a Prepare, Stage or Resolve. It returns false for any other request.
 	admit(id RequestID, req *kv.Request) bool
 	coordinate(c *commit) coordination
+	// contended reports whether a preparing commit should take add locks, and prepareOwnPart makes it
+	// do so. The commit then has no latches of its own.
+	contended(c *commit) bool
+	prepareOwnPart(c *commit)
+	// fold resolves the committed add locks whose turn has come.
+	fold()
 	// restore loads the locks and records when leadership begins.
 	restore()
 	tick()
@@ -23,7 +29,7 @@ type distributedLayer interface {
 	// outcome handles an outcome query. It returns false if the transaction has no record here.
 	outcome(id RequestID, q *kv.OutcomeOf) bool
 	// join makes request t wait for the outcome of a parallel commit that an earlier leader left
-	// undecided. It returns false if transaction id is not being recovered.
+	// undecided, or responds to it from a record. It returns false if transaction id has neither.
 	join(id kv.TxID, t *lead.Ticket) bool
 	// anchoredIn returns a description of one transaction whose record is in the span, or "" if
 	// there is none.
@@ -39,6 +45,7 @@ type distributedLayer interface {
 // coordination holds the hooks that make a commit over several partitions differ from a
 // single-partition commit.
 type coordination interface {
+	anchor() kv.Key
 	// begin is called when the commit is admitted and waits for its latches.
 	begin()
 	// ready is called when the local part is latched, validated and evaluated.

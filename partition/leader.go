@@ -17,6 +17,7 @@ type leader struct {
 	outcomes outcomes
 	claims   claims
 	feeds    feeds
+	sweptAt  kv.Instant // the last call of txn.Table.Sweep
 }
 
 func (l *leader) admit(id RequestID, req *kv.Request) {
@@ -54,6 +55,7 @@ func (l *leader) run() {
 		} else if a := l.table.NextReady(); a != nil {
 			l.reads.readReady(a.Owner.(*read))
 		} else {
+			l.distributed.fold()
 			l.timestamps.closed()
 			return
 		}

@@ -10,10 +10,11 @@ import (
 // partitions. Every leader can participate in both protocols, so nodes may use different modes.
 type CommitMode uint8
 
-// The commit modes. The protocols are specified in docs/design/transactions.md.
+// The commit modes. The protocols are specified in docs/design/transactions.md. In every mode, an
+// anchor that takes add locks uses two-phase commit.
 const (
 	// Auto uses parallel commit if this node leads all participants when the commit begins, and
-	// two-phase commit otherwise, or if a commit without reads must wait for its anchor key.
+	// two-phase commit otherwise.
 	Auto CommitMode = iota
 	// TwoPhase prepares all participants and then writes the record (section H).
 	TwoPhase

@@ -62,7 +62,8 @@ func (o *outcomes) lookUpOutcome(id RequestID, q *kv.OutcomeOf) {
 
 // outcomeOfRunning handles an outcome query for a commit that is running here (rules E2 to E4).
 func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) {
-	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery
+	// A commit in one partition waits for no lock once it has its own, so it need not be wounded.
+	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery || q.Ask == kv.AskWound && (c.coordination == nil || c.awaitsSums())
 	switch {
 	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.asked(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
@@ -124,6 +125,12 @@ func (o *outcomes) answerCommitted(t *lead.Ticket, ts kv.Timestamp, res *results
 	if t.Outcome {
 		resp.Outcome = kv.OutcomeCommitted
 		o.requests.Answer(t, resp, nil)
+		return
+	}
+	if res != nil && res.unfolded {
+		e := kv.Errorf(kv.Ambiguous, "the sums of the commit at %v wait for earlier additions to its keys; send it again with the same ID", ts)
+		e.Partition = o.id
+		o.requests.Answer(t, nil, e)
 		return
 	}
 	if res != nil {

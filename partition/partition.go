@@ -1,6 +1,8 @@
 package partition
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/view"
@@ -53,7 +55,7 @@ func (p *Partition) Lead(term kv.Term, desc *kv.Descriptor, gc, horizon kv.Times
 	l.feeds = feeds{services: s, reads: &l.reads}
 	l.intents = intents{services: s, claims: &l.claims}
 	l.outcomes = outcomes{services: s, commits: &l.commits, reads: &l.reads}
-	l.claims = claims{services: s, reads: &l.reads}
+	l.claims = claims{services: s, reads: &l.reads, byAge: map[kv.Age][]*claim{}}
 	s.distributed = p.layer(l)
 	p.lead = l
 	s.distributed.restore()
@@ -180,6 +182,9 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	}
 }
 
+// stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any claim.
+const stalledAfter = kv.ClaimTimeoutMax + 200*time.Millisecond
+
 // Tick evicts old transaction IDs from duplicate detection (rule I6), handles timeouts and retries,
 // and proposes deferred commands. The node calls it about every 100 ms.
 func (p *Partition) Tick() {
@@ -193,6 +198,10 @@ func (p *Partition) Tick() {
 	l.requests.Expire(p.sink.Now().Add(-p.opts.WaitMax))
 	l.distributed.tick()
 	l.claims.tick()
+	if now := p.sink.Now(); now >= l.sweptAt.Add(stalledAfter) {
+		l.sweptAt = now
+		l.table.Sweep()
+	}
 	l.feeds.tick()
 	l.run()
 	l.proposals.FlushDeferred()
@@ -212,7 +221,7 @@ func (p *Partition) Waiting() int {
 	if p.lead == nil {
 		return 0
 	}
-	return p.lead.requests.Len() + p.lead.distributed.len() + p.lead.claims.begun.Len()
+	return p.lead.requests.Len() + p.lead.distributed.len() + len(p.lead.claims.held)
 }
 
 // Blocks reports whether a transaction over several partitions is running here, and cannot hand its

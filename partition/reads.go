@@ -40,7 +40,7 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 	r := &read{in: rs, keys: q.Keys, at: q.Timestamp, task: view.Task{Read: q, Timer: rs.newTimer(req.Trace)}}
 	switch {
 	case !q.Claim.IsZero():
-		rs.claims.add(r, id, q.Claim)
+		rs.claims.add(r, id)
 	case q.Unchanged != 0:
 		rs.askUnchanged(r, id, q.Unchanged)
 	case q.Timestamp != 0 || q.NotBefore != 0:

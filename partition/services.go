@@ -58,6 +58,23 @@ func (s *services) limits() limits.Limits {
 	return limits.Limits{Partition: s.id, Descriptor: s.desc, GC: s.retained.gc, SplitOff: s.barrier.splitOff}
 }
 
+// version returns the cluster version, if the sink knows it.
+func (s *services) version() kv.Version {
+	if v, ok := s.sink.(Versioned); ok {
+		return v.Version()
+	}
+	return kv.VersionOldest
+}
+
+// releaseGuard frees the latches or locks of a guard that is not proposed.
+func (s *services) releaseGuard(g *txn.Guard) {
+	if g.Locked() {
+		s.table.Unlock(g)
+		return
+	}
+	s.table.Drop(g)
+}
+
 func (s *services) overloaded(what string, limit int) *kv.Error {
 	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later", s.id, what, limit)
 	e.Partition = s.id

@@ -47,3 +47,9 @@ type Sink interface {
 	// Heard returns the newest timestamp that this node has observed.
 	Heard() kv.Timestamp
 }
+
+// Versioned is an optional interface of a Sink. Without it, a partition takes no add locks.
+type Versioned interface {
+	// Version returns the cluster version.
+	Version() kv.Version
+}

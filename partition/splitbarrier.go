@@ -33,6 +33,8 @@ const splitOffMax = 4
 func (p *Partition) Drain(from kv.Key) {
 	if l := p.lead; l != nil {
 		l.barrier.phase, l.barrier.keys = barrierDraining, kv.Span{Start: from, End: l.desc.Span.End}
+		l.claims.releaseAll()
+		l.run()
 	}
 }
 
@@ -78,7 +80,7 @@ func (l *leader) describeInFlight(s kv.Span) string {
 	if g == nil {
 		return l.distributed.anchoredIn(s)
 	}
-	if id, _ := g.Owner.(*intent).owner.transaction(); !id.IsZero() {
+	if id := g.Owner.(*intent).owner.transaction(); !id.IsZero() {
 		return fmt.Sprintf("transaction %v", id)
 	}
 	return "a transaction's claim on a key"
@@ -132,7 +134,8 @@ func touches(q *kv.Request, s kv.Span) bool {
 	case q.Prepare != nil:
 		return partTouches(q.Prepare.Reads, q.Prepare.Spans, q.Prepare.Writes, s)
 	case q.Read != nil:
-		return slices.ContainsFunc(q.Read.Keys, s.Contains)
+		p := q.Read.Protect
+		return slices.ContainsFunc(q.Read.Keys, s.Contains) || p != nil && partTouches(p.Reads, p.Spans, p.Writes, s)
 	case q.Scan != nil:
 		return s.Overlaps(q.Scan.Span)
 	}

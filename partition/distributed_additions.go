@@ -1,0 +1,178 @@
+package partition
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/command"
+	"github.com/kvd-db/kvd/partition/view"
+	"github.com/kvd-db/kvd/txn"
+)
+
+const (
+	// commutingKeysMax limits the keys and spans of a part that takes add locks, because each addition
+	// is compared with each read.
+	commutingKeysMax = 1024
+	// holdersMax limits the add locks on one key, because each admission checks them all.
+	holdersMax = 4096
+)
+
+// commuting returns the indexes of the writes that may take add locks (rule N1).
+func (s *services) commuting(x *intent) (writes []int) {
+	q := x.req
+	if len(q.Reads)+len(q.Spans)+len(q.Writes) > commutingKeysMax {
+		return nil
+	}
+	for i := range q.Writes {
+		w := &q.Writes[i]
+		if w.Kind == kv.WriteAdd && (w.Expect.Kind == kv.ExpectNothing || w.Expect.Kind == kv.ExpectBetween) && !x.reads(w.Key) && s.version() >= kv.VersionAdditions {
+			writes = append(writes, i)
+		}
+	}
+	return writes
+}
+
+// counter is the state of a key on which parts hold add locks, or are evaluated for one. Nothing else
+// can write the key while its counter exists.
+type counter struct {
+	key     kv.Key
+	users   int // additions that refer to the counter
+	crossed int // those whose transactions span several partitions
+	// sum is the value at the timestamp newest, which is that of the last fold or else the key's newest
+	// version. Both are set once loaded is true.
+	sum     int64
+	newest  kv.Timestamp
+	loaded  bool
+	holders []*addition // admitted, and neither folded nor aborted
+
+	// The following fields are valid during the pass of folds.run with this number.
+	pass     uint64
+	foldable kv.Timestamp // the highest timestamp that may be folded
+	probed   bool
+}
+
+// addition is the add lock of one part on one key.
+type addition struct {
+	command.Addition
+	part    *prepared
+	counter *counter
+	write   int   // index in the Prepare; unknown for a restored lock
+	sum     int64 // set by the fold
+}
+
+// adding is the state of a part that has add locks, or is the anchor's own part (rule N6).
+type adding struct {
+	additions []*addition
+	probe     probe
+	duplicate bool    // the part was resolved before (rule N4)
+	alone     *commit // the part's commit, if that has no other part (rule N7)
+}
+
+// load sets the sum from the key's newest version, unless it is already known: folds that are not
+// applied yet make any later read of the engine out of date.
+func (k *counter) load(v *view.FoundVersion) {
+	if !k.loaded {
+		k.sum, k.loaded = integerOf(v)
+		k.newest = v.Timestamp
+	}
+}
+
+// consistent reports whether the bounds of every holder, and the 64-bit range, hold whichever of the
+// other holders commit before it (rule N2).
+func (k *counter) consistent() bool {
+	low, high := k.sum, k.sum
+	for _, a := range k.holders {
+		lower, higher := low+min(a.Delta, 0), high+max(a.Delta, 0)
+		if lower > low || higher < high {
+			return false
+		}
+		low, high = lower, higher
+	}
+	for _, a := range k.holders {
+		if low-min(a.Delta, 0) < a.Min || high-max(a.Delta, 0) > a.Max {
+			return false
+		}
+	}
+	return true
+}
+
+// attach gives the part an addition to a key, which is not admitted yet.
+func (p *prepared) attach(key kv.Key, value command.Addition) *addition {
+	k := p.in.counters[string(key)]
+	if k == nil {
+		k = &counter{key: slices.Clone(key)}
+		p.in.counters[string(key)] = k
+	}
+	if k.users++; p.alone == nil {
+		k.crossed++
+	}
+	a := &addition{Addition: value, part: p, counter: k}
+	p.additions = append(p.additions, a)
+	return a
+}
+
+// withdraw removes the part's additions from the holders of their keys.
+func (p *prepared) withdraw() {
+	for _, a := range p.additions {
+		if i := slices.Index(a.counter.holders, a); i >= 0 {
+			a.counter.holders = slices.Delete(a.counter.holders, i, i+1)
+			p.in.folds.changed = true
+		}
+	}
+}
+
+// detach ends the part's additions. It must be called when the part's latches or locks are released.
+func (p *prepared) detach() {
+	p.withdraw()
+	for _, a := range p.additions {
+		k := a.counter
+		if k.users--; p.alone == nil {
+			k.crossed--
+		}
+		if k.users == 0 {
+			delete(p.in.counters, string(k.key))
+		}
+	}
+	p.additions = nil
+}
+
+// unblocked attaches the additions before the engine is read. Their counters then outlive any other
+// part that is folded and applied during that read.
+func (p *prepared) unblocked() {
+	for i := range p.req.Writes {
+		if w := &p.req.Writes[i]; p.latchOf(i).Mode == txn.Add {
+			p.attach(w.Key, command.AdditionOf(w)).write = i
+		}
+	}
+}
+
+// admitAdditions makes an evaluated part a holder of its counters, and reports whether it did.
+// Otherwise the part waits again, now for exclusive locks on the keys whose result depends on the order
+// of the holders (rule N2).
+func (p *prepared) admitAdditions() bool {
+	var rejected []*txn.Latch
+	for _, a := range p.additions {
+		k := a.counter
+		k.load(&p.declared.bases[a.write])
+		if k.holders = append(k.holders, a); !k.loaded || len(k.holders) > holdersMax || !k.consistent() {
+			rejected = append(rejected, p.latchOf(a.write))
+		}
+	}
+	if rejected == nil {
+		return true
+	}
+	p.detach()
+	p.in.table.Drop(&p.guard)
+	for _, l := range rejected {
+		l.Mode = txn.Exclusive
+	}
+	if p.encoded = nil; !p.in.table.Acquire(&p.guard) {
+		p.refuse(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
+	}
+	return false
+}
+
+// adds reports whether the part's lock on key is an add lock.
+func (p *prepared) adds(key kv.Key) bool {
+	return len(p.additions) > 0 && p.in.table.LockOn(key) != &p.guard
+}

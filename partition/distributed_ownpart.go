@@ -1,0 +1,90 @@
+package partition
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/txn"
+)
+
+// A coordinator cannot log a sum with its record while other transactions hold add locks on the key.
+// It then sends its own part to itself in a Prepare, and treats it like any other (rules N6, N7).
+
+// contended reports whether a commit should take add locks, because others are using a key that it adds
+// to. Commits in one partition follow each other faster without locks, so they join only transactions
+// over several partitions.
+func (ds *distributed) contended(c *commit) bool {
+	if c.coordination != nil && (distributedOf(c).staging != nil || distributedOf(c).ownPart) {
+		return false
+	}
+	if len(c.req.Parts) == 0 && len(ds.participant.counters) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(ds.commuting(&c.intent), func(i int) bool {
+		key := c.req.Writes[i].Key
+		k := ds.participant.counters[string(key)]
+		if len(c.req.Parts) == 0 {
+			return k != nil && k.crossed > 0
+		}
+		return k != nil || ds.table.Holder(key) != nil
+	})
+}
+
+func (ds *distributed) prepareOwnPart(c *commit) {
+	co, q := &ds.coordinator, c.req
+	if c.coordination == nil {
+		o := co.begin(c)
+		o.staging, o.attempt.Age, c.coordination = nil, c.guard.Age, o
+		o.begin()
+	}
+	if len(q.Parts) == 0 {
+		c.results = &results{unfolded: true}
+	}
+	own, o := kv.Part{Partition: ds.id, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}, distributedOf(c)
+	o.ownPart, o.locked = true, false
+	o.participants = append(o.participants, mvcc.Participant{Partition: ds.id, Span: extent(&own)})
+	o.acks.Grow()
+
+	ds.releaseGuard(&c.guard)
+	ds.admitted -= c.declared.bytes
+	c.req = &kv.Commit{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Start: q.Start, Age: q.Age, Parts: append(slices.Clip(q.Parts), own)}
+	c.guard.Latches, c.declared, c.encoded = nil, declared{blind: true}, nil
+	ds.table.Acquire(&c.guard)
+	co.prepareAt(c, len(q.Parts))
+}
+
+// aloneCommit returns the running commit whose only part is the Prepare q, or nil.
+func (pa *participant) aloneCommit(q *kv.Prepare) *commit {
+	if q.Partition != pa.id {
+		return nil
+	}
+	if c, ok := pa.seen.Look(q.ID).Owner.(*commit); ok && c.awaitsSums() {
+		return c
+	}
+	return nil
+}
+
+// answerSums responds to a commit whose only part has been folded.
+func (p *prepared) answerSums() {
+	c := p.alone
+	sums, additions := c.results.sums, p.additions
+	for i, w := range c.req.Parts[0].Writes {
+		if w.Kind != kv.WriteAdd {
+			continue
+		}
+		if len(additions) > 0 && additions[0].write == i {
+			sums[0], additions = additions[0].sum, additions[1:]
+		}
+		sums = sums[1:]
+	}
+	c.results.unfolded = false
+	p.in.commits.answerAll(c)
+}
+
+// takeAddLocks switches the latches of the part's commuting additions to txn.Add.
+func (p *prepared) takeAddLocks() {
+	for _, i := range p.in.commuting(&p.intent) {
+		p.latchOf(i).Mode = txn.Add
+	}
+}
