@@ -2,57 +2,37 @@ package client
 
 import (
 	"context"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
-// claimKeysMax is the maximum number of keys that a retried transaction claims. A transaction that
-// writes more keys claims none.
+// claimKeysMax is the maximum number of keys that a transaction claims while it reads them.
 const claimKeysMax = 16
 
-// claimTTL is the longest time that a leader keeps a claim on a key that is not released.
-const claimTTL = 200 * time.Millisecond
+// claimTTL is the longest time that a leader keeps such a claim if it is not released.
+const claimTTL = 2 * kv.ClaimTimeout
 
-// claims holds the keys that a transaction claims at its first read. A claim queues the writers of
-// a key at its leader, so that they do not keep conflicting. After a conflict, a transaction claims
-// the keys that its previous attempt wrote. Otherwise it claims the hot keys among those it reads.
+// claims holds what an attempt claims at its first read (see losses). A claim makes younger writers
+// wait at the key's leader, so that they do not invalidate the read.
 type claims struct {
-	age  kv.Age    // the transaction's priority in conflicts; zero for a read-only snapshot
-	keys []claimed // written by the previous attempt, or nil
+	age  kv.Age // the transaction's priority in conflicts; zero for a read-only snapshot
+	keys []kv.Key
+	all  *kv.Protection // if set, keys are claimed only if this is rejected
 	hot  *hot
 	// found holds the values read while claiming, by full key. They are valid only if the view's
 	// timestamp equals at.
-	found map[string]seen
-	at    Timestamp
+	found     map[string]seen
+	at        Timestamp
+	protected bool // all was claimed
 	// taken lists the claimed keys until the commit is sent, and takenAt is the time of the last
-	// claim. The view's mu guards both.
+	// claim, or else the start of the attempt. The view's mu guards both.
 	taken   []kv.Key
 	takenAt time.Time
-}
-
-// claimed identifies a key to claim.
-type claimed struct {
-	keyspace string
-	key      []byte
-}
-
-// written returns the keys that the attempt wrote, for the next attempt to claim. It returns nil if
-// there are more than claimKeysMax.
-func (a *attempt) written() (keys []claimed) {
-	for _, s := range a.sorted() {
-		if s.name == kv.KeyspaceExpiry { // skip expiry index entries, whose keys differ in each attempt
-			continue
-		}
-		for _, b := range s.writes.in(Range{}, false) {
-			if keys = append(keys, claimed{s.name, b.key}); len(keys) > claimKeysMax {
-				return nil
-			}
-		}
-	}
-	return keys
 }
 
 // claim claims keys if the view has no timestamp yet (at is 0), and returns the timestamp to read
@@ -64,14 +44,14 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 		return at
 	}
 	c.found = nil // discard the results of an earlier read that failed
-	var full []kv.Key
-	for _, k := range c.keys {
-		ks, err := v.keyspace(ctx, k.keyspace)
-		if err != nil {
-			return 0
+	if c.all != nil {
+		at, err := router.Protect(ctx, v.router, c.all, c.age, v.meter)
+		if c.protected = err == nil; c.protected {
+			v.noteClaimed(nil)
+			return at
 		}
-		full = append(full, ks.FullKey(k.key))
 	}
+	full := c.keys
 	if len(full) == 0 {
 		full = c.hot.among(asked)
 	}
@@ -99,23 +79,43 @@ func (v *view) noteClaimed(keys []kv.Key) {
 	c.taken, c.takenAt = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...), time.Now()
 }
 
-// takeClaimed returns and clears the claimed keys, along with the time by which their claims
-// expire.
-func (v *view) takeClaimed() (keys []kv.Key, expire time.Time) {
+// takeClaimed returns and clears the claimed keys, along with the time since the last claim.
+func (v *view) takeClaimed() (keys []kv.Key, since time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	keys, v.claims.taken = v.claims.taken, nil
-	return keys, v.claims.takenAt.Add(claimTTL)
+	return keys, time.Since(v.claims.takenAt)
 }
 
-// releaseClaims releases the claims of a transaction that sends no commit. Otherwise every other
-// writer of the keys would wait for the claims to expire, and each writer that then gives up would
-// delay the next.
+// commitClaims records that a commit is being sent, which releases the claims in its partitions. It
+// returns the time for which the attempt has worked, without its waits for claims.
+func (a *attempt) commitClaims(plan *kv.Commit) time.Duration {
+	keys, worked := a.view.takeClaimed()
+	a.client.hot.forget(slices.DeleteFunc(keys, func(k kv.Key) bool { return writesKey(plan, k) }))
+	if all := a.unreleased; all != nil {
+		p := protectionOf(plan)
+		if p.For = all.For; reflect.DeepEqual(p, *all) {
+			a.unreleased = nil
+		}
+	}
+	return worked
+}
+
+// releaseClaims releases the claims that no commit has released. Otherwise every other writer of the
+// keys would wait for the claims to expire, and each writer that then gives up would delay the next.
 func (a *attempt) releaseClaims(ctx context.Context) {
-	if keys, expire := a.view.takeClaimed(); len(keys) > 0 && time.Now().Before(expire) && ctx.Err() == nil {
-		ctx, cancel := context.WithDeadline(ctx, expire)
-		defer cancel()
+	keys, since := a.view.takeClaimed()
+	if len(keys) == 0 && a.unreleased == nil || ctx.Err() != nil {
+		return
+	}
+	a.client.hot.forget(keys)
+	ctx, cancel := context.WithTimeout(ctx, claimTTL)
+	defer cancel()
+	if len(keys) > 0 && since < claimTTL {
 		a.client.router.ReleaseClaims(ctx, keys, a.run.age, a.run.meter)
+	}
+	if p := a.unreleased; p != nil {
+		_, _ = router.Protect(ctx, a.client.router, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}, a.run.age, a.run.meter) // claims also expire
 	}
 }
 
@@ -166,9 +166,14 @@ func (h *hot) among(keys []kv.Key) (found []kv.Key) {
 	return found
 }
 
-// noteHot marks a key as hot if the attempt wrote it and had a conflict on it.
-func (a *attempt) noteHot(plan *kv.Commit, err *kv.Error) {
-	if err.Kind == kv.Conflict && slices.ContainsFunc(plan.Writes, func(w kv.Write) bool { return string(w.Key) == string(err.Key) }) {
-		a.client.hot.note(err.Key)
+// forget removes keys that a transaction has claimed and then not written.
+func (h *hot) forget(keys []kv.Key) {
+	if len(keys) == 0 {
+		return
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, k := range keys {
+		delete(h.until, string(k))
 	}
 }

@@ -62,7 +62,7 @@ func (v *view) mayReadNewest(keys []kv.Key, claim kv.Age) bool {
 	case len(v.overlap.keys) > 0 || v.claims.age.IsZero():
 		return true
 	}
-	return len(v.claims.keys) == 0 && len(v.claims.hot.among(keys)) == 0
+	return len(v.claims.keys) == 0 && v.claims.all == nil && len(v.claims.hot.among(keys)) == 0
 }
 
 // join records a read that was made without a timestamp, and reports whether there is still a

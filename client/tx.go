@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -45,10 +46,11 @@ type attempt struct {
 	// invalid is the error of the first invalid write, which Commit returns.
 	invalid *kv.Error
 	// overtaken is the error of a read that can succeed only in a new attempt.
-	overtaken *kv.Error
-	onCommit  []func(Commit)
-	expiring  expiring
-	owners    []*lockWaiter // locks and leaderships to check before the commit (Tx.FenceOwner)
+	overtaken  *kv.Error
+	onCommit   []func(Commit)
+	expiring   expiring
+	owners     []*lockWaiter  // locks and leaderships to check before the commit (Tx.FenceOwner)
+	unreleased *kv.Protection // claims that the commit may not release
 }
 
 // space holds a transaction's reads and writes in one keyspace.
@@ -69,7 +71,11 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
 		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
-	a.view.claims = claims{age: r.age, keys: r.claims, hot: &c.hot}
+	a.view.claims = claims{age: r.age, hot: &c.hot, takenAt: time.Now()}
+	if r.losses.count > 0 {
+		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot)
+		a.unreleased = a.view.claims.all
+	}
 	a.view.opened = router.Keyspaces(c.router)
 	if !r.managed {
 		a.view.releaseOnGC()
@@ -302,11 +308,11 @@ func (t *Tx) getOne(ctx context.Context, key []byte, claim kv.Age) (_ Pair, fail
 }
 
 // GetForUpdate is like Get, and also claims the key for a following write. Transactions that claim
-// the same key proceed one at a time, and other writes to the key wait until this transaction
-// commits or the claim expires after 0.1 to 0.2 seconds.
+// the same key proceed one at a time, oldest first. Younger writers of the key wait until this
+// transaction commits or the claim expires after 0.1 to 0.2 seconds.
 //
 // A claim is not a lock: the commit still validates that the key is unchanged, as for every read.
-// After a conflict, Update claims the written keys automatically, so GetForUpdate is useful only
+// After repeated conflicts, Update claims keys automatically, so GetForUpdate is useful only
 // for keys that are known to be heavily contended.
 func (t *Tx) GetForUpdate(ctx context.Context, key []byte) (Pair, error) {
 	return t.getOne(ctx, key, t.run.age)

@@ -190,16 +190,14 @@ func tooManyBytes(n int) *kv.Error {
 // send runs a commit to completion. If the response is lost, it queries the outcome, which makes it
 // final.
 func (a *attempt) send(ctx context.Context, plan *kv.Commit, done Commit) (Commit, *kv.Error) {
-	a.view.takeClaimed() // the commit releases the claims
+	worked := a.commitClaims(plan)
 	call := a.client.router.NewCall()
 	defer call.Release()
 	call.Meter = a.run.meter
 	call.Commit = *plan
 	call.Op = session.Op{Key: plan.Writes[0].Key, Split: true, FirstID: a.id, Request: kv.Request{Commit: &call.Commit}}
 	answer, err := call.Do(ctx)
-	if err != nil {
-		a.noteHot(plan, err)
-	}
+	a.learn(plan, err, worked)
 	named, anchor := call.Named()
 	if named != nil {
 		a.mu.Lock()

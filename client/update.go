@@ -91,8 +91,8 @@ type run struct {
 	attempts int
 	latest   atomic.Pointer[attempt]
 	backoff  time.Duration
-	claims   []claimed // keys written by the last attempt, for the next to claim
-	over     bool      // committed or possibly committed, so no attempt may follow
+	losses   losses
+	over     bool // committed or possibly committed, so no attempt may follow
 }
 
 func newRun(c *Client, opts []TxOption, managed bool) (*run, TxID) {
@@ -199,7 +199,6 @@ func (r *run) pause(ctx context.Context, tx *Tx, err error) error {
 	}
 	r.client.settle(tx.id, err)
 	r.backoff += wait
-	r.claims = tx.written()
 	switch {
 	case wait == 0 && ctx.Err() == nil:
 		return nil

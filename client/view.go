@@ -204,7 +204,9 @@ func (v *view) getMany(ctx context.Context, ks kv.Keyspace, keys [][]byte, claim
 // getAt reads keys into all and returns the read timestamp, which is newly allocated if at is 0.
 // Keys that were read while claiming are not fetched again.
 func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (Timestamp, *kv.Error) {
-	at = v.claim(ctx, at, full)
+	if at = v.claim(ctx, at, full); v.claims.protected {
+		claim = kv.Age{} // another claim would replace those that overlap it
+	}
 	if len(v.claims.found) == 0 || v.claims.at != at {
 		return v.fetch(ctx, at, full, claim, all)
 	}
@@ -280,7 +282,7 @@ func (v *view) scan(ctx context.Context, q router.ScanQuery) (*rows, *kv.Error) 
 	r := &rows{}
 	q.Meter = v.meter
 	err := v.readIn(ctx, q.Keyspace, func(at Timestamp) (_ Timestamp, err *kv.Error) {
-		q.From = v.from(at)
+		q.From = v.from(v.claim(ctx, at, nil))
 		r.scan = v.router.Scan(ctx, q)
 		r.next, r.more, err = r.scan.Next()
 		return r.scan.Timestamp(), err

@@ -2,6 +2,7 @@ package router
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"math"
 	"slices"
@@ -12,8 +13,8 @@ import (
 
 // ReadClaimed is like ReadMany for keys that the transaction with the given age is about to write.
 // It claims the keys (kv.Read.Claim) and reads them at a timestamp allocated afterwards. Partitions
-// are visited sequentially in key order, so that two transactions cannot deadlock. keys must not
-// contain duplicates.
+// are visited sequentially in key order, so that transactions rarely displace each other. keys must
+// not contain duplicates.
 func (r *Router) ReadClaimed(ctx context.Context, keys []kv.Key, age kv.Age, meter *Meter) ([]Found, kv.Timestamp, *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -65,6 +66,43 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 		_, _ = c.Finish(ctx)
 		c.Release()
 	}
+}
+
+// Protect claims p for the transaction with the given age, in all its partitions at once, and returns
+// a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead.
+func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter) (at kv.Timestamp, failure *kv.Error) {
+	ctx, cancel := withDeadline(ctx)
+	defer cancel()
+	r.mu.Lock()
+	parts := r.session.Map.Split(&kv.Commit{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes})
+	r.mu.Unlock()
+	calls := make([]*ClientCall, len(parts))
+	for i, part := range parts {
+		c := r.NewCall()
+		switch {
+		case len(part.Writes) > 0:
+			c.Keys[0] = part.Writes[0].Key
+		case len(part.Reads) > 0:
+			c.Keys[0] = part.Reads[0].Key
+		default:
+			c.Keys[0] = part.Spans[0].Start
+		}
+		c.ReadOne(From{Claim: age}, true)
+		c.Meter, c.Read.Protect = meter, &kv.Protection{}
+		if p.For > 0 {
+			*c.Read.Protect = kv.Protection{Reads: part.Reads, Spans: part.Spans, Writes: part.Writes, For: p.For}
+		}
+		c.Start(ctx)
+		calls[i] = c
+	}
+	for _, c := range calls {
+		a, err := c.Finish(ctx)
+		if failure = cmp.Or(failure, err); err == nil {
+			at = max(at, a.Timestamp)
+		}
+		c.Release()
+	}
+	return at, failure
 }
 
 // asOf reports whether the results, which were read at or after the timestamp at, are also valid at

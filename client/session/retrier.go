@@ -294,6 +294,9 @@ func (c *Retrier) fits(p *Location) bool {
 				return false
 			}
 		}
+		if x := q.Read.Protect; x != nil {
+			return containsCommit(p.Descriptor.Span, &kv.Commit{Reads: x.Reads, Spans: x.Spans, Writes: x.Writes})
+		}
 	}
 	return true
 }

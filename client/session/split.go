@@ -29,6 +29,12 @@ func (m *Map) split(c *kv.Commit) (parts []kv.Part, missing kv.Key) {
 	return s.parts, nil
 }
 
+// Split divides the reads and writes of c by partition. It returns nil if the map does not cover them.
+func (m *Map) Split(c *kv.Commit) []kv.Part {
+	parts, _ := m.split(c)
+	return parts
+}
+
 // splitter holds the state for dividing one commit.
 type splitter struct {
 	m        *Map

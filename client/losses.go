@@ -1,0 +1,82 @@
+package client
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// losses records the conflicts that a transaction has lost, and decides what its next attempt claims.
+// Claims cost requests and delay other transactions, so they grow with the losses:
+//
+//	none      the hot keys among those of the first read
+//	one       the keys that the attempt read and wrote, if one of them is hot
+//	more      all that the attempt read
+type losses struct {
+	count int
+	key   kv.Key        // of the last conflict
+	reads kv.Protection // of the attempt that lost it
+}
+
+// note records that a commit, whose attempt had worked for the given time, has lost a conflict.
+func (l *losses) note(plan *kv.Commit, key kv.Key, worked time.Duration) {
+	l.count++
+	l.key, l.reads = slices.Clone(key), protectionOf(plan)
+	// A further loss may mean that the claims were too short.
+	l.reads.For = min(max(2*worked, kv.ClaimTimeout)<<min(max(l.count-3, 0), 4), kv.ClaimTimeoutMax)
+}
+
+// next returns the keys that the next attempt can claim while it reads them. If that would not be
+// enough, it also returns what to claim instead, with requests of its own.
+func (l *losses) next(h *hot) (keys []kv.Key, all *kv.Protection) {
+	p := l.reads
+	if len(p.Writes) <= claimKeysMax {
+		for i := range p.Writes {
+			keys = append(keys, p.Writes[i].Key)
+		}
+	}
+	switch {
+	case l.count < 2 && len(h.among(keys)) == 0:
+		return nil, nil
+	case l.count < 2, len(keys) == len(p.Reads)+len(p.Spans)+len(p.Writes) && (p.For == kv.ClaimTimeout || keys == nil):
+		return keys, nil
+	}
+	return keys, new(p)
+}
+
+// protectionOf divides the reads of a commit into those that it also writes and the others. A write
+// without a read needs no claim, because it cannot fail the validation.
+func protectionOf(plan *kv.Commit) (p kv.Protection) {
+	written := make(map[string]bool, len(plan.Writes))
+	for i := range plan.Writes {
+		written[string(plan.Writes[i].Key)] = true
+	}
+	for _, m := range plan.Reads {
+		if written[string(m.Key)] {
+			p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: m.Key})
+		} else {
+			p.Reads = append(p.Reads, m)
+		}
+	}
+	p.Spans = plan.Spans
+	return p
+}
+
+func writesKey(plan *kv.Commit, key kv.Key) bool {
+	return slices.ContainsFunc(plan.Writes, func(w kv.Write) bool { return bytes.Equal(w.Key, key) })
+}
+
+// learn updates the losses and the hot keys after a commit, whose error may be nil. A key becomes hot
+// only if the retry of a conflict writes it again. If the retries merely read it, it is rarely written,
+// and claims would make its readers take turns.
+func (a *attempt) learn(plan *kv.Commit, err *kv.Error, worked time.Duration) {
+	l, h := &a.run.losses, &a.client.hot
+	if l.key != nil && writesKey(plan, l.key) {
+		h.note(l.key)
+	}
+	if err != nil && err.Kind == kv.Conflict {
+		l.note(plan, err.Key, worked)
+	}
+}
