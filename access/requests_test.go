@@ -99,6 +99,9 @@ func (w *walker) try(v reflect.Value, path string, needed kv.Verb) {
 	if needed == noKey {
 		return
 	}
+	if strings.HasPrefix(path, ".Read.Protect.") { // a claim delays other writers
+		needed = kv.VerbWrite
+	}
 	r := rightsWith(writes(etcd, "w"), reads(etcd, "r"))
 	for user, has := range map[string]kv.Verb{"w": kv.VerbWrite, "r": kv.VerbRead, "x": 0} {
 		if p := w.request.Prepare; p != nil {

@@ -60,7 +60,14 @@ func protectionOf(plan *kv.Commit) (p kv.Protection) {
 			p.Reads = append(p.Reads, m)
 		}
 	}
-	p.Spans = plan.Spans
+	const comparisonsMax = 1 << 20
+	if p.Spans = plan.Spans; len(p.Spans)*len(plan.Writes) <= comparisonsMax {
+		for i := range plan.Writes {
+			if key := plan.Writes[i].Key; slices.ContainsFunc(p.Spans, func(s kv.Span) bool { return s.Contains(key) }) {
+				p.Writes = append(p.Writes, kv.Write{Kind: kv.WritePut, Key: key})
+			}
+		}
+	}
 	return p
 }
 

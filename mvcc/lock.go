@@ -18,7 +18,7 @@ const (
 )
 
 // Lock is a durable lock held by a prepared or staged transaction (rules A3 and P2). A key has at
-// most one exclusive lock and any number of shared locks. Add locks (rule N1) are stored as exclusive
+// most one exclusive lock and any number of shared locks. Add locks (rule F10) are stored as exclusive
 // locks with WriteAdd, of which a key may have several. LockOn and ExclusiveLocks return only the first.
 type Lock struct {
 	Key        kv.Key

@@ -54,7 +54,7 @@ type results struct {
 	// unwritten is true if the commit wrote nothing. No log entry then proves leadership, so every
 	// response to it requires the leader lease.
 	unwritten bool
-	// unfolded is true while sums is incomplete, because the commit has taken add locks (rule N7).
+	// unfolded is true while sums is incomplete, because the commit has taken add locks (rule F16).
 	unfolded bool
 	timing   *kv.Timing // nil unless timing was requested
 }

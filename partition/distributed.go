@@ -130,7 +130,7 @@ func (ds *distributed) outcome(id RequestID, q *kv.OutcomeOf) bool {
 }
 
 func (ds *distributed) join(id kv.TxID, t *lead.Ticket) bool {
-	// The anchor key's version does not exist until the anchor's own part is resolved (rule N6).
+	// The anchor key's version does not exist until the anchor's own part is resolved (rule F15).
 	if r := ds.resolver.records[id]; r != nil {
 		ds.outcomes.answerCommitted(t, r.timestamp, &results{unfolded: r.participants[0].Partition == ds.id})
 		return true

@@ -17,7 +17,7 @@ const (
 	holdersMax = 4096
 )
 
-// commuting returns the indexes of the writes that may take add locks (rule N1).
+// commuting returns the indexes of the writes that may take add locks (rule F10).
 func (s *services) commuting(x *intent) (writes []int) {
 	q := x.req
 	if len(q.Reads)+len(q.Spans)+len(q.Writes) > commutingKeysMax {
@@ -60,12 +60,12 @@ type addition struct {
 	sum     int64 // set by the fold
 }
 
-// adding is the state of a part that has add locks, or is the anchor's own part (rule N6).
+// adding is the state of a part that has add locks, or is the anchor's own part (rule F15).
 type adding struct {
 	additions []*addition
 	probe     probe
-	duplicate bool    // the part was resolved before (rule N4)
-	alone     *commit // the part's commit, if that has no other part (rule N7)
+	duplicate bool    // the part was resolved before (rule F13)
+	alone     *commit // the part's commit, if that has no other part (rule F16)
 }
 
 // load sets the sum from the key's newest version, unless it is already known: folds that are not
@@ -78,7 +78,7 @@ func (k *counter) load(v *view.FoundVersion) {
 }
 
 // consistent reports whether the bounds of every holder, and the 64-bit range, hold whichever of the
-// other holders commit before it (rule N2).
+// other holders commit before it (rule F11).
 func (k *counter) consistent() bool {
 	low, high := k.sum, k.sum
 	for _, a := range k.holders {
@@ -148,7 +148,7 @@ func (p *prepared) unblocked() {
 
 // admitAdditions makes an evaluated part a holder of its counters, and reports whether it did.
 // Otherwise the part waits again, now for exclusive locks on the keys whose result depends on the order
-// of the holders (rule N2).
+// of the holders (rule F11).
 func (p *prepared) admitAdditions() bool {
 	var rejected []*txn.Latch
 	for _, a := range p.additions {

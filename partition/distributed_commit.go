@@ -20,7 +20,7 @@ type distributedCommit struct {
 	participants []mvcc.Participant // in the order of Commit.Parts
 	acks         *txn.AckSet        // participants that acknowledged the Prepare
 	locked       bool               // whether the anchor's own part is locked
-	ownPart      bool               // whether the anchor's own part is the last of the participants (rule N6)
+	ownPart      bool               // whether the anchor's own part is the last of the participants (rule F15)
 	staging      *staging           // nil unless this is a parallel commit
 }
 

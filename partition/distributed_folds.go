@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/partition/command"
 )
 
-// folds turns committed add locks into versions, in timestamp order (rule N3).
+// folds turns committed add locks into versions, in timestamp order (rule F12).
 type folds struct {
 	committed []*prepared // the parts in phase folding, by commit timestamp
 	changed   bool        // one of them may have become foldable
@@ -125,7 +125,7 @@ func (p *prepared) foldCommand() []byte {
 }
 
 // probe holds the queries of reads and folds to the anchor of a part with add locks. They share one
-// query at a time, because a hot key has hundreds of holders (rule N5).
+// query at a time, because a hot key has hundreds of holders (rule F14).
 type probe struct {
 	pending   bool
 	sent      kv.Timestamp // the newest known timestamp when the pending query was sent

@@ -9,7 +9,7 @@ import (
 )
 
 // A coordinator cannot log a sum with its record while other transactions hold add locks on the key.
-// It then sends its own part to itself in a Prepare, and treats it like any other (rules N6, N7).
+// It then sends its own part to itself in a Prepare, and treats it like any other (rules F15, F16).
 
 // contended reports whether a commit should take add locks, because others are using a key that it adds
 // to. Commits in one partition follow each other faster without locks, so they join only transactions

@@ -35,7 +35,7 @@ const (
 	inMemory                       // parallel commit: locked in memory and acknowledged (rule P1)
 	locking                        // locks are being written to the log
 	locked                         // locks are committed and acknowledged
-	folding                        // committed; the add locks wait for those with lower timestamps (rule N3)
+	folding                        // committed; the add locks wait for those with lower timestamps (rule F12)
 	resolving                      // removal of the locks is being written to the log
 	unlocking                      // removal is committed and confirmed, but not applied
 	resolved

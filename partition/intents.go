@@ -186,7 +186,7 @@ func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
 }
 
 // resolve checks the condition of write i against v, the newest version of its key. For a WriteAdd
-// it also computes the sum. Under an add lock, both depend on the other holders (rules N2, N3).
+// it also computes the sum. Under an add lock, both depend on the other holders (rules F11, F12).
 func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
 	x.declared.newest = max(x.declared.newest, v.Timestamp)

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"fmt"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -250,14 +251,18 @@ func TestLazyIsBounded(t *testing.T) {
 
 // Claims are bounded; beyond that a read does without.
 func TestClaimsAreBounded(t *testing.T) {
-	w := ledWorld(t, Options{RequestsMax: 2})
+	w := ledWorld(t, Options{})
+	p := &kv.Protection{For: kv.ClaimTimeout}
+	for i := range claimBytesMax / 3 / 1280 { // a little more than a third of the limit
+		p.Reads = append(p.Reads, kv.ReadMark{Key: fmt.Appendf(nil, "k%01024d", i)})
+	}
 	for i := range 4 {
-		q := &kv.Read{Keys: []kv.Key{{'k', byte(i)}}, Claim: kv.Age(testID(i + 1))}
+		q := &kv.Read{Keys: []kv.Key{{'k'}}, Claim: kv.Age(testID(i + 1)), Protect: p}
 		if _, err := w.ask(&kv.Request{Read: q}); err != nil {
 			t.Fatal(err)
 		}
-		if want := min(i+1, 2); w.p.lead.claims.begun.Len() != want {
-			t.Errorf("%d claims after %d, want %d", w.p.lead.claims.begun.Len(), i+1, want)
+		if got, want := len(w.p.lead.claims.held), min(i+1, 2); got != want {
+			t.Errorf("%d claims after %d, want %d", got, i+1, want)
 		}
 	}
 }

@@ -15,7 +15,7 @@ const (
 	// Adjacent Blind latches in a queue can be granted together, because their guards request
 	// timestamps in queue order within one event-loop iteration (rule C5b).
 	Blind Mode = 3
-	// Add is the mode for additions that commute (rule N1). It is compatible with other Add latches.
+	// Add is the mode for additions that commute (rule F10). It is compatible with other Add latches.
 	// A guard with such a latch must become a lock, and must neither be proposed nor handed on.
 	Add Mode = 4
 )

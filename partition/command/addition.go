@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Addition is the value of an add lock (rule N1). It is stored as three 8-byte numbers.
+// Addition is the value of an add lock (rule F10). It is stored as three 8-byte numbers.
 type Addition struct {
 	Delta    int64
 	Min, Max int64 // inclusive bounds on the key's value before the addition

@@ -178,7 +178,7 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 	}
 	return takeLocks(c, b, func(k *mvcc.Lock) error {
 		id := kv.TxID{}
-		if c.Kind == command.KindFold && bytes.Equal(k.Key, k.Anchor) { // rule N6
+		if c.Kind == command.KindFold && bytes.Equal(k.Key, k.Anchor) { // rule F15
 			if err := b.CheckOutcome(k.Key, c.ID, k.AsOf, c.Timestamp); err != nil {
 				return err
 			}
