@@ -36,13 +36,16 @@ func claiming(t *testing.T) (w *world, c *client.Client, reads func() string) {
 					s += "!"
 					ages = append(ages, q.Read.Claim)
 				}
+				if p := q.Read.Protect; p != nil {
+					s += fmt.Sprintf("(%d,%d,%d)", len(p.Reads), len(p.Spans), len(p.Writes))
+				}
 				seen = append(seen, s)
 				if atOnce++; !q.Read.Newest {
 					atOnce = 0
 				}
 				slices.SortFunc(seen[len(seen)-atOnce:], func(a, b string) int { return cmp.Compare(b, a) })
 			}
-			if q.Commit != nil {
+			if q.Commit != nil && q.Commit.Start != 0 {
 				ages = append(ages, q.Commit.Age)
 				if ages = slices.Compact(ages); len(ages) != 1 {
 					t.Errorf("a claim is of its transaction's age: %v", ages)
@@ -85,16 +88,21 @@ func TestOvertakenTransactionsClaim(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	done := both(t, c, func(attempt int) {
+	loseOnce := func(attempt int) {
 		if attempt == 1 {
 			overtake("z")
 		}
-	})
+	}
+	// The retry writes z again, which makes it hot.
+	if both(t, c, loseOnce); reads() != "[z z a a]" {
+		t.Error("the first retry has claimed keys that are not hot")
+	}
+	done := both(t, c, loseOnce)
 	// In the order of the keys, not of the reads; what the second partition has is newer than nothing of the first.
-	if got := reads(); got != "[z a a! z!]" || done.Stats.Attempts != 2 || done.Stats.Backoff != 0 {
+	if got := reads(); got != "[z! a a! z!]" || done.Stats.Attempts != 2 || done.Stats.Backoff != 0 {
 		t.Errorf("read %s, %+v", got, done.Stats)
 	}
-	if get(t, c, "a") != "0+" || get(t, c, "z") != "1+" {
+	if get(t, c, "a") != "0++" || get(t, c, "z") != "1+" {
 		t.Error("not there")
 	}
 	reads()
@@ -126,6 +134,12 @@ func TestClaimsAreOneState(t *testing.T) {
 			t.Error(err)
 		}
 	}
+	both(t, c, func(attempt int) { // makes a hot
+		if attempt == 1 {
+			put("a", "1")
+		}
+	})
+	reads()
 	between := make(chan struct{})
 	w.do(func() {
 		next := w.fault
@@ -157,7 +171,7 @@ func TestClaimsAreOneState(t *testing.T) {
 	for _, k := range []string{"a", "z"} {
 		states += get(t, c, k) + " "
 	}
-	if got := reads(); got != "[z a a! z! a a z]" || states != "2+ 2+ " || done.Stats.Attempts != 2 {
+	if got := reads(); got != "[a! z a! z! a a z]" || states != "2+ 2+ " || done.Stats.Attempts != 2 {
 		t.Errorf("read %s, then there was %s, %+v", got, states, done.Stats)
 	}
 }
@@ -178,32 +192,29 @@ func TestGetForUpdateClaims(t *testing.T) {
 	}
 }
 
-// TestManyWritesClaimNothing: a transaction that writes more keys than may be claimed runs again with the claim of the
-// hot key alone.
-func TestManyWritesClaimNothing(t *testing.T) {
-	w, c, reads := claiming(t)
-	other := w.open(t)
-	var keys [][]byte
-	for i := range 17 {
-		keys = append(keys, fmt.Appendf(nil, "b%02d", i))
-	}
-	done := update(t, c, func(ctx context.Context, tx *client.Tx) error {
-		if _, err := tx.GetMany(ctx, keys...); err != nil {
-			return err
-		}
-		if tx.Attempt() == 1 {
-			if _, err := other.Put(t.Context(), keys[3], []byte("1")); err != nil {
+// TestRepeatedLossesProtectAllReads also checks that claims are released if no commit does that.
+func TestRepeatedLossesProtectAllReads(t *testing.T) {
+	for commits, want := range map[bool][]string{true: {"a!(1,1,1)"}, false: {"a!(1,1,1)", "a!(0,0,0)"}} {
+		w, c, reads := claiming(t)
+		other := w.open(t)
+		done := update(t, c, func(ctx context.Context, tx *client.Tx) error {
+			for _, err := range tx.Scan(ctx, client.Prefix([]byte("c"))) {
 				return err
 			}
+			_, err := tx.GetMany(ctx, []byte("a"), []byte("b"))
+			if tx.Attempt() < 3 {
+				put(t, other, "b", "changed")
+			}
+			if tx.Attempt() < 3 || commits {
+				tx.Put([]byte("a"), nil)
+				tx.Add([]byte("unread"), 1)
+			}
+			return err
+		})
+		claims := slices.DeleteFunc(strings.Fields(strings.Trim(reads(), "[]")), func(s string) bool { return !strings.Contains(s, "!") })
+		if done.Stats.Attempts != 3 || !slices.Equal(claims, want) {
+			t.Errorf("claimed %q in %d attempts, want %q in 3", claims, done.Stats.Attempts, want)
 		}
-		for _, k := range keys {
-			tx.Put(k, []byte("+"))
-		}
-		return nil
-	})
-	got := strings.Fields(strings.Trim(reads(), "[]"))
-	if done.Stats.Attempts != 2 || len(got) != 3 || got[1] != "b03!" || strings.HasSuffix(got[2], "!") {
-		t.Errorf("read %q in %d attempts", got, done.Stats.Attempts)
 	}
 }
 

@@ -61,13 +61,19 @@ type results struct {
 
 func newCommit(in *commits, q *kv.Commit) *commit {
 	c := &commit{in: in}
-	c.owner, c.req, c.guard.Age = c, q, q.Age
-	// A plain write ranks by its arrival (rule F7). Over several partitions, all must agree on the age.
-	if q.Age.IsZero() && len(q.Parts) == 0 {
-		binary.BigEndian.PutUint64(c.guard.Age[:], uint64(in.sink.Heard()))
-		binary.BigEndian.PutUint64(c.guard.Age[8:], math.MaxUint64)
-	}
+	c.owner, c.req = c, q
 	return c
+}
+
+// rank returns the age with which a commit waits. A plain write ranks by its arrival (rule F7), but all
+// partitions of a transaction must agree on its age.
+func (cs *commits) rank(q *kv.Commit) kv.Age {
+	age := q.Age
+	if age.IsZero() && len(q.Parts) == 0 {
+		binary.BigEndian.PutUint64(age[:], uint64(cs.sink.Heard()))
+		binary.BigEndian.PutUint64(age[8:], math.MaxUint64)
+	}
+	return age
 }
 
 // awaitsSums reports whether the commit lies in one partition and waits for its add locks to be folded.
@@ -113,7 +119,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	c := newCommit(cs, q)
-	c.timer, c.locks = t, len(q.Parts) > 0
+	c.timer, c.locks, c.guard.Age = t, len(q.Parts) > 0, cs.rank(q)
 	if err := c.declare(cs.opts.EncodeAheadBytes); err != nil {
 		cs.sink.Reply(id, nil, err)
 		return

@@ -29,7 +29,7 @@
 //	reads      reads that wait for a timestamp or for in-flight writes
 //	feeds      change feed requests that wait for a change
 //	outcomes   queries for the outcome of a commit
-//	claims     reservations of hot keys by transactions that are about to write them
+//	claims     revocable locks on the reads of transactions that lose conflicts
 //	intents    latching, validation and evaluation of a transaction's local part
 //
 // They share the services of the term: pending requests, proposals, timestamp requests, the latch
@@ -73,7 +73,8 @@
 //	resolver: as above
 //
 // A new leader first loads the locks and records from its disk (recoverer). A read that encounters
-// locks queries their anchors for the outcome (lockedReads).
+// locks queries their anchors for the outcome (lockedReads). Additions to one key share a counter, and
+// folds turns them into versions (rules F10 to F16).
 //
 // # Invariants
 //

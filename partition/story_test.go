@@ -32,6 +32,8 @@ import (
 //	stage r=R id=I at=TS [term=1 asof=] [recover]
 //	resolve r=R id=I [at=TS]         ask r=R id=I K wound|query|read [at=TS] [term= asof=]
 //	answered #N [ok | never | committed=TS | aborted | undecided | KIND]   the answer to a call
+//	deliver #N r=R                   a call to this partition arrives as request R
+//	protect r=R K claim=AGE          a read of K that claims its lines, as for commit, for a second
 //	leads P...                       which other partitions this node leads
 //	close TS                         the node closes a timestamp that it has drawn
 //	follow r=R get K... | scan A B [keys=N] at=TS [applied=N] [replica=N]   a read at a replica that does not lead
@@ -72,6 +74,9 @@ func newStory(t testing.TB, path string) *story {
 	}
 	s := &story{world: newWorld(t, opts)}
 	s.heard = 5
+	if strings.HasPrefix(filepath.Base(path), "additions") {
+		s.version = kv.VersionAdditions
+	}
 	return s
 }
 
@@ -140,6 +145,13 @@ func (s *story) run(d *datadriven.TestData) {
 			ID: testID(s.number(d, "id", 0)), Term: kv.Term(s.number(d, "term", int(s.term))), AsOf: s.stampArg(d, "asof", 1), Anchor: kv.Key(w[0]),
 			Ask: map[string]kv.AskKind{"wound": kv.AskWound, "query": kv.AskQuery, "read": kv.AskRead}[w[1]], At: s.stampArg(d, "at", 0),
 		}})
+	case "protect":
+		c := s.parseCommit(d)
+		p := &kv.Protection{Reads: c.Reads, Spans: c.Spans, Writes: c.Writes, For: time.Hour}
+		s.p.Request(s.request(d), &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key(s.words(d)[0])}, Claim: s.age(d, "claim"), Protect: p}})
+	case "deliver":
+		i := slices.IndexFunc(s.calls, func(c worldCall) bool { return "#"+strconv.FormatUint(c.token, 10) == d.CmdArgs[0].Key })
+		s.p.Request(s.request(d), s.calls[i].req)
 	case "answered":
 		s.answered(d)
 	case "outcome":

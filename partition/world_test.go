@@ -37,6 +37,7 @@ type world struct {
 	log      []logEntry
 	applied  int // entries of log
 	term     kv.Term
+	version  kv.Version
 	slowly   bool             // what is locked is not read at once
 	ledHere  []kv.PartitionID // beside this one
 
@@ -139,6 +140,8 @@ func (w *world) Reply(id RequestID, resp *kv.Response, err *kv.Error) {
 func (w *world) Closed(_ *Partition, t kv.Timestamp) { w.say("closed at %s", stamp(t)) }
 
 func (w *world) Leads(p kv.PartitionID) bool { return slices.Contains(w.ledHere, p) }
+
+func (w *world) Version() kv.Version { return w.version }
 
 func (w *world) Propose(*Partition)  { w.say("propose") }
 func (w *world) Hasten(*Partition)   { w.say("hasten") }
@@ -443,7 +446,7 @@ func describeEntry(data []byte) string {
 				}
 			}
 			parts = append(parts, s+"}")
-		case command.KindPrepare, command.KindRecord, command.KindResolve, command.KindForget, command.KindBarrier, command.KindStage, command.KindDecide:
+		case command.KindPrepare, command.KindRecord, command.KindResolve, command.KindFold, command.KindForget, command.KindBarrier, command.KindStage, command.KindDecide:
 			parts = append(parts, describeTransaction(c))
 		case command.KindSeal:
 			parts = append(parts, "seal")
@@ -474,6 +477,9 @@ func describeTransaction(c *command.Command) string {
 			s += fmt.Sprintf(" shared %s", k.Key)
 		case k.Write == kv.WriteDelete:
 			s += fmt.Sprintf(" %s deleted", k.Key)
+		case k.Write == kv.WriteAdd:
+			a, _ := command.DecodeAddition(k.Value)
+			s += fmt.Sprintf(" %s%+d", k.Key, a.Delta)
 		case k.Write == kv.WritePut:
 			s += fmt.Sprintf(" %s=%s", k.Key, k.Value)
 		default:
@@ -508,7 +514,7 @@ func describeTransaction(c *command.Command) string {
 			return "decide{" + s + " aborted}"
 		}
 		return "decide{" + s + " at " + stamp(c.Timestamp) + "}"
-	case command.KindResolve:
+	case command.KindResolve, command.KindFold:
 		if c.Timestamp == 0 {
 			return "drop{" + s + "}"
 		}
