@@ -166,7 +166,8 @@ func (ks *claims) releaseAll() {
 // write, or nil. That commit would fail its validation after the wait, and hold other keys meanwhile.
 func (k *claim) overtakenBy(x *intent) *kv.Error {
 	id := x.owner.transaction()
-	if id.IsZero() || x.req.Start == 0 {
+	const comparisonsMax = 1 << 20
+	if reads := len(x.req.Reads) + len(x.req.Spans); id.IsZero() || reads == 0 || reads*len(x.req.Writes) > comparisonsMax {
 		return nil
 	}
 	for i := range x.req.Writes {

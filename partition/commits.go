@@ -2,7 +2,6 @@ package partition
 
 import (
 	"encoding/binary"
-	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/invariant"
@@ -65,14 +64,21 @@ func newCommit(in *commits, q *kv.Commit) *commit {
 	return c
 }
 
-// rank returns the age with which a commit waits. A plain write ranks by its arrival (rule F7), but all
-// partitions of a transaction must agree on its age.
+// rank returns the age of a commit (rule F7). A plain write ranks by its arrival, but all partitions of
+// a transaction must derive the same age.
 func (cs *commits) rank(q *kv.Commit) kv.Age {
-	age := q.Age
-	if age.IsZero() && len(q.Parts) == 0 {
-		binary.BigEndian.PutUint64(age[:], uint64(cs.sink.Heard()))
-		binary.BigEndian.PutUint64(age[8:], math.MaxUint64)
+	switch {
+	case !q.Age.IsZero():
+		return q.Age
+	case len(q.Parts) > 0:
+		return ageAt(q.AsOf, q.ID)
 	}
+	return ageAt(cs.sink.Heard()+1, kv.TxID{})
+}
+
+func ageAt(t kv.Timestamp, id kv.TxID) (age kv.Age) {
+	binary.BigEndian.PutUint64(age[:], uint64(t))
+	binary.BigEndian.PutUint64(age[8:], binary.BigEndian.Uint64(id[:])^binary.BigEndian.Uint64(id[8:]))
 	return age
 }
 
@@ -211,7 +217,7 @@ func (c *commit) awaited(waiter *intent) {
 		return
 	}
 	id, age := waiter.owner.transaction(), waiter.guard.Age
-	if age.OlderThan(c.req.Age) && c.phase == phasePreparing {
+	if age.OlderThan(c.guard.Age) && c.phase == phasePreparing {
 		c.in.abort(c, c.in.wounded(c, id))
 	} else if c.phase >= phaseQueued {
 		c.coordination.handOn()
@@ -451,6 +457,9 @@ func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Err
 // wounded returns the error for a commit that was aborted in favor of an older transaction. by is
 // the ID of that transaction, or zero if it is unknown.
 func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
+	if c.req.Age.IsZero() && c.req.Start == 0 { // a plain write does not expect a conflict, and is sent again
+		return cs.aborted(c.req.ID)
+	}
 	e := kv.Errorf(kv.Conflict, "transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID", c.req.ID)
 	e.Partition, e.Key, e.ID = cs.id, c.coordination.anchor(), by
 	return e

@@ -62,10 +62,11 @@ type addition struct {
 
 // adding is the state of a part that has add locks, or is the anchor's own part (rule F15).
 type adding struct {
-	additions []*addition
-	probe     probe
-	duplicate bool    // the part was resolved before (rule F13)
-	alone     *commit // the part's commit, if that has no other part (rule F16)
+	additions    []*addition
+	probe        probe
+	foldingSince kv.Instant
+	duplicate    bool    // the part was resolved before (rule F13)
+	alone        *commit // the part's commit, if that has no other part (rule F16)
 }
 
 // load sets the sum from the key's newest version, unless it is already known: folds that are not
@@ -147,9 +148,14 @@ func (p *prepared) unblocked() {
 }
 
 // admitAdditions makes an evaluated part a holder of its counters, and reports whether it did.
-// Otherwise the part waits again, now for exclusive locks on the keys whose result depends on the order
-// of the holders (rule F11).
+// Otherwise the part waits again: for a stalled fold, or for exclusive locks on the keys whose result
+// depends on the order of the holders (rule F11).
 func (p *prepared) admitAdditions() bool {
+	if h := p.stalledFold(); h != nil {
+		p.detach()
+		p.in.table.Wait(&p.guard, &h.guard)
+		return false
+	}
 	var rejected []*txn.Latch
 	for _, a := range p.additions {
 		k := a.counter
@@ -170,6 +176,23 @@ func (p *prepared) admitAdditions() bool {
 		p.refuse(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
 	}
 	return false
+}
+
+// stalledFold returns a holder of one of the part's counters that has long been waiting for its fold,
+// or nil. Further holders would commit, and then keep all their locks too.
+func (p *prepared) stalledFold() *prepared {
+	if len(p.additions) == 0 {
+		return nil
+	}
+	long := p.in.sink.Now().Add(-stalledAfter)
+	for _, a := range p.additions {
+		for _, h := range a.counter.holders {
+			if h.part.phase == folding && h.part.foldingSince <= long {
+				return h.part
+			}
+		}
+	}
+	return nil
 }
 
 // adds reports whether the part's lock on key is an add lock.

@@ -23,7 +23,7 @@ type folds struct {
 
 // add queues a part whose transaction has committed.
 func (fs *folds) add(p *prepared) {
-	p.phase = folding
+	p.phase, p.foldingSince = folding, p.in.sink.Now()
 	i, _ := slices.BinarySearchFunc(fs.committed, p.finalOutcome.commit, func(o *prepared, c kv.Timestamp) int {
 		return cmp.Compare(o.finalOutcome.commit, c)
 	})

@@ -74,6 +74,10 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 	case p.phase == unlocking:
 		pa.sink.Reply(id, pa.acknowledgement(), nil)
 	default:
+		if p.phase == folding && p.resolves != nil { // the retries for thousands of stalled folds would pile up
+			pa.requests.Answer(p.resolves, nil, pa.overloaded("Resolves of one transaction", 1))
+			p.resolves = p.resolves.Copy
+		}
 		t := &lead.Ticket{Copy: p.resolves}
 		p.resolves = t
 		pa.requests.Add(t, id, p)

@@ -18,7 +18,8 @@ func (ds *distributed) contended(c *commit) bool {
 	if c.coordination != nil && (distributedOf(c).staging != nil || distributedOf(c).ownPart) {
 		return false
 	}
-	if len(c.req.Parts) == 0 && len(ds.participant.counters) == 0 {
+	// The own part needs room for further requests to this partition.
+	if len(c.req.Parts) == 0 && len(ds.participant.counters) == 0 || ds.requests.Len() > ds.opts.RequestsMax/4 {
 		return false
 	}
 	return slices.ContainsFunc(ds.commuting(&c.intent), func(i int) bool {
@@ -35,7 +36,7 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	co, q := &ds.coordinator, c.req
 	if c.coordination == nil {
 		o := co.begin(c)
-		o.staging, o.attempt.Age, c.coordination = nil, c.guard.Age, o
+		o.staging, c.coordination = nil, o
 		o.begin()
 	}
 	if len(q.Parts) == 0 {

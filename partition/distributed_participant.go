@@ -135,7 +135,10 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, err)
 		return
 	}
-	p.guard.Age, p.alone = q.Age, pa.aloneCommit(q)
+	if q.Ahead && q.Age.IsZero() {
+		p.Age = ageAt(q.AsOf, q.ID)
+	}
+	p.guard.Age, p.alone = p.Age, pa.aloneCommit(q)
 	p.takeAddLocks()
 	switch {
 	case pa.admitted > 0 && pa.admitted+p.declared.bytes > pa.opts.CommitBytesMax:

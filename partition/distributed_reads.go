@@ -175,21 +175,28 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 // The read takes their values from the engine (docs/adr/0025). For an add lock, it waits until the fold
 // is applied (rule F14).
 func (lr *lockedReads) awaitLocks(r *read) {
+	var newest kv.Timestamp
+	var unfolded *prepared // usually the last to be folded; the read then checks again
 	for _, k := range conflictsOf(r).locks {
 		if k.p.phase == unlocking { // reads are cheaper once the lock is removed
 			lr.sink.Hasten(lr.partition)
 		}
-		if c := k.seen(r); k.adds && c != 0 && k.p.phase != resolved {
-			k.p.readers = append(k.p.readers, r)
-			conflictsOf(r).left++
-			lr.participant.folds.want(c)
-			lr.proposals.FlushDeferred()
+		if k.adds {
+			if c := k.seen(r); c > newest && k.p.phase != resolved {
+				newest, unfolded = c, k.p
+			}
 			continue
 		}
 		if k.p.unapplied && k.seen(r) != 0 {
 			k.p.readers = append(k.p.readers, r)
 			conflictsOf(r).left++
 		}
+	}
+	if unfolded != nil {
+		unfolded.readers = append(unfolded.readers, r)
+		conflictsOf(r).left++
+		lr.participant.folds.want(newest)
+		lr.proposals.FlushDeferred()
 	}
 	if conflictsOf(r).left > 0 {
 		lr.sink.Hasten(lr.partition)

@@ -131,7 +131,7 @@ func (k *keyState) count(l *Latch, n int) {
 }
 
 func (k *keyState) empty() bool {
-	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil && len(k.reserved) == 0
+	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil && len(k.reserved.latches) == 0
 }
 
 // undecided returns the last write of the key that has requested a timestamp and not received it

@@ -18,18 +18,37 @@ func byAge(a, b *Guard) int {
 
 // reservations lists the latches of guards that have had to wait, ordered by byAge. A reservation
 // keeps younger guards from passing, also on keys that are free.
-type reservations []*Latch
+type reservations struct {
+	latches []*Latch
+	modes   [Add + 1]int32 // the number of latches in each mode
+}
+
+func (r *reservations) add(l *Latch) {
+	r.modes[l.Mode]++
+	r.latches = slices.Insert(r.latches, r.olderThan(l.guard), l)
+}
+
+// remove deletes one of g's reservations.
+func (r *reservations) remove(g *Guard) {
+	i := r.olderThan(g)
+	r.modes[r.latches[i].Mode]--
+	copy(r.latches[1:], r.latches[:i]) // usually the oldest leaves
+	r.latches[0], r.latches = nil, r.latches[1:]
+}
 
 // olderThan returns the number of reservations whose guards are older than g.
-func (r reservations) olderThan(g *Guard) int {
-	i, _ := slices.BinarySearchFunc(r, g, func(l *Latch, g *Guard) int { return byAge(l.guard, g) })
+func (r *reservations) olderThan(g *Guard) int {
+	i, _ := slices.BinarySearchFunc(r.latches, g, func(l *Latch, g *Guard) int { return byAge(l.guard, g) })
 	return i
 }
 
 // elder returns the younger of e and the youngest guard that is older than l's and conflicts with l.
 // Blind latches do not wait for each other, because they could then no longer be granted together.
-func (r reservations) elder(l *Latch, e *Guard) *Guard {
-	for _, o := range slices.Backward(r[:r.olderThan(l.guard)]) {
+func (r *reservations) elder(l *Latch, e *Guard) *Guard {
+	if l.Mode != Exclusive && int(r.modes[l.Mode]) == len(r.latches) {
+		return e
+	}
+	for _, o := range slices.Backward(r.latches[:r.olderThan(l.guard)]) {
 		if e != nil && byAge(o.guard, e) <= 0 {
 			break
 		}
@@ -69,11 +88,11 @@ func (t *Table) reserve(g *Guard) {
 	g.reserves = true
 	t.reserving++
 	for i := range g.Latches {
-		l, r := &g.Latches[i], &t.reservedSpans
-		if !l.Wide {
-			r = &l.position.key.reserved
+		if l := &g.Latches[i]; l.Wide {
+			t.reservedSpans.add(l)
+		} else {
+			l.position.key.reserved.add(l)
 		}
-		*r = slices.Insert(*r, r.olderThan(g), l)
 	}
 }
 
@@ -84,16 +103,12 @@ func (t *Table) unreserve(g *Guard) {
 	}
 	g.reserves = false
 	t.reserving--
-	remove := func(r *reservations) {
-		i := r.olderThan(g)
-		*r = slices.Delete(*r, i, i+1)
-	}
 	for i := range g.Latches {
 		if l := &g.Latches[i]; l.Wide {
-			remove(&t.reservedSpans)
+			t.reservedSpans.remove(g)
 		} else {
 			k := t.find(l.Span.Start)
-			remove(&k.reserved)
+			k.reserved.remove(g)
 			t.removeIfEmpty(k)
 		}
 	}
@@ -107,9 +122,9 @@ func (t *Table) Sweep() {
 	if t.reserving == 0 {
 		return
 	}
-	all := slices.Clone(t.reservedSpans)
+	all := slices.Clone(t.reservedSpans.latches)
 	t.keys.Ascend(func(k *keyState) bool {
-		all = append(all, k.reserved...)
+		all = append(all, k.reserved.latches...)
 		return true
 	})
 	for _, l := range all {

@@ -22,8 +22,8 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		for l := k.shared.head; l != nil; l = l.position.next {
 			look(l)
 		}
-		if len(k.reserved) > 0 {
-			look(k.reserved[0])
+		if len(k.reserved.latches) > 0 {
+			look(k.reserved.latches[0])
 		}
 		return look(k.lock) && look(k.queue.head) && look(k.pending.head)
 	}
@@ -31,7 +31,7 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 		return t.handedOn[i]
 	}
 	t.eachKey(s, lookAtKey)
-	for _, l := range t.reservedSpans {
+	for _, l := range t.reservedSpans.latches {
 		look(l)
 	}
 	t.spans.Ascend(look)

@@ -85,7 +85,9 @@ func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter
 		case len(part.Reads) > 0:
 			c.Keys[0] = part.Reads[0].Key
 		default:
-			c.Keys[0] = part.Spans[0].Start
+			if c.Keys[0] = part.Spans[0].Start; len(c.Keys[0]) == kv.KeyspacePrefixBytes {
+				c.Keys[0] = c.Keys[0].Next() // nodes reject the empty key
+			}
 		}
 		c.ReadOne(From{Claim: age}, true)
 		c.Meter, c.Read.Protect = meter, &kv.Protection{}
