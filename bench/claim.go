@@ -22,6 +22,8 @@ func Claim(ctx context.Context, t Target, options Options) error {
 		return nil
 	case workloadBank:
 		return claimAccounts(ctx, t, o)
+	case workloadOrders:
+		return claimOrders(ctx, t)
 	case workloadTx:
 		mix := ycsb.Mix{Order: ycsb.Ordered}
 		mix.Shares[ycsb.Update] = 1 - o.Tx.Reads

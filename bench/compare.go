@@ -102,6 +102,9 @@ func differences(a, b *Result) []string {
 	if s.Workload == WorkloadCustom {
 		diff("mix", s.Subject, t.Subject)
 	}
+	if s.Workload == workloadOrders {
+		diff("size", s.Subject, t.Subject)
+	}
 	diff("mode", s.Mode, t.Mode)
 	diff("keys", s.Keys, t.Keys)
 	diff("value bytes", s.ValueBytes, t.ValueBytes)

@@ -1,7 +1,7 @@
 // Package bench generates load on a key-value store. It reports throughput, latency and errors, and
 // verifies that every value it reads was actually written.
 //
-//	workload: records (ycsb.Stream), bank, tx, list-append
+//	workload: records (ycsb.Stream), bank, tx, list-append, order-entry
 //	   ▼
 //	  job ─► worker ─► Target (kvd, etcd, memory, ...), or a Transactor for transactions
 //	                 │ 1..N, closed loop: an operation starts when the previous one ends
@@ -26,5 +26,6 @@
 //     the result includes the longest gap between successes.
 //
 // The package drives a store only through Target, so another module can use it for another store.
+// The exception is order-entry, which needs kvd's client (see Native).
 // CPU and disk figures are available only on Linux.
 package bench

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/bench/ycsb"
+	"github.com/kvd-db/kvd/internal/orders"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -31,6 +32,7 @@ type Options struct {
 	Operations int
 	Bank       BankOptions
 	Tx         TxOptions
+	Orders     OrderOptions
 	Observe    Observe
 
 	// noWarmup records that WithDefaults has replaced a negative Warmup with 0.
@@ -45,6 +47,12 @@ type BankOptions struct {
 	StaleBy time.Duration
 	// Unread makes each transfer a single call of a Transferer, without reading the accounts.
 	Unread bool
+}
+
+// OrderOptions configures the order-entry workload.
+type OrderOptions struct {
+	Warehouses int     // default 1
+	Scale      float64 // fraction of TPC-C's 100,000 items and 3,000 customers per district; default 1
 }
 
 // TxOptions configures the tx workload. Keys and Reads also apply to list-append.
@@ -108,6 +116,8 @@ func (o Options) WithDefaults() Options {
 	set(&o.Keys, 100_000)
 	set(&o.Bank.Accounts, 100)
 	set(&o.Tx.Keys, 2)
+	set(&o.Orders.Warehouses, 1)
+	o.Orders.Scale = cmp.Or(o.Orders.Scale, 1)
 	set(&o.ValueBytes, 100)
 	set(&o.Workers, 64)
 	if o.Workload == "" {
@@ -156,6 +166,7 @@ func (o Options) Validate() error {
 		{"op-timeout in ms", o.OpTimeout.Milliseconds(), 1, OpTimeoutMax.Milliseconds(), ""},
 		{"accounts", int64(o.Bank.Accounts), 2, AccountsMax, " (a transfer needs two accounts)"},
 		{"tx-keys", int64(o.Tx.Keys), 1, TxKeysMax, ""},
+		{"warehouses", int64(o.Orders.Warehouses), 1, orders.WarehousesMax, ""},
 	} {
 		if c.got < c.low || c.got > c.high {
 			return kv.Errorf(kv.Invalid, "%s is %d, but must be between %d and %d%s", c.name, c.got, c.low, c.high, c.unitOfText)
@@ -163,6 +174,9 @@ func (o Options) Validate() error {
 	}
 	if o.Rate < 0 || o.Rate > 10_000_000 {
 		return kv.Errorf(kv.Invalid, "rate is %v operations per second, but must be between 0 and 10000000", o.Rate)
+	}
+	if s := o.Orders.Scale; !(s > 0 && s <= 1) {
+		return kv.Errorf(kv.Invalid, "scale is %v, but must be more than 0 and at most 1", s)
 	}
 	return o.Tx.validate(o)
 }
@@ -230,6 +244,8 @@ func (o Options) subject() string {
 	switch o.Workload {
 	case workloadBank:
 		return fmt.Sprintf("%d accounts", o.Bank.Accounts)
+	case workloadOrders:
+		return fmt.Sprintf("%v (modeled on TPC-C, not an audited result)", orders.Size(o.Orders))
 	case workloadLists:
 		return fmt.Sprintf("%d lists, 1..%d operations per transaction, %g of them reads", o.Keys, x.Keys, x.Reads)
 	}

@@ -265,6 +265,9 @@ func TestViolationsMakeTheRunInvalid(t *testing.T) {
 // No workload reports errors or violations on a correct store.
 func TestWorkloadsAreClean(t *testing.T) {
 	for _, workload := range Workloads() {
+		if workload == workloadOrders { // it needs a cluster, so test/commands runs it
+			continue
+		}
 		for _, rate := range []float64{0, 2000} {
 			synctest.Test(t, func(t *testing.T) {
 				o := Options{Workload: workload, Keys: 200, Workers: 8, Duration: 2 * time.Second, Warmup: time.Second, Rate: rate}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -61,6 +62,12 @@ type Transferer interface {
 	// Transfer moves the amount atomically if from holds at least that much, and otherwise changes
 	// nothing and reports success.
 	Transfer(ctx context.Context, from, to []byte, amount int64) (Attempts, error)
+}
+
+// Native is a Target that exposes kvd's client, on which the order-entry workload is written.
+type Native interface {
+	// Client returns the client of the target's keyspace, or nil if there is none.
+	Client() *client.Client
 }
 
 // Attempts counts the attempts of one transaction.

@@ -39,16 +39,17 @@ func (plain) distribution() string                      { return "uniform" }
 
 // Names of the workloads that are not mixes of single-record operations.
 const (
-	workloadBank  = "bank"
-	workloadTx    = "tx"
-	workloadLists = "list-append"
+	workloadBank   = "bank"
+	workloadTx     = "tx"
+	workloadLists  = "list-append"
+	workloadOrders = "order-entry"
 )
 
 // Workloads returns the names of all built-in workloads.
 func Workloads() []string {
 	return []string{
 		"put", "get", "scan", "ycsb-a", "ycsb-b", "ycsb-c", "ycsb-d", "ycsb-e", "ycsb-f",
-		workloadBank, workloadTx, workloadLists,
+		workloadBank, workloadTx, workloadLists, workloadOrders,
 	}
 }
 
@@ -60,6 +61,8 @@ func newWorkload(r *run) (workload, error) {
 		return newTxWorkload(r)
 	case workloadLists:
 		return newLists(r)
+	case workloadOrders:
+		return newOrderEntry(r)
 	}
 	return newRecordWorkload(r)
 }
@@ -67,7 +70,7 @@ func newWorkload(r *run) (workload, error) {
 // checkWorkload checks that the workload exists and that its mix is valid.
 func (o Options) checkWorkload() error {
 	switch o.Workload {
-	case workloadBank, workloadTx, workloadLists:
+	case workloadBank, workloadTx, workloadLists, workloadOrders:
 		return nil
 	}
 	mix, err := o.RecordMix()

@@ -53,6 +53,8 @@ func (b *benchFlags) add(f *pflag.FlagSet) {
 	f.Float64Var(&o.Tx.Reads, "tx-reads", 0, "for the tx workload, fraction of keys that are read but not written (1 uses snapshots); for list-append, fraction of operations that are reads (default 0.5)")
 	f.Float64Var(&o.Tx.Cross, "tx-cross", 0, "for the tx workload, fraction of transactions that spread over all partitions instead of staying in one; -1 picks keys regardless of partition")
 	f.StringVar(&o.Tx.Hot, "tx-hot", "", "`N` for the tx workload, create contention by using only this many records; zipf picks among all records with a zipfian distribution")
+	f.IntVar(&o.Orders.Warehouses, "warehouses", 1, "for the order-entry workload, number of warehouses")
+	f.Float64Var(&o.Orders.Scale, "scale", 1, "for the order-entry workload, fraction of the 100,000 items and of the 3,000 customers per district")
 	f.StringVar(&b.jsonFile, "json", "", "`FILE` write the full result as JSON to this file")
 	f.StringVar(&b.htmlFile, "html", "", "`FILE` write an HTML report to this file")
 	f.IntSliceVar(&b.pids, "server-pids", nil, "measure the CPU time of the processes with these IDs")
@@ -73,13 +75,16 @@ Workloads:
   tx                         runs transactions over --tx-keys records
   list-append                reads lists and appends to them, then checks the whole history
                              (at most half a million transactions)
+  order-entry                runs five transactions modeled on TPC-C, without think times, then checks
+                             its consistency conditions; this is not an audited TPC-C result
 
 The latency of a transaction includes all its attempts. Attempts and aborts are counted separately
 from operations.
 
-The benchmark writes keys that consist of "user" or "account" and a number, and keys under "list/".
-They remain after the run, for use with --skip-load. If one of these keys holds data that no benchmark
-wrote, the run changes nothing and exits with code 4. It is best to use a dedicated keyspace.`,
+The benchmark writes keys that consist of "user" or "account" and a number, and keys under "list/"
+or "order-entry/". They remain after the run, for use with --skip-load. If one of these keys holds
+data that no benchmark wrote, the run changes nothing and exits with code 4. It is best to use a
+dedicated keyspace.`,
 		Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.benchRun(cmd, &flags)
@@ -174,7 +179,9 @@ func denied(res *bench.Result) error {
 var workloadFlags = map[string]func(workload string) bool{
 	"accounts":    func(w string) bool { return w == "bank" },
 	"audit-stale": func(w string) bool { return w == "bank" },
-	"keys":        func(w string) bool { return w != "bank" },
+	"keys":        func(w string) bool { return w != "bank" && w != "order-entry" },
+	"warehouses":  func(w string) bool { return w == "order-entry" },
+	"scale":       func(w string) bool { return w == "order-entry" },
 	"ordered":     func(w string) bool { return strings.HasPrefix(w, "ycsb-") || w == bench.WorkloadCustom },
 	"tx-keys":     func(w string) bool { return w == "tx" || w == "list-append" },
 	"tx-reads":    func(w string) bool { return w == "tx" || w == "list-append" },
@@ -193,7 +200,7 @@ func (c *invocation) checkWorkloadFlags(f *pflag.FlagSet, workload string) (err 
 		}
 		none := x.Value.String() == "0" || x.Value.String() == "0s"
 		switch x.Name {
-		case "workers", "value-bytes", "keys", "duration", "accounts", "audit-stale", "tx-keys", "seed":
+		case "workers", "value-bytes", "keys", "duration", "accounts", "audit-stale", "tx-keys", "seed", "warehouses", "scale":
 		case "tx-reads":
 			none = none && workload == "list-append"
 		default:

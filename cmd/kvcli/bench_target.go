@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/bench"
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -52,6 +53,9 @@ func newBenchTarget(ctx context.Context, s store.Store, target, keyspace string)
 }
 
 func (b *benchTarget) Describe() bench.Description { return b.description }
+
+// Client implements bench.Native.
+func (b *benchTarget) Client() *client.Client { return store.Native(b.store) }
 
 func (b *benchTarget) Get(ctx context.Context, key []byte) (bench.Record, error) {
 	p, err := b.store.Get(ctx, key, store.Bound{})

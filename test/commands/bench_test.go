@@ -21,7 +21,7 @@ func TestBenchLeavesOtherDataAlone(t *testing.T) {
 			return c.MustCLI(t, strings.Fields("--keyspace "+keyspace+" "+line)...)
 		}
 		const run = "bench run --workers 2 --operations 40 --workload "
-		neighbours := []string{"user:1", "users/1", "account", "account1", "account00150", "list/1"}
+		neighbours := []string{"user:1", "users/1", "account", "account1", "account00150", "list/1", "order-entry", "orders/1"}
 		for _, key := range neighbours {
 			must("put " + key + " mine")
 		}
@@ -38,6 +38,8 @@ func TestBenchLeavesOtherDataAlone(t *testing.T) {
 			{"ycsb-d --keys 50 --ordered", "user000000000050"},
 			{"ycsb-e --keys 50", "user42"}, // scans would read it
 			{"get --keys 50 --mix read=1,insert=1 --skip-load", "user000000000051"},
+			{"order-entry --scale 0.001", "order-entry/0001/warehouse_ytd"},
+			{"order-entry --scale 0.001 --skip-load", "order-entry/mine"},
 		} {
 			must("put " + x.key + " 1000") // the initial balance of an account
 			before := must("export")
@@ -47,8 +49,14 @@ func TestBenchLeavesOtherDataAlone(t *testing.T) {
 			must("del " + x.key)
 			must(run + strings.TrimSuffix(x.workload, " --skip-load")) // now on the data of all runs before
 		}
-		for _, workload := range []string{"bank --accounts 120", "bank --accounts 2", "bank", "bank --skip-load", "list-append"} {
+		for _, workload := range []string{"bank --accounts 120", "bank --accounts 2", "bank", "bank --skip-load", "list-append", "order-entry --scale 0.001 --skip-load"} {
 			must(run + workload)
+		}
+		must("add order-entry/0001/warehouse_ytd 1")
+		for flags, code := range map[string]int{"--scale 0.001 --skip-load": 1, "--scale 0.5 --skip-load": 2, "--scale 2": 2, "--warehouses 0": 2} {
+			if r := cli(run + "order-entry " + flags); r.Code != code || code == 1 && !strings.Contains(r.Stderr, "condition 1:") {
+				t.Errorf("%s, want exit code %d", r, code)
+			}
 		}
 		must("add account00002 1000000")
 		if r := cli(run + "bank"); r.Code != 4 {
