@@ -22,7 +22,7 @@ import (
 // the writes of settleRound.
 const postgresConnections = 80
 
-// postgresSide is one PostgreSQL server and a pool of connections to it.
+// postgresSide is a PostgreSQL server, its standbys if any, and a pool of connections to it.
 type postgresSide struct {
 	cluster cluster
 	address string
@@ -30,44 +30,60 @@ type postgresSide struct {
 }
 
 // startPostgres creates a database under dir and starts its server.
-func startPostgres(ctx context.Context, g *network, binary, dir string) (*postgresSide, error) {
+func startPostgres(ctx context.Context, g *network, binary, dir string, settings ...string) (*postgresSide, error) {
 	as, err := postgresUser(dir)
 	if err != nil {
 		return nil, err
 	}
 	data := filepath.Join(dir, "postgres")
-	if err := initPostgres(ctx, binary, data, as); err != nil {
+	if err := initPostgres(ctx, binary, data, as, "initdb", "--no-locale", "--encoding=UTF8", "--auth=trust", "--username=kvd"); err != nil {
+		return nil, err
+	}
+	if err := trustHosts(g, data); err != nil {
 		return nil, err
 	}
 	ports, err := g.addresses(1)
 	if err != nil {
 		return nil, err
 	}
-	host, port, err := net.SplitHostPort(ports[0])
-	if err != nil {
-		return nil, err
-	}
-	args := []string{"-D", data}
-	for _, setting := range []string{
-		"listen_addresses=" + host, "port=" + port, "unix_socket_directories=", "fsync=on", "synchronous_commit=on",
-		// Otherwise PostgreSQL scans a whole table of a hundred rows to read one row, and that
-		// transaction conflicts with all others.
-		"enable_seqscan=off",
-	} {
-		args = append(args, "-c", setting)
-	}
-	s := &postgresSide{address: ports[0], cluster: cluster{side: "postgres", processes: []*process{{
-		name: "postgres", path: binary, args: args, logPath: filepath.Join(dir, "postgres.log"),
-		serves: func(line string) bool {
-			return strings.Contains(line, "database system is ready to accept connections")
-		},
-		family: true, as: as, host: g.host(0),
-	}}}}
-	if err := s.connect(ctx, host, port); err != nil {
+	p := postgresProcess(binary, data, ports[0], settings)
+	p.as, p.host = as, g.host(0)
+	s := &postgresSide{address: ports[0], cluster: cluster{side: "postgres", processes: []*process{p}}}
+	if err := s.connect(ctx); err != nil {
 		s.stop()
 		return nil, err
 	}
 	return s, nil
+}
+
+// postgresProcess returns a server that is named after its data directory.
+func postgresProcess(binary, data, address string, settings []string) *process {
+	host, port, _ := net.SplitHostPort(address) // network.addresses has joined them
+	args := []string{"-D", data}
+	for _, setting := range append([]string{
+		"listen_addresses=" + host, "port=" + port, "unix_socket_directories=", "fsync=on", "synchronous_commit=on",
+		// Otherwise PostgreSQL scans a whole table of a hundred rows to read one row, and that
+		// transaction conflicts with all others.
+		"enable_seqscan=off",
+	}, settings...) {
+		args = append(args, "-c", setting)
+	}
+	return &process{
+		name: filepath.Base(data), path: binary, args: args, logPath: data + ".log", family: true,
+		serves: func(line string) bool { return strings.Contains(line, "database system is ready to accept") },
+	}
+}
+
+// trustHosts admits the simulated hosts, because initdb admits only the loopback interface.
+func trustHosts(g *network, data string) error {
+	if !g.delayed() {
+		return nil
+	}
+	var rules []byte
+	for _, h := range g.lab.Hosts() {
+		rules = fmt.Appendf(rules, "host all,replication kvd %s/32 trust\n", h.Address())
+	}
+	return os.WriteFile(filepath.Join(data, "pg_hba.conf"), rules, 0o600)
 }
 
 // postgresUser returns an unprivileged user for the server if this program runs as root, because
@@ -97,8 +113,9 @@ func postgresUser(dir string) (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, nil
 }
 
-// initPostgres creates an empty database, preferring the initdb next to the server binary.
-func initPostgres(ctx context.Context, binary, data string, as *syscall.Credential) error {
+// initPostgres creates a data directory with initdb or pg_basebackup, preferring the tool next to
+// the server binary.
+func initPostgres(ctx context.Context, binary, data string, as *syscall.Credential, tool string, args ...string) error {
 	if err := os.Mkdir(data, 0o700); err != nil {
 		return err
 	}
@@ -107,17 +124,16 @@ func initPostgres(ctx context.Context, binary, data string, as *syscall.Credenti
 			return err
 		}
 	}
-	initdb := "initdb"
 	if real, err := filepath.EvalSymlinks(binary); err == nil {
-		if beside := filepath.Join(filepath.Dir(real), initdb); isFile(beside) {
-			initdb = beside
+		if beside := filepath.Join(filepath.Dir(real), tool); isFile(beside) {
+			tool = beside
 		}
 	}
-	c := exec.CommandContext(ctx, initdb, "-D", data, "--no-locale", "--encoding=UTF8", "--auth=trust", "--username=kvd", "--no-sync")
+	c := exec.CommandContext(ctx, tool, append(args, "-D", data, "--no-sync")...)
 	c.SysProcAttr, c.Dir = attributes(as), data
 	child.EndWithParent(c, syscall.SIGKILL)
 	if output, err := c.CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", initdb, err, strings.TrimSpace(string(output)))
+		return fmt.Errorf("%s: %w: %s", tool, err, strings.TrimSpace(string(output)))
 	}
 	return nil
 }
@@ -127,11 +143,15 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-func (s *postgresSide) connect(ctx context.Context, host, port string) error {
+func (s *postgresSide) url() string {
+	return "postgres://kvd@" + s.address + "/postgres?sslmode=disable"
+}
+
+func (s *postgresSide) connect(ctx context.Context) error {
 	if _, err := s.cluster.start(ctx); err != nil {
 		return err
 	}
-	c, err := pgxpool.ParseConfig(fmt.Sprintf("host=%s port=%s user=kvd database=postgres sslmode=disable", host, port))
+	c, err := pgxpool.ParseConfig(s.url())
 	if err != nil {
 		return err
 	}
