@@ -177,7 +177,7 @@ ROUNDS ?= 3
 bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB partition affect 5,000 puts/s; ROUNDS rounds of a minute each
 	$(GO) test -run '^$$' -bench Placement -benchtime 1x -count $(ROUNDS) ./test/elastic
 
-bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS="-baseline BINARY"
+bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
 
 bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; needs root, strace and PostgreSQL; ARGS="-only native,etcd"

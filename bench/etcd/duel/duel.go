@@ -52,12 +52,14 @@ type modes struct {
 	size       float64 // size of the large store in GB
 
 	snapshotCost bool
+	contention   bool
+	orders       bool
 
 	tables string   // the Markdown file whose tables are regenerated
 	only   []string // names of those tables; empty means all
 
 	badDay   bool
-	rows     []string // rows of -bad-day, -bounds or -growth; empty means all
+	rows     []string // rows of the selected mode; empty means all
 	clients  []string
 	stops    int // number of leader kills, and of leader freezes
 	parallel bool
@@ -231,7 +233,9 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 
 // suspends reports whether clusters are suspended between their turns. Otherwise they stay idle,
 // because a resumed cluster elects new leaders, which takes longer than a short turn.
-func (s settings) suspends() bool { return !s.network.delayed() && !s.paired() && s.tables == "" }
+func (s settings) suspends() bool {
+	return !s.network.delayed() && !s.paired() && s.tables == "" && !s.contention && !s.orders
+}
 
 // awaitIdle lets the flushes and compactions of earlier turns finish, so that a cluster that is not
 // suspended does not slow another one down.

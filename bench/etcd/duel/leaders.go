@@ -2,9 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Leaders move toward the source of writes or timestamps. They count as settled once their
@@ -63,4 +66,23 @@ func (d *duel) follow(ctx context.Context, s side, space string) error {
 		}
 	}
 	return nil
+}
+
+// spreadSpace returns nil if each partition of a keyspace, in key order, is led by the replica whose
+// node has the fewest leaders so far, including the core's. Otherwise it requests the transfers and
+// returns an error.
+func (s *kvdSide) spreadSpace(ctx context.Context, space string) error {
+	t, err := s.client.Admin().Topology(ctx, space)
+	if err != nil {
+		return err
+	}
+	leads := map[kv.NodeID]int{t.CoreLeader: 1}
+	for _, p := range t.Partitions {
+		to := slices.MinFunc(p.Descriptor.Replicas, func(a, b kv.Replica) int { return leads[a.Node] - leads[b.Node] }).Node
+		leads[to]++
+		if err = errors.Join(err, s.client.Admin().MoveLeader(ctx, p.Descriptor.Partition, to)); p.Leader != to {
+			err = errors.Join(err, fmt.Errorf("node %d does not lead partition %d", to, p.Descriptor.Partition))
+		}
+	}
+	return err
 }

@@ -54,11 +54,11 @@ func parse(args []string) (settings, error) {
 	f.StringVar(&s.points, "points", "", "comma-separated points or groups to measure (default "+groupSpeed+", with -delay "+groupCloud+"): "+describeGroups())
 	f.StringVar(&sides, "sides", "etcd,kvd,postgres", "the systems to measure, if the points use them")
 	f.IntVar(&s.rounds, "rounds", 3, "rounds of each contender")
-	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -idle: length of the observation (default 30). With -bad-day: length of a sustained fault (default 15 to 60). With -bounds: minimum length of a load (default 4). With -growth, the default is 3")
+	f.Float64Var(&s.seconds, "seconds", 0, "measured length of a round (default 10), after a warm-up of a quarter of that, at most 3. With -idle: length of the observation (default 30). With -bad-day: length of a sustained fault (default 15 to 60). With -bounds: minimum length of a load (default 4). With -growth, -contention and -orders, the default is 3")
 	f.IntVar(&s.keys, "keys", 100_000, "number of keys to load")
 	f.DurationVar(&s.rest, "rest", time.Second, "pause before each turn")
 	f.StringVar(&s.markdown, "markdown", "", "write the tables to `FILE`")
-	f.Float64Var(&s.scale, "scale", 1, "factor for the data size of the large points, -bounds and -growth, such as 0.01 for a quick run")
+	f.Float64Var(&s.scale, "scale", 1, "factor for the data size of the large points, -bounds, -growth and -orders, such as 0.01 for a quick run")
 	f.StringVar(&s.kvdFlags, "kvd-flags", "", "additional flags of kvd start, such as \"--memory-limit 512MiB\"; kvd etcd receives them as KVD_* variables")
 	f.StringVar(&s.profile, "profile", "", "with -stages: write the sum of all CPU profiles to `FILE`")
 	f.BoolVar(&s.stages, "stages", false, "profile kvd's nodes in each round of a workload, and print the CPU time per operation of the event loop, the applier and the log")
@@ -75,12 +75,15 @@ func parse(args []string) (settings, error) {
 		return err
 	})
 	f.BoolVar(&s.badDay, "bad-day", false, "mode: inject slow disks, busy CPUs, lost leaders and restarts; slow disks need strace")
-	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ",")+". With -growth: "+strings.Join(growthRowNames(), ","))
+	f.StringVar(&rows, "rows", "", "with -bad-day: the situations to measure (default all): "+strings.Join(situationNames(), ",")+". With -bounds: "+strings.Join(boundsRows(), ",")+". With -growth: "+strings.Join(growthRowNames(), ",")+
+		". With -contention: "+strings.Join(contestNames(contentionRows), ",")+". With -orders: "+strings.Join(contestNames(orderRows), ","))
 	f.StringVar(&clients, "clients", "etcd,kvd", "with -bad-day: the client libraries that send the requests")
 	f.IntVar(&s.stops, "stops", 10, "with -bad-day: how often the leader is killed, and how often it is frozen")
 	f.BoolVar(&s.parallel, "parallel", false, "with -bad-day: run clusters side by side in the situations that need little CPU")
 	f.StringVar(&s.tables, "tables", "", "mode: measure with fixed settings, and rewrite the marked tables in the Markdown `FILE`")
 	f.StringVar(&only, "only", "", "with -tables: the tables to regenerate (default all): "+strings.Join(publishedNames(), ","))
+	f.BoolVar(&s.contention, "contention", false, "mode: measure transactions on hot keys, on six kvd nodes with spread leaders")
+	f.BoolVar(&s.orders, "orders", false, "mode: compare order entry, modeled on TPC-C, with PostgreSQL and two standbys")
 	s.boundsFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
@@ -101,6 +104,9 @@ func parse(args []string) (settings, error) {
 	}
 	if s.growth {
 		s.seconds = cmp.Or(s.seconds, growthSeconds)
+	}
+	if s.contests() != nil {
+		s.seconds = cmp.Or(s.seconds, contestSeconds)
 	}
 	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
@@ -139,7 +145,7 @@ func describeGroups() string {
 
 // given returns the number of selected modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth} {
+	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth, m.contention, m.orders} {
 		if is {
 			n++
 		}
@@ -166,7 +172,7 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, but must be between 1 and %d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds and -growth are separate modes: choose one")
+		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds, -growth, -contention and -orders are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
 		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
@@ -175,14 +181,14 @@ func (s settings) validate(rest []string) error {
 		return fmt.Errorf("-delay is %v, but must be between 0s and %v", s.delay, delayMax)
 	case s.delay > 0 && s.idle > 0:
 		return errors.New("-idle sends no requests that a delay would affect: omit -delay")
-	case (s.bounds || s.growth) && (s.tls || !slices.Contains(s.sides, "kvd")):
-		return errors.New("-bounds and -growth measure kvd, without TLS: omit -tls and -sides")
+	case (s.bounds || s.growth || s.contests() != nil) && (s.tls || !slices.Contains(s.sides, "kvd")):
+		return errors.New("-bounds, -growth, -contention and -orders measure kvd, without TLS: omit -tls and -sides")
 	case s.delay > 0 && (s.badDay || s.bounds || s.growth):
 		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: omit -delay")
 	case s.stops < 1:
 		return fmt.Errorf("-stops is %d, but must be 1 or more", s.stops)
-	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth:
-		return errors.New("-rows selects rows of -bad-day, -bounds or -growth: add one of them, or select with -points")
+	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth && s.contests() == nil:
+		return errors.New("-rows selects rows of -bad-day, -bounds, -growth, -contention or -orders: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
 		return fmt.Errorf("-clients is %q: the clients are etcd and kvd", s.clients)
 	}
@@ -219,7 +225,11 @@ func (s *settings) withEnvironment(ctx context.Context, out io.Writer, measure f
 	if err != nil {
 		return err
 	}
-	if s.network, err = newNetwork(s.delay, s.regions); err != nil {
+	servers := nodes
+	if s.contention {
+		servers = contentionNodes
+	}
+	if s.network, err = newNetwork(servers, s.delay, s.regions); err != nil {
 		return err
 	}
 	defer s.network.close()
@@ -260,6 +270,8 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 		summary, err = runBadDay(ctx, s, about, out)
 	case s.bounds || s.growth:
 		summary, err = runBounds(ctx, s, about, out)
+	case s.contests() != nil:
+		summary, err = runContests(ctx, s, about, out)
 	case s.failovers > 0:
 		err = runFailover(ctx, s, about, out)
 	case s.idle > 0:
@@ -287,7 +299,16 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 		s.sides = without("postgres")
 		return nil, nil
 	}
-	if s.regions != nil {
+	if s.orders {
+		var err error
+		if s.sides = without("etcd"); slices.Contains(s.sides, "postgres") {
+			if s.postgres, err = exec.LookPath(s.postgres); err != nil {
+				err = fmt.Errorf("%w: name PostgreSQL's server with -postgres, or pass -sides kvd", err)
+			}
+		}
+		return nil, err
+	}
+	if s.regions != nil || s.contention {
 		s.sides = []string{"kvd"}
 		return nil, nil
 	}

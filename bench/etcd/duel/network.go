@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strings"
@@ -18,10 +19,13 @@ type network struct {
 	regions  distances     // nil: all hosts are in one region
 	nextPort int           // free on all hosts
 	certs    certificates
+	size     int // servers of a cluster; 0 means nodes
 }
 
-// clientHost is the index of the client's host, which follows the servers' hosts.
-const clientHost = nodes
+func (g *network) servers() int { return cmp.Or(g.size, nodes) }
+
+// clientHost returns the index of the client's host, which follows the servers' hosts.
+func (g *network) clientHost() int { return g.servers() }
 
 // delayMax is the largest one-way delay: the time that light takes through fiber to the other side
 // of the earth.
@@ -31,13 +35,13 @@ const delayMax = 100 * time.Millisecond
 const firstPort = 20_000
 
 // newNetwork creates simulated hosts if a delay or regions are given.
-func newNetwork(delay time.Duration, regions distances) (*network, error) {
-	g := &network{delay: delay, regions: regions, nextPort: firstPort}
+func newNetwork(servers int, delay time.Duration, regions distances) (*network, error) {
+	g := &network{size: servers, delay: delay, regions: regions, nextPort: firstPort}
 	if delay == 0 && regions == nil {
 		return g, nil
 	}
 	var err error
-	if g.lab, err = lab.Open(nodes + 1); err != nil {
+	if g.lab, err = lab.Open(g.servers() + 1); err != nil {
 		return nil, err
 	}
 	if err = g.moveClient(0); err != nil {
@@ -49,8 +53,8 @@ func newNetwork(delay time.Duration, regions distances) (*network, error) {
 
 // moveClient sets all link delays so that the client is in the given region.
 func (g *network) moveClient(region int) error {
-	for from := range nodes + 1 {
-		for to := range nodes + 1 {
+	for from := range g.servers() + 1 {
+		for to := range g.servers() + 1 {
 			if from == to {
 				continue
 			}
@@ -65,7 +69,7 @@ func (g *network) moveClient(region int) error {
 // oneWay returns the one-way delay between two hosts while the client is in clientRegion.
 func (g *network) oneWay(from, to, clientRegion int) time.Duration {
 	regionOf := func(host int) int {
-		if host == clientHost {
+		if host == g.clientHost() {
 			return clientRegion
 		}
 		return host
@@ -109,7 +113,7 @@ func (g *network) addresses(n int) ([]string, error) {
 	}
 	var all []string
 	for i := range n {
-		all = append(all, net.JoinHostPort(g.host(i%nodes).Address(), fmt.Sprint(g.nextPort)))
+		all = append(all, net.JoinHostPort(g.host(i%g.servers()).Address(), fmt.Sprint(g.nextPort)))
 		g.nextPort++
 	}
 	return all, nil
@@ -149,15 +153,15 @@ func (g *network) enter() (string, error) {
 			if err != nil {
 				return "", err
 			}
-			fmt.Fprintf(&b, " %s-%s %s", hostName(to), hostName(from), format(took.Seconds()*1e3))
+			fmt.Fprintf(&b, " %s-%s %s", g.hostName(to), g.hostName(from), format(took.Seconds()*1e3))
 		}
 	}
 	b.WriteString("\n")
-	return b.String(), hosts[clientHost].Enter()
+	return b.String(), hosts[g.clientHost()].Enter()
 }
 
-func hostName(i int) string {
-	if i == clientHost {
+func (g *network) hostName(i int) string {
+	if i == g.clientHost() {
 		return "client"
 	}
 	return fmt.Sprint("host", i+1)

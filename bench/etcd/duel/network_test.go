@@ -44,8 +44,8 @@ func TestDistances(t *testing.T) {
 		{2, []time.Duration{15 * ms, 20 * ms, ms / 4}},
 	} {
 		var there, back, nodes []time.Duration
-		for to := range clientHost {
-			there, back = append(there, g.oneWay(clientHost, to, c.region)), append(back, g.oneWay(to, clientHost, c.region))
+		for to := range g.clientHost() {
+			there, back = append(there, g.oneWay(g.clientHost(), to, c.region)), append(back, g.oneWay(to, g.clientHost(), c.region))
 			if to != c.region {
 				nodes = append(nodes, g.oneWay(c.region, to, c.region))
 			}
@@ -55,7 +55,7 @@ func TestDistances(t *testing.T) {
 		}
 	}
 	g = &network{delay: ms}
-	if a, b := g.oneWay(0, 1, 0), g.oneWay(clientHost, 2, 0); a != ms || b != ms {
+	if a, b := g.oneWay(0, 1, 0), g.oneWay(g.clientHost(), 2, 0); a != ms || b != ms {
 		t.Errorf("without regions links are delayed by %v and %v, want %v", a, b, ms)
 	}
 }
@@ -63,7 +63,7 @@ func TestDistances(t *testing.T) {
 // TestServersHaveHosts checks that each server runs on its own host, and that the recorded PID is
 // the server's.
 func TestServersHaveHosts(t *testing.T) {
-	g, err := newNetwork(time.Millisecond, nil)
+	g, err := newNetwork(nodes, time.Millisecond, nil)
 	if errors.Is(err, lab.ErrNotAllowed) {
 		t.Skip(err)
 	}
@@ -100,7 +100,7 @@ func TestServersHaveHosts(t *testing.T) {
 
 // Without link delays, no simulated host is created or entered.
 func TestNoHosts(t *testing.T) {
-	g, err := newNetwork(0, nil)
+	g, err := newNetwork(nodes, 0, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// nodes is the size of both clusters.
+// nodes is the size of all clusters, except with -contention.
 const nodes = 3
 
 // side is a running system under comparison: etcd, kvd or PostgreSQL.

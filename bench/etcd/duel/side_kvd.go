@@ -19,7 +19,7 @@ import (
 // openMax bounds the first connection to a cluster.
 const openMax = 30 * time.Second
 
-// kvdSide is a three-node kvd cluster and its clients.
+// kvdSide is a kvd cluster and its clients.
 type kvdSide struct {
 	cluster cluster
 	certs   certificates
@@ -39,13 +39,14 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 	if side == sideBaseline {
 		settings.kvd = settings.baseline
 	}
-	all, err := g.addresses(2 * nodes)
+	n := g.servers()
+	all, err := g.addresses(2 * n)
 	if err != nil {
 		return nil, err
 	}
-	peers, endpoints := all[:nodes], all[nodes:]
+	peers, endpoints := all[:n], all[n:]
 	side = settings.variant.cluster(side)
-	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, nodes), addresses: endpoints, certs: g.certs}
+	s := &kvdSide{cluster: cluster{side: side}, members: make([]child.Ready, n), addresses: endpoints, certs: g.certs}
 	configure := settings.configureStart
 	if settings.variant.asEtcd() {
 		configure = settings.configureEtcd
@@ -53,7 +54,7 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 			return nil, err
 		}
 	}
-	for i := range nodes {
+	for i := range n {
 		name := fmt.Sprint(side, i+1)
 		p := &process{name: name, path: settings.kvd, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs}
 		configure(p, i, peers, endpoints[i])

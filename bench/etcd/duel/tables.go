@@ -23,8 +23,8 @@ type publishedTable struct{ name, flags string }
 
 const publishedTurns = "-rounds 3 -seconds 1.5 -rest 0s -keys 10000 "
 
-// published lists the tables in the order of measurement. The network comes last, because this
-// process cannot leave its simulated host.
+// published lists the tables in the order of measurement. Those with a delay come last, because
+// this process cannot return from a simulated host.
 var published = []publishedTable{
 	{"native", publishedTurns + "-points put64,put1,onekey,get64,scan100,tx2one,tx2cross,view10,follower64,ycsb-a,ycsb-b,ycsb-c,ycsb-d,ycsb-e,ycsb-f"},
 	{"postgres", publishedTurns + "-points bank100,bank5"},
@@ -32,6 +32,10 @@ var published = []publishedTable{
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
 	{"bounds", "-bounds -rounds 1 -seconds 12 -limits 512MiB -rows commits,get,listings,watches,observers,all"},
 	{"growth", "-growth -rounds 3 -seconds 1 -scale 0.2"},
+	{"contention", "-contention -rounds 3 -seconds 3"},
+	{"orders", "-orders -rounds 3 -seconds 3 -scale 0.05"},
+	{"contention-network", "-contention -rounds 3 -seconds 3 -delay 0.5ms"},
+	{"orders-network", "-orders -rounds 3 -seconds 3 -scale 0.05 -delay 0.5ms"},
 	{"network", publishedTurns + "-delay 0.5ms -points put64,put1,get64,tx2cross,etcd-put64,etcd-get64,etcd-update64,etcd-put1"},
 }
 

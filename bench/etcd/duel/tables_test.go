@@ -32,15 +32,17 @@ func TestWriteTable(t *testing.T) {
 
 // Each published table has markers in the manual, valid flags and rounds of the stated length.
 func TestPublishedTables(t *testing.T) {
-	for i, x := range published {
+	delayed := false
+	for _, x := range published {
 		if _, _, err := readAround("../../../docs/benchmarks.md", x.name); err != nil {
 			t.Error(err)
 		}
 		s, err := parse(strings.Fields(x.flags))
-		if err != nil || s.delay > 0 && i != len(published)-1 {
+		if err != nil || delayed && s.delay == 0 {
 			t.Fatalf("%s: delay %v, %v", x.name, s.delay, err)
 		}
-		if s.points == "" {
+		delayed = s.delay > 0
+		if s.points == "" || s.contests() != nil {
 			continue
 		}
 		chosen, err := choose(s.points, s.sides)

@@ -30,7 +30,7 @@ func makeCertificates(dir string, g *network) (certificates, error) {
 		return c, err
 	}
 	var hosts []string // the client is included because it also connects to the peer URLs of kvd etcd
-	for i := 0; i <= clientHost && g.delayed(); i++ {
+	for i := 0; i <= g.clientHost() && g.delayed(); i++ {
 		hosts = append(hosts, g.host(i).Address())
 	}
 	if _, err := ca.MakeNode(certs.Request{Dir: c.node}, hosts...); err != nil {
