@@ -133,7 +133,7 @@ func (t *postgresTarget) Transfer(ctx context.Context, from, to []byte, amount i
 		b.Queue("begin isolation level read committed")
 		b.Queue(postgresTransfer, from, to, amount)
 		b.Queue(postgresCommit)
-		return c.SendBatch(ctx, &b).Close()
+		return sendPrepared(ctx, c, &b)
 	})
 }
 
@@ -150,7 +150,7 @@ func (t *postgresTarget) View(ctx context.Context, keys [][]byte, _ time.Duratio
 			return err
 		})
 		b.Queue(postgresCommit)
-		return c.SendBatch(ctx, &b).Close()
+		return sendPrepared(ctx, c, &b)
 	})
 	return at, found, err
 }
@@ -270,7 +270,7 @@ func (t *postgresTx) fetch(ctx context.Context, keys [][]byte) error {
 		}
 		return err
 	})
-	return t.conn.SendBatch(ctx, b).Close()
+	return sendPrepared(ctx, t.conn, b)
 }
 
 // batch returns a new batch, which starts with BEGIN if the transaction has not begun.
@@ -313,5 +313,5 @@ func (t *postgresTx) commit(ctx context.Context) error {
 		b.Queue(statement, p.key, p.value)
 	}
 	b.Queue(postgresCommit)
-	return t.conn.SendBatch(ctx, b).Close()
+	return sendPrepared(ctx, t.conn, b)
 }
