@@ -18,9 +18,8 @@ type Addition struct {
 }
 
 // Adder applies atomic sets of additions, such as transfers, to keys that many goroutines write.
-// A transaction across partitions locks its keys for two rounds of consensus, which limits the rate
-// of transactions on one key. An Adder therefore has one commit in flight, and combines the calls that
-// arrive in the meantime into the next one.
+// It saves CPU time by having one commit in flight, and combining the calls that arrive in the meantime
+// into the next one.
 //
 // Each call succeeds or fails as if the calls had run one at a time. However, calls that are combined
 // return the same Commit, and reads, watches and histories see only their net effect. Use Tx.AddIf
