@@ -261,7 +261,7 @@ func WithPriority(p Priority) TxOption { return func(s *txSettings) { s.priority
 func WithTrace(t *Trace) TxOption { return func(s *txSettings) { s.trace = t } }
 
 // Priority is a number of hours added to a transaction's age. When two transactions compete for
-// locks, the older one wins, so no transaction starves regardless of priorities.
+// locks, the older one wins. Writes outside transactions have PriorityNormal.
 type Priority int8
 
 // These are the usual priorities.

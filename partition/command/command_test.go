@@ -50,6 +50,14 @@ func testCommands() []Command {
 		}, Participants: []mvcc.Participant{{Partition: 9, Span: kv.Span{Start: kv.Key("x"), End: kv.Key("y")}}}},
 		{Kind: KindDecide, Attempt: testAttempt(), Locks: []mvcc.Lock{{Key: kv.Key("k"), Strength: mvcc.Exclusive}}},
 		{Kind: KindForget, Attempt: kv.Attempt{ID: testID(2), Anchor: kv.Key("a")}},
+		{Kind: KindPrepare, Attempt: testAttempt(), Locks: []mvcc.Lock{
+			{Attempt: testAttempt(), Key: kv.Key("k"), Strength: mvcc.Exclusive, Write: kv.WriteAdd, Value: Addition{Delta: -1, Min: 1, Max: 9}.Encode()},
+		}},
+		{Kind: KindRecord, Attempt: testAttempt(), Timestamp: 11},
+		{
+			Kind: KindFold, Attempt: kv.Attempt{ID: testID(2)}, Timestamp: 12,
+			Locks: []mvcc.Lock{{Key: kv.Key("k"), Strength: mvcc.Exclusive}}, Versions: []Version{{Key: kv.Key("k"), Value: []byte("8")}},
+		},
 		{Kind: KindBarrier},
 		{Kind: KindSeal},
 		{

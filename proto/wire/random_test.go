@@ -62,7 +62,12 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 			q.Read.Keys = []kv.Key{}
 		}
 		if rng.IntN(2) == 0 {
-			q.Read.Claim = kv.Age(randomID(rng))
+			if q.Read.Claim = kv.Age(randomID(rng)); rng.IntN(2) == 0 {
+				q.Read.Protect = &kv.Protection{
+					Reads: []kv.ReadMark{{Key: kv.Key("r")}}, Spans: []kv.Span{{Start: kv.Key("a"), End: kv.Key("b")}},
+					Writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key("w")}}, For: kv.ClaimTimeout << rng.IntN(4),
+				}
+			}
 		}
 		if rng.IntN(2) == 0 {
 			q.Read.Unchanged = kv.Timestamp(rng.Uint64())
