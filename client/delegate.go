@@ -24,7 +24,32 @@ func init() {
 }
 
 // Resume makes a new transaction continue one whose reads were made elsewhere, at a timestamp.
-func (delegate) Resume(tx *Tx, at Timestamp) { tx.view.found(at) }
+// Unless age is zero, the transaction has that age, and has already lost that many conflicts.
+func (delegate) Resume(tx *Tx, at Timestamp, age kv.Age, lost int) {
+	tx.view.found(at)
+	if !age.IsZero() && tx.number == 1 {
+		tx.run.age, tx.view.claims.age, tx.run.losses.count = age, age, lost
+	}
+}
+
+// Losses returns the arguments of Resume for the attempt after tx, which has ended.
+func (delegate) Losses(tx *Tx) (age kv.Age, lost int) { return tx.run.age, tx.run.losses.count }
+
+// ClaimReads claims the reads of an attempt that has lost a conflict, for a next attempt that reads
+// elsewhere. It reports whether the losses call for claims and all of them were made.
+func (d delegate) ClaimReads(ctx context.Context, tx *Tx, readAt Timestamp) bool {
+	if keys, all := tx.run.losses.next(&d.hot); keys == nil && all == nil {
+		return false
+	}
+	// The caller has worked since readAt. Either clock may lag behind the oracle, and a claim that is
+	// too short costs an attempt.
+	now := max(d.router.Present().UnixMillis(), time.Now().UnixMilli())
+	worked := time.Duration(now-readAt.UnixMillis()) * time.Millisecond
+	p := tx.run.losses.reads
+	p.For = max(p.For, min(2*worked, kv.ClaimTimeoutMax))
+	at, err := router.Protect(ctx, d.router, &p, tx.run.age, tx.run.meter)
+	return at != 0 && err == nil
+}
 
 // TxKeyspace returns the keyspace for which a name stands throughout a transaction.
 func (delegate) TxKeyspace(ctx context.Context, tx *Tx, name string) (kv.Keyspace, error) {

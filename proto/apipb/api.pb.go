@@ -2317,7 +2317,10 @@ type CommitRequest struct {
 	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
 	// The keyspaces from the responses of the reads, with or without repetitions. They must include
 	// those of all reads and ranges. If one has been dropped, the kind of the error is "not_found".
-	Keyspaces     []*Keyspace `protobuf:"bytes,8,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	Keyspaces []*Keyspace `protobuf:"bytes,8,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	// The retry_token of this transaction's last conflict, which preserves its priority over younger
+	// transactions. Requests that differ only in this field are the same for an idempotency key.
+	RetryToken    string `protobuf:"bytes,9,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2406,6 +2409,13 @@ func (x *CommitRequest) GetKeyspaces() []*Keyspace {
 		return x.Keyspaces
 	}
 	return nil
+}
+
+func (x *CommitRequest) GetRetryToken() string {
+	if x != nil {
+		return x.RetryToken
+	}
+	return ""
 }
 
 type CommitResponse struct {
@@ -3998,7 +4008,13 @@ type Error struct {
 	Oldest      *uint64                `protobuf:"varint,5,opt,name=oldest,proto3,oneof" json:"oldest,omitempty"`                             // for too_old: the oldest readable timestamp, if known
 	CommitToken *string                `protobuf:"bytes,6,opt,name=commit_token,json=commitToken,proto3,oneof" json:"commit_token,omitempty"` // for ambiguous, without an idempotency key: see Keys.Outcome
 	// Set if a write with the request's idempotency key was applied: its commit timestamp.
-	AppliedAt     *uint64 `protobuf:"varint,7,opt,name=applied_at,json=appliedAt,proto3,oneof" json:"applied_at,omitempty"`
+	AppliedAt *uint64 `protobuf:"varint,7,opt,name=applied_at,json=appliedAt,proto3,oneof" json:"applied_at,omitempty"`
+	// For conflict: an opaque token for the commit of the transaction's next attempt. A gRPC status
+	// has it in a second detail of this type, after the kvd.v1.Error.
+	RetryToken *string `protobuf:"bytes,8,opt,name=retry_token,json=retryToken,proto3,oneof" json:"retry_token,omitempty"`
+	// With retry_token: if true, the commit's reads are briefly protected from younger writers, so
+	// retry without a delay.
+	Claimed       *bool `protobuf:"varint,9,opt,name=claimed,proto3,oneof" json:"claimed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4080,6 +4096,20 @@ func (x *Error) GetAppliedAt() uint64 {
 		return *x.AppliedAt
 	}
 	return 0
+}
+
+func (x *Error) GetRetryToken() string {
+	if x != nil && x.RetryToken != nil {
+		return *x.RetryToken
+	}
+	return ""
+}
+
+func (x *Error) GetClaimed() bool {
+	if x != nil && x.Claimed != nil {
+		return *x.Claimed
+	}
+	return false
 }
 
 var File_proto_apipb_api_proto protoreflect.FileDescriptor
@@ -4274,7 +4304,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x04lock\x18\x04 \x01(\tH\x00R\x04lock\x12\x1d\n" +
 	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOf\x12\x14\n" +
 	"\x05lease\x18\x06 \x01(\x03R\x05leaseB\a\n" +
-	"\x05owner\"\xd7\x02\n" +
+	"\x05owner\"\xf8\x02\n" +
 	"\rCommitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12%\n" +
@@ -4283,7 +4313,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06writes\x18\x05 \x03(\v2\x11.kvd.api.v1.WriteR\x06writes\x12)\n" +
 	"\x06fences\x18\x06 \x03(\v2\x11.kvd.api.v1.FenceR\x06fences\x12'\n" +
 	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\x122\n" +
-	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"Y\n" +
+	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12\x1f\n" +
+	"\vretry_token\x18\t \x01(\tR\n" +
+	"retryToken\"Y\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1d\n" +
 	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
@@ -4387,7 +4419,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
 	"\blocality\x18\x03 \x01(\tR\blocality\"8\n" +
 	"\rErrorResponse\x12'\n" +
-	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\x92\x02\n" +
+	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xf3\x02\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x15\n" +
@@ -4396,11 +4428,17 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06oldest\x18\x05 \x01(\x04H\x01R\x06oldest\x88\x01\x01\x12&\n" +
 	"\fcommit_token\x18\x06 \x01(\tH\x02R\vcommitToken\x88\x01\x01\x12\"\n" +
 	"\n" +
-	"applied_at\x18\a \x01(\x04H\x03R\tappliedAt\x88\x01\x01B\x06\n" +
+	"applied_at\x18\a \x01(\x04H\x03R\tappliedAt\x88\x01\x01\x12$\n" +
+	"\vretry_token\x18\b \x01(\tH\x04R\n" +
+	"retryToken\x88\x01\x01\x12\x1d\n" +
+	"\aclaimed\x18\t \x01(\bH\x05R\aclaimed\x88\x01\x01B\x06\n" +
 	"\x04_keyB\t\n" +
 	"\a_oldestB\x0f\n" +
 	"\r_commit_tokenB\r\n" +
-	"\v_applied_at2\xbb\a\n" +
+	"\v_applied_atB\x0e\n" +
+	"\f_retry_tokenB\n" +
+	"\n" +
+	"\b_claimed2\xbb\a\n" +
 	"\x04Keys\x126\n" +
 	"\x03Get\x12\x16.kvd.api.v1.GetRequest\x1a\x17.kvd.api.v1.GetResponse\x129\n" +
 	"\x04Read\x12\x17.kvd.api.v1.ReadRequest\x1a\x18.kvd.api.v1.ReadResponse\x129\n" +

@@ -26,6 +26,7 @@ func TestAPI(t *testing.T) {
 		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "GRPC": overGRPC,
 		"BlankArguments": blankArguments, "KeySpellings": keySpellings, "MalformedKeepsKey": malformedKeepsKey, "KeyspaceIDs": keyspaceIDs, "Releases": releases,
+		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens,
 	}
 	ran := 0
 	t.Run("calls", func(t *testing.T) {

@@ -19,6 +19,8 @@ type transaction struct {
 	request *apipb.CommitRequest
 	leases  map[int64]*client.Lease // one handle for each lease, so that it is marked only once
 	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
+	retry   retryToken              // zero if the request has none
+	last    *client.Tx              // the latest attempt
 	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
 	// so a small request can stand for a very large commit.
 	items, spanBytes int
@@ -45,7 +47,11 @@ func (t *transaction) commit(ctx context.Context) (*apipb.CommitResponse, error)
 	if t.request.IdempotencyKey != "" {
 		run = t.runOnce
 	}
-	return t.response(run(ctx))
+	at, err := run(ctx)
+	if kv.KindOf(err) == kv.Conflict && t.request.ReadTimestamp != 0 && t.last != nil {
+		err = t.prepareRetry(ctx, err)
+	}
+	return t.response(at, err)
 }
 
 func (t *transaction) response(at client.Timestamp, err error) (*apipb.CommitResponse, error) {
@@ -72,6 +78,9 @@ func (t *transaction) check(ctx context.Context) error {
 		return invalid("a commit must have a write or a fence: a transaction that only reads needs no commit")
 	case m.ReadTimestamp == 0 && len(m.Reads)+len(m.Ranges) > 0:
 		return invalid("a commit with reads or ranges must have the read_timestamp at which they were read")
+	}
+	if err := t.retry.parse(m.RetryToken); err != nil {
+		return err
 	}
 	for _, k := range m.Reads {
 		if err := t.count(ctx, k.Keyspace, k.Key, nil); err != nil {
@@ -184,6 +193,7 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 		options = append(options, client.WithMaxAttempts(1))
 	}
 	attempt := func(ctx context.Context, tx *client.Tx) error {
+		t.last = tx
 		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
 			if err := step(ctx, tx); err != nil {
 				return err
@@ -223,7 +233,7 @@ func hasKey[K keyed](all []K, key []byte) bool {
 }
 
 func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
-	t.delegate.Resume(tx, client.Timestamp(t.request.ReadTimestamp))
+	t.delegate.Resume(tx, client.Timestamp(t.request.ReadTimestamp), t.retry.age, t.retry.lost)
 	for _, k := range t.request.Reads {
 		if err := t.delegate.NoteKey(tx.In(t.keyspaceOf(k.Keyspace)), k.Key); err != nil {
 			return err

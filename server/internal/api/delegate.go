@@ -12,7 +12,9 @@ import (
 // delegate lists the stateless calls of the Go client. client/delegate*.go implements and documents
 // them.
 type delegate interface {
-	Resume(*client.Tx, client.Timestamp)
+	Resume(tx *client.Tx, at client.Timestamp, age kv.Age, lost int)
+	Losses(*client.Tx) (age kv.Age, lost int)
+	ClaimReads(ctx context.Context, tx *client.Tx, readAt client.Timestamp) bool
 	TxKeyspace(ctx context.Context, tx *client.Tx, name string) (kv.Keyspace, error)
 	SnapshotKeyspaces(context.Context, *client.Snapshot) ([]kv.Keyspace, error)
 	CheckKey(key []byte) error

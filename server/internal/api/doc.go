@@ -11,7 +11,8 @@
 //
 // Invariants:
 //   - A request whose context has no caller is denied, unless it compacts the lease keyspace.
-//   - No state of a caller outlives its call, so its next call may go to another node.
+//   - No state of a caller outlives its call, so its next call may go to another node. Claims
+//     (retry.go) are kept by the leaders of their keys, and expire.
 //   - A call that can wait indefinitely ends when its grant is revoked, or when the node drains or
 //     is cut off. Its memory is charged to class Standing or, for large responses, Bulk.
 //   - A write with an idempotency key and its record commit together or not at all.

@@ -11,12 +11,16 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // Failure is the error of a call, in the form that both transports send.
-type Failure struct{ Detail *kvpb.Error }
+type Failure struct {
+	Detail *kvpb.Error
+	Retry  *apipb.Error // for the conflict of a commit: only kind, retry_token and claimed
+}
 
 // Error implements the error interface.
 func (f *Failure) Error() string { return kv.Kind(f.Detail.Kind).String() + ": " + f.Detail.Message }
@@ -43,6 +47,9 @@ func (f *Failure) GRPCStatus() *status.Status {
 		if m.Key = nil; m.Actual != nil {
 			m.Actual.Key = nil
 		}
+	}
+	if f.Retry != nil {
+		return status.Convert(wire.MessageStatus(m, f.Retry))
 	}
 	return status.Convert(wire.MessageStatus(m))
 }
@@ -94,7 +101,8 @@ func Fail(err error) error {
 	} else if a != nil {
 		a.Value = append([]byte{}, a.Value...) // empty, unlike omitted, is not nil
 	}
-	return &Failure{m}
+	lost, _ := errors.AsType[retryError](err)
+	return &Failure{Detail: m, Retry: lost.retry}
 }
 
 func invalid(format string, args ...any) error { return kv.Errorf(kv.Invalid, format, args...) }

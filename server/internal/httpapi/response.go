@@ -123,6 +123,9 @@ func describe(err error) (*apipb.ErrorResponse, int) {
 	if d.AppliedAt != 0 {
 		e.AppliedAt = &d.AppliedAt
 	}
+	if r := f.Retry; r != nil {
+		e.RetryToken, e.Claimed = r.RetryToken, r.Claimed
+	}
 	if d.CommitToken != "" {
 		e.CommitToken = &d.CommitToken
 	}
