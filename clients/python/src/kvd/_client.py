@@ -235,8 +235,10 @@ class Client(Reader):
         call: Callable[..., T] = function
         spent: list[object] = []
         writes = 0
+        retry_token: str | None = None
         while True:
             tx = self.begin()
+            tx._state.retry_token = retry_token
             transport.check_cluster()
             result = call(
                 tx, *(a.fresh() for a in positional), **{k: a.fresh() for k, a in named.items()}
@@ -254,18 +256,25 @@ class Client(Reader):
                 argument.warn_of_lost_items()
             try:
                 tx.commit()
-            except ConflictError:
+            except ConflictError as conflict:
                 if now() > deadline:
                     raise
                 spent = unreplayed(function, [*positional, *named.values()])
                 writes = tx._state.writes()
-                time.sleep(backoff(next(conflicts)))
+                retry_token = conflict.retry_token
+                if not conflict.claimed:
+                    time.sleep(backoff(next(conflicts)))
             else:
                 return result
 
-    def begin(self) -> Transaction:
-        """Start a transaction that you commit and retry yourself. To abandon it, just drop it."""
-        return Transaction(self._transport, self._keyspace)
+    def begin(self, *, retry_token: str | None = None) -> Transaction:
+        """Start a transaction that you commit and retry yourself. To abandon it, just drop it.
+
+        For a retry, pass the retry_token of the ConflictError.
+        """
+        tx = Transaction(self._transport, self._keyspace)
+        tx._state.retry_token = retry_token
+        return tx
 
     def outcome(self, idempotency_key: str) -> int | None:
         """Return the commit timestamp of the write behind an AmbiguousError.

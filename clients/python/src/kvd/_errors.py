@@ -32,6 +32,10 @@ class ConflictError(KvdError):
     """Another transaction changed what this one read. Running it again may succeed."""
 
     kind = "conflict"
+    retry_token: str | None = None
+    """Pass this to Client.begin, so that the next attempt keeps the transaction's priority."""
+    claimed = False
+    """Whether the reads are briefly protected from younger writers. If so, retry at once."""
 
 
 class ExpectationError(KvdError):
@@ -95,4 +99,6 @@ def error_of(message: Json) -> KvdError:
     """Return the exception for the "error" field of a response."""
     error = _CLASSES.get(message["kind"], KvdError)(message["message"])
     error.kind = message["kind"]
+    if isinstance(error, ConflictError):
+        error.retry_token, error.claimed = message.get("retry_token"), message.get("claimed", False)
     return error

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from ._coordination import Leadership, Lease, Lock
-from ._errors import InvalidError
+from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
 from ._transport import Transport, path
 from ._types import (
@@ -65,6 +65,7 @@ class _State:
     keyspaces: defaultdict[str, _Footprint] = field(default_factory=lambda: defaultdict(_Footprint))
     ids: dict[str, int] = field(default_factory=dict)  # of the keyspaces that were read
     fences: list[Json] = field(default_factory=list)
+    retry_token: str | None = None
     ended: bool = False
 
     def writes(self) -> int:
@@ -273,7 +274,13 @@ class Transaction:
         fields: Json = {"reads": reads, "ranges": ranges, "writes": writes, "fences": state.fences}
         fields["read_timestamp"] = state.timestamp
         fields["keyspaces"] = [{"name": name, "id": id_} for name, id_ in state.ids.items()]
-        return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
+        fields["retry_token"] = state.retry_token
+        try:
+            return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
+        except ConflictError as error:
+            # An older node returns no token, and neither does the kind "aborted".
+            error.retry_token = error.retry_token or state.retry_token
+            raise
 
 
 def checked_delta(delta: int) -> int:

@@ -47,6 +47,7 @@ _BYTES_PER_SECOND_MIN = 2 << 20  # a large request gets more time for each attem
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
 # How a node of protocol 9 refuses a field that it lacks. The commit is the same without the field.
 _NO_FENCE_LEASE = '"lease" is not a field of Fence'
+_NO_RETRY_TOKEN = '"retry_token" is not a field of CommitRequest'
 _OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
 
 
@@ -267,6 +268,13 @@ def prepare(request: Request) -> tuple[Json, bytes | None]:
         return encode(request.fields), None
     fields = {"idempotency_key": request.idempotency_key or None} | request.fields
     return {}, json.dumps(encode(fields)).encode()
+
+
+def _omit_refused(fields: Json, refusal: str) -> Json:
+    """Return the changes to a commit that remove a field which an older node has refused."""
+    if refusal.startswith(_NO_FENCE_LEASE):
+        return {"fences": [fence | {"lease": None} for fence in fields["fences"]]}
+    return {"retry_token": None} if refusal.startswith(_NO_RETRY_TOKEN) else {}
 
 
 class Transport:
@@ -519,9 +527,9 @@ class Transport:
                 self.responded(address, limit)
                 self._discover(address)
                 return replace(response, repeated=failures.count > 0)
-            if error.kind == "invalid" and str(error).startswith(_NO_FENCE_LEASE):
-                fences = [fence | {"lease": None} for fence in request.fields["fences"]]
-                prepared = prepare(replace(request, fields=request.fields | {"fences": fences}))
+            if error.kind == "invalid" and (omitted := _omit_refused(request.fields, str(error))):
+                request = replace(request, fields=request.fields | omitted)
+                prepared = prepare(request)
                 continue
             in_doubt = in_doubt or isinstance(error, AmbiguousError) or error.kind == "internal"
             if not failures.add(error) or (blind and in_doubt):
