@@ -47,15 +47,13 @@ type prepared struct {
 	intent
 	kv.Attempt
 	adding
+	partRequests
 	in    *participant
 	phase preparedPhase
 	// oldest is the oldest timestamp that the transaction depends on, which the GC threshold must
 	// not pass. It is the read timestamp or, if the transaction read nothing, its AsOf timestamp
 	// (rule H3).
 	oldest       kv.Timestamp
-	tickets      *lead.Ticket // Prepare and Stage requests awaiting a response
-	resolves     *lead.Ticket // Resolve requests waiting for the removal to commit
-	readers      []*read      // reads waiting for the locks or their fold to be applied
 	finalOutcome finalOutcome
 	since        since
 	anchorQuery  anchorQuery
@@ -63,6 +61,13 @@ type prepared struct {
 	staged       staged    // parallel commit state
 	unapplied    bool      // whether the locks are queued or logged but not applied
 	prev, next   *prepared // list in arrival order
+}
+
+// partRequests holds the requests that wait for a prepared part.
+type partRequests struct {
+	tickets  *lead.Ticket // Prepare and Stage requests awaiting a response
+	resolves *lead.Ticket // Resolve requests waiting for the removal to commit
+	readers  []*read      // reads waiting for the locks or their fold to be applied
 }
 
 // arrival records when and how a Prepare arrived, or when a new leader restored its locks.
