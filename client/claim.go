@@ -30,9 +30,9 @@ type claims struct {
 	at        Timestamp
 	protected bool // all was claimed
 	// taken lists the claimed keys until the commit is sent, and takenAt is the time of the last
-	// claim, or else the start of the attempt. The view's mu guards both.
-	taken   []kv.Key
-	takenAt time.Time
+	// claim. working is the start of the attempt, plus its waits for claims. The view's mu guards them.
+	taken            []kv.Key
+	takenAt, working time.Time
 }
 
 // claim claims keys if the view has no timestamp yet (at is 0), and returns the timestamp to read
@@ -44,10 +44,11 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 		return at
 	}
 	c.found = nil // discard the results of an earlier read that failed
+	began := time.Now()
 	if c.all != nil {
 		at, err := router.Protect(ctx, v.router, c.all, c.age, v.meter)
 		if c.protected = err == nil; c.protected {
-			v.noteClaimed(nil)
+			v.noteClaimed(nil, began)
 			return at
 		}
 	}
@@ -62,7 +63,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 	if err != nil {
 		return 0
 	}
-	v.noteClaimed(full)
+	v.noteClaimed(full, began)
 	c.found = make(map[string]seen, len(full))
 	for i, k := range full {
 		c.found[string(k)] = seenOf(found[i])
@@ -71,26 +72,28 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 	return at
 }
 
-// noteClaimed records keys that the transaction has claimed.
-func (v *view) noteClaimed(keys []kv.Key) {
+// noteClaimed records keys that the transaction has claimed, with a request that began at the given time.
+func (v *view) noteClaimed(keys []kv.Key, began time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	c := &v.claims
 	c.taken, c.takenAt = append(c.taken, keys[:min(len(keys), claimKeysMax-len(c.taken))]...), time.Now()
+	c.working = c.working.Add(c.takenAt.Sub(began))
 }
 
-// takeClaimed returns and clears the claimed keys, along with the time since the last claim.
-func (v *view) takeClaimed() (keys []kv.Key, since time.Duration) {
+// takeClaimed returns and clears the claimed keys, along with the time since the last claim and the
+// time for which the attempt has worked.
+func (v *view) takeClaimed() (keys []kv.Key, since, worked time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	keys, v.claims.taken = v.claims.taken, nil
-	return keys, time.Since(v.claims.takenAt)
+	return keys, time.Since(v.claims.takenAt), time.Since(v.claims.working)
 }
 
 // commitClaims records that a commit is being sent, which releases the claims in its partitions. It
 // returns the time for which the attempt has worked, without its waits for claims.
 func (a *attempt) commitClaims(plan *kv.Commit) time.Duration {
-	keys, worked := a.view.takeClaimed()
+	keys, _, worked := a.view.takeClaimed()
 	a.client.hot.forget(slices.DeleteFunc(keys, func(k kv.Key) bool { return writesKey(plan, k) }))
 	if all := a.unreleased; all != nil {
 		p := protectionOf(plan)
@@ -104,7 +107,7 @@ func (a *attempt) commitClaims(plan *kv.Commit) time.Duration {
 // releaseClaims releases the claims that no commit has released. Otherwise every other writer of the
 // keys would wait for the claims to expire, and each writer that then gives up would delay the next.
 func (a *attempt) releaseClaims(ctx context.Context) {
-	keys, since := a.view.takeClaimed()
+	keys, since, _ := a.view.takeClaimed()
 	if len(keys) == 0 && a.unreleased == nil || ctx.Err() != nil {
 		return
 	}

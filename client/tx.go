@@ -71,7 +71,7 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
 		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
-	a.view.claims = claims{age: r.age, hot: &c.hot, takenAt: time.Now()}
+	a.view.claims = claims{age: r.age, hot: &c.hot, working: time.Now()}
 	if r.losses.count > 0 {
 		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot)
 		a.unreleased = a.view.claims.all

@@ -4,6 +4,7 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"time"
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
@@ -233,7 +234,7 @@ func (v *view) getAt(ctx context.Context, at Timestamp, full []kv.Key, claim kv.
 func (v *view) fetch(ctx context.Context, at Timestamp, full []kv.Key, claim kv.Age, all []seen) (_ Timestamp, err *kv.Error) {
 	from := v.from(at)
 	if from.Claim = claim; !claim.IsZero() {
-		defer v.noteClaimed(full)
+		defer v.noteClaimed(full, time.Now())
 	}
 	if len(full) == 1 {
 		all[0], at, err = v.getOne(ctx, full[0], from)
