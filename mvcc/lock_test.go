@@ -221,7 +221,7 @@ var errStop = kv.Errorf(kv.Internal, "stop")
 func TestUnknownLocksAreRefused(t *testing.T) {
 	e := openTest(t, Options{FS: NewMemFS()})
 	b := e.NewBatch()
-	for _, l := range []Lock{{Strength: 0}, {Strength: 3}, {Strength: Exclusive, Write: kv.WriteAdd}} {
+	for _, l := range []Lock{{Strength: 0}, {Strength: 3}, {Strength: Exclusive, Write: kv.WriteAdd + 1}} {
 		if err := b.PutLock(&l); kv.KindOf(err) != kv.Internal {
 			t.Errorf("%+v: %v", l, err)
 		}
