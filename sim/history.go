@@ -49,6 +49,9 @@ func (w *World) refused(op *check.Op, err *kv.Error) {
 	if err.Actual != nil {
 		saw = check.Seen{Key: string(err.Key), Value: string(err.Actual.Value), Version: err.Actual.Version, Found: true}
 	}
+	if !op.Change.FailsOn(saw) {
+		w.violate("expectations fail", saw.Key, "%s was rejected because of %s, which meets its conditions", op, saw)
+	}
 	w.hist.ops.Ops = append(w.hist.ops.Ops, &check.Op{
 		Client: op.Client, Kind: check.Read, Result: check.Done, Call: op.Call, Return: w.now, Strong: true, Reads: []check.Seen{saw},
 	})
@@ -89,16 +92,29 @@ func (j *history) count(op *check.Op, err *kv.Error) {
 	j.counts[name]++
 }
 
-// heardOf checks that all responses to a commit agree, including responses to abandoned attempts.
+// heardOf checks that all responses to a commit agree, including responses to abandoned attempts, and
+// that none lacks a sum.
 func (w *World) heardOf(m *kv.Commit, a answer) {
 	switch {
 	case a.response != nil:
 		w.final(m.ID, outcome{true, a.response.Timestamp})
+		if sums := a.response.Sums; len(m.Parts) == 0 && len(sums) != countAdditions(m.Writes) {
+			w.violate("sums", "", "commit %s has %d additions in one partition, and was told the sums %v", m.ID, countAdditions(m.Writes), sums)
+		}
 	case a.lost || a.err == nil:
 	case a.err.Kind == kv.Aborted, a.err.Kind == kv.Conflict, a.err.Kind == kv.Expectation,
 		a.err.Kind == kv.StaleTerm && a.err.Term > m.Term && m.Term != 0:
 		w.final(m.ID, outcome{})
 	}
+}
+
+func countAdditions(writes []kv.Write) (n int) {
+	for i := range writes {
+		if writes[i].Kind == kv.WriteAdd {
+			n++
+		}
+	}
+	return n
 }
 
 func (w *World) outcomeTold(id kv.TxID, r *kv.Response, err *kv.Error) {

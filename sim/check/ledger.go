@@ -126,6 +126,13 @@ func after(w kv.Write, before Version) (value string, deleted bool, ok bool) {
 	return string(w.Value), false, true
 }
 
+// FailsOn reports whether the change has an expectation that a row does not meet.
+func (c *Change) FailsOn(row Seen) bool {
+	return slices.ContainsFunc(c.Writes, func(w kv.Write) bool {
+		return string(w.Key) == row.Key && !holds(w.Expect, Version{At: row.Version, Value: row.Value, Deleted: !row.Found})
+	})
+}
+
 // holds reports whether an expectation is met by the version that a write found.
 func holds(e kv.Expect, before Version) bool {
 	switch e.Kind {
