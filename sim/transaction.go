@@ -22,10 +22,15 @@ type plan struct {
 	at     kv.Timestamp // timestamp of a historical read; 0 reads the current state
 	decide func(a *attempt)
 	told   []check.Seen
+
+	work      ns   // least time between the reads and the commit
+	attempts  int  // 0 means attemptsMax
+	forUpdate bool // every attempt claims the keys before it reads them
 }
 
 // attempt holds the reads and writes of one attempt of a transaction.
 type attempt struct {
+	number int // starts at 1
 	reads  *check.Op
 	start  kv.Timestamp // the read timestamp
 	spans  []check.Scanned
@@ -47,25 +52,23 @@ func (a *attempt) put(k kv.Key, value []byte) {
 
 // transact runs a transaction. After a conflict, it retries with a new ID, the same age and fresh
 // reads (rules A7, I5). It passes the last attempt to then.
-func (c *client) transact(p plan, then func(*attempt)) { c.try(p, c.age(), 1, then) }
+func (c *client) transact(p plan, then func(*attempt)) { c.try(p, change{age: c.age()}, 1, then) }
 
-// age returns the age of a transaction that starts now.
+// age returns the age of a transaction that starts now. It is a timestamp, because leaders compare it
+// with the arrival of writes that have no age (rule F7).
 func (c *client) age() (a kv.Age) {
 	id := c.s.NewID()
-	binary.BigEndian.PutUint64(a[:], uint64(c.w.now))
+	binary.BigEndian.PutUint64(a[:], uint64(cmp.Or(c.s.Observed(), kv.MakeTimestamp(epochMillis+c.w.now/ms, 0))))
 	copy(a[8:], id[:])
 	return a
 }
 
-func (c *client) try(p plan, age kv.Age, n int, then func(*attempt)) {
+// try runs attempt n. lost is the commit of the previous attempt; for the first, it has only the age.
+func (c *client) try(p plan, lost change, n int, then func(*attempt)) {
 	w := c.w
-	a := &attempt{}
+	a := &attempt{number: n, reads: &check.Op{}}
 	call := w.now
-	claim := kv.Age{}
-	if n%2 == 0 { // keys are claimed in plan order, so transactions may wait for each other
-		claim = age
-	}
-	c.snapshot(p, a, claim, func(ok bool) {
+	c.claimAndRead(p, a, lost, func(ok bool) {
 		if !ok {
 			then(a)
 			return
@@ -77,22 +80,22 @@ func (c *client) try(p plan, age kv.Age, n int, then func(*attempt)) {
 			return
 		}
 		t := w.listed(c, call, a, check.Unknown)
-		x := change{writes: w.anchored(a.writes), reads: a.reads.Reads, spans: a.spans, start: a.start, age: age, told: p.told}
+		x := change{writes: w.anchored(a.writes), reads: a.reads.Reads, spans: a.spans, start: a.start, age: lost.age, told: p.told}
 		if a.marks != nil {
 			x.reads = a.marks
 		}
-		w.after(w.upTo(w.cfg.Load.Think/4+1), func() {
+		w.after(p.work+w.upTo(w.cfg.Load.Think/4+1), func() {
 			c.commit(x, func(o *check.Op) {
 				a.commit = o
 				if t.Result = o.Result; t.Result != check.Unknown {
 					t.Return = w.now
 				}
-				if o.Result != check.Refused || n == attemptsMax || w.phase.stopped {
+				if o.Result != check.Refused || n == cmp.Or(p.attempts, attemptsMax) || w.phase.stopped {
 					then(a)
 					return
 				}
 				w.hist.counts["transaction again"]++
-				w.after(ns(c.s.Jitter(n)), func() { c.try(p, age, n+1, then) })
+				w.after(ns(c.s.Jitter(max(n-2, 0))), func() { c.try(p, x, n+1, then) })
 			})
 		})
 	})
@@ -113,6 +116,10 @@ func (w *World) listed(c *client, call ns, a *attempt, r check.Result) *check.Tr
 
 // snapshot performs the reads of a plan. It also claims the keys, unless claim is zero.
 func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) {
+	if len(p.keys)+len(p.spans) == 0 {
+		then(true)
+		return
+	}
 	first := readOpts{at: p.at, past: p.at != 0, told: p.told, claim: claim}
 	if len(p.keys) == 0 {
 		c.scan(p.spans[0], first, func(o *check.Op) {
@@ -120,7 +127,7 @@ func (c *client) snapshot(p plan, a *attempt, claim kv.Age, then func(ok bool)) 
 				then(false)
 				return
 			}
-			a.reads, a.start = &check.Op{}, o.Timestamp
+			a.start = o.Timestamp
 			a.spans = append(a.spans, o.Scanned...)
 			c.scanAll(p.spans[1:], o.Timestamp, a, then)
 		})
