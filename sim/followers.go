@@ -17,7 +17,7 @@ const pastMax = 700 * ms
 // staleKinds maps each workload to the kinds of keys that it writes, so that stale reads can target
 // them.
 var staleKinds = map[string][]string{
-	"register": {"reg"}, "counter": {"sum"}, "txn": {"txn"}, "writer": {"hot"}, "set": {"set"},
+	"register": {"reg"}, "counter": {"sum"}, "txn": {"txn"}, "writer": {"hot"}, "set": {"set"}, "stock": {"stk"},
 	"transfer": {"bal"}, "twins": {"twa", "twb", "twc", "twd"}, "handover": {"hoa", "hob"}, "cycle": {"rin", "rio"}, "append": {"lst"},
 }
 

@@ -33,6 +33,8 @@ func Mutants() []MutantCase {
 	all = append(all, grayMutants()...)
 	all = append(all, timeMutants()...)
 	all = append(all, usersMutants()...)
+	all = append(all, additionMutants()...)
+	all = append(all, progressMutants()...)
 	all = append(all, gapMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
 }

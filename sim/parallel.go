@@ -69,7 +69,7 @@ func parallelScenarios() []*Scenario {
 	other.Load.Mix, other.Load.Cross, other.Load.Keys = []Share{{"twins", 1}, {"handover", 1}}, 0.9, 1
 	other.Process.Crash, other.Process.CrashAll, other.Process.Pause, other.Links = 0, 0, 0, LinkFaults{}
 
-	return append([]*Scenario{
+	return []*Scenario{
 		inParallel("parallel-crossing", "all transactional workloads, with parallel commit", twoPhase("crossing"), heldStages, killer),
 		inParallel("parallel-lists", "transactions that read and append to lists, with parallel commit", twoPhase("lists")),
 		inParallel("parallel-transfers", "bank transfers and snapshot reads of all accounts, with parallel commit", twoPhase("transfers"), heldStages),
@@ -79,7 +79,7 @@ func parallelScenarios() []*Scenario {
 		inParallel("parallel-late", "duplicate Prepares that arrive after their parallel commits have finished", twoPhase("late"), heldStages),
 		inParallel("parallel-below", "duplicate Prepares that arrive after the GC threshold has passed their parallel commits", twoPhase("below")),
 		inParallel("parallel-rivals", "transactions that write the same keys in opposite orders, with parallel commit", twoPhase("live-rivals")),
-	}, turnScenarios()...)
+	}
 }
 
 func inParallelNowAndThen(n *node.Config) {

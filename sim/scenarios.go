@@ -140,6 +140,8 @@ func scenarios() []*Scenario {
 	all = append(all, comparisonScenarios()...)
 	all = append(all, grayScenarios()...)
 	all = append(all, timeScenarios()...)
+	all = append(all, additionScenarios()...)
+	all = append(all, progressScenarios()...)
 	all = append(all, usersScenario())
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }

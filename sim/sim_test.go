@@ -57,7 +57,7 @@ var smoke = []struct {
 	{"parallel-mixed", []uint64{1}, 5 * time.Second, 0},
 	{"parallel-terms", []uint64{1}, 5 * time.Second, 0},
 	{"turns", []uint64{1}, 5 * time.Second, 0},
-	{"live-turns", []uint64{1}, time.Second, 0},
+	{"live-turns", []uint64{1}, 0, 0},
 	{"closing", []uint64{1}, 4 * time.Second, 0},
 	{"deaf", []uint64{1}, 6 * time.Second, 0},
 	{"lastwords", []uint64{1}, 6 * time.Second, 0},
@@ -104,6 +104,7 @@ var smoke = []struct {
 	{"time-jumps", []uint64{1}, 30 * time.Second, 0},
 	{"time-jumps-alone", []uint64{1}, 30 * time.Second, 0},
 	{"time-slow", []uint64{1}, 20 * time.Second, 0},
+	{"additions", []uint64{1}, 2 * time.Second, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds

@@ -69,8 +69,16 @@ var workloads = map[string]workload{
 	"handover":  handover,
 	"twins":     twins,
 	"rival":     rival,
-	"hot":       addToHotKeys,
 	"oneway":    oneway,
+
+	"stock":     addToStocks,
+	"restock":   restock,
+	"stocktake": stocktake,
+	"hot":       addToHotKeys,
+	"wide":      overwriteHotKeys,
+	"claimer":   claimHotKeys,
+	"insert":    insertBesideHotKeys,
+	"slow-scan": slowScan,
 
 	"objects": objects,
 	"revise":  revise,

@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -38,7 +39,7 @@ func Linear(h *History) (findings []Finding, skipped int) {
 			}
 			ops = append(ops, porcupine.Operation{ClientId: a.Client, Input: a, Call: a.Call, Return: a.Return})
 		}
-		if unknown > UnknownPerKeyMax || len(ops) > AccessesPerKeyMax || len(ops) > RepeatedPerKeyMax && repeated(all) {
+		if unknown > UnknownPerKeyMax || len(ops) > AccessesPerKeyMax || len(ops) > RepeatedPerKeyMax && repeated(all) || slices.ContainsFunc(all, subtracts) {
 			skipped++
 			continue
 		}
@@ -53,6 +54,10 @@ func Linear(h *History) (findings []Finding, skipped int) {
 	}
 	return findings, skipped
 }
+
+// subtracts reports whether an access adds a negative delta. Many subsets of the concurrent additions
+// then explain each value, so that even a short history can exhaust the search.
+func subtracts(a Access) bool { return a.Write != nil && a.Write.Delta < 0 }
 
 // repeated reports whether more than a quarter of the puts repeat an earlier value.
 func repeated(all []Access) bool {
