@@ -112,12 +112,14 @@ func (a *attempt) releaseClaims(ctx context.Context) {
 		return
 	}
 	a.client.hot.forget(keys)
-	ctx, cancel := context.WithTimeout(ctx, claimTTL)
-	defer cancel()
 	if len(keys) > 0 && since < claimTTL {
+		ctx, cancel := context.WithTimeout(ctx, claimTTL-since)
+		defer cancel()
 		a.client.router.ReleaseClaims(ctx, keys, a.run.age, a.run.meter)
 	}
 	if p := a.unreleased; p != nil {
+		ctx, cancel := context.WithTimeout(ctx, kv.ClaimTimeoutMax)
+		defer cancel()
 		_, _ = router.Protect(ctx, a.client.router, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes}, a.run.age, a.run.meter) // claims also expire
 	}
 }

@@ -29,6 +29,7 @@ func (delegate) Resume(tx *Tx, at Timestamp, age kv.Age, lost int) {
 	tx.view.found(at)
 	if !age.IsZero() && tx.number == 1 {
 		tx.run.age, tx.view.claims.age, tx.run.losses.count = age, age, lost
+		tx.view.claims.protected = at != 0 && lost >= 2 // by ClaimReads
 	}
 }
 

@@ -51,7 +51,8 @@ func retryOverHTTP(admin caller) {
 	s.outlastWriter("slow/hot", func(token string, work func()) (string, bool) {
 		at := s.must("GET", "hashed/keys?prefix=slow/", "").state()
 		work()
-		r := s.send("POST", "hashed/commit", `{`+at+`"ranges":[{"prefix":"slow/"}],"writes":[{"key":"slow/n","add":"1","ttl":"1h"}],"retry_token":"`+token+`"}`,
+		// The addition reads its key, which shares the partition of the hot key.
+		r := s.send("POST", "hashed/commit", `{`+at+`"ranges":[{"prefix":"slow/"}],"writes":[{"key":"slow/c","add":"1","ttl":"1h"}],"retry_token":"`+token+`"}`,
 			"Idempotency-Key", rand.Text())
 		if r.StatusCode == http.StatusOK {
 			return committed, false
@@ -62,7 +63,7 @@ func retryOverHTTP(admin caller) {
 		}
 		return r.get("error.retry_token"), r.get("error.claimed") == "true"
 	})
-	s.equal(s.must("GET", "hashed/keys/slow/n", "").text, 1)
+	s.equal(s.must("GET", "hashed/keys/slow/c", "").text, 1)
 }
 
 func retryOverGRPC(s caller) {
