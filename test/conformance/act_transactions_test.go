@@ -14,6 +14,7 @@ type session struct {
 	at       uint64 // the state that it reads; 0 until the first read
 	writes   []call
 	retried  []call // the writes of the previous attempt
+	losses   int
 	cursors  []*cursor
 	read     footprint
 	changed  footprint // by others, since the first read
@@ -193,7 +194,8 @@ func (p *program) verdicts(t *session) (kinds []string) {
 	for _, w := range t.writes {
 		s := p.spaceOf(w)
 		kinds = append(kinds, s.refusals(w, true)...)
-		if slices.ContainsFunc(p.sessions[:], func(other *session) bool { return other != nil && other != t && other.mayClaim(s, w) }) {
+		claimed := slices.ContainsFunc(s.keys, func(key data) bool { return w.covers(key) && len(s.writesTo(key, p.claimed)) > 0 })
+		if claimed || slices.ContainsFunc(p.sessions[:], func(other *session) bool { return other != nil && other != t && other.mayClaim(s, w) }) {
 			possible = append(possible, "conflict")
 		}
 		if !s.cell(w.Key, newest).meets(w) {
@@ -241,6 +243,9 @@ func (p *program) commit(t *session) {
 	case r.Err == "conflict" && t.managed: // the client has called the function again
 		p.cover(t.via, "forced retry")
 		writes := t.writes
+		if t.losses++; t.losses >= 2 {
+			p.claimed = append(p.claimed, writes...)
+		}
 		t.restart()
 		for _, w := range writes[:p.random.IntN(len(writes)+1)] {
 			p.buffer(t, p.spaceOf(w), w)

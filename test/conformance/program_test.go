@@ -91,6 +91,7 @@ type program struct {
 	now       uint64 // the timestamp of the newest commit
 	spaces    [2]*space
 	sessions  [3]*session // two transactions and a snapshot
+	claimed   []call      // the writes of attempts that lost repeatedly, whose claims may outlive their sessions
 	cursors   []*cursor
 	watcher   *watcher
 	positions []position
