@@ -7,7 +7,7 @@ import "bytes"
 // unique, is fixed at the first attempt, and is kept across retries (rule A7).
 //
 // It consists of 8 bytes of time, big-endian, and 8 random bytes, so a smaller age is older. The
-// zero Age counts as the youngest, and never wounds another transaction.
+// zero Age compares as the youngest. A leader gives a commit without an age that of a new transaction.
 type Age [16]byte
 
 // IsZero reports whether the age is unset.

@@ -128,7 +128,7 @@ func (svc *kvService) body(ctx context.Context, m bodyMessage, start kv.Timestam
 	return ks, err
 }
 
-// ageOf parses a transaction's age. An empty age counts as the youngest.
+// ageOf parses a transaction's age, which may be empty.
 func ageOf(b []byte, age *kv.Age) *kv.Error {
 	if len(b) != 0 && len(b) != len(age) {
 		return kv.Errorf(kv.Invalid, "the age of a commit (its priority in conflicts) must have %d bytes, got %d", len(age), len(b))

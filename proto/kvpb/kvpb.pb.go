@@ -1649,7 +1649,7 @@ type CommitRequest struct {
 	Parts []*CommitPart `protobuf:"bytes,7,rep,name=parts,proto3" json:"parts,omitempty"`
 	// The priority of the transaction when transactions wait for each other; a smaller age wins. It
 	// has 16 bytes: 8 bytes of time, big-endian, and 8 random bytes. Choose it for the first attempt
-	// and keep it for retries. An absent age counts as the youngest.
+	// and keep it for retries. Without an age, each attempt counts as a new transaction.
 	Age           []byte `protobuf:"bytes,8,opt,name=age,proto3" json:"age,omitempty"`
 	KeyspaceId    uint32 `protobuf:"varint,9,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
 	unknownFields protoimpl.UnknownFields
