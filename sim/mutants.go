@@ -127,7 +127,7 @@ func twoPhaseMutants() []MutantCase {
 		{Mutant: invariant.LockIsAnswer, Scenarios: []string{"late"}, Seeds: 10},
 		{Mutant: invariant.FirstUnproven, Scenarios: []string{"late"}, Seeds: 10},
 		{Mutant: invariant.LockUnapplied, Scenarios: []string{"crossing"}, Seeds: 10},
-		{Mutant: invariant.HandOnUnqueued, Scenarios: []string{"outcomes"}, Seeds: 10},
+		{Mutant: invariant.HandOnUnqueued, Scenarios: []string{"transfers"}, Seeds: 10},
 		{Mutant: invariant.HandOnUnread, Scenarios: []string{"outcomes"}, Seeds: 10},
 		{Mutant: invariant.HandOnLate, Scenarios: []string{"late"}, Seeds: 20},
 		{Mutant: invariant.HandOnStaged, Scenarios: []string{"parallel-outcomes"}, Seeds: 20},

@@ -87,7 +87,8 @@ func (b *hotBank) during(ctx context.Context, workers int, act func()) []error {
 	return errs
 }
 
-// TestHotKeys checks that concurrent additions (rules F10 to F16) are applied exactly once, within their bounds.
+// TestHotKeys checks that concurrent additions (rules F10 to F16) are applied exactly once, within
+// their bounds.
 func TestHotKeys(t *testing.T) {
 	cluster.NeedStrace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
