@@ -67,7 +67,9 @@ func (m *model) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asked = append(m.asked, q)
+	if q.State == nil { // the leader monitor asks for it at any time
+		m.asked = append(m.asked, q)
+	}
 	if ctx.Err() != nil {
 		return nil, kv.Errorf(kv.Canceled, "nobody waits")
 	}
