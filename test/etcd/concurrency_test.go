@@ -18,6 +18,7 @@ func (u *user) session(seconds int) *concurrency.Session {
 	u.t.Helper()
 	s, err := concurrency.NewSession(u.Client, concurrency.WithTTL(seconds), concurrency.WithContext(u.ctx))
 	u.check(err)
+	u.revokeAtEnd(s.Lease())
 	u.t.Cleanup(func() { _ = s.Close() }) // it may be gone with the test's context
 	return s
 }

@@ -73,7 +73,17 @@ func (u *user) grant(seconds int64) clientv3.LeaseID {
 	u.t.Helper()
 	r, err := u.Grant(u.ctx, seconds)
 	u.check(err)
+	u.revokeAtEnd(r.ID)
 	return r.ID
+}
+
+// revokeAtEnd keeps a lease from expiring during a later test, whose revisions it would shift.
+func (u *user) revokeAtEnd(lease clientv3.LeaseID) {
+	u.t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		defer cancel()
+		_, _ = u.Revoke(ctx, lease) // the lease or the cluster may have ended
+	})
 }
 
 func (u *user) check(err error) {
