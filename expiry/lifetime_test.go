@@ -71,15 +71,18 @@ func TestLifetimes(t *testing.T) {
 	})
 	t.Run("rebuilt", func(t *testing.T) { // as after an upgrade: there are entries, but no locators
 		want := end(put(t, c, "u/old", "1", client.WithTTL(time.Hour)), time.Hour)
-		done, err := admin.In(kv.KeyspaceExpiry).Update(t.Context(), func(_ context.Context, tx *client.Tx) error {
-			for no := range uint8(kv.ExpiryShards) {
+		// The nodes keep advancing the marks, so a slow transaction over all shards could lose for ever.
+		var deleted client.Timestamp
+		for no := range uint8(kv.ExpiryShards) {
+			done, err := admin.In(kv.KeyspaceExpiry).Update(t.Context(), func(_ context.Context, tx *client.Tx) error {
 				tx.DeleteRange(client.Range{Start: kv.ExpiryDue(no, kv.ExpiryDueReserved), End: []byte{no + 1}})
-			}
-			return nil
-		})
-		must(done, err)(t)
-		expires(t, c, "u/old", want)
-		located(t, admin, done.Timestamp)
+				return nil
+			})
+			must(done, err)(t)
+			expires(t, c, "u/old", want)
+			deleted = done.Timestamp
+		}
+		located(t, admin, deleted)
 		expires(t, c, "u/old", want)
 	})
 }
