@@ -143,6 +143,53 @@ func TestRelayingNodeDies(t *testing.T) {
 	}
 }
 
+// TestStrainedRelay sends many clients and large commits through a node whose disk is slow, while the
+// leader moves and a keyspace is dropped and created again.
+func TestStrainedRelay(t *testing.T) {
+	t.Parallel()
+	cluster.NeedStrace(t)
+	c, ctx := start(t, true, "--leaders", "spread"), patient(t)
+	c.Entrance, _ = c.Forward(t, anyPort, c.Nodes[0])
+	var loads []*load
+	for range 10 {
+		loads = append(loads, startLoad(t, c.Client(t)))
+	}
+	heal := c.Nodes[0].DelaySyncs(t, 50*time.Millisecond)
+	db := c.Client(t)
+	for i, n := range c.Nodes[1:] {
+		c.MustCLI(t, "--timeout", "1m", "keyspace", "create", "large")
+		value := strings.Repeat(fmt.Sprint(i), 1<<20)
+		_, err := db.In("large").Update(ctx, func(_ context.Context, tx *client.Tx) error {
+			for k := range 6 {
+				tx.Put(fmt.Append(nil, i, k), []byte(value))
+			}
+			return nil
+		})
+		must(t, err)
+		c.MoveLeader(t, "2", n)
+		found := 0
+		for p, err := range db.In("large").Scan(ctx, client.Range{}) {
+			if found++; err != nil || string(p.Value) != value {
+				t.Fatalf("%q has a wrong value, %v", p.Key, err)
+			}
+		}
+		if found != 6 {
+			t.Fatalf("found %d of 6 keys", found)
+		}
+		c.MustCLI(t, "--timeout", "1m", "keyspace", "drop", "large", "--yes")
+	}
+	heal()
+	var commits int64
+	for _, l := range loads {
+		l.awaitProgress(t, c)
+		l.stop()
+		commits += l.commits.Load()
+	}
+	if sum, _, err := db.Add(ctx, []byte("a"), 0); err != nil || sum != commits {
+		t.Errorf("after %d commits, the sum is %d, %v", commits, sum, err)
+	}
+}
+
 // TestCommands runs the commands that address particular nodes, and a backup follower. One advertised
 // address refuses connections, one never responds, and one is the forwarded port of another node.
 func TestCommands(t *testing.T) {
