@@ -224,5 +224,33 @@ func TestChartInZones(t *testing.T) {
 		k.awaitRefusal(t, "still a member", func() { k.run(t, "kubectl scale statefulset kvd --replicas=4") })
 		k.world.ask(t, first, "decommission", "kvd-4.kvd-nodes.db.svc:7411")
 		k.serves(t, 4)
+		k.run(t, "helm uninstall kvd")
+		k.refuses(t, installWithEtcd, "data-kvd-3 belongs to a node")
+	})
+}
+
+// TestChartScaledByKubectl checks that pods beside a single node never found clusters of their own.
+func TestChartScaledByKubectl(t *testing.T) {
+	inOwnNetwork(t, func(t *testing.T) {
+		k := startKubernetes(t)
+		apply := func(values string) {
+			file := filepath.Join(t.TempDir(), "all.yaml")
+			write(t, file, output(t, k.command(strings.Replace(installWithEtcd, "upgrade --install", "template", 1)+values)), 0o644)
+			k.run(t, "kubectl apply -f "+file)
+		}
+		apply(",replicas=1,tls.enabled=false")
+		k.awaitNodes(t, 1)
+		k.fail(t) // the pods of this test share one loopback interface
+		k.run(t, "kubectl scale statefulset kvd --replicas=2")
+		k.until(t, "kvd-1 waits", func() bool {
+			return k.pods["kvd-1"] != nil && strings.Contains(read(t, k.pods["kvd-1"].log), "missing: 127.0.1.1:7411\n")
+		})
+
+		apply(",replicas=1")
+		k.until(t, "kvd-1 is gone", func() bool { return k.pods["kvd-1"] == nil })
+		k.down = ""
+		k.serves(t, 1)
+		k.run(t, "kubectl scale statefulset kvd --replicas=3")
+		k.serves(t, 3)
 	})
 }

@@ -6,7 +6,7 @@ upgrade that repairs a cluster.
 {{- $wanted := int .Values.replicas -}}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int -}}
 {{- $leaving := list -}}
-{{- range untilStep $wanted (int (max $current 3)) 1 -}}
+{{- range untilStep $wanted (int (max ($current | default (add1 $wanted)) 3)) 1 -}}
   {{- /* A pod that never had a volume has not joined. */ -}}
   {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) -}}
   {{- if dig "spec" "volumeName" "" $claim }}{{ $leaving = prepend $leaving . }}{{ end -}}
@@ -14,6 +14,8 @@ upgrade that repairs a cluster.
 {{- if $leaving -}}
 {{- if lt $wanted 3 -}}
 {{- fail "there are volumes of several nodes, and a cluster cannot shrink below three: keep replicas at 3, or restore a backup into a release with another name" -}}
+{{- else if not $current -}}
+{{- fail (printf "the claim data-%s-%d belongs to a node that would not start: set replicas to the former number, or delete the claim if its node was decommissioned" $name $wanted) -}}
 {{- end -}}
 apiVersion: batch/v1
 kind: Job

@@ -62,7 +62,10 @@ spec:
             # The first three pods bootstrap the cluster and later pods join it, so this list never changes.
             - --join={{ $name }}-0.$(DOMAIN):7411,{{ $name }}-1.$(DOMAIN):7411,{{ $name }}-2.$(DOMAIN):7411
             {{- else if include "kvd.etcdOnly" . }}
-            - --join=127.0.0.1:7411
+            # Only the first pod finds itself here, so a pod that kubectl scale adds cannot found a cluster.
+            - --join=127.0.$(POD_INDEX).1:7411
+            {{- else }}
+            - --join={{ $name }}-0.$(DOMAIN):7411
             {{- end }}
             # Keep this at three quarters of the container's limit.
             - --memory-limit={{ include "kvd.memoryLimit" . }}
@@ -92,6 +95,11 @@ spec:
             # This name resolves from every namespace, regardless of the cluster domain.
             - name: DOMAIN
               value: {{ $name }}-nodes.$(POD_NAMESPACE).svc
+            {{- if include "kvd.etcdOnly" . }}
+            - name: POD_INDEX
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']"}
+            {{- end }}
             {{- if .Values.zones.locality }}
             - name: ZONE
               valueFrom:
