@@ -95,7 +95,7 @@ func (d decoder) checkHeaders(h http.Header) error {
 
 // reportDoubts warns about a request that has been decoded, or refuses it.
 func (x *exchange) reportDoubts(d decoder) error {
-	if d.noteBlanks(); x.r.Method != http.MethodGet && x.r.Method != http.MethodHead {
+	if d.noteBlanks(); x.route.method != http.MethodGet && x.route.method != http.MethodHead {
 		if err := d.checkHeaders(x.r.Header); err != nil {
 			return err
 		}

@@ -105,6 +105,9 @@ func (x *exchange) readQuery() (timeout time.Duration, _ error) {
 	if slices.Contains(strings.Split(x.r.URL.RawQuery, "&"), "all=") { // unlike ?all, this is an unset variable
 		return 0, invalid("all is empty: give all=true to delete every key")
 	}
+	if x.route.method != x.r.Method { // see methodOf
+		delete(query, "method")
+	}
 	if values := query["strict"]; values != nil {
 		if x.strict, err = strconv.ParseBool(cmp.Or(values[0], "true")); err != nil || len(values) > 1 {
 			return 0, invalid("strict must be given once, as true or false")
@@ -230,7 +233,7 @@ func (x *exchange) bind(message any) error {
 // bindConditions converts If-Match and If-None-Match. Those of a read apply to its response.
 func (x *exchange) bindConditions(m proto.Message) error {
 	match, noneMatch := x.r.Header.Values("If-Match"), x.r.Header.Values("If-None-Match")
-	if len(match)+len(noneMatch) == 0 || x.r.Method == http.MethodGet || x.r.Method == http.MethodHead {
+	if len(match)+len(noneMatch) == 0 || x.route.method == http.MethodGet || x.route.method == http.MethodHead {
 		return nil
 	}
 	var expect **apipb.Expect

@@ -94,6 +94,18 @@ func (r *route) match(path string) (found []parameter, ok bool) {
 	return found, true
 }
 
+// methodOf returns the method that selects a request's route. A POST with ?method=GET or
+// ?method=DELETE stands for that method, whose own body a proxy may drop. Unlike a header, the
+// parameter cannot be ignored by an older node.
+func methodOf(r *http.Request) string {
+	if r.Method == http.MethodPost && strings.Contains(r.URL.RawQuery, "method=") {
+		if m := r.URL.Query()["method"]; len(m) == 1 && (m[0] == http.MethodGet || m[0] == http.MethodDelete) {
+			return m[0]
+		}
+	}
+	return r.Method
+}
+
 // findRoute returns the route of a request. If there is none, allowed lists the methods that its
 // path has.
 func findRoute(r *http.Request) (_ *route, found []parameter, allowed []string) {
@@ -101,10 +113,11 @@ func findRoute(r *http.Request) (_ *route, found []parameter, allowed []string) 
 	if path == "" {
 		path = r.URL.EscapedPath()
 	}
+	method := methodOf(r)
 	for i := range routes {
 		found, ok := routes[i].match(path)
 		switch {
-		case ok && routes[i].method == r.Method:
+		case ok && routes[i].method == method:
 			return &routes[i], found, nil
 		case ok:
 			allowed = append(allowed, routes[i].method)

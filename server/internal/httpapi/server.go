@@ -116,7 +116,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	case allowed != nil:
 		x.discardBody()
 		w.Header().Set("Allow", strings.Join(allowed, ", "))
-		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), r.Method))
+		x.failWith(http.StatusMethodNotAllowed, kv.Errorf(kv.Invalid, "this path takes %s, not %.16s", strings.Join(allowed, " or "), methodOf(r)))
 	default:
 		x.discardBody()
 		x.failWith(http.StatusNotFound, kv.Errorf(kv.Invalid,

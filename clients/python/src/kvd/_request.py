@@ -19,6 +19,7 @@ _NAMES = {"_locks": {3: "name"}, "_groups": {3: "group", 5: "name"}}
 _NO_FENCE_LEASE = '"lease" is not a field of Fence'
 _NO_RETRY_TOKEN = '"retry_token" is not a field of CommitRequest'
 _NO_PLACEHOLDERS = re.compile(r"(key|name|group) is given twice")
+_NO_METHOD = re.compile(r'this path takes |"\w+" is not a field of ')
 
 
 @dataclass(frozen=True)
@@ -28,10 +29,12 @@ class Request:
     fields: Json
     idempotency_key: str = ""  # set for a write
     placeholders: bool = True  # whether keys and names may move from the path to the fields
+    as_post: bool = True  # whether a long GET or DELETE may be sent as a POST
 
 
 @dataclass(frozen=True)
 class Prepared:
+    method: str
     path: str
     query: Json
     body: bytes | None
@@ -67,9 +70,12 @@ def _protect(target: str) -> tuple[str, Json]:
 def prepare(request: Request) -> Prepared:
     target, moved = _protect(request.path) if request.placeholders else (request.path, {})
     fields = encode({"idempotency_key": request.idempotency_key or None} | request.fields | moved)
-    if request.method in ("GET", "DELETE") and len(urlencode(fields)) <= _QUERY_BYTES_MAX:
-        return Prepared(target, fields, None)
-    return Prepared(target, {}, json.dumps(fields).encode())
+    if request.method not in ("GET", "DELETE"):
+        return Prepared(request.method, target, {}, json.dumps(fields).encode())
+    # A proxy may drop the body of a GET or DELETE, and the rest would be a different, valid call.
+    if request.as_post and len(urlencode(fields)) > _QUERY_BYTES_MAX:
+        return Prepared("POST", target, {"method": request.method}, json.dumps(fields).encode())
+    return Prepared(request.method, target, fields, None)
 
 
 def for_older_node(request: Request, refusal: str) -> Request | None:
@@ -80,6 +86,8 @@ def for_older_node(request: Request, refusal: str) -> Request | None:
         return replace(request, fields=fields | {"fences": fences})
     if refusal.startswith(_NO_RETRY_TOKEN):
         return replace(request, fields=fields | {"retry_token": None})
+    if _NO_METHOD.match(refusal) and prepare(request).method != request.method:
+        return replace(request, as_post=False)
     if request.placeholders and _NO_PLACEHOLDERS.match(refusal):
         return replace(request, placeholders=False)
     return None

@@ -524,7 +524,7 @@ class Transport:
         target = prepared.target(timeout=f"{limit * 0.9:.6f}s")
         connection, sent = self._connection(address), now()
         self._used = sent
-        response = connection.begin(target, request.method, prepared.body, limit)
+        response = connection.begin(target, prepared.method, prepared.body, limit)
         with connection.guarded():
             content = response.read()
         if self.closed or len(self._idle) >= _IDLE_CONNECTIONS_MAX:

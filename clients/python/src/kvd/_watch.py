@@ -82,7 +82,7 @@ class Stream:
     def _read(self, address: str, wait: float) -> Generator[Json, None, None]:
         prepared = prepare(self.request)
         with contextlib.closing(Connection(address, self._transport)) as connection:
-            response = connection.begin(prepared.target(), self.request.method, prepared.body, wait)
+            response = connection.begin(prepared.target(), prepared.method, prepared.body, wait)
             with response, connection.guarded():
                 if response.status != 200 or response.length is not None:
                     raise connection.failure_of(response, response.read())
