@@ -80,6 +80,8 @@ var userServices = map[string]bool{
 	"/kvd.api.v1.Locks":                         true,
 	"/kvd.api.v1.Groups":                        true,
 	"/kvd.api.v1.Cluster":                       true,
+	"/kvd.api.v1.Counters":                      true,
+	"/kvd.api.v1.Keyspaces":                     true,
 	"/grpc.health.v1.Health":                    true,
 	"/grpc.reflection.v1.ServerReflection":      true,
 	"/grpc.reflection.v1alpha.ServerReflection": true,

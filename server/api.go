@@ -17,6 +17,7 @@ func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 	if h, ok := s.backend.(capability.Readiness); ok {
 		options.Ready = h.Ready
 	}
+	options.Audit, _ = s.backend.(capability.Auditor)
 	s.api = api.New(options)
 	s.api.Register(g)
 	names := func() (all []string) {

@@ -340,6 +340,7 @@ type Expect struct {
 	//	*Expect_Exists
 	//	*Expect_Version
 	//	*Expect_Value
+	//	*Expect_Between
 	Is            isExpect_Is `protobuf_oneof:"is"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -409,6 +410,15 @@ func (x *Expect) GetValue() []byte {
 	return nil
 }
 
+func (x *Expect) GetBetween() *Bounds {
+	if x != nil {
+		if x, ok := x.Is.(*Expect_Between); ok {
+			return x.Between
+		}
+	}
+	return nil
+}
+
 type isExpect_Is interface {
 	isExpect_Is()
 }
@@ -425,11 +435,73 @@ type Expect_Value struct {
 	Value []byte `protobuf:"bytes,3,opt,name=value,proto3,oneof"` // the key has this value
 }
 
+type Expect_Between struct {
+	// Only for an add that is the first write of its key. The key's leader checks the bounds, so
+	// such additions do not conflict with each other.
+	Between *Bounds `protobuf:"bytes,4,opt,name=between,proto3,oneof"`
+}
+
 func (*Expect_Exists) isExpect_Is() {}
 
 func (*Expect_Version) isExpect_Is() {}
 
 func (*Expect_Value) isExpect_Is() {}
+
+func (*Expect_Between) isExpect_Is() {}
+
+// Inclusive bounds on the decimal integer in a key, before an addition. A missing key counts as 0.
+// At least one bound is required.
+type Bounds struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	AtLeast       *int64                 `protobuf:"varint,1,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`
+	AtMost        *int64                 `protobuf:"varint,2,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Bounds) Reset() {
+	*x = Bounds{}
+	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Bounds) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Bounds) ProtoMessage() {}
+
+func (x *Bounds) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Bounds.ProtoReflect.Descriptor instead.
+func (*Bounds) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Bounds) GetAtLeast() int64 {
+	if x != nil && x.AtLeast != nil {
+		return *x.AtLeast
+	}
+	return 0
+}
+
+func (x *Bounds) GetAtMost() int64 {
+	if x != nil && x.AtMost != nil {
+		return *x.AtMost
+	}
+	return 0
+}
 
 type GetRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -445,7 +517,7 @@ type GetRequest struct {
 
 func (x *GetRequest) Reset() {
 	*x = GetRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	mi := &file_proto_apipb_api_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -457,7 +529,7 @@ func (x *GetRequest) String() string {
 func (*GetRequest) ProtoMessage() {}
 
 func (x *GetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[6]
+	mi := &file_proto_apipb_api_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -470,7 +542,7 @@ func (x *GetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRequest.ProtoReflect.Descriptor instead.
 func (*GetRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{6}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetRequest) GetKeyspace() string {
@@ -511,7 +583,7 @@ type GetResponse struct {
 
 func (x *GetResponse) Reset() {
 	*x = GetResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[7]
+	mi := &file_proto_apipb_api_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +595,7 @@ func (x *GetResponse) String() string {
 func (*GetResponse) ProtoMessage() {}
 
 func (x *GetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[7]
+	mi := &file_proto_apipb_api_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +608,7 @@ func (x *GetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetResponse.ProtoReflect.Descriptor instead.
 func (*GetResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{7}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *GetResponse) GetFound() bool {
@@ -554,18 +626,23 @@ func (x *GetResponse) GetPair() *Pair {
 }
 
 type ReadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Keys          []*Key                 `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
-	KeyspaceId    uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace   string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Keys       []*Key                 `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	At         uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                                   // the timestamp to read at; 0 allocates a new one
+	KeyspaceId uint32                 `protobuf:"varint,4,opt,name=keyspace_id,json=keyspaceId,proto3" json:"keyspace_id,omitempty"` // as in GetRequest
+	// Claim the key, of which there must be exactly one, for a following write. Younger writers then
+	// wait for the commit, for at most 0.2 seconds. The commit must still list the read.
+	ForUpdate     bool   `protobuf:"varint,5,opt,name=for_update,json=forUpdate,proto3" json:"for_update,omitempty"`
+	RetryToken    string `protobuf:"bytes,6,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"` // with for_update: the last one that the transaction has received
+	Priority      int64  `protobuf:"varint,7,opt,name=priority,proto3" json:"priority,omitempty"`                      // with for_update: as in CommitRequest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[8]
+	mi := &file_proto_apipb_api_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -577,7 +654,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[8]
+	mi := &file_proto_apipb_api_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -590,7 +667,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{8}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ReadRequest) GetKeyspace() string {
@@ -621,18 +698,41 @@ func (x *ReadRequest) GetKeyspaceId() uint32 {
 	return 0
 }
 
+func (x *ReadRequest) GetForUpdate() bool {
+	if x != nil {
+		return x.ForUpdate
+	}
+	return false
+}
+
+func (x *ReadRequest) GetRetryToken() string {
+	if x != nil {
+		return x.RetryToken
+	}
+	return ""
+}
+
+func (x *ReadRequest) GetPriority() int64 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
 type ReadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pairs         []*Pair                `protobuf:"bytes,1,rep,name=pairs,proto3" json:"pairs,omitempty"`                                       // one for each key, in the order of the request
 	ReadTimestamp uint64                 `protobuf:"varint,2,opt,name=read_timestamp,json=readTimestamp,proto3" json:"read_timestamp,omitempty"` // pass it as "at" to read more of the same state
 	Keyspaces     []*Keyspace            `protobuf:"bytes,3,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`                               // pass them to Commit
+	// With for_update: identifies the owner of the claim. Pass it to further such reads and to Commit.
+	RetryToken    *string `protobuf:"bytes,4,opt,name=retry_token,json=retryToken,proto3,oneof" json:"retry_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[9]
+	mi := &file_proto_apipb_api_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -644,7 +744,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[9]
+	mi := &file_proto_apipb_api_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -657,7 +757,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{9}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadResponse) GetPairs() []*Pair {
@@ -681,6 +781,13 @@ func (x *ReadResponse) GetKeyspaces() []*Keyspace {
 	return nil
 }
 
+func (x *ReadResponse) GetRetryToken() string {
+	if x != nil && x.RetryToken != nil {
+		return *x.RetryToken
+	}
+	return ""
+}
+
 type ScanRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
@@ -701,7 +808,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[10]
+	mi := &file_proto_apipb_api_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +820,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[10]
+	mi := &file_proto_apipb_api_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +833,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{10}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ScanRequest) GetKeyspace() string {
@@ -811,7 +918,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[11]
+	mi := &file_proto_apipb_api_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -823,7 +930,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[11]
+	mi := &file_proto_apipb_api_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -836,7 +943,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{11}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ScanResponse) GetPairs() []*Pair {
@@ -881,7 +988,7 @@ type CountRequest struct {
 
 func (x *CountRequest) Reset() {
 	*x = CountRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[12]
+	mi := &file_proto_apipb_api_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +1000,7 @@ func (x *CountRequest) String() string {
 func (*CountRequest) ProtoMessage() {}
 
 func (x *CountRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[12]
+	mi := &file_proto_apipb_api_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +1013,7 @@ func (x *CountRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountRequest.ProtoReflect.Descriptor instead.
 func (*CountRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{12}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CountRequest) GetKeyspace() string {
@@ -962,7 +1069,7 @@ type CountResponse struct {
 
 func (x *CountResponse) Reset() {
 	*x = CountResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[13]
+	mi := &file_proto_apipb_api_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -974,7 +1081,7 @@ func (x *CountResponse) String() string {
 func (*CountResponse) ProtoMessage() {}
 
 func (x *CountResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[13]
+	mi := &file_proto_apipb_api_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -987,7 +1094,7 @@ func (x *CountResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountResponse.ProtoReflect.Descriptor instead.
 func (*CountResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{13}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CountResponse) GetCount() int64 {
@@ -1028,7 +1135,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[14]
+	mi := &file_proto_apipb_api_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1040,7 +1147,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[14]
+	mi := &file_proto_apipb_api_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1053,7 +1160,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{14}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListRequest) GetKeyspace() string {
@@ -1131,7 +1238,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[15]
+	mi := &file_proto_apipb_api_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1250,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[15]
+	mi := &file_proto_apipb_api_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1263,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{15}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListResponse) GetEntries() []*Entry {
@@ -1200,7 +1307,7 @@ type Entry struct {
 
 func (x *Entry) Reset() {
 	*x = Entry{}
-	mi := &file_proto_apipb_api_proto_msgTypes[16]
+	mi := &file_proto_apipb_api_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1212,7 +1319,7 @@ func (x *Entry) String() string {
 func (*Entry) ProtoMessage() {}
 
 func (x *Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[16]
+	mi := &file_proto_apipb_api_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1225,7 +1332,7 @@ func (x *Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Entry.ProtoReflect.Descriptor instead.
 func (*Entry) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{16}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Entry) GetKey() []byte {
@@ -1271,7 +1378,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[17]
+	mi := &file_proto_apipb_api_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1283,7 +1390,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[17]
+	mi := &file_proto_apipb_api_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1296,7 +1403,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{17}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HistoryRequest) GetKeyspace() string {
@@ -1358,7 +1465,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[18]
+	mi := &file_proto_apipb_api_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1477,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[18]
+	mi := &file_proto_apipb_api_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1490,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{18}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HistoryResponse) GetVersions() []*Version {
@@ -1412,7 +1519,7 @@ type Version struct {
 
 func (x *Version) Reset() {
 	*x = Version{}
-	mi := &file_proto_apipb_api_proto_msgTypes[19]
+	mi := &file_proto_apipb_api_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1531,7 @@ func (x *Version) String() string {
 func (*Version) ProtoMessage() {}
 
 func (x *Version) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[19]
+	mi := &file_proto_apipb_api_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1544,7 @@ func (x *Version) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Version.ProtoReflect.Descriptor instead.
 func (*Version) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{19}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Version) GetVersion() uint64 {
@@ -1471,7 +1578,7 @@ type GetTTLRequest struct {
 
 func (x *GetTTLRequest) Reset() {
 	*x = GetTTLRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[20]
+	mi := &file_proto_apipb_api_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1483,7 +1590,7 @@ func (x *GetTTLRequest) String() string {
 func (*GetTTLRequest) ProtoMessage() {}
 
 func (x *GetTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[20]
+	mi := &file_proto_apipb_api_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1496,7 +1603,7 @@ func (x *GetTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTTLRequest.ProtoReflect.Descriptor instead.
 func (*GetTTLRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{20}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *GetTTLRequest) GetKeyspace() string {
@@ -1516,13 +1623,14 @@ func (x *GetTTLRequest) GetKey() []byte {
 type GetTTLResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ExpiresAt     *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=expires_at,json=expiresAt,proto3" json:"expires_at,omitempty"` // absent if the key has no TTL
+	Left          *durationpb.Duration   `protobuf:"bytes,2,opt,name=left,proto3" json:"left,omitempty"`                            // with expires_at: by the cluster's clock, and at least 0
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetTTLResponse) Reset() {
 	*x = GetTTLResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[21]
+	mi := &file_proto_apipb_api_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1642,7 @@ func (x *GetTTLResponse) String() string {
 func (*GetTTLResponse) ProtoMessage() {}
 
 func (x *GetTTLResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[21]
+	mi := &file_proto_apipb_api_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,12 +1655,19 @@ func (x *GetTTLResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTTLResponse.ProtoReflect.Descriptor instead.
 func (*GetTTLResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{21}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GetTTLResponse) GetExpiresAt() *timestamppb.Timestamp {
 	if x != nil {
 		return x.ExpiresAt
+	}
+	return nil
+}
+
+func (x *GetTTLResponse) GetLeft() *durationpb.Duration {
+	if x != nil {
+		return x.Left
 	}
 	return nil
 }
@@ -1569,7 +1684,7 @@ type RenewTTLRequest struct {
 
 func (x *RenewTTLRequest) Reset() {
 	*x = RenewTTLRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[22]
+	mi := &file_proto_apipb_api_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1581,7 +1696,7 @@ func (x *RenewTTLRequest) String() string {
 func (*RenewTTLRequest) ProtoMessage() {}
 
 func (x *RenewTTLRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[22]
+	mi := &file_proto_apipb_api_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1594,7 +1709,7 @@ func (x *RenewTTLRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewTTLRequest.ProtoReflect.Descriptor instead.
 func (*RenewTTLRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{22}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RenewTTLRequest) GetKeyspace() string {
@@ -1641,7 +1756,7 @@ type PutRequest struct {
 
 func (x *PutRequest) Reset() {
 	*x = PutRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[23]
+	mi := &file_proto_apipb_api_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +1768,7 @@ func (x *PutRequest) String() string {
 func (*PutRequest) ProtoMessage() {}
 
 func (x *PutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[23]
+	mi := &file_proto_apipb_api_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +1781,7 @@ func (x *PutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRequest.ProtoReflect.Descriptor instead.
 func (*PutRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{23}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PutRequest) GetKeyspace() string {
@@ -1737,7 +1852,7 @@ type DeleteRequest struct {
 
 func (x *DeleteRequest) Reset() {
 	*x = DeleteRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[24]
+	mi := &file_proto_apipb_api_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1864,7 @@ func (x *DeleteRequest) String() string {
 func (*DeleteRequest) ProtoMessage() {}
 
 func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[24]
+	mi := &file_proto_apipb_api_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1877,7 @@ func (x *DeleteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{24}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *DeleteRequest) GetKeyspace() string {
@@ -1807,7 +1922,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[25]
+	mi := &file_proto_apipb_api_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1819,7 +1934,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[25]
+	mi := &file_proto_apipb_api_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1832,7 +1947,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{25}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DeleteRangeRequest) GetKeyspace() string {
@@ -1891,7 +2006,7 @@ type AddRequest struct {
 
 func (x *AddRequest) Reset() {
 	*x = AddRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[26]
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2018,7 @@ func (x *AddRequest) String() string {
 func (*AddRequest) ProtoMessage() {}
 
 func (x *AddRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[26]
+	mi := &file_proto_apipb_api_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2031,7 @@ func (x *AddRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRequest.ProtoReflect.Descriptor instead.
 func (*AddRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{26}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AddRequest) GetKeyspace() string {
@@ -1961,6 +2076,106 @@ func (x *AddRequest) GetIdempotencyKey() string {
 	return ""
 }
 
+type AddIfRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace       string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Key            []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Delta          *int64                 `protobuf:"varint,3,opt,name=delta,proto3,oneof" json:"delta,omitempty"`                                  // the default is 1
+	Ttl            *durationpb.Duration   `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`                                             // the key expires this long after the commit
+	KeepTtl        bool                   `protobuf:"varint,5,opt,name=keep_ttl,json=keepTtl,proto3" json:"keep_ttl,omitempty"`                     // as in Write
+	IdempotencyKey string                 `protobuf:"bytes,6,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // as in CommitRequest
+	AtLeast        *int64                 `protobuf:"varint,7,opt,name=at_least,json=atLeast,proto3,oneof" json:"at_least,omitempty"`               // as in Bounds
+	AtMost         *int64                 `protobuf:"varint,8,opt,name=at_most,json=atMost,proto3,oneof" json:"at_most,omitempty"`                  // as in Bounds
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *AddIfRequest) Reset() {
+	*x = AddIfRequest{}
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddIfRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddIfRequest) ProtoMessage() {}
+
+func (x *AddIfRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddIfRequest.ProtoReflect.Descriptor instead.
+func (*AddIfRequest) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *AddIfRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *AddIfRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AddIfRequest) GetDelta() int64 {
+	if x != nil && x.Delta != nil {
+		return *x.Delta
+	}
+	return 0
+}
+
+func (x *AddIfRequest) GetTtl() *durationpb.Duration {
+	if x != nil {
+		return x.Ttl
+	}
+	return nil
+}
+
+func (x *AddIfRequest) GetKeepTtl() bool {
+	if x != nil {
+		return x.KeepTtl
+	}
+	return false
+}
+
+func (x *AddIfRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *AddIfRequest) GetAtLeast() int64 {
+	if x != nil && x.AtLeast != nil {
+		return *x.AtLeast
+	}
+	return 0
+}
+
+func (x *AddIfRequest) GetAtMost() int64 {
+	if x != nil && x.AtMost != nil {
+		return *x.AtMost
+	}
+	return 0
+}
+
 type AddResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sum           int64                  `protobuf:"varint,1,opt,name=sum,proto3" json:"sum,omitempty"`
@@ -1971,7 +2186,7 @@ type AddResponse struct {
 
 func (x *AddResponse) Reset() {
 	*x = AddResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2198,7 @@ func (x *AddResponse) String() string {
 func (*AddResponse) ProtoMessage() {}
 
 func (x *AddResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[27]
+	mi := &file_proto_apipb_api_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2211,7 @@ func (x *AddResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddResponse.ProtoReflect.Descriptor instead.
 func (*AddResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{27}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddResponse) GetSum() int64 {
@@ -2036,7 +2251,7 @@ type Write struct {
 
 func (x *Write) Reset() {
 	*x = Write{}
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2048,7 +2263,7 @@ func (x *Write) String() string {
 func (*Write) ProtoMessage() {}
 
 func (x *Write) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[28]
+	mi := &file_proto_apipb_api_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2061,7 +2276,7 @@ func (x *Write) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Write.ProtoReflect.Descriptor instead.
 func (*Write) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{28}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Write) GetKeyspace() string {
@@ -2201,7 +2416,7 @@ type Fence struct {
 
 func (x *Fence) Reset() {
 	*x = Fence{}
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2428,7 @@ func (x *Fence) String() string {
 func (*Fence) ProtoMessage() {}
 
 func (x *Fence) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[29]
+	mi := &file_proto_apipb_api_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2441,7 @@ func (x *Fence) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Fence.ProtoReflect.Descriptor instead.
 func (*Fence) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{29}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Fence) GetKeyspace() string {
@@ -2318,16 +2533,19 @@ type CommitRequest struct {
 	// The keyspaces from the responses of the reads, with or without repetitions. They must include
 	// those of all reads and ranges. If one has been dropped, the kind of the error is "not_found".
 	Keyspaces []*Keyspace `protobuf:"bytes,8,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
-	// The retry_token of this transaction's last conflict, which preserves its priority over younger
+	// The last retry_token that this transaction received, which preserves its priority over younger
 	// transactions. Requests that differ only in this field are the same for an idempotency key.
-	RetryToken    string `protobuf:"bytes,9,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"`
+	RetryToken string `protobuf:"bytes,9,opt,name=retry_token,json=retryToken,proto3" json:"retry_token,omitempty"`
+	// The hours that are added to the transaction's age, from -128 to 127. Of two transactions that
+	// compete for a key, the older one goes first. A retry_token overrides this field.
+	Priority      int64 `protobuf:"varint,10,opt,name=priority,proto3" json:"priority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2339,7 +2557,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[30]
+	mi := &file_proto_apipb_api_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2352,7 +2570,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{30}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *CommitRequest) GetKeyspace() string {
@@ -2418,6 +2636,13 @@ func (x *CommitRequest) GetRetryToken() string {
 	return ""
 }
 
+func (x *CommitRequest) GetPriority() int64 {
+	if x != nil {
+		return x.Priority
+	}
+	return 0
+}
+
 type CommitResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`  // the commit timestamp, which is the version of all written keys
@@ -2428,7 +2653,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2440,7 +2665,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[31]
+	mi := &file_proto_apipb_api_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2453,7 +2678,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{31}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CommitResponse) GetTimestamp() uint64 {
@@ -2483,7 +2708,7 @@ type OutcomeRequest struct {
 
 func (x *OutcomeRequest) Reset() {
 	*x = OutcomeRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2495,7 +2720,7 @@ func (x *OutcomeRequest) String() string {
 func (*OutcomeRequest) ProtoMessage() {}
 
 func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[32]
+	mi := &file_proto_apipb_api_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2508,7 +2733,7 @@ func (x *OutcomeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeRequest.ProtoReflect.Descriptor instead.
 func (*OutcomeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{32}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OutcomeRequest) GetOf() isOutcomeRequest_Of {
@@ -2562,7 +2787,7 @@ type OutcomeResponse struct {
 
 func (x *OutcomeResponse) Reset() {
 	*x = OutcomeResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2574,7 +2799,7 @@ func (x *OutcomeResponse) String() string {
 func (*OutcomeResponse) ProtoMessage() {}
 
 func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[33]
+	mi := &file_proto_apipb_api_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2587,7 +2812,7 @@ func (x *OutcomeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OutcomeResponse.ProtoReflect.Descriptor instead.
 func (*OutcomeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{33}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *OutcomeResponse) GetCommitted() bool {
@@ -2626,7 +2851,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2638,7 +2863,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[34]
+	mi := &file_proto_apipb_api_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2651,7 +2876,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{34}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WatchRequest) GetKeyspace() string {
@@ -2766,7 +2991,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2778,7 +3003,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[35]
+	mi := &file_proto_apipb_api_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2791,7 +3016,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{35}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WatchResponse) GetEvents() []*Event {
@@ -2829,7 +3054,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +3066,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[36]
+	mi := &file_proto_apipb_api_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +3079,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{36}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Event) GetKey() []byte {
@@ -2901,7 +3126,7 @@ type GrantLeaseRequest struct {
 
 func (x *GrantLeaseRequest) Reset() {
 	*x = GrantLeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2913,7 +3138,7 @@ func (x *GrantLeaseRequest) String() string {
 func (*GrantLeaseRequest) ProtoMessage() {}
 
 func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[37]
+	mi := &file_proto_apipb_api_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2926,7 +3151,7 @@ func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeaseRequest.ProtoReflect.Descriptor instead.
 func (*GrantLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{37}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GrantLeaseRequest) GetTtl() *durationpb.Duration {
@@ -2945,7 +3170,7 @@ type LeaseRequest struct {
 
 func (x *LeaseRequest) Reset() {
 	*x = LeaseRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2957,7 +3182,7 @@ func (x *LeaseRequest) String() string {
 func (*LeaseRequest) ProtoMessage() {}
 
 func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[38]
+	mi := &file_proto_apipb_api_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2970,7 +3195,7 @@ func (x *LeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseRequest.ProtoReflect.Descriptor instead.
 func (*LeaseRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{38}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LeaseRequest) GetId() int64 {
@@ -2991,7 +3216,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3003,7 +3228,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[39]
+	mi := &file_proto_apipb_api_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3016,7 +3241,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{39}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Lease) GetId() int64 {
@@ -3048,7 +3273,7 @@ type ListLeasesRequest struct {
 
 func (x *ListLeasesRequest) Reset() {
 	*x = ListLeasesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3285,7 @@ func (x *ListLeasesRequest) String() string {
 func (*ListLeasesRequest) ProtoMessage() {}
 
 func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[40]
+	mi := &file_proto_apipb_api_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3298,7 @@ func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ListLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{40}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
 }
 
 type ListLeasesResponse struct {
@@ -3085,7 +3310,7 @@ type ListLeasesResponse struct {
 
 func (x *ListLeasesResponse) Reset() {
 	*x = ListLeasesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3322,7 @@ func (x *ListLeasesResponse) String() string {
 func (*ListLeasesResponse) ProtoMessage() {}
 
 func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[41]
+	mi := &file_proto_apipb_api_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3335,7 @@ func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ListLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{41}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListLeasesResponse) GetLeases() []*Lease {
@@ -3135,7 +3360,7 @@ type LockRequest struct {
 
 func (x *LockRequest) Reset() {
 	*x = LockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3372,7 @@ func (x *LockRequest) String() string {
 func (*LockRequest) ProtoMessage() {}
 
 func (x *LockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[42]
+	mi := &file_proto_apipb_api_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3385,7 @@ func (x *LockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockRequest.ProtoReflect.Descriptor instead.
 func (*LockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{42}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LockRequest) GetName() string {
@@ -3202,7 +3427,7 @@ type Turn struct {
 
 func (x *Turn) Reset() {
 	*x = Turn{}
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3439,7 @@ func (x *Turn) String() string {
 func (*Turn) ProtoMessage() {}
 
 func (x *Turn) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[43]
+	mi := &file_proto_apipb_api_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3452,7 @@ func (x *Turn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Turn.ProtoReflect.Descriptor instead.
 func (*Turn) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{43}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Turn) GetAcquired() bool {
@@ -3255,7 +3480,7 @@ type UnlockRequest struct {
 
 func (x *UnlockRequest) Reset() {
 	*x = UnlockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3492,7 @@ func (x *UnlockRequest) String() string {
 func (*UnlockRequest) ProtoMessage() {}
 
 func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[44]
+	mi := &file_proto_apipb_api_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3505,7 @@ func (x *UnlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnlockRequest.ProtoReflect.Descriptor instead.
 func (*UnlockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{44}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *UnlockRequest) GetName() string {
@@ -3313,7 +3538,7 @@ type GetLockRequest struct {
 
 func (x *GetLockRequest) Reset() {
 	*x = GetLockRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3550,7 @@ func (x *GetLockRequest) String() string {
 func (*GetLockRequest) ProtoMessage() {}
 
 func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[45]
+	mi := &file_proto_apipb_api_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3563,7 @@ func (x *GetLockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetLockRequest.ProtoReflect.Descriptor instead.
 func (*GetLockRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{45}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *GetLockRequest) GetName() string {
@@ -3359,7 +3584,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3371,7 +3596,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[46]
+	mi := &file_proto_apipb_api_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3384,7 +3609,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{46}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Holder) GetHeld() bool {
@@ -3417,7 +3642,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3429,7 +3654,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[47]
+	mi := &file_proto_apipb_api_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3442,7 +3667,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{47}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupRequest) GetGroup() string {
@@ -3464,7 +3689,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3476,7 +3701,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[48]
+	mi := &file_proto_apipb_api_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3489,7 +3714,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{48}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MemberRequest) GetGroup() string {
@@ -3531,7 +3756,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3543,7 +3768,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[49]
+	mi := &file_proto_apipb_api_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3556,7 +3781,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{49}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Member) GetName() string {
@@ -3589,7 +3814,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3826,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[50]
+	mi := &file_proto_apipb_api_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3839,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{50}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -3638,7 +3863,7 @@ type ElectRequest struct {
 
 func (x *ElectRequest) Reset() {
 	*x = ElectRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3650,7 +3875,7 @@ func (x *ElectRequest) String() string {
 func (*ElectRequest) ProtoMessage() {}
 
 func (x *ElectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[51]
+	mi := &file_proto_apipb_api_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3663,7 +3888,7 @@ func (x *ElectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ElectRequest.ProtoReflect.Descriptor instead.
 func (*ElectRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{51}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ElectRequest) GetGroup() string {
@@ -3713,7 +3938,7 @@ type ResignRequest struct {
 
 func (x *ResignRequest) Reset() {
 	*x = ResignRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3725,7 +3950,7 @@ func (x *ResignRequest) String() string {
 func (*ResignRequest) ProtoMessage() {}
 
 func (x *ResignRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[52]
+	mi := &file_proto_apipb_api_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3738,7 +3963,7 @@ func (x *ResignRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResignRequest.ProtoReflect.Descriptor instead.
 func (*ResignRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{52}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ResignRequest) GetGroup() string {
@@ -3778,7 +4003,7 @@ type LeaderResponse struct {
 
 func (x *LeaderResponse) Reset() {
 	*x = LeaderResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +4015,7 @@ func (x *LeaderResponse) String() string {
 func (*LeaderResponse) ProtoMessage() {}
 
 func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[53]
+	mi := &file_proto_apipb_api_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +4028,7 @@ func (x *LeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderResponse.ProtoReflect.Descriptor instead.
 func (*LeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{53}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *LeaderResponse) GetLeader() *Member {
@@ -3821,7 +4046,7 @@ type NodesRequest struct {
 
 func (x *NodesRequest) Reset() {
 	*x = NodesRequest{}
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3833,7 +4058,7 @@ func (x *NodesRequest) String() string {
 func (*NodesRequest) ProtoMessage() {}
 
 func (x *NodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[54]
+	mi := &file_proto_apipb_api_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3846,7 +4071,7 @@ func (x *NodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesRequest.ProtoReflect.Descriptor instead.
 func (*NodesRequest) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{54}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
 }
 
 type NodesResponse struct {
@@ -3858,7 +4083,7 @@ type NodesResponse struct {
 
 func (x *NodesResponse) Reset() {
 	*x = NodesResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3870,7 +4095,7 @@ func (x *NodesResponse) String() string {
 func (*NodesResponse) ProtoMessage() {}
 
 func (x *NodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[55]
+	mi := &file_proto_apipb_api_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3883,7 +4108,7 @@ func (x *NodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodesResponse.ProtoReflect.Descriptor instead.
 func (*NodesResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{55}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NodesResponse) GetNodes() []*Node {
@@ -3904,7 +4129,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3916,7 +4141,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[56]
+	mi := &file_proto_apipb_api_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3929,7 +4154,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{56}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Node) GetId() uint64 {
@@ -3953,6 +4178,320 @@ func (x *Node) GetLocality() string {
 	return ""
 }
 
+type ListKeyspacesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeyspacesRequest) Reset() {
+	*x = ListKeyspacesRequest{}
+	mi := &file_proto_apipb_api_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeyspacesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeyspacesRequest) ProtoMessage() {}
+
+func (x *ListKeyspacesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeyspacesRequest.ProtoReflect.Descriptor instead.
+func (*ListKeyspacesRequest) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{59}
+}
+
+type ListKeyspacesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspaces     []*KeyspaceInfo        `protobuf:"bytes,1,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListKeyspacesResponse) Reset() {
+	*x = ListKeyspacesResponse{}
+	mi := &file_proto_apipb_api_proto_msgTypes[60]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListKeyspacesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListKeyspacesResponse) ProtoMessage() {}
+
+func (x *ListKeyspacesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[60]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListKeyspacesResponse.ProtoReflect.Descriptor instead.
+func (*ListKeyspacesResponse) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{60}
+}
+
+func (x *ListKeyspacesResponse) GetKeyspaces() []*KeyspaceInfo {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+type KeyspaceInfo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`              // as in Keyspace
+	Scheme        string                 `protobuf:"bytes,3,opt,name=scheme,proto3" json:"scheme,omitempty"`       // "range", "hash" or "revisioned"
+	Buckets       uint32                 `protobuf:"varint,4,opt,name=buckets,proto3" json:"buckets,omitempty"`    // 0 unless the scheme is "hash"
+	Retention     *durationpb.Duration   `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"` // absent if the nodes' setting applies
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyspaceInfo) Reset() {
+	*x = KeyspaceInfo{}
+	mi := &file_proto_apipb_api_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyspaceInfo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyspaceInfo) ProtoMessage() {}
+
+func (x *KeyspaceInfo) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyspaceInfo.ProtoReflect.Descriptor instead.
+func (*KeyspaceInfo) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{61}
+}
+
+func (x *KeyspaceInfo) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *KeyspaceInfo) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *KeyspaceInfo) GetScheme() string {
+	if x != nil {
+		return x.Scheme
+	}
+	return ""
+}
+
+func (x *KeyspaceInfo) GetBuckets() uint32 {
+	if x != nil {
+		return x.Buckets
+	}
+	return 0
+}
+
+func (x *KeyspaceInfo) GetRetention() *durationpb.Duration {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+type CreateKeyspaceRequest struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Scheme  string                 `protobuf:"bytes,2,opt,name=scheme,proto3" json:"scheme,omitempty"`                  // "range", which is the default, "hash" or "revisioned"
+	Buckets uint32                 `protobuf:"varint,3,opt,name=buckets,proto3" json:"buckets,omitempty"`               // for "hash": the permanent number of buckets
+	SplitAt []*Boundary            `protobuf:"bytes,4,rep,name=split_at,json=splitAt,proto3" json:"split_at,omitempty"` // for "range": where further partitions start, in ascending order
+	// How long overwritten versions stay readable: at least 10 minutes, or the nodes' setting if absent.
+	Retention     *durationpb.Duration `protobuf:"bytes,5,opt,name=retention,proto3" json:"retention,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateKeyspaceRequest) Reset() {
+	*x = CreateKeyspaceRequest{}
+	mi := &file_proto_apipb_api_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateKeyspaceRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateKeyspaceRequest) ProtoMessage() {}
+
+func (x *CreateKeyspaceRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateKeyspaceRequest.ProtoReflect.Descriptor instead.
+func (*CreateKeyspaceRequest) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *CreateKeyspaceRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CreateKeyspaceRequest) GetScheme() string {
+	if x != nil {
+		return x.Scheme
+	}
+	return ""
+}
+
+func (x *CreateKeyspaceRequest) GetBuckets() uint32 {
+	if x != nil {
+		return x.Buckets
+	}
+	return 0
+}
+
+func (x *CreateKeyspaceRequest) GetSplitAt() []*Boundary {
+	if x != nil {
+		return x.SplitAt
+	}
+	return nil
+}
+
+func (x *CreateKeyspaceRequest) GetRetention() *durationpb.Duration {
+	if x != nil {
+		return x.Retention
+	}
+	return nil
+}
+
+// The first key of a partition.
+type Boundary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Boundary) Reset() {
+	*x = Boundary{}
+	mi := &file_proto_apipb_api_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Boundary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Boundary) ProtoMessage() {}
+
+func (x *Boundary) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Boundary.ProtoReflect.Descriptor instead.
+func (*Boundary) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *Boundary) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+type CreateKeyspaceResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateKeyspaceResponse) Reset() {
+	*x = CreateKeyspaceResponse{}
+	mi := &file_proto_apipb_api_proto_msgTypes[64]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateKeyspaceResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateKeyspaceResponse) ProtoMessage() {}
+
+func (x *CreateKeyspaceResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_apipb_api_proto_msgTypes[64]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateKeyspaceResponse.ProtoReflect.Descriptor instead.
+func (*CreateKeyspaceResponse) Descriptor() ([]byte, []int) {
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{64}
+}
+
 // The body of an HTTP response that reports an error, or the last line of a stream. gRPC calls
 // return a kvd.v1.Error instead.
 type ErrorResponse struct {
@@ -3964,7 +4503,7 @@ type ErrorResponse struct {
 
 func (x *ErrorResponse) Reset() {
 	*x = ErrorResponse{}
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4515,7 @@ func (x *ErrorResponse) String() string {
 func (*ErrorResponse) ProtoMessage() {}
 
 func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[57]
+	mi := &file_proto_apipb_api_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4528,7 @@ func (x *ErrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorResponse.ProtoReflect.Descriptor instead.
 func (*ErrorResponse) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{57}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ErrorResponse) GetError() *Error {
@@ -4021,7 +4560,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_proto_apipb_api_proto_msgTypes[58]
+	mi := &file_proto_apipb_api_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4033,7 +4572,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_apipb_api_proto_msgTypes[58]
+	mi := &file_proto_apipb_api_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4046,7 +4585,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_proto_apipb_api_proto_rawDescGZIP(), []int{58}
+	return file_proto_apipb_api_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *Error) GetKind() string {
@@ -4138,12 +4677,19 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x04 \x01(\fR\x06prefix\x12\x15\n" +
 	"\x03all\x18\x05 \x01(\bH\x00R\x03all\x88\x01\x01B\x06\n" +
-	"\x04_all\"\\\n" +
+	"\x04_all\"\x8c\x01\n" +
 	"\x06Expect\x12\x18\n" +
 	"\x06exists\x18\x01 \x01(\bH\x00R\x06exists\x12\x1a\n" +
 	"\aversion\x18\x02 \x01(\x04H\x00R\aversion\x12\x16\n" +
-	"\x05value\x18\x03 \x01(\fH\x00R\x05valueB\x04\n" +
-	"\x02is\"k\n" +
+	"\x05value\x18\x03 \x01(\fH\x00R\x05value\x12.\n" +
+	"\abetween\x18\x04 \x01(\v2\x12.kvd.api.v1.BoundsH\x00R\abetweenB\x04\n" +
+	"\x02is\"_\n" +
+	"\x06Bounds\x12\x1e\n" +
+	"\bat_least\x18\x01 \x01(\x03H\x00R\aatLeast\x88\x01\x01\x12\x1c\n" +
+	"\aat_most\x18\x02 \x01(\x03H\x01R\x06atMost\x88\x01\x01B\v\n" +
+	"\t_at_leastB\n" +
+	"\n" +
+	"\b_at_most\"k\n" +
 	"\n" +
 	"GetRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
@@ -4153,17 +4699,25 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"keyspaceId\"I\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12$\n" +
-	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\x7f\n" +
+	"\x04pair\x18\x02 \x01(\v2\x10.kvd.api.v1.PairR\x04pair\"\xdb\x01\n" +
 	"\vReadRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12#\n" +
 	"\x04keys\x18\x02 \x03(\v2\x0f.kvd.api.v1.KeyR\x04keys\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x1f\n" +
 	"\vkeyspace_id\x18\x04 \x01(\rR\n" +
-	"keyspaceId\"\x91\x01\n" +
+	"keyspaceId\x12\x1d\n" +
+	"\n" +
+	"for_update\x18\x05 \x01(\bR\tforUpdate\x12\x1f\n" +
+	"\vretry_token\x18\x06 \x01(\tR\n" +
+	"retryToken\x12\x1a\n" +
+	"\bpriority\x18\a \x01(\x03R\bpriority\"\xc7\x01\n" +
 	"\fReadResponse\x12&\n" +
 	"\x05pairs\x18\x01 \x03(\v2\x10.kvd.api.v1.PairR\x05pairs\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x122\n" +
-	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\"\x86\x02\n" +
+	"\tkeyspaces\x18\x03 \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12$\n" +
+	"\vretry_token\x18\x04 \x01(\tH\x00R\n" +
+	"retryToken\x88\x01\x01B\x0e\n" +
+	"\f_retry_token\"\x86\x02\n" +
 	"\vScanRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -4241,10 +4795,11 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06_value\"=\n" +
 	"\rGetTTLRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"K\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"z\n" +
 	"\x0eGetTTLResponse\x129\n" +
 	"\n" +
-	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\"\x95\x01\n" +
+	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12-\n" +
+	"\x04left\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x04left\"\x95\x01\n" +
 	"\x0fRenewTTLRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12+\n" +
@@ -4280,7 +4835,20 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
 	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12'\n" +
 	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKeyB\b\n" +
-	"\x06_delta\"=\n" +
+	"\x06_delta\"\xa9\x02\n" +
+	"\fAddIfRequest\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
+	"\x05delta\x18\x03 \x01(\x03H\x00R\x05delta\x88\x01\x01\x12+\n" +
+	"\x03ttl\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\x03ttl\x12\x19\n" +
+	"\bkeep_ttl\x18\x05 \x01(\bR\akeepTtl\x12'\n" +
+	"\x0fidempotency_key\x18\x06 \x01(\tR\x0eidempotencyKey\x12\x1e\n" +
+	"\bat_least\x18\a \x01(\x03H\x01R\aatLeast\x88\x01\x01\x12\x1c\n" +
+	"\aat_most\x18\b \x01(\x03H\x02R\x06atMost\x88\x01\x01B\b\n" +
+	"\x06_deltaB\v\n" +
+	"\t_at_leastB\n" +
+	"\n" +
+	"\b_at_most\"=\n" +
 	"\vAddResponse\x12\x10\n" +
 	"\x03sum\x18\x01 \x01(\x03R\x03sum\x12\x1c\n" +
 	"\ttimestamp\x18\x02 \x01(\x04R\ttimestamp\"\xc3\x02\n" +
@@ -4304,7 +4872,7 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x04lock\x18\x04 \x01(\tH\x00R\x04lock\x12\x1d\n" +
 	"\tleader_of\x18\x05 \x01(\tH\x00R\bleaderOf\x12\x14\n" +
 	"\x05lease\x18\x06 \x01(\x03R\x05leaseB\a\n" +
-	"\x05owner\"\xf8\x02\n" +
+	"\x05owner\"\x94\x03\n" +
 	"\rCommitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12%\n" +
 	"\x0eread_timestamp\x18\x02 \x01(\x04R\rreadTimestamp\x12%\n" +
@@ -4315,7 +4883,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\x122\n" +
 	"\tkeyspaces\x18\b \x03(\v2\x14.kvd.api.v1.KeyspaceR\tkeyspaces\x12\x1f\n" +
 	"\vretry_token\x18\t \x01(\tR\n" +
-	"retryToken\"Y\n" +
+	"retryToken\x12\x1a\n" +
+	"\bpriority\x18\n" +
+	" \x01(\x03R\bpriority\"Y\n" +
 	"\x0eCommitResponse\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x1d\n" +
 	"\awarning\x18\x02 \x01(\tH\x00R\awarning\x88\x01\x01B\n" +
@@ -4417,7 +4987,25 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
-	"\blocality\x18\x03 \x01(\tR\blocality\"8\n" +
+	"\blocality\x18\x03 \x01(\tR\blocality\"\x16\n" +
+	"\x14ListKeyspacesRequest\"O\n" +
+	"\x15ListKeyspacesResponse\x126\n" +
+	"\tkeyspaces\x18\x01 \x03(\v2\x18.kvd.api.v1.KeyspaceInfoR\tkeyspaces\"\x9d\x01\n" +
+	"\fKeyspaceInfo\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\x12\x16\n" +
+	"\x06scheme\x18\x03 \x01(\tR\x06scheme\x12\x18\n" +
+	"\abuckets\x18\x04 \x01(\rR\abuckets\x127\n" +
+	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\xc7\x01\n" +
+	"\x15CreateKeyspaceRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06scheme\x18\x02 \x01(\tR\x06scheme\x12\x18\n" +
+	"\abuckets\x18\x03 \x01(\rR\abuckets\x12/\n" +
+	"\bsplit_at\x18\x04 \x03(\v2\x14.kvd.api.v1.BoundaryR\asplitAt\x127\n" +
+	"\tretention\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\tretention\"\x1c\n" +
+	"\bBoundary\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\"\x18\n" +
+	"\x16CreateKeyspaceResponse\"8\n" +
 	"\rErrorResponse\x12'\n" +
 	"\x05error\x18\x01 \x01(\v2\x11.kvd.api.v1.ErrorR\x05error\"\xf3\x02\n" +
 	"\x05Error\x12\x12\n" +
@@ -4454,7 +5042,9 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\bRenewTTL\x12\x1b.kvd.api.v1.RenewTTLRequest\x1a\x1a.kvd.api.v1.CommitResponse\x12?\n" +
 	"\x06Commit\x12\x19.kvd.api.v1.CommitRequest\x1a\x1a.kvd.api.v1.CommitResponse\x12B\n" +
 	"\aOutcome\x12\x1a.kvd.api.v1.OutcomeRequest\x1a\x1b.kvd.api.v1.OutcomeResponse\x12>\n" +
-	"\x05Watch\x12\x18.kvd.api.v1.WatchRequest\x1a\x19.kvd.api.v1.WatchResponse0\x012\xc4\x02\n" +
+	"\x05Watch\x12\x18.kvd.api.v1.WatchRequest\x1a\x19.kvd.api.v1.WatchResponse0\x012F\n" +
+	"\bCounters\x12:\n" +
+	"\x05AddIf\x12\x18.kvd.api.v1.AddIfRequest\x1a\x17.kvd.api.v1.AddResponse2\xc4\x02\n" +
 	"\x06Leases\x12>\n" +
 	"\n" +
 	"GrantLease\x12\x1d.kvd.api.v1.GrantLeaseRequest\x1a\x11.kvd.api.v1.Lease\x129\n" +
@@ -4478,7 +5068,10 @@ const file_proto_apipb_api_proto_rawDesc = "" +
 	"\x06Leader\x12\x18.kvd.api.v1.GroupRequest\x1a\x1a.kvd.api.v1.LeaderResponse\x12E\n" +
 	"\vWatchLeader\x12\x18.kvd.api.v1.GroupRequest\x1a\x1a.kvd.api.v1.LeaderResponse0\x012G\n" +
 	"\aCluster\x12<\n" +
-	"\x05Nodes\x12\x18.kvd.api.v1.NodesRequest\x1a\x19.kvd.api.v1.NodesResponseB#Z!github.com/kvd-db/kvd/proto/apipbb\x06proto3"
+	"\x05Nodes\x12\x18.kvd.api.v1.NodesRequest\x1a\x19.kvd.api.v1.NodesResponse2\xba\x01\n" +
+	"\tKeyspaces\x12T\n" +
+	"\rListKeyspaces\x12 .kvd.api.v1.ListKeyspacesRequest\x1a!.kvd.api.v1.ListKeyspacesResponse\x12W\n" +
+	"\x0eCreateKeyspace\x12!.kvd.api.v1.CreateKeyspaceRequest\x1a\".kvd.api.v1.CreateKeyspaceResponseB#Z!github.com/kvd-db/kvd/proto/apipbb\x06proto3"
 
 var (
 	file_proto_apipb_api_proto_rawDescOnce sync.Once
@@ -4492,177 +5085,198 @@ func file_proto_apipb_api_proto_rawDescGZIP() []byte {
 	return file_proto_apipb_api_proto_rawDescData
 }
 
-var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_proto_apipb_api_proto_msgTypes = make([]protoimpl.MessageInfo, 67)
 var file_proto_apipb_api_proto_goTypes = []any{
-	(*Done)(nil),                  // 0: kvd.api.v1.Done
-	(*Pair)(nil),                  // 1: kvd.api.v1.Pair
-	(*Key)(nil),                   // 2: kvd.api.v1.Key
-	(*Keyspace)(nil),              // 3: kvd.api.v1.Keyspace
-	(*Range)(nil),                 // 4: kvd.api.v1.Range
-	(*Expect)(nil),                // 5: kvd.api.v1.Expect
-	(*GetRequest)(nil),            // 6: kvd.api.v1.GetRequest
-	(*GetResponse)(nil),           // 7: kvd.api.v1.GetResponse
-	(*ReadRequest)(nil),           // 8: kvd.api.v1.ReadRequest
-	(*ReadResponse)(nil),          // 9: kvd.api.v1.ReadResponse
-	(*ScanRequest)(nil),           // 10: kvd.api.v1.ScanRequest
-	(*ScanResponse)(nil),          // 11: kvd.api.v1.ScanResponse
-	(*CountRequest)(nil),          // 12: kvd.api.v1.CountRequest
-	(*CountResponse)(nil),         // 13: kvd.api.v1.CountResponse
-	(*ListRequest)(nil),           // 14: kvd.api.v1.ListRequest
-	(*ListResponse)(nil),          // 15: kvd.api.v1.ListResponse
-	(*Entry)(nil),                 // 16: kvd.api.v1.Entry
-	(*HistoryRequest)(nil),        // 17: kvd.api.v1.HistoryRequest
-	(*HistoryResponse)(nil),       // 18: kvd.api.v1.HistoryResponse
-	(*Version)(nil),               // 19: kvd.api.v1.Version
-	(*GetTTLRequest)(nil),         // 20: kvd.api.v1.GetTTLRequest
-	(*GetTTLResponse)(nil),        // 21: kvd.api.v1.GetTTLResponse
-	(*RenewTTLRequest)(nil),       // 22: kvd.api.v1.RenewTTLRequest
-	(*PutRequest)(nil),            // 23: kvd.api.v1.PutRequest
-	(*DeleteRequest)(nil),         // 24: kvd.api.v1.DeleteRequest
-	(*DeleteRangeRequest)(nil),    // 25: kvd.api.v1.DeleteRangeRequest
-	(*AddRequest)(nil),            // 26: kvd.api.v1.AddRequest
-	(*AddResponse)(nil),           // 27: kvd.api.v1.AddResponse
-	(*Write)(nil),                 // 28: kvd.api.v1.Write
-	(*Fence)(nil),                 // 29: kvd.api.v1.Fence
-	(*CommitRequest)(nil),         // 30: kvd.api.v1.CommitRequest
-	(*CommitResponse)(nil),        // 31: kvd.api.v1.CommitResponse
-	(*OutcomeRequest)(nil),        // 32: kvd.api.v1.OutcomeRequest
-	(*OutcomeResponse)(nil),       // 33: kvd.api.v1.OutcomeResponse
-	(*WatchRequest)(nil),          // 34: kvd.api.v1.WatchRequest
-	(*WatchResponse)(nil),         // 35: kvd.api.v1.WatchResponse
-	(*Event)(nil),                 // 36: kvd.api.v1.Event
-	(*GrantLeaseRequest)(nil),     // 37: kvd.api.v1.GrantLeaseRequest
-	(*LeaseRequest)(nil),          // 38: kvd.api.v1.LeaseRequest
-	(*Lease)(nil),                 // 39: kvd.api.v1.Lease
-	(*ListLeasesRequest)(nil),     // 40: kvd.api.v1.ListLeasesRequest
-	(*ListLeasesResponse)(nil),    // 41: kvd.api.v1.ListLeasesResponse
-	(*LockRequest)(nil),           // 42: kvd.api.v1.LockRequest
-	(*Turn)(nil),                  // 43: kvd.api.v1.Turn
-	(*UnlockRequest)(nil),         // 44: kvd.api.v1.UnlockRequest
-	(*GetLockRequest)(nil),        // 45: kvd.api.v1.GetLockRequest
-	(*Holder)(nil),                // 46: kvd.api.v1.Holder
-	(*GroupRequest)(nil),          // 47: kvd.api.v1.GroupRequest
-	(*MemberRequest)(nil),         // 48: kvd.api.v1.MemberRequest
-	(*Member)(nil),                // 49: kvd.api.v1.Member
-	(*MembersResponse)(nil),       // 50: kvd.api.v1.MembersResponse
-	(*ElectRequest)(nil),          // 51: kvd.api.v1.ElectRequest
-	(*ResignRequest)(nil),         // 52: kvd.api.v1.ResignRequest
-	(*LeaderResponse)(nil),        // 53: kvd.api.v1.LeaderResponse
-	(*NodesRequest)(nil),          // 54: kvd.api.v1.NodesRequest
-	(*NodesResponse)(nil),         // 55: kvd.api.v1.NodesResponse
-	(*Node)(nil),                  // 56: kvd.api.v1.Node
-	(*ErrorResponse)(nil),         // 57: kvd.api.v1.ErrorResponse
-	(*Error)(nil),                 // 58: kvd.api.v1.Error
-	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 60: google.protobuf.Duration
+	(*Done)(nil),                   // 0: kvd.api.v1.Done
+	(*Pair)(nil),                   // 1: kvd.api.v1.Pair
+	(*Key)(nil),                    // 2: kvd.api.v1.Key
+	(*Keyspace)(nil),               // 3: kvd.api.v1.Keyspace
+	(*Range)(nil),                  // 4: kvd.api.v1.Range
+	(*Expect)(nil),                 // 5: kvd.api.v1.Expect
+	(*Bounds)(nil),                 // 6: kvd.api.v1.Bounds
+	(*GetRequest)(nil),             // 7: kvd.api.v1.GetRequest
+	(*GetResponse)(nil),            // 8: kvd.api.v1.GetResponse
+	(*ReadRequest)(nil),            // 9: kvd.api.v1.ReadRequest
+	(*ReadResponse)(nil),           // 10: kvd.api.v1.ReadResponse
+	(*ScanRequest)(nil),            // 11: kvd.api.v1.ScanRequest
+	(*ScanResponse)(nil),           // 12: kvd.api.v1.ScanResponse
+	(*CountRequest)(nil),           // 13: kvd.api.v1.CountRequest
+	(*CountResponse)(nil),          // 14: kvd.api.v1.CountResponse
+	(*ListRequest)(nil),            // 15: kvd.api.v1.ListRequest
+	(*ListResponse)(nil),           // 16: kvd.api.v1.ListResponse
+	(*Entry)(nil),                  // 17: kvd.api.v1.Entry
+	(*HistoryRequest)(nil),         // 18: kvd.api.v1.HistoryRequest
+	(*HistoryResponse)(nil),        // 19: kvd.api.v1.HistoryResponse
+	(*Version)(nil),                // 20: kvd.api.v1.Version
+	(*GetTTLRequest)(nil),          // 21: kvd.api.v1.GetTTLRequest
+	(*GetTTLResponse)(nil),         // 22: kvd.api.v1.GetTTLResponse
+	(*RenewTTLRequest)(nil),        // 23: kvd.api.v1.RenewTTLRequest
+	(*PutRequest)(nil),             // 24: kvd.api.v1.PutRequest
+	(*DeleteRequest)(nil),          // 25: kvd.api.v1.DeleteRequest
+	(*DeleteRangeRequest)(nil),     // 26: kvd.api.v1.DeleteRangeRequest
+	(*AddRequest)(nil),             // 27: kvd.api.v1.AddRequest
+	(*AddIfRequest)(nil),           // 28: kvd.api.v1.AddIfRequest
+	(*AddResponse)(nil),            // 29: kvd.api.v1.AddResponse
+	(*Write)(nil),                  // 30: kvd.api.v1.Write
+	(*Fence)(nil),                  // 31: kvd.api.v1.Fence
+	(*CommitRequest)(nil),          // 32: kvd.api.v1.CommitRequest
+	(*CommitResponse)(nil),         // 33: kvd.api.v1.CommitResponse
+	(*OutcomeRequest)(nil),         // 34: kvd.api.v1.OutcomeRequest
+	(*OutcomeResponse)(nil),        // 35: kvd.api.v1.OutcomeResponse
+	(*WatchRequest)(nil),           // 36: kvd.api.v1.WatchRequest
+	(*WatchResponse)(nil),          // 37: kvd.api.v1.WatchResponse
+	(*Event)(nil),                  // 38: kvd.api.v1.Event
+	(*GrantLeaseRequest)(nil),      // 39: kvd.api.v1.GrantLeaseRequest
+	(*LeaseRequest)(nil),           // 40: kvd.api.v1.LeaseRequest
+	(*Lease)(nil),                  // 41: kvd.api.v1.Lease
+	(*ListLeasesRequest)(nil),      // 42: kvd.api.v1.ListLeasesRequest
+	(*ListLeasesResponse)(nil),     // 43: kvd.api.v1.ListLeasesResponse
+	(*LockRequest)(nil),            // 44: kvd.api.v1.LockRequest
+	(*Turn)(nil),                   // 45: kvd.api.v1.Turn
+	(*UnlockRequest)(nil),          // 46: kvd.api.v1.UnlockRequest
+	(*GetLockRequest)(nil),         // 47: kvd.api.v1.GetLockRequest
+	(*Holder)(nil),                 // 48: kvd.api.v1.Holder
+	(*GroupRequest)(nil),           // 49: kvd.api.v1.GroupRequest
+	(*MemberRequest)(nil),          // 50: kvd.api.v1.MemberRequest
+	(*Member)(nil),                 // 51: kvd.api.v1.Member
+	(*MembersResponse)(nil),        // 52: kvd.api.v1.MembersResponse
+	(*ElectRequest)(nil),           // 53: kvd.api.v1.ElectRequest
+	(*ResignRequest)(nil),          // 54: kvd.api.v1.ResignRequest
+	(*LeaderResponse)(nil),         // 55: kvd.api.v1.LeaderResponse
+	(*NodesRequest)(nil),           // 56: kvd.api.v1.NodesRequest
+	(*NodesResponse)(nil),          // 57: kvd.api.v1.NodesResponse
+	(*Node)(nil),                   // 58: kvd.api.v1.Node
+	(*ListKeyspacesRequest)(nil),   // 59: kvd.api.v1.ListKeyspacesRequest
+	(*ListKeyspacesResponse)(nil),  // 60: kvd.api.v1.ListKeyspacesResponse
+	(*KeyspaceInfo)(nil),           // 61: kvd.api.v1.KeyspaceInfo
+	(*CreateKeyspaceRequest)(nil),  // 62: kvd.api.v1.CreateKeyspaceRequest
+	(*Boundary)(nil),               // 63: kvd.api.v1.Boundary
+	(*CreateKeyspaceResponse)(nil), // 64: kvd.api.v1.CreateKeyspaceResponse
+	(*ErrorResponse)(nil),          // 65: kvd.api.v1.ErrorResponse
+	(*Error)(nil),                  // 66: kvd.api.v1.Error
+	(*timestamppb.Timestamp)(nil),  // 67: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),    // 68: google.protobuf.Duration
 }
 var file_proto_apipb_api_proto_depIdxs = []int32{
-	1,  // 0: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
-	2,  // 1: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
-	1,  // 2: kvd.api.v1.ReadResponse.pairs:type_name -> kvd.api.v1.Pair
-	3,  // 3: kvd.api.v1.ReadResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	1,  // 4: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
-	3,  // 5: kvd.api.v1.ScanResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	3,  // 6: kvd.api.v1.CountResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	16, // 7: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
-	3,  // 8: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
-	19, // 9: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
-	59, // 10: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
-	60, // 11: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
-	5,  // 12: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
-	60, // 13: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
-	5,  // 14: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
-	60, // 15: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
-	4,  // 16: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
-	5,  // 17: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
-	60, // 18: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
-	2,  // 19: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
-	4,  // 20: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
-	28, // 21: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
-	29, // 22: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
-	3,  // 23: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
-	36, // 24: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
-	1,  // 25: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
-	60, // 26: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	60, // 27: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	60, // 28: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
-	39, // 29: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
-	60, // 30: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
-	49, // 31: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
-	60, // 32: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
-	49, // 33: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
-	56, // 34: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
-	58, // 35: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
-	1,  // 36: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
-	6,  // 37: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
-	8,  // 38: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
-	10, // 39: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
-	12, // 40: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
-	14, // 41: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
-	17, // 42: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
-	23, // 43: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
-	24, // 44: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
-	25, // 45: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
-	26, // 46: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
-	20, // 47: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
-	22, // 48: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
-	30, // 49: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
-	32, // 50: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
-	34, // 51: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
-	37, // 52: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
-	38, // 53: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
-	38, // 54: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
-	38, // 55: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
-	40, // 56: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
-	42, // 57: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
-	44, // 58: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
-	45, // 59: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
-	48, // 60: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
-	48, // 61: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
-	47, // 62: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
-	47, // 63: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
-	51, // 64: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
-	52, // 65: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
-	47, // 66: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
-	47, // 67: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
-	54, // 68: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
-	7,  // 69: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
-	9,  // 70: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
-	11, // 71: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
-	13, // 72: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
-	15, // 73: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
-	18, // 74: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
-	31, // 75: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
-	31, // 76: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
-	31, // 77: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
-	27, // 78: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
-	21, // 79: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
-	31, // 80: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
-	31, // 81: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
-	33, // 82: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
-	35, // 83: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
-	39, // 84: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
-	39, // 85: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
-	39, // 86: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
-	0,  // 87: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
-	41, // 88: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
-	43, // 89: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
-	0,  // 90: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
-	46, // 91: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
-	49, // 92: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
-	49, // 93: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
-	50, // 94: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
-	50, // 95: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
-	43, // 96: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
-	0,  // 97: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
-	53, // 98: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
-	53, // 99: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
-	55, // 100: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
-	69, // [69:101] is the sub-list for method output_type
-	37, // [37:69] is the sub-list for method input_type
-	37, // [37:37] is the sub-list for extension type_name
-	37, // [37:37] is the sub-list for extension extendee
-	0,  // [0:37] is the sub-list for field type_name
+	6,  // 0: kvd.api.v1.Expect.between:type_name -> kvd.api.v1.Bounds
+	1,  // 1: kvd.api.v1.GetResponse.pair:type_name -> kvd.api.v1.Pair
+	2,  // 2: kvd.api.v1.ReadRequest.keys:type_name -> kvd.api.v1.Key
+	1,  // 3: kvd.api.v1.ReadResponse.pairs:type_name -> kvd.api.v1.Pair
+	3,  // 4: kvd.api.v1.ReadResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	1,  // 5: kvd.api.v1.ScanResponse.pairs:type_name -> kvd.api.v1.Pair
+	3,  // 6: kvd.api.v1.ScanResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	3,  // 7: kvd.api.v1.CountResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	17, // 8: kvd.api.v1.ListResponse.entries:type_name -> kvd.api.v1.Entry
+	3,  // 9: kvd.api.v1.ListResponse.keyspaces:type_name -> kvd.api.v1.Keyspace
+	20, // 10: kvd.api.v1.HistoryResponse.versions:type_name -> kvd.api.v1.Version
+	67, // 11: kvd.api.v1.GetTTLResponse.expires_at:type_name -> google.protobuf.Timestamp
+	68, // 12: kvd.api.v1.GetTTLResponse.left:type_name -> google.protobuf.Duration
+	68, // 13: kvd.api.v1.RenewTTLRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 14: kvd.api.v1.PutRequest.expect:type_name -> kvd.api.v1.Expect
+	68, // 15: kvd.api.v1.PutRequest.ttl:type_name -> google.protobuf.Duration
+	5,  // 16: kvd.api.v1.DeleteRequest.expect:type_name -> kvd.api.v1.Expect
+	68, // 17: kvd.api.v1.AddRequest.ttl:type_name -> google.protobuf.Duration
+	68, // 18: kvd.api.v1.AddIfRequest.ttl:type_name -> google.protobuf.Duration
+	4,  // 19: kvd.api.v1.Write.delete_range:type_name -> kvd.api.v1.Range
+	5,  // 20: kvd.api.v1.Write.expect:type_name -> kvd.api.v1.Expect
+	68, // 21: kvd.api.v1.Write.ttl:type_name -> google.protobuf.Duration
+	2,  // 22: kvd.api.v1.CommitRequest.reads:type_name -> kvd.api.v1.Key
+	4,  // 23: kvd.api.v1.CommitRequest.ranges:type_name -> kvd.api.v1.Range
+	30, // 24: kvd.api.v1.CommitRequest.writes:type_name -> kvd.api.v1.Write
+	31, // 25: kvd.api.v1.CommitRequest.fences:type_name -> kvd.api.v1.Fence
+	3,  // 26: kvd.api.v1.CommitRequest.keyspaces:type_name -> kvd.api.v1.Keyspace
+	38, // 27: kvd.api.v1.WatchResponse.events:type_name -> kvd.api.v1.Event
+	1,  // 28: kvd.api.v1.Event.prev:type_name -> kvd.api.v1.Pair
+	68, // 29: kvd.api.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	68, // 30: kvd.api.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	68, // 31: kvd.api.v1.Lease.left:type_name -> google.protobuf.Duration
+	41, // 32: kvd.api.v1.ListLeasesResponse.leases:type_name -> kvd.api.v1.Lease
+	68, // 33: kvd.api.v1.LockRequest.wait:type_name -> google.protobuf.Duration
+	51, // 34: kvd.api.v1.MembersResponse.members:type_name -> kvd.api.v1.Member
+	68, // 35: kvd.api.v1.ElectRequest.wait:type_name -> google.protobuf.Duration
+	51, // 36: kvd.api.v1.LeaderResponse.leader:type_name -> kvd.api.v1.Member
+	58, // 37: kvd.api.v1.NodesResponse.nodes:type_name -> kvd.api.v1.Node
+	61, // 38: kvd.api.v1.ListKeyspacesResponse.keyspaces:type_name -> kvd.api.v1.KeyspaceInfo
+	68, // 39: kvd.api.v1.KeyspaceInfo.retention:type_name -> google.protobuf.Duration
+	63, // 40: kvd.api.v1.CreateKeyspaceRequest.split_at:type_name -> kvd.api.v1.Boundary
+	68, // 41: kvd.api.v1.CreateKeyspaceRequest.retention:type_name -> google.protobuf.Duration
+	66, // 42: kvd.api.v1.ErrorResponse.error:type_name -> kvd.api.v1.Error
+	1,  // 43: kvd.api.v1.Error.actual:type_name -> kvd.api.v1.Pair
+	7,  // 44: kvd.api.v1.Keys.Get:input_type -> kvd.api.v1.GetRequest
+	9,  // 45: kvd.api.v1.Keys.Read:input_type -> kvd.api.v1.ReadRequest
+	11, // 46: kvd.api.v1.Keys.Scan:input_type -> kvd.api.v1.ScanRequest
+	13, // 47: kvd.api.v1.Keys.Count:input_type -> kvd.api.v1.CountRequest
+	15, // 48: kvd.api.v1.Keys.List:input_type -> kvd.api.v1.ListRequest
+	18, // 49: kvd.api.v1.Keys.History:input_type -> kvd.api.v1.HistoryRequest
+	24, // 50: kvd.api.v1.Keys.Put:input_type -> kvd.api.v1.PutRequest
+	25, // 51: kvd.api.v1.Keys.Delete:input_type -> kvd.api.v1.DeleteRequest
+	26, // 52: kvd.api.v1.Keys.DeleteRange:input_type -> kvd.api.v1.DeleteRangeRequest
+	27, // 53: kvd.api.v1.Keys.Add:input_type -> kvd.api.v1.AddRequest
+	21, // 54: kvd.api.v1.Keys.GetTTL:input_type -> kvd.api.v1.GetTTLRequest
+	23, // 55: kvd.api.v1.Keys.RenewTTL:input_type -> kvd.api.v1.RenewTTLRequest
+	32, // 56: kvd.api.v1.Keys.Commit:input_type -> kvd.api.v1.CommitRequest
+	34, // 57: kvd.api.v1.Keys.Outcome:input_type -> kvd.api.v1.OutcomeRequest
+	36, // 58: kvd.api.v1.Keys.Watch:input_type -> kvd.api.v1.WatchRequest
+	28, // 59: kvd.api.v1.Counters.AddIf:input_type -> kvd.api.v1.AddIfRequest
+	39, // 60: kvd.api.v1.Leases.GrantLease:input_type -> kvd.api.v1.GrantLeaseRequest
+	40, // 61: kvd.api.v1.Leases.RenewLease:input_type -> kvd.api.v1.LeaseRequest
+	40, // 62: kvd.api.v1.Leases.GetLease:input_type -> kvd.api.v1.LeaseRequest
+	40, // 63: kvd.api.v1.Leases.RevokeLease:input_type -> kvd.api.v1.LeaseRequest
+	42, // 64: kvd.api.v1.Leases.ListLeases:input_type -> kvd.api.v1.ListLeasesRequest
+	44, // 65: kvd.api.v1.Locks.Lock:input_type -> kvd.api.v1.LockRequest
+	46, // 66: kvd.api.v1.Locks.Unlock:input_type -> kvd.api.v1.UnlockRequest
+	47, // 67: kvd.api.v1.Locks.GetLock:input_type -> kvd.api.v1.GetLockRequest
+	50, // 68: kvd.api.v1.Groups.Join:input_type -> kvd.api.v1.MemberRequest
+	50, // 69: kvd.api.v1.Groups.UpdateMember:input_type -> kvd.api.v1.MemberRequest
+	49, // 70: kvd.api.v1.Groups.Members:input_type -> kvd.api.v1.GroupRequest
+	49, // 71: kvd.api.v1.Groups.WatchMembers:input_type -> kvd.api.v1.GroupRequest
+	53, // 72: kvd.api.v1.Groups.Elect:input_type -> kvd.api.v1.ElectRequest
+	54, // 73: kvd.api.v1.Groups.Resign:input_type -> kvd.api.v1.ResignRequest
+	49, // 74: kvd.api.v1.Groups.Leader:input_type -> kvd.api.v1.GroupRequest
+	49, // 75: kvd.api.v1.Groups.WatchLeader:input_type -> kvd.api.v1.GroupRequest
+	56, // 76: kvd.api.v1.Cluster.Nodes:input_type -> kvd.api.v1.NodesRequest
+	59, // 77: kvd.api.v1.Keyspaces.ListKeyspaces:input_type -> kvd.api.v1.ListKeyspacesRequest
+	62, // 78: kvd.api.v1.Keyspaces.CreateKeyspace:input_type -> kvd.api.v1.CreateKeyspaceRequest
+	8,  // 79: kvd.api.v1.Keys.Get:output_type -> kvd.api.v1.GetResponse
+	10, // 80: kvd.api.v1.Keys.Read:output_type -> kvd.api.v1.ReadResponse
+	12, // 81: kvd.api.v1.Keys.Scan:output_type -> kvd.api.v1.ScanResponse
+	14, // 82: kvd.api.v1.Keys.Count:output_type -> kvd.api.v1.CountResponse
+	16, // 83: kvd.api.v1.Keys.List:output_type -> kvd.api.v1.ListResponse
+	19, // 84: kvd.api.v1.Keys.History:output_type -> kvd.api.v1.HistoryResponse
+	33, // 85: kvd.api.v1.Keys.Put:output_type -> kvd.api.v1.CommitResponse
+	33, // 86: kvd.api.v1.Keys.Delete:output_type -> kvd.api.v1.CommitResponse
+	33, // 87: kvd.api.v1.Keys.DeleteRange:output_type -> kvd.api.v1.CommitResponse
+	29, // 88: kvd.api.v1.Keys.Add:output_type -> kvd.api.v1.AddResponse
+	22, // 89: kvd.api.v1.Keys.GetTTL:output_type -> kvd.api.v1.GetTTLResponse
+	33, // 90: kvd.api.v1.Keys.RenewTTL:output_type -> kvd.api.v1.CommitResponse
+	33, // 91: kvd.api.v1.Keys.Commit:output_type -> kvd.api.v1.CommitResponse
+	35, // 92: kvd.api.v1.Keys.Outcome:output_type -> kvd.api.v1.OutcomeResponse
+	37, // 93: kvd.api.v1.Keys.Watch:output_type -> kvd.api.v1.WatchResponse
+	29, // 94: kvd.api.v1.Counters.AddIf:output_type -> kvd.api.v1.AddResponse
+	41, // 95: kvd.api.v1.Leases.GrantLease:output_type -> kvd.api.v1.Lease
+	41, // 96: kvd.api.v1.Leases.RenewLease:output_type -> kvd.api.v1.Lease
+	41, // 97: kvd.api.v1.Leases.GetLease:output_type -> kvd.api.v1.Lease
+	0,  // 98: kvd.api.v1.Leases.RevokeLease:output_type -> kvd.api.v1.Done
+	43, // 99: kvd.api.v1.Leases.ListLeases:output_type -> kvd.api.v1.ListLeasesResponse
+	45, // 100: kvd.api.v1.Locks.Lock:output_type -> kvd.api.v1.Turn
+	0,  // 101: kvd.api.v1.Locks.Unlock:output_type -> kvd.api.v1.Done
+	48, // 102: kvd.api.v1.Locks.GetLock:output_type -> kvd.api.v1.Holder
+	51, // 103: kvd.api.v1.Groups.Join:output_type -> kvd.api.v1.Member
+	51, // 104: kvd.api.v1.Groups.UpdateMember:output_type -> kvd.api.v1.Member
+	52, // 105: kvd.api.v1.Groups.Members:output_type -> kvd.api.v1.MembersResponse
+	52, // 106: kvd.api.v1.Groups.WatchMembers:output_type -> kvd.api.v1.MembersResponse
+	45, // 107: kvd.api.v1.Groups.Elect:output_type -> kvd.api.v1.Turn
+	0,  // 108: kvd.api.v1.Groups.Resign:output_type -> kvd.api.v1.Done
+	55, // 109: kvd.api.v1.Groups.Leader:output_type -> kvd.api.v1.LeaderResponse
+	55, // 110: kvd.api.v1.Groups.WatchLeader:output_type -> kvd.api.v1.LeaderResponse
+	57, // 111: kvd.api.v1.Cluster.Nodes:output_type -> kvd.api.v1.NodesResponse
+	60, // 112: kvd.api.v1.Keyspaces.ListKeyspaces:output_type -> kvd.api.v1.ListKeyspacesResponse
+	64, // 113: kvd.api.v1.Keyspaces.CreateKeyspace:output_type -> kvd.api.v1.CreateKeyspaceResponse
+	79, // [79:114] is the sub-list for method output_type
+	44, // [44:79] is the sub-list for method input_type
+	44, // [44:44] is the sub-list for extension type_name
+	44, // [44:44] is the sub-list for extension extendee
+	0,  // [0:44] is the sub-list for field type_name
 }
 
 func init() { file_proto_apipb_api_proto_init() }
@@ -4677,45 +5291,49 @@ func file_proto_apipb_api_proto_init() {
 		(*Expect_Exists)(nil),
 		(*Expect_Version)(nil),
 		(*Expect_Value)(nil),
+		(*Expect_Between)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[11].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[15].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[6].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[10].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[12].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[16].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[18].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[17].OneofWrappers = []any{}
 	file_proto_apipb_api_proto_msgTypes[19].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[26].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[20].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[27].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[28].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[30].OneofWrappers = []any{
 		(*Write_Value)(nil),
 		(*Write_Delete)(nil),
 		(*Write_Add)(nil),
 		(*Write_DeleteRange)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[29].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{
 		(*Fence_Lock)(nil),
 		(*Fence_LeaderOf)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[31].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[32].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[33].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
 		(*OutcomeRequest_IdempotencyKey)(nil),
 		(*OutcomeRequest_CommitToken)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[34].OneofWrappers = []any{
+	file_proto_apipb_api_proto_msgTypes[36].OneofWrappers = []any{
 		(*WatchRequest_ResumeToken)(nil),
 		(*WatchRequest_After)(nil),
 		(*WatchRequest_Initial)(nil),
 	}
-	file_proto_apipb_api_proto_msgTypes[35].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[36].OneofWrappers = []any{}
-	file_proto_apipb_api_proto_msgTypes[58].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[37].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[38].OneofWrappers = []any{}
+	file_proto_apipb_api_proto_msgTypes[66].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_apipb_api_proto_rawDesc), len(file_proto_apipb_api_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   59,
+			NumMessages:   67,
 			NumExtensions: 0,
-			NumServices:   5,
+			NumServices:   7,
 		},
 		GoTypes:           file_proto_apipb_api_proto_goTypes,
 		DependencyIndexes: file_proto_apipb_api_proto_depIdxs,

@@ -77,7 +77,7 @@ type KeysClient interface {
 	DeleteRange(ctx context.Context, in *DeleteRangeRequest, opts ...grpc.CallOption) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*AddResponse, error)
-	// GetTTL returns the time at which a key expires.
+	// GetTTL returns the time at which a key expires, and the time left until then.
 	GetTTL(ctx context.Context, in *GetTTLRequest, opts ...grpc.CallOption) (*GetTTLResponse, error)
 	// RenewTTL gives an existing key a new TTL, and keeps its value.
 	RenewTTL(ctx context.Context, in *RenewTTLRequest, opts ...grpc.CallOption) (*CommitResponse, error)
@@ -285,7 +285,7 @@ type KeysServer interface {
 	DeleteRange(context.Context, *DeleteRangeRequest) (*CommitResponse, error)
 	// Add adds to the decimal integer in a key, and returns the sum. A missing key counts as 0.
 	Add(context.Context, *AddRequest) (*AddResponse, error)
-	// GetTTL returns the time at which a key expires.
+	// GetTTL returns the time at which a key expires, and the time left until then.
 	GetTTL(context.Context, *GetTTLRequest) (*GetTTLResponse, error)
 	// RenewTTL gives an existing key a new TTL, and keeps its value.
 	RenewTTL(context.Context, *RenewTTLRequest) (*CommitResponse, error)
@@ -707,6 +707,116 @@ var Keys_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 	},
+	Metadata: "proto/apipb/api.proto",
+}
+
+const (
+	Counters_AddIf_FullMethodName = "/kvd.api.v1.Counters/AddIf"
+)
+
+// CountersClient is the client API for Counters service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Counters adds within bounds.
+type CountersClient interface {
+	// AddIf is like Keys.Add, but fails with the kind "expectation_failed" unless the key is within
+	// bounds before the addition.
+	AddIf(ctx context.Context, in *AddIfRequest, opts ...grpc.CallOption) (*AddResponse, error)
+}
+
+type countersClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewCountersClient(cc grpc.ClientConnInterface) CountersClient {
+	return &countersClient{cc}
+}
+
+func (c *countersClient) AddIf(ctx context.Context, in *AddIfRequest, opts ...grpc.CallOption) (*AddResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddResponse)
+	err := c.cc.Invoke(ctx, Counters_AddIf_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// CountersServer is the server API for Counters service.
+// All implementations must embed UnimplementedCountersServer
+// for forward compatibility.
+//
+// Counters adds within bounds.
+type CountersServer interface {
+	// AddIf is like Keys.Add, but fails with the kind "expectation_failed" unless the key is within
+	// bounds before the addition.
+	AddIf(context.Context, *AddIfRequest) (*AddResponse, error)
+	mustEmbedUnimplementedCountersServer()
+}
+
+// UnimplementedCountersServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedCountersServer struct{}
+
+func (UnimplementedCountersServer) AddIf(context.Context, *AddIfRequest) (*AddResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddIf not implemented")
+}
+func (UnimplementedCountersServer) mustEmbedUnimplementedCountersServer() {}
+func (UnimplementedCountersServer) testEmbeddedByValue()                  {}
+
+// UnsafeCountersServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to CountersServer will
+// result in compilation errors.
+type UnsafeCountersServer interface {
+	mustEmbedUnimplementedCountersServer()
+}
+
+func RegisterCountersServer(s grpc.ServiceRegistrar, srv CountersServer) {
+	// If the following call panics, it indicates UnimplementedCountersServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Counters_ServiceDesc, srv)
+}
+
+func _Counters_AddIf_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddIfRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(CountersServer).AddIf(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Counters_AddIf_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(CountersServer).AddIf(ctx, req.(*AddIfRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Counters_ServiceDesc is the grpc.ServiceDesc for Counters service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Counters_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvd.api.v1.Counters",
+	HandlerType: (*CountersServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "AddIf",
+			Handler:    _Counters_AddIf_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
 	Metadata: "proto/apipb/api.proto",
 }
 
@@ -1673,6 +1783,156 @@ var Cluster_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Nodes",
 			Handler:    _Cluster_Nodes_Handler,
+		},
+	},
+	Streams:  []grpc.StreamDesc{},
+	Metadata: "proto/apipb/api.proto",
+}
+
+const (
+	Keyspaces_ListKeyspaces_FullMethodName  = "/kvd.api.v1.Keyspaces/ListKeyspaces"
+	Keyspaces_CreateKeyspace_FullMethodName = "/kvd.api.v1.Keyspaces/CreateKeyspace"
+)
+
+// KeyspacesClient is the client API for Keyspaces service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Keyspaces lists and creates keyspaces.
+type KeyspacesClient interface {
+	// ListKeyspaces returns the keyspaces, sorted by name, without kvd's internal ones.
+	ListKeyspaces(ctx context.Context, in *ListKeyspacesRequest, opts ...grpc.CallOption) (*ListKeyspacesResponse, error)
+	// CreateKeyspace creates a keyspace, which only an admin may do. If the name is taken, even by an
+	// earlier attempt of the same call, it fails with the kind "exists".
+	CreateKeyspace(ctx context.Context, in *CreateKeyspaceRequest, opts ...grpc.CallOption) (*CreateKeyspaceResponse, error)
+}
+
+type keyspacesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewKeyspacesClient(cc grpc.ClientConnInterface) KeyspacesClient {
+	return &keyspacesClient{cc}
+}
+
+func (c *keyspacesClient) ListKeyspaces(ctx context.Context, in *ListKeyspacesRequest, opts ...grpc.CallOption) (*ListKeyspacesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListKeyspacesResponse)
+	err := c.cc.Invoke(ctx, Keyspaces_ListKeyspaces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *keyspacesClient) CreateKeyspace(ctx context.Context, in *CreateKeyspaceRequest, opts ...grpc.CallOption) (*CreateKeyspaceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateKeyspaceResponse)
+	err := c.cc.Invoke(ctx, Keyspaces_CreateKeyspace_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+// KeyspacesServer is the server API for Keyspaces service.
+// All implementations must embed UnimplementedKeyspacesServer
+// for forward compatibility.
+//
+// Keyspaces lists and creates keyspaces.
+type KeyspacesServer interface {
+	// ListKeyspaces returns the keyspaces, sorted by name, without kvd's internal ones.
+	ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error)
+	// CreateKeyspace creates a keyspace, which only an admin may do. If the name is taken, even by an
+	// earlier attempt of the same call, it fails with the kind "exists".
+	CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error)
+	mustEmbedUnimplementedKeyspacesServer()
+}
+
+// UnimplementedKeyspacesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedKeyspacesServer struct{}
+
+func (UnimplementedKeyspacesServer) ListKeyspaces(context.Context, *ListKeyspacesRequest) (*ListKeyspacesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListKeyspaces not implemented")
+}
+func (UnimplementedKeyspacesServer) CreateKeyspace(context.Context, *CreateKeyspaceRequest) (*CreateKeyspaceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateKeyspace not implemented")
+}
+func (UnimplementedKeyspacesServer) mustEmbedUnimplementedKeyspacesServer() {}
+func (UnimplementedKeyspacesServer) testEmbeddedByValue()                   {}
+
+// UnsafeKeyspacesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to KeyspacesServer will
+// result in compilation errors.
+type UnsafeKeyspacesServer interface {
+	mustEmbedUnimplementedKeyspacesServer()
+}
+
+func RegisterKeyspacesServer(s grpc.ServiceRegistrar, srv KeyspacesServer) {
+	// If the following call panics, it indicates UnimplementedKeyspacesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Keyspaces_ServiceDesc, srv)
+}
+
+func _Keyspaces_ListKeyspaces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListKeyspacesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyspacesServer).ListKeyspaces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keyspaces_ListKeyspaces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyspacesServer).ListKeyspaces(ctx, req.(*ListKeyspacesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Keyspaces_CreateKeyspace_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateKeyspaceRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyspacesServer).CreateKeyspace(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keyspaces_CreateKeyspace_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyspacesServer).CreateKeyspace(ctx, req.(*CreateKeyspaceRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+// Keyspaces_ServiceDesc is the grpc.ServiceDesc for Keyspaces service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Keyspaces_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "kvd.api.v1.Keyspaces",
+	HandlerType: (*KeyspacesServer)(nil),
+	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "ListKeyspaces",
+			Handler:    _Keyspaces_ListKeyspaces_Handler,
+		},
+		{
+			MethodName: "CreateKeyspace",
+			Handler:    _Keyspaces_CreateKeyspace_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -27,6 +27,7 @@ func TestAPI(t *testing.T) {
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "GRPC": overGRPC,
 		"BlankArguments": blankArguments, "KeySpellings": keySpellings, "MalformedKeepsKey": malformedKeepsKey, "KeyspaceIDs": keyspaceIDs, "Releases": releases,
 		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens,
+		"BoundsAndClaims": boundsAndClaims, "Catalog": catalog, "PrintedForms": printedForms,
 		"Placeholders": placeholders, "WeakETags": weakETags, "Readiness": readiness, "BothProtocols": bothProtocols,
 	}
 	ran := 0

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
@@ -79,7 +80,7 @@ func (t *transaction) check(ctx context.Context) error {
 	case m.ReadTimestamp == 0 && len(m.Reads)+len(m.Ranges) > 0:
 		return invalid("a commit with reads or ranges must have the read_timestamp at which they were read")
 	}
-	if err := t.retry.parse(m.RetryToken); err != nil {
+	if err := cmp.Or(t.retry.parse(m.RetryToken), checkPriority(m.Priority)); err != nil {
 		return err
 	}
 	for _, k := range m.Reads {
@@ -178,8 +179,28 @@ func malformed(w *apipb.Write) string {
 		return "ttl, lease and keep_ttl apply only to value and add"
 	case w.Expect != nil && w.Expect.Is == nil:
 		return "expect must have exists, version or value"
+	case w.Expect.GetBetween() != nil:
+		return malformedBounds(w)
 	}
 	return ""
+}
+
+func malformedBounds(w *apipb.Write) string {
+	b := w.Expect.GetBetween()
+	_, adds := w.Op.(*apipb.Write_Add)
+	switch lowest, highest := limitsOf(b); {
+	case !adds:
+		return "between applies only to add"
+	case b.AtLeast == nil && b.AtMost == nil:
+		return "give at_least, at_most or both"
+	case lowest > highest:
+		return "at_least must not exceed at_most"
+	}
+	return ""
+}
+
+func limitsOf(b *apipb.Bounds) (lowest, highest int64) {
+	return *cmp.Or(b.AtLeast, new(int64(math.MinInt64))), *cmp.Or(b.AtMost, new(int64(math.MaxInt64)))
 }
 
 func (t *transaction) runPlain(ctx context.Context) (client.Timestamp, error) {
@@ -188,7 +209,7 @@ func (t *transaction) runPlain(ctx context.Context) (client.Timestamp, error) {
 
 // run commits the transaction, together with what extra writes.
 func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.Timestamp, error) {
-	var options []client.TxOption
+	options := []client.TxOption{client.WithPriority(client.Priority(t.request.Priority))}
 	if t.request.ReadTimestamp != 0 { // after a conflict, only the caller can read again
 		options = append(options, client.WithMaxAttempts(1))
 	}
@@ -247,9 +268,9 @@ func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
 }
 
 // checkExpectations evaluates the conditions as reads of the transaction, which the commit then
-// validates.
+// validates. It leaves bounds to the keys' leaders.
 func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
-	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil })
+	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
 	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
 	for i, p := range pairs {
 		if holds(conditional[i].Expect, p) {
@@ -294,7 +315,7 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		case *apipb.Write_Value:
 			tx.Put(w.Key, op.Value, lifetimeOf(w, t.lease(w.Lease))...)
 		case *apipb.Write_Add:
-			if err := t.delegate.AddIn(ctx, tx, w.Key, op.Add, lifetimeOf(w, t.lease(w.Lease))...); err != nil {
+			if err := t.add(ctx, tx, w); err != nil {
 				return err
 			}
 		case *apipb.Write_Delete:
@@ -308,6 +329,19 @@ func (t *transaction) write(ctx context.Context, whole *client.Tx) error {
 		}
 	}
 	return nil
+}
+
+func (t *transaction) add(ctx context.Context, tx *client.Tx, w *apipb.Write) error {
+	options := lifetimeOf(w, t.lease(w.Lease))
+	if b := w.Expect.GetBetween(); b != nil {
+		want := client.Between(limitsOf(b))
+		if len(options) == 0 {
+			tx.AddIf(w.Key, want, w.GetAdd())
+			return nil
+		}
+		options = append(options, client.If(want))
+	}
+	return t.delegate.AddIn(ctx, tx, w.Key, w.GetAdd(), options...)
 }
 
 // lease returns the handle of a lease, or nil for 0.

@@ -15,6 +15,8 @@ type delegate interface {
 	Resume(tx *client.Tx, at client.Timestamp, age kv.Age, lost int)
 	Losses(*client.Tx) (age kv.Age, lost int)
 	ClaimReads(ctx context.Context, tx *client.Tx, readAt client.Timestamp) bool
+	NewAge(client.Priority) kv.Age
+	GetForUpdate(ctx context.Context, s *client.Snapshot, key []byte, age kv.Age, lost int) (client.Pair, error)
 	TxKeyspace(ctx context.Context, tx *client.Tx, name string) (kv.Keyspace, error)
 	SnapshotKeyspaces(context.Context, *client.Snapshot) ([]kv.Keyspace, error)
 	CheckKey(key []byte) error

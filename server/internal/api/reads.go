@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"time"
 
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/kvd-db/kvd/client"
@@ -132,6 +134,9 @@ func (h handlers) Get(ctx context.Context, m *apipb.GetRequest) (*apipb.GetRespo
 
 // Read implements apipb.KeysServer.
 func (h handlers) Read(ctx context.Context, m *apipb.ReadRequest) (a *apipb.ReadResponse, err error) {
+	if m.ForUpdate {
+		return h.readForUpdate(ctx, m)
+	}
 	if len(m.Keys) > kv.GetManyKeysMax {
 		return nil, kv.LimitError("keys of one read", kv.GetManyKeysMax, int64(len(m.Keys)), "read the rest at the same timestamp")
 	}
@@ -209,6 +214,7 @@ func (h handlers) GetTTL(ctx context.Context, m *apipb.GetTTLRequest) (*apipb.Ge
 		at, expires, err := h.in(m.Keyspace).ExpiresAt(ctx, m.Key)
 		if expires {
 			a.ExpiresAt = timestamppb.New(at)
+			a.Left = durationpb.New(max(at.Sub(time.UnixMilli(h.router.Present().UnixMillis())), 0))
 		}
 		return err
 	})

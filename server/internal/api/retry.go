@@ -1,12 +1,14 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"math"
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -38,6 +40,35 @@ func (r *retryToken) parse(text string) error {
 		return invalid("the retry_token %.64q is malformed: pass that of the transaction's last conflict unchanged, or leave it out", text)
 	}
 	return nil
+}
+
+func checkPriority(p int64) error {
+	if int64(client.Priority(p)) != p {
+		return invalid("the priority must be from -128 to 127, got %d", p)
+	}
+	return nil
+}
+
+// readForUpdate reads and claims one key. The claim belongs to the age in the token that it returns.
+func (s *Service) readForUpdate(ctx context.Context, m *apipb.ReadRequest) (a *apipb.ReadResponse, err error) {
+	if len(m.Keys) != 1 {
+		return nil, invalid("a read with for_update takes exactly one key, got %d: claim them one by one", len(m.Keys))
+	}
+	var token retryToken
+	if err := cmp.Or(token.parse(m.RetryToken), checkPriority(m.Priority)); err != nil {
+		return nil, err
+	}
+	if token.age.IsZero() {
+		token.age = s.delegate.NewAge(client.Priority(m.Priority))
+	}
+	a = &apipb.ReadResponse{RetryToken: new(token.encode())}
+	a.ReadTimestamp, a.Keyspaces, err = s.view(ctx, m.Keyspace, m.At, func(snapshot *client.Snapshot) error {
+		in := snapshot.In(cmp.Or(m.Keys[0].Keyspace, m.Keyspace, client.KeyspaceDefault))
+		p, err := s.delegate.GetForUpdate(ctx, in, m.Keys[0].Key, token.age, token.lost)
+		a.Pairs = []*apipb.Pair{pairMessage(p, false)}
+		return err
+	})
+	return a, err
 }
 
 // retryError is a conflict, with what the caller needs for its next attempt.

@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
@@ -21,8 +22,9 @@ type Options struct {
 	Local router.Backend
 	Certs *certs.Dialer // for connections to other nodes; nil means unencrypted
 	Guard *access.Guard
-	Port  admission.Port // only its budget and sizes are used
-	Ready func() error   // the node's readiness, for the health service
+	Port  admission.Port     // only its budget and sizes are used
+	Ready func() error       // the node's readiness, for the health service
+	Audit capability.Auditor // nil if the node has no audit log
 	Log   *slog.Logger
 }
 
@@ -31,6 +33,7 @@ type Service struct {
 	guard    *access.Guard
 	port     *admission.Port
 	ready    func() error
+	audit    capability.Auditor
 	router   *router.Router
 	client   *client.Client
 	delegate delegate
@@ -49,6 +52,8 @@ type handlers struct {
 	apipb.UnimplementedLocksServer
 	apipb.UnimplementedGroupsServer
 	apipb.UnimplementedClusterServer
+	apipb.UnimplementedCountersServer
+	apipb.UnimplementedKeyspacesServer
 }
 
 // waitingCalls lists the unary methods that can wait indefinitely.
@@ -56,7 +61,7 @@ var waitingCalls = []string{apipb.Locks_Lock_FullMethodName, apipb.Groups_Elect_
 
 // New returns a Service. The caller must close it.
 func New(o Options) *Service {
-	s := &Service{guard: o.Guard, port: &o.Port, ready: o.Ready}
+	s := &Service{guard: o.Guard, port: &o.Port, ready: o.Ready, audit: o.Audit}
 	s.port.Status = func(err *kv.Error) error { return Fail(err) }
 	s.port.Exempt, s.port.Pages = map[string]bool{}, nil
 	for _, name := range waitingCalls {
@@ -68,6 +73,7 @@ func New(o Options) *Service {
 	s.delegate = nodeonly.DelegateOf(s.client).(delegate)
 	for _, d := range []*grpc.ServiceDesc{
 		&apipb.Keys_ServiceDesc, &apipb.Leases_ServiceDesc, &apipb.Locks_ServiceDesc, &apipb.Groups_ServiceDesc, &apipb.Cluster_ServiceDesc,
+		&apipb.Counters_ServiceDesc, &apipb.Keyspaces_ServiceDesc,
 	} {
 		s.descs = append(s.descs, s.wrap(d))
 	}

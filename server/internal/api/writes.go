@@ -36,12 +36,23 @@ func (h handlers) DeleteRange(ctx context.Context, m *apipb.DeleteRangeRequest) 
 
 // Add implements apipb.KeysServer.
 func (h handlers) Add(ctx context.Context, m *apipb.AddRequest) (*apipb.AddResponse, error) {
+	return h.add(ctx, m, nil)
+}
+
+// AddIf implements apipb.CountersServer. It is a method of its own, because an older node would ignore
+// bounds in a gRPC request for Add.
+func (h handlers) AddIf(ctx context.Context, m *apipb.AddIfRequest) (*apipb.AddResponse, error) {
+	plain := &apipb.AddRequest{Keyspace: m.Keyspace, Key: m.Key, Delta: m.Delta, Ttl: m.Ttl, KeepTtl: m.KeepTtl, IdempotencyKey: m.IdempotencyKey}
+	return h.add(ctx, plain, &apipb.Expect{Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: m.AtLeast, AtMost: m.AtMost}}})
+}
+
+func (h handlers) add(ctx context.Context, m *apipb.AddRequest, want *apipb.Expect) (*apipb.AddResponse, error) {
 	delta := int64(1)
 	if m.Delta != nil {
 		delta = *m.Delta
 	}
-	c, w := h.in(m.Keyspace), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
-	if m.IdempotencyKey == "" {
+	c, w := h.in(m.Keyspace), &apipb.Write{Key: m.Key, Op: &apipb.Write_Add{Add: delta}, Expect: want, Ttl: m.Ttl, KeepTtl: m.KeepTtl}
+	if m.IdempotencyKey == "" && want == nil {
 		sum, done, err := c.Add(ctx, m.Key, delta, lifetimeOf(w, nil)...)
 		return &apipb.AddResponse{Sum: sum, Timestamp: uint64(done.Timestamp)}, err
 	}

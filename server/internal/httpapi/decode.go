@@ -127,9 +127,12 @@ func parse(f protoreflect.FieldDescriptor, encoded bool, text string) (value any
 		want = "true or false"
 	case protoreflect.Int64Kind:
 		value, err = strconv.ParseInt(text, 10, 64)
+		if err != nil && (f.Name() == "lease" || f.FullName() == "kvd.api.v1.LeaseRequest.id") { // kvcli prints hexadecimal IDs
+			value, err = strconv.ParseInt(strings.TrimPrefix(text, "0x"), 16, 64)
+		}
 		want = "a 64-bit integer"
 	case protoreflect.Uint64Kind:
-		value, err = strconv.ParseUint(text, 10, 64)
+		value, err = parseTimestamp(text)
 		want = "an unsigned 64-bit integer"
 	case protoreflect.Uint32Kind:
 		var n uint64
@@ -144,6 +147,16 @@ func parse(f protoreflect.FieldDescriptor, encoded bool, text string) (value any
 		return nil, want
 	}
 	return value, ""
+}
+
+// parseTimestamp parses a decimal number, or the form NUMBER@TIME that Go and kvcli print.
+func parseTimestamp(text string) (uint64, error) {
+	digits, _, dated := strings.Cut(text, "@")
+	n, err := strconv.ParseUint(digits, 10, 64)
+	if dated && kv.Timestamp(n).String() != text {
+		return 0, strconv.ErrSyntax
+	}
+	return n, err
 }
 
 // jsonBody is a JSON document that is being decoded.

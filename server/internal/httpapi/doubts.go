@@ -18,7 +18,9 @@ const warningHeader = "Kvd-Warning"
 
 // guards lists, for each message, the fields whose absence widens a call or drops a condition.
 var guards = map[protoreflect.Name][]protoreflect.Name{
+	"AddIfRequest":       {"delta", "ttl", "idempotency_key", "at_least", "at_most"},
 	"AddRequest":         {"delta", "ttl", "idempotency_key"},
+	"Bounds":             {"at_least", "at_most"},
 	"CommitRequest":      {"read_timestamp", "reads", "ranges", "fences", "idempotency_key"},
 	"DeleteRangeRequest": {"prefix", "start", "end", "idempotency_key"},
 	"DeleteRequest":      {"expect", "idempotency_key"},

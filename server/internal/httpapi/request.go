@@ -263,7 +263,7 @@ func etag(version uint64) string { return `"` + strconv.FormatUint(version, 10) 
 // versionOf is the inverse of etag. The quotes are optional, because shells remove them. A proxy
 // that compresses a response marks its ETag as weak, but the version in it is still exact.
 func versionOf(tag string) (uint64, error) {
-	version, err := strconv.ParseUint(strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`), 10, 64)
+	version, err := parseTimestamp(strings.Trim(strings.TrimPrefix(strings.TrimSpace(tag), "W/"), `"`))
 	if err == nil && version == 0 {
 		err = errors.New("no key has the version 0")
 	}

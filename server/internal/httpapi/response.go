@@ -82,6 +82,7 @@ var statuses = map[kvpb.ErrorKind]int{
 	kvpb.ErrorKind_ERROR_KIND_KEY_NOT_FOUND:      http.StatusNotFound,
 	kvpb.ErrorKind_ERROR_KIND_NO_LEASE:           http.StatusNotFound,
 	kvpb.ErrorKind_ERROR_KIND_CONFLICT:           http.StatusConflict,
+	kvpb.ErrorKind_ERROR_KIND_EXISTS:             http.StatusConflict,
 	kvpb.ErrorKind_ERROR_KIND_ABORTED:            http.StatusConflict,
 	kvpb.ErrorKind_ERROR_KIND_FENCED:             http.StatusConflict,
 	kvpb.ErrorKind_ERROR_KIND_TOO_OLD:            http.StatusGone,

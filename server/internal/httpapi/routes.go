@@ -18,6 +18,8 @@ const keyPath = "/v1/{keyspace}/keys/{key}"
 // first routes hide none of them.
 var routes = []route{
 	{http.MethodGet, "/v1/_nodes", apipb.Cluster_Nodes_FullMethodName},
+	{http.MethodGet, "/v1/_keyspaces", apipb.Keyspaces_ListKeyspaces_FullMethodName},
+	{http.MethodPost, "/v1/_keyspaces", apipb.Keyspaces_CreateKeyspace_FullMethodName},
 	{http.MethodPost, "/v1/_outcome", apipb.Keys_Outcome_FullMethodName},
 
 	{http.MethodPost, "/v1/_leases", apipb.Leases_GrantLease_FullMethodName},
@@ -50,6 +52,7 @@ var routes = []route{
 	{http.MethodGet, "/v1/{keyspace}/list", apipb.Keys_List_FullMethodName},
 	{http.MethodGet, "/v1/{keyspace}/history/{key}", apipb.Keys_History_FullMethodName},
 	{http.MethodPost, "/v1/{keyspace}/counters/{key}", apipb.Keys_Add_FullMethodName},
+	{http.MethodPost, "/v1/{keyspace}/add-if/{key}", apipb.Counters_AddIf_FullMethodName},
 	{http.MethodGet, "/v1/{keyspace}/ttl/{key}", apipb.Keys_GetTTL_FullMethodName},
 	{http.MethodPut, "/v1/{keyspace}/ttl/{key}", apipb.Keys_RenewTTL_FullMethodName},
 	{http.MethodPost, "/v1/{keyspace}/read", apipb.Keys_Read_FullMethodName},
