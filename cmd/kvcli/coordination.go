@@ -31,6 +31,9 @@ func leaseText(id client.LeaseID) string { return strconv.FormatUint(uint64(id),
 
 func parseLease(s string) (client.LeaseID, error) {
 	id, err := strconv.ParseUint(s, 16, 64)
+	if decimal, bad := strconv.ParseInt(s, 10, 64); err != nil && bad == nil && decimal > 0 { // as the APIs print it
+		return client.LeaseID(decimal), nil
+	}
 	if err != nil || id == 0 {
 		return 0, usage("%q is not a lease ID: use the hexadecimal number that kvcli lease grant printed", s)
 	}

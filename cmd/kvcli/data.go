@@ -210,7 +210,8 @@ func newAdd(c *invocation) *cobra.Command {
 With --keep-ttl and --ttl, the key counts within a fixed window of time, as a rate limiter does.
 
 In a transaction, add does not read the key, so transactions that only add to it do not conflict. It
-therefore prints no sum, and the commit fails if the stored value is not an integer.`,
+therefore prints no sum, and the commit fails if the stored value is not an integer or is out of bounds.
+An addition with bounds must be the transaction's first write of its key.`,
 		Args:              exactly("KEY", "N"),
 		ValidArgsFunction: c.completeKey,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -226,7 +227,7 @@ therefore prints no sum, and the commit fails if the stored value is not an inte
 				return err
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				sum, done, err := flags.addTo(ctx, c, d, words[0], n)
+				sum, done, err := addWithin(ctx, c, cmd, &flags, d, words[0], n)
 				if err != nil {
 					return err
 				}
@@ -239,6 +240,8 @@ therefore prints no sum, and the commit fails if the stored value is not an inte
 		},
 	}
 	flags.add(cmd)
+	cmd.Flags().String("if-at-least", "", "`N` add only if the key holds at least this much before; exit code 4 if not")
+	cmd.Flags().String("if-at-most", "", "`N` add only if the key holds at most this much before; exit code 4 if not")
 	return cmd
 }
 

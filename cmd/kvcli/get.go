@@ -16,6 +16,7 @@ import (
 func newGet(c *invocation) *cobra.Command {
 	var bound boundFlags
 	var out string
+	var forUpdate bool
 	cmd := &cobra.Command{
 		Use:               "get KEY...",
 		Short:             "Read keys from one consistent snapshot; exit code 3 if a key is missing",
@@ -33,11 +34,13 @@ func newGet(c *invocation) *cobra.Command {
 				return err
 			case cmd.Flags().Changed("out") && (len(keys) > 1 || out == ""):
 				return usage("--out needs a file name and exactly one key; use export --to-dir to write several values")
+			case forUpdate && (len(keys) > 1 || b != store.Bound{}):
+				return usage("--for-update takes exactly one key, and none of --peek, --at, --stale-by and --max-stale")
 			case len(keys) > 1:
 				return c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.getSeveral(ctx, s, keys, b) })
 			}
 			return c.withData(cmd, func(ctx context.Context, d store.Data) error {
-				p, err := d.Get(ctx, keys[0], b)
+				p, err := getOne(ctx, d, keys[0], b, forUpdate)
 				switch {
 				case err != nil:
 					return err
@@ -50,6 +53,7 @@ func newGet(c *invocation) *cobra.Command {
 	}
 	bound.add(cmd.Flags())
 	bound.addPeek(cmd.Flags())
+	cmd.Flags().BoolVar(&forUpdate, "for-update", false, "in a transaction, make younger writers of the key wait for the commit, for at most 0.2 s")
 	cmd.Flags().StringVar(&out, "out", "", "`FILE` write only the exact bytes of the value to this file (- for standard output)")
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/session"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
@@ -33,7 +34,8 @@ a command that fails or cannot be parsed is skipped, and commit commits the othe
 begin rolls back the failed transaction.`
 
 func newBegin(c *invocation) *cobra.Command {
-	return &cobra.Command{
+	var priority int8
+	cmd := &cobra.Command{
 		Use:               "begin [ro [at TIME]]",
 		Short:             "Open a transaction",
 		Long:              beginLong,
@@ -53,9 +55,13 @@ func newBegin(c *invocation) *cobra.Command {
 			if b != (store.Bound{}) {
 				c.warnOfTime(cmd.Context(), args[2], b.StaleBy)
 			}
-			return c.withStore(cmd, func(ctx context.Context, _ store.Store) error { return c.begin(ctx, readOnly, b) })
+			return c.withStore(cmd, func(ctx context.Context, _ store.Store) error {
+				return c.begin(store.WithPriority(ctx, client.Priority(priority)), readOnly, b)
+			})
 		},
 	}
+	cmd.Flags().Int8Var(&priority, "priority", 0, "`N` hours to add to the transaction's age, from -128 to 127; the older of two competing transactions goes first")
+	return cmd
 }
 
 func completeBegin(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {

@@ -51,7 +51,8 @@ type Snapshot interface {
 
 // Begin creates a transaction, which the caller must commit or roll back.
 func (c *Client) Begin(ctx context.Context) (Tx, error) {
-	t, err := c.client.Begin(ctx)
+	priority, _ := ctx.Value(priorityKey{}).(client.Priority)
+	t, err := c.client.Begin(ctx, client.WithPriority(priority))
 	if err != nil {
 		return nil, translate(nil, err)
 	}
