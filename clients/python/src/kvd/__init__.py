@@ -23,7 +23,7 @@ from ._errors import (
 )
 from ._reader import Snapshot
 from ._transaction import Transaction
-from ._types import ABSENT, Changes, Entry, Event, Member, Pair, Range, Version
+from ._types import ABSENT, Changes, Entry, Event, Keyspace, Member, Pair, Range, Version
 from ._watch import Watch
 
 __all__ = [
@@ -40,6 +40,7 @@ __all__ = [
     "FencedError",
     "Group",
     "InvalidError",
+    "Keyspace",
     "KvdError",
     "Leadership",
     "Lease",

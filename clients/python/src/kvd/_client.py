@@ -9,7 +9,7 @@ import os
 import re
 import ssl
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
 from types import EllipsisType
@@ -19,10 +19,10 @@ from ._coordination import TTL_DEFAULT, Group, Lease, Lock, acquire
 from ._credentials import Certificates, Token
 from ._errors import ConflictError, KvdError
 from ._identity import parse_id
-from ._reader import Reader, Snapshot, pin
+from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
-from ._transaction import Transaction, checked_delta, lifetime
+from ._transaction import Transaction, bounds, checked_delta, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
     ABSENT,
@@ -30,9 +30,11 @@ from ._types import (
     Data,
     Duration,
     Json,
+    Keyspace,
     Range,
     duration_text,
     range_fields,
+    seconds_of,
     to_bytes,
     to_range,
     to_seconds,
@@ -68,6 +70,8 @@ class Client(Reader):
             uses the cluster at target. If another one replaces it there, the client logs a warning
             and adopts that for new calls, and whatever began earlier raises ClusterChangedError.
     """
+
+    _priority: int | None = None
 
     def __init__(
         self,
@@ -116,6 +120,60 @@ class Client(Reader):
         other._keyspace = name
         return other
 
+    def with_priority(self, priority: int) -> Client:
+        """Return a client whose transactions count as this many hours older, from -128 to 127.
+
+        The older of two competing transactions goes first. The clients share their connections.
+        """
+        if not -128 <= priority <= 127:
+            raise ValueError(f"the priority must be from -128 to 127, got {priority}")
+        other = copy.copy(self)
+        other._priority = priority or None
+        return other
+
+    def keyspaces(self) -> list[Keyspace]:
+        """Return the cluster's keyspaces, sorted by name."""
+        return [
+            Keyspace(k["name"], k["id"], k["scheme"], k["buckets"], seconds_of(k.get("retention")))
+            for k in self._transport.call("GET", path("_keyspaces"))["keyspaces"]
+        ]
+
+    def create_keyspace(
+        self,
+        name: str,
+        *,
+        scheme: str = "range",
+        buckets: int = 0,
+        split_at: Iterable[Data] = (),
+        retention: Duration | None = None,
+        exist_ok: bool = False,
+    ) -> Client:
+        """Create a keyspace, which only an admin may do, and return a client for it.
+
+        The call may take effect although it raises UnavailableError, or finds the name taken after
+        a lost response.
+
+        Args:
+            scheme: "range" with optional split_at, "hash" with buckets, or "revisioned".
+            retention: How long overwritten versions stay readable, at least 10 minutes.
+            exist_ok: Accept a keyspace of that name, whatever its settings. Otherwise raise a
+                KvdError of the kind "exists".
+        """
+        try:
+            self._transport.call(
+                "POST",
+                path("_keyspaces"),
+                name=name,
+                scheme=scheme,
+                buckets=buckets,
+                split_at=[{"key": key} for key in key_list(split_at)],
+                retention=duration_text(retention),
+            )
+        except KvdError as error:
+            if not (exist_ok and error.kind == "exists"):
+                raise
+        return self.keyspace(name)
+
     def close(self) -> None:
         """Close the connections. Leases are no longer renewed, and watches raise an error."""
         self._origin.close()
@@ -135,7 +193,7 @@ class Client(Reader):
         if_value: Data | EllipsisType | None = ...,
         expect: Data | EllipsisType | None = ...,
         ttl: Duration | None = None,
-        lease: Lease | None = None,
+        lease: Lease | int | None = None,
         keep_ttl: bool = False,
     ) -> int:
         """Set a key, and return its new version.
@@ -146,7 +204,7 @@ class Client(Reader):
                 no condition, and causes a warning.
             expect: Raise ExpectationError unless get would return this, so None means absent.
             ttl: Delete the key after this time. Otherwise a write makes the key permanent.
-            lease: Delete the key when this lease ends.
+            lease: Delete the key when this lease, or the lease with this ID, ends.
             keep_ttl: Keep the time at which the key expires. Then ttl applies only if it has none.
         """
         transport = self._transport  # before the lease is checked
@@ -175,18 +233,37 @@ class Client(Reader):
         self.transact(Transaction.delete_range, keys)
 
     def add(
-        self, key: Data, delta: int = 1, *, ttl: Duration | None = None, keep_ttl: bool = False
+        self,
+        key: Data,
+        delta: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        if_at_least: int | EllipsisType = ...,
+        if_at_most: int | EllipsisType = ...,
     ) -> int:
         """Add to the decimal integer in a key, and return the sum. A missing key counts as 0.
 
-        With ttl and keep_ttl, the counter starts over ttl after its first addition.
+        With ttl and keep_ttl, the counter starts over ttl after its first addition. Unless the key
+        is within if_at_least and if_at_most before the addition, raise ExpectationError.
         """
         fields = {"delta": checked_delta(delta)} | lifetime(ttl, None, keep_ttl)
-        response = self._transport.write(path(self._keyspace, "counters", to_bytes(key)), fields)
-        return int(response["sum"])
+        between = bounds(if_at_least, if_at_most)
+        target = path(self._keyspace, "add-if" if between else "counters", to_bytes(key))
+        return int(self._transport.write(target, fields | between)["sum"])
 
     def expires_at(self, key: Data) -> datetime | None:
         """Return when a key expires, or None if it has no TTL. Raise KeyError if it is missing."""
+        return self._expiry(key)[0]
+
+    def ttl(self, key: Data) -> float | None:
+        """Return the seconds until expires_at, by the cluster's clock and at least 0."""
+        at, left = self._expiry(key)
+        if at is not None and left is None:  # a node of protocol 9
+            return max(at.timestamp() - time.time(), 0)
+        return left
+
+    def _expiry(self, key: Data) -> tuple[datetime | None, float | None]:
         try:
             response = self._transport.call("GET", path(self._keyspace, "ttl", to_bytes(key)))
         except KvdError as error:
@@ -194,7 +271,8 @@ class Client(Reader):
                 raise KeyError(key) from None
             raise
         text: str | None = response.get("expires_at")
-        return None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
+        at = None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
+        return at, seconds_of(response.get("left"))
 
     def renew(self, key: Data, ttl: Duration) -> None:
         """Give a key a new TTL, and keep its value and lease. Raise KeyError if it is missing."""
@@ -275,18 +353,23 @@ class Client(Reader):
         For a retry, pass the retry_token of the ConflictError.
         """
         tx = Transaction(self._transport, self._keyspace)
-        tx._state.retry_token = retry_token
+        tx._state.retry_token, tx._state.priority = retry_token, self._priority
         return tx
 
-    def outcome(self, idempotency_key: str) -> int | None:
+    def outcome(
+        self, idempotency_key: str | None = None, *, commit_token: str | None = None
+    ) -> int | None:
         """Return the commit timestamp of the write behind an AmbiguousError.
 
         None means that it was not applied and never will be. Ask within an hour of the write.
+        For a write of the Go client or kvcli, pass the commit_token of its error instead.
         """
         transport = self._origin  # only the cluster that was sent the write knows
         while transport.successor is not None and idempotency_key not in transport.doubts:
             transport = transport.successor
-        response = transport.call("POST", path("_outcome"), idempotency_key=idempotency_key)
+        response = transport.call(
+            "POST", path("_outcome"), idempotency_key=idempotency_key, commit_token=commit_token
+        )
         return int(response["timestamp"]) if response["committed"] else None
 
     def snapshot(self, at: int | None = None) -> Snapshot:
@@ -309,6 +392,7 @@ class Client(Reader):
         after: int | Snapshot | None = None,
         initial: bool = False,
         prev: bool = False,
+        progress: bool = False,
     ) -> Watch[Changes]:
         """Yield every change to a prefix or a range once, as whole transactions in commit order.
 
@@ -320,10 +404,17 @@ class Client(Reader):
                 snapshot notices that the keyspace was dropped and created again meanwhile.
             initial: First yield all existing keys, as one Changes.
             prev: Include the previous value in each event.
+            progress: Also yield Changes without events, at the start and about once a second.
+                Save their tokens, because that of the last change becomes too old.
         """
         if isinstance(after, Snapshot):
             watch = self.watch(
-                keys, resume=resume, after=after.timestamp, initial=initial, prev=prev
+                keys,
+                resume=resume,
+                after=after.timestamp,
+                initial=initial,
+                prev=prev,
+                progress=progress,
             )
             try:
                 after.keyspace(self._keyspace)._check_id()
@@ -338,7 +429,7 @@ class Client(Reader):
         fields = range_fields(keys) | {"prev": prev}
         fields |= {"resume_token": resume, "after": after, "initial": initial or None}
         request = Request("POST", path(self._keyspace, "watch"), fields)
-        return watch_keys(Stream(self._transport, request))
+        return watch_keys(Stream(self._transport, request), progress)
 
     def lease(self, ttl: Duration = TTL_DEFAULT) -> Lease:
         """Create a lease, which ends ttl after this process last reached the cluster."""

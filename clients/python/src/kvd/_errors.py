@@ -39,7 +39,7 @@ class ConflictError(KvdError):
 
 
 class ExpectationError(KvdError):
-    """The key did not have the version or value that the write required."""
+    """The key did not have the version, value or bounds that the write required."""
 
     kind = "expectation_failed"
 

@@ -17,7 +17,7 @@ _NAMES = {"_locks": {3: "name"}, "_groups": {3: "group", 5: "name"}}
 
 # How a node of protocol 9 refuses what it lacks. The request has the same effect without it.
 _NO_FENCE_LEASE = '"lease" is not a field of Fence'
-_NO_RETRY_TOKEN = '"retry_token" is not a field of CommitRequest'
+_NO_HINT = re.compile(r'"(retry_token|priority|for_update)" is not a field of (Commit|Read)Request')
 _NO_PLACEHOLDERS = re.compile(r"(key|name|group) is given twice")
 _NO_METHOD = re.compile(r'this path takes |"\w+" is not a field of ')
 
@@ -84,8 +84,8 @@ def for_older_node(request: Request, refusal: str) -> Request | None:
     if refusal.startswith(_NO_FENCE_LEASE):
         fences = [fence | {"lease": None} for fence in fields["fences"]]
         return replace(request, fields=fields | {"fences": fences})
-    if refusal.startswith(_NO_RETRY_TOKEN):
-        return replace(request, fields=fields | {"retry_token": None})
+    if hint := _NO_HINT.match(refusal):
+        return replace(request, fields=fields | {hint[1]: None})
     if _NO_METHOD.match(refusal) and prepare(request).method != request.method:
         return replace(request, as_post=False)
     if request.placeholders and _NO_PLACEHOLDERS.match(refusal):

@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
+from types import EllipsisType
 
 from ._coordination import Leadership, Lease, Lock
 from ._errors import ConflictError, InvalidError
@@ -36,7 +37,8 @@ class _Footprint:
 
     keys: set[bytes] = field(default_factory=set)
     ranges: list[Range] = field(default_factory=list)
-    cleared: list[Range] = field(default_factory=list)  # deleted before any of the writes
+    bounded: list[Json] = field(default_factory=list)  # sent first, even if they are overwritten
+    cleared: list[Range] = field(default_factory=list)  # deleted before any other writes
     writes: dict[bytes, tuple[Json, ...]] = field(default_factory=dict)
 
     def is_cleared(self, key: bytes) -> bool:
@@ -67,6 +69,7 @@ class _State:
     ids: dict[str, int] = field(default_factory=dict)  # of the keyspaces that were read
     fences: list[Json] = field(default_factory=list)
     retry_token: str | None = None
+    priority: int | None = None
     ended: bool = False
 
     def writes(self) -> int:
@@ -129,13 +132,15 @@ class Transaction:
         self._check_open()
         return self._state.keyspaces[self._keyspace]
 
-    def _read(self, keys: list[bytes]) -> dict[bytes, bytes]:
+    def _read(self, keys: list[bytes], **claim: object) -> dict[bytes, bytes]:
         response = self._transport.call(
             "POST",
             path(self._keyspace, "read"),
             keys=[{"key": key} for key in keys],
             at=self._state.timestamp,
+            **claim,
         )
+        self._state.retry_token = response.get("retry_token", self._state.retry_token)
         self._state.note(response)
         return {pair.key: pair.value for pair in map(pair_of, response["pairs"]) if pair.version}
 
@@ -143,11 +148,23 @@ class Transaction:
         """Return the value of a key, or None if it does not exist."""
         return self.get_many([key])[0]
 
+    def get_for_update(self, key: Data) -> bytes | None:
+        """Like get, but younger writers of the key then wait for the commit, for at most 0.2 s.
+
+        Use it for the first read of a transaction on a contended key. It needs a write grant.
+        """
+        state = self._state
+        claim = {"for_update": True, "retry_token": state.retry_token, "priority": state.priority}
+        return self._get([key], **claim)[0]
+
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, with one request."""
+        return self._get(keys)
+
+    def _get(self, keys: Iterable[Data], **claim: object) -> list[bytes | None]:
         own, wanted = self._own, key_list(keys)
         needed = [key for key in wanted if not own.hides(key)]
-        stored = self._read(needed) if needed else {}
+        stored = self._read(needed, **claim) if needed else {}
         if self._conflicts:
             own.keys.update(needed)
         return [_apply(own.writes.get(key, ()), stored.get(key)) for key in wanted]
@@ -208,17 +225,36 @@ class Transaction:
         value: Data,
         *,
         ttl: Duration | None = None,
-        lease: Lease | None = None,
+        lease: Lease | int | None = None,
         keep_ttl: bool = False,
     ) -> None:
         """Set a key. The options are those of Client.put."""
         self._write(key, {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl))
 
     def add(
-        self, key: Data, delta: int = 1, *, ttl: Duration | None = None, keep_ttl: bool = False
+        self,
+        key: Data,
+        delta: int = 1,
+        *,
+        ttl: Duration | None = None,
+        keep_ttl: bool = False,
+        if_at_least: int | EllipsisType = ...,
+        if_at_most: int | EllipsisType = ...,
     ) -> None:
-        """Add to the decimal integer in a key without reading it, and so without a conflict."""
-        self._write(key, {"add": checked_delta(delta)} | lifetime(ttl, None, keep_ttl))
+        """Add to the decimal integer in a key without reading it, and so without a conflict.
+
+        The commit checks the bounds, as in Client.add. Only a key's first write may have them.
+        """
+        own, key = self._own, to_bytes(key)
+        write = {"key": key, "add": checked_delta(delta)} | lifetime(ttl, None, keep_ttl)
+        if between := bounds(if_at_least, if_at_most):
+            if key in own.writes or own.is_cleared(key):
+                raise InvalidError(
+                    f"key {key!r} is already written, so bounds cannot apply: read it"
+                )
+            write["expect"] = {"between": between}
+            own.bounded.append(write)
+        self._write(key, write)
 
     def delete(self, key: Data) -> None:
         """Delete a key, if it exists."""
@@ -268,14 +304,15 @@ class Transaction:
             place: Json = {"keyspace": name}
             reads += (place | {"key": key} for key in own.keys)
             ranges += (place | range_fields(keys) for keys in own.ranges if not keys.empty)
+            writes += (place | write for write in own.bounded)
             writes += ({"delete_range": place | range_fields(keys)} for keys in own.cleared)
-            writes += (place | write for same in own.writes.values() for write in same)
+            writes += (place | w for same in own.writes.values() for w in same if "expect" not in w)
         if not writes and not state.fences:
             return state.timestamp or 0
         fields: Json = {"reads": reads, "ranges": ranges, "writes": writes, "fences": state.fences}
         fields["read_timestamp"] = state.timestamp
         fields["keyspaces"] = [{"name": name, "id": id_} for name, id_ in state.ids.items()]
-        fields["retry_token"] = state.retry_token
+        fields |= {"retry_token": state.retry_token, "priority": state.priority}
         try:
             return int(self._transport.write(path(self._keyspace, "commit"), fields)["timestamp"])
         except ConflictError as error:
@@ -291,8 +328,16 @@ def checked_delta(delta: int) -> int:
     return delta
 
 
-def lifetime(ttl: Duration | None, lease: Lease | None, keep_ttl: bool) -> Json:
+def bounds(at_least: int | EllipsisType, at_most: int | EllipsisType) -> Json:
+    """Return the fields for the bounds that were passed. None may be an unset variable."""
+    if at_least is None or at_most is None:
+        raise TypeError("a bound must be an integer, not None")
+    return {name: n for name, n in (("at_least", at_least), ("at_most", at_most)) if n is not ...}
+
+
+def lifetime(ttl: Duration | None, lease: Lease | int | None, keep_ttl: bool) -> Json:
     """Return the fields of a write that say when its key expires."""
-    if lease:
+    if lease and not isinstance(lease, int):
         lease._check_cluster()
-    return {"ttl": duration_text(ttl), "lease": lease and lease.id, "keep_ttl": keep_ttl or None}
+        lease = lease.id
+    return {"ttl": duration_text(ttl), "lease": lease, "keep_ttl": keep_ttl or None}

@@ -65,6 +65,16 @@ class Member(NamedTuple):
     epoch: int
 
 
+class Keyspace(NamedTuple):
+    """A keyspace's settings. The retention is in seconds, or None if the nodes' setting applies."""
+
+    name: str
+    id: int
+    scheme: str
+    buckets: int
+    retention: float | None
+
+
 @dataclass(frozen=True, init=False)
 class Range:
     """The keys from start up to but excluding end. An end of None means no upper bound."""
@@ -126,6 +136,10 @@ def to_seconds(duration: Duration) -> float:
 
 def duration_text(duration: Duration | None) -> str | None:
     return None if duration is None else f"{to_seconds(duration):.6f}s"
+
+
+def seconds_of(text: str | None) -> float | None:
+    return None if text is None else float(text.removesuffix("s"))
 
 
 def encode(value: Any) -> Any:

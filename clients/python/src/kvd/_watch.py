@@ -150,7 +150,7 @@ class Watch(Generic[T]):
         self.close()
 
 
-def watch_keys(stream: Stream) -> Watch[Changes]:
+def watch_keys(stream: Stream, progress: bool) -> Watch[Changes]:
     """Combine the messages of a watch of keys into whole transactions."""
 
     def transactions() -> Generator[list[Changes], None, None]:
@@ -164,7 +164,7 @@ def watch_keys(stream: Stream) -> Watch[Changes]:
             if token := message.get("resume_token"):
                 initial = fields["initial"]
                 fields.update(resume_token=token, after=None, initial=None)
-                yield [Changes(events, token)] if events or initial else []
+                yield [Changes(events, token)] if events or initial or progress else []
                 events = []
 
     return Watch(stream, transactions())
