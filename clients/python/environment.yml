@@ -6,6 +6,7 @@ dependencies:
   - pip
   - setuptools
   - pytest
+  - greenlet
   - ruff=0.16
   - mypy=1.20
   - nodejs>=22.18

@@ -1,7 +1,7 @@
 """Client for kvd, a distributed transactional key-value database.
 
 Start with Client. Keys and values are bytes, and a str stands for its UTF-8 encoding. Durations
-are seconds or timedeltas. Versions and timestamps are integers.
+are seconds or timedeltas. Versions and timestamps are integers. kvd.aio has the asyncio client.
 """
 
 from . import tuples
@@ -23,6 +23,7 @@ from ._errors import (
 )
 from ._reader import Snapshot
 from ._transaction import Transaction
+from ._transport import record_writes
 from ._types import ABSENT, Changes, Entry, Event, Keyspace, Member, Pair, Range, Version
 from ._watch import Watch
 
@@ -57,5 +58,6 @@ __all__ = [
     "UnavailableError",
     "Version",
     "Watch",
+    "record_writes",
     "tuples",
 ]

@@ -15,13 +15,14 @@ from pathlib import Path
 from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeVar
 
-from ._coordination import TTL_DEFAULT, Group, Lease, Lock, acquire
+from ._coordination import TTL_DEFAULT, AnyLease, Group, Lease, Lock, acquire, grant
 from ._credentials import Certificates, Token
 from ._errors import ConflictError, KvdError
 from ._identity import parse_id
 from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
+from ._runtime import Runtime
 from ._transaction import Transaction, bounds, checked_delta, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
@@ -71,6 +72,7 @@ class Client(Reader):
             and adopts that for new calls, and whatever began earlier raises ClusterChangedError.
     """
 
+    _runtime_type = Runtime
     _priority: int | None = None
 
     def __init__(
@@ -102,7 +104,8 @@ class Client(Reader):
         )
         stated = None if cluster_id is None else parse_id(cluster_id)
         login = None if secret is None else Token(secret)
-        super().__init__(Transport(seeds, tls, login, timeout, discover, stated), keyspace)
+        transport = Transport(self._runtime_type(), seeds, tls, login, timeout, discover, stated)
+        super().__init__(transport, keyspace)
 
     @property
     def _transport(self) -> Transport:
@@ -193,7 +196,7 @@ class Client(Reader):
         if_value: Data | EllipsisType | None = ...,
         expect: Data | EllipsisType | None = ...,
         ttl: Duration | None = None,
-        lease: Lease | int | None = None,
+        lease: AnyLease | int | None = None,
         keep_ttl: bool = False,
     ) -> int:
         """Set a key, and return its new version.
@@ -309,10 +312,19 @@ class Client(Reader):
         call. If the function refers to another iterator, a retry causes a warning, or InvalidError
         if it makes fewer writes.
         """
+        return self._transact(function, function, args, kwargs)
+
+    def _transact(
+        self,
+        function: Callable[..., object],
+        call: Callable[..., T],
+        args: Sequence[object],
+        kwargs: Json,
+    ) -> T:
+        """Run the attempts of transact. call is the user's function, or an adapter for it."""
         transport = self._transport
         deadline, conflicts = now() + transport.timeout, itertools.count()
         positional, named = [Argument(a) for a in args], {k: Argument(a) for k, a in kwargs.items()}
-        call: Callable[..., T] = function
         spent: list[object] = []
         writes = 0
         retry_token: str | None = None
@@ -343,7 +355,7 @@ class Client(Reader):
                 writes = tx._state.writes()
                 retry_token = conflict.retry_token
                 if not conflict.claimed:
-                    time.sleep(backoff(next(conflicts)))
+                    transport.runtime.sleep(backoff(next(conflicts)))
             else:
                 return result
 
@@ -433,7 +445,7 @@ class Client(Reader):
 
     def lease(self, ttl: Duration = TTL_DEFAULT) -> Lease:
         """Create a lease, which ends ttl after this process last reached the cluster."""
-        return Lease(self._transport, ttl)
+        return grant(self._transport, ttl)
 
     def lock(self, name: str, *, ttl: Duration = TTL_DEFAULT, wait: Duration | None = None) -> Lock:
         """Block until the lock is acquired. Raise TimeoutError if the wait ends first.
@@ -450,7 +462,7 @@ class Client(Reader):
 
     def group(self, name: str) -> Group:
         """Return the group with a name. All keyspaces share the names of groups."""
-        return Group(self._transport, name)
+        return Group(self._origin, name)
 
 
 def _condition(

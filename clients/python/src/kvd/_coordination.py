@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import math
 import os
 import threading
 from collections.abc import Callable, Iterator
+from typing import Protocol
 
 from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
 from ._request import Request, path
@@ -16,6 +18,14 @@ from ._watch import Stream, Watch, watch_state
 
 TTL_DEFAULT = 10.0  # outlasts the election of a new leader in the cluster
 _WAIT_MAX = 5.0  # a longer wait is split into requests, so that a frozen node is noticed
+
+
+class AnyLease(Protocol):
+    """A lease of the synchronous or the asyncio client."""
+
+    id: int
+
+    def _check_cluster(self) -> None: ...
 
 
 class Lease:
@@ -34,10 +44,10 @@ class Lease:
         self._pid = os.getpid()
         self._cause: KvdError | None = None  # the error that ended the renewals
         self._verify: Callable[[], None] | None = None  # runs after each renewal
-        self._ended = threading.Event()
+        self._ended = transport.runtime.event()
         self._mutex = threading.Lock()
         self._deadline = response.sent + self.ttl
-        threading.Thread(target=self._keep_alive, name="kvd-lease", daemon=True).start()
+        transport.runtime.start("kvd-lease", self._keep_alive)
 
     @property
     def _inherited(self) -> bool:
@@ -104,23 +114,37 @@ class Lease:
         self.revoke()
 
 
+def grant(transport: Transport, ttl: Duration) -> Lease:
+    return transport.runtime.shield(lambda: Lease(transport, ttl), Lease.revoke)
+
+
 @contextlib.contextmanager
 def _revoked_on_error(lease: Lease) -> Iterator[Lease]:
     try:
         yield lease
     except BaseException:
         with contextlib.suppress(KvdError):
-            lease.revoke()
+            lease._transport.runtime.clean_up(lease.revoke)
         raise
 
 
-def _take_turn(lease: Lease, queue: str, wait: Duration | None) -> int:
-    """Wait in the queue of a lock or an election, and return the token, or 0 after the wait."""
+def _take_turn(
+    lease: Lease, queue: str, wait: Duration | None, withdraw: Callable[[], None] | None = None
+) -> int:
+    """Wait in the queue of a lock or an election, and return the token, or 0 after the wait.
+
+    If the lease outlives a cancellation, pass withdraw. The request in flight may still join the
+    queue, so withdraw is called once that has ended.
+    """
     end = math.inf if wait is None else now() + to_seconds(wait)
     while True:
         part = max(min(end - now(), _WAIT_MAX), 0)
         fields = {"lease": lease.id, "wait": duration_text(part), "keep_place": True}
-        turn = lease._transport.send(Request("POST", queue, fields), wait=part).json()
+        ask = functools.partial(lease._transport.send, Request("POST", queue, fields), wait=part)
+        if withdraw is None:
+            turn = ask().json()
+        else:
+            turn = lease._transport.runtime.shield(ask, lambda _: withdraw(), lease).json()
         if not lease.alive:
             raise _loss("the lease could not be renewed during the wait", lease._cause)
         if turn["acquired"] or now() >= end:
@@ -217,10 +241,10 @@ class Lock:
 
 
 def acquire(transport: Transport, name: str, ttl: Duration, wait: Duration | None) -> Lock | None:
-    with _revoked_on_error(Lease(transport, ttl)) as lease:
+    with _revoked_on_error(grant(transport, ttl)) as lease:
         if token := _take_turn(lease, path("_locks", name), wait):
             return Lock(name, lease, token)
-    lease.revoke()
+    transport.runtime.shield(lease.revoke)
     return None
 
 
@@ -240,7 +264,7 @@ class Group:
 
     def join(self, name: str, data: Data = b"", *, ttl: Duration = TTL_DEFAULT) -> Membership:
         """Become a member until you leave or die. A member with the same name is replaced."""
-        with _revoked_on_error(Lease(self._transport, ttl)) as lease:
+        with _revoked_on_error(grant(self._transport, ttl)) as lease:
             member = lease._transport.call(
                 "POST", self._path("members", name), lease=lease.id, data=to_bytes(data)
             )
@@ -285,16 +309,15 @@ class Membership:
         """Block until this member leads the group. Raise TimeoutError if the wait ends first."""
         if self.lease._inherited:
             raise LeaseLostError("the membership belongs to the parent process: join again")
+        runtime, queue = self.lease._transport.runtime, self.group._path("candidates", self.name)
+        runtime.settle(self.lease)  # a late withdrawal would end the new leadership
         try:
-            token = _take_turn(self.lease, self.group._path("candidates", self.name), wait)
+            token = _take_turn(self.lease, queue, wait, self._withdraw)
         except BaseException:
-            try:
-                self._call("DELETE", "candidates")
-            except KvdError:  # the member must not become a leader without knowing it
-                self.leave()
+            runtime.clean_up(self._withdraw, self.lease)
             raise
         if not token:
-            self._call("DELETE", "candidates")
+            runtime.shield(lambda: self._call("DELETE", "candidates"), owner=self.lease)
             raise TimeoutError(f"group {self.group.name!r} still has another leader")
         if self._leadership is None or self._leadership.token != token:
             if self._leadership is not None:
@@ -302,6 +325,14 @@ class Membership:
             self._leadership = Leadership(self, token)
         self._leadership._over = False  # an attempt to resign may have failed
         return self._leadership
+
+    def _withdraw(self) -> None:
+        if self._leadership is not None:
+            self._leadership._over = True
+        try:
+            self._call("DELETE", "candidates")
+        except KvdError:  # the member must not become a leader without knowing it
+            self.leave()
 
     def leave(self) -> None:
         """End the membership, along with its leadership."""

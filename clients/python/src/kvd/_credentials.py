@@ -41,11 +41,15 @@ class Certificates:
             self._identified = True
         return context
 
-    def wrap_socket(self, sock: socket.socket, *, server_hostname: str) -> socket.socket:
+    def wrap_socket(
+        self, sock: socket.socket, *, server_hostname: str, do_handshake_on_connect: bool = True
+    ) -> ssl.SSLSocket:
         with contextlib.suppress(OSError):  # the files may be in the middle of a renewal
             self._context = self._load()
         name = server_hostname if self._foreign else _NODE_NAME
-        return self._context.wrap_socket(sock, server_hostname=name)
+        return self._context.wrap_socket(
+            sock, server_hostname=name, do_handshake_on_connect=do_handshake_on_connect
+        )
 
 
 class Token:

@@ -8,7 +8,7 @@ import functools
 import inspect
 import io
 import itertools
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 from ._errors import InvalidError
@@ -21,6 +21,8 @@ _SEARCH_WIDTH = 100  # the search runs after each conflict, so it must stay chea
 def _one_shot(value: object) -> bool:
     if isinstance(value, io.IOBase):
         return not value.closed and value.readable()
+    if isinstance(value, AsyncIterator):
+        return True
     return isinstance(value, Iterator) and not isinstance(value, itertools.count | itertools.cycle)
 
 
@@ -49,7 +51,7 @@ class Argument:
         self._position: int | None = None
         self._items: Iterator[object] | None = None
         self._attempts: list[_Replayed] = []
-        if not _one_shot(value):
+        if not _one_shot(value) or isinstance(value, AsyncIterator):
             return
         if isinstance(value, io.IOBase):
             with contextlib.suppress(OSError):  # such as a pipe

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import EllipsisType
 
-from ._coordination import Leadership, Lease, Lock
+from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
 from ._request import path
@@ -164,10 +164,12 @@ class Transaction:
     def _get(self, keys: Iterable[Data], **claim: object) -> list[bytes | None]:
         own, wanted = self._own, key_list(keys)
         needed = [key for key in wanted if not own.hides(key)]
+        # Another task may write during the read.
+        writes = [own.writes.get(key, ()) for key in wanted]
         stored = self._read(needed, **claim) if needed else {}
         if self._conflicts:
             own.keys.update(needed)
-        return [_apply(own.writes.get(key, ()), stored.get(key)) for key in wanted]
+        return list(map(_apply, writes, map(stored.get, wanted)))
 
     def scan(
         self,
@@ -225,7 +227,7 @@ class Transaction:
         value: Data,
         *,
         ttl: Duration | None = None,
-        lease: Lease | int | None = None,
+        lease: AnyLease | int | None = None,
         keep_ttl: bool = False,
     ) -> None:
         """Set a key. The options are those of Client.put."""
@@ -335,7 +337,7 @@ def bounds(at_least: int | EllipsisType, at_most: int | EllipsisType) -> Json:
     return {name: n for name, n in (("at_least", at_least), ("at_most", at_most)) if n is not ...}
 
 
-def lifetime(ttl: Duration | None, lease: Lease | int | None, keep_ttl: bool) -> Json:
+def lifetime(ttl: Duration | None, lease: AnyLease | int | None, keep_ttl: bool) -> Json:
     """Return the fields of a write that say when its key expires."""
     if lease and not isinstance(lease, int):
         lease._check_cluster()

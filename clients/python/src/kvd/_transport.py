@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import http.client
 import json
 import logging
@@ -11,15 +12,14 @@ import random
 import re
 import socket
 import ssl
-import threading
 import time
 import uuid
 from collections import deque
 from collections.abc import Iterator, Sequence
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
-from queue import SimpleQueue
 
-from ._credentials import Certificates, Token
+from ._credentials import Token
 from ._errors import (
     AmbiguousError,
     ClusterChangedError,
@@ -32,10 +32,11 @@ from ._errors import (
 )
 from ._identity import ask_over_grpc, majority
 from ._request import Prepared, Request, for_older_node, path, prepare
+from ._runtime import Job, Runtime, Tls
 from ._types import Json
 
 _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
-_IDLE_CONNECTIONS_MAX = 32
+IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
 _DOUBTS_MAX = 4096
 _IDLE_AFTER = 0.5  # the longest pause between two attempts
@@ -50,6 +51,25 @@ _PROGRAM = {"Sec-Kvd-Client": "python"}
 # A node returns these errors only after it has made sure that no attempt of the write can commit.
 _SEALED = {"aborted", "conflict", "expectation_failed", "fenced", "no_lease", "too_old"}
 _OTHER_CLUSTER = re.compile(r"this node belongs to cluster (\d+),")
+
+
+_recorders: ContextVar[tuple[list[str], ...]] = ContextVar("kvd.record_writes", default=())
+
+
+@contextlib.contextmanager
+def record_writes() -> Iterator[list[str]]:
+    """Collect the idempotency keys of the writes in a with statement, before each is sent.
+
+    If a call is cancelled or interrupted, pass its last key to Client.outcome. Its earlier keys
+    belong to attempts that failed, and without a key it has written nothing. Tasks that are
+    created in the statement add their keys too, so give each call a statement of its own.
+    """
+    keys: list[str] = []
+    previous = _recorders.set((*_recorders.get(), keys))
+    try:
+        yield keys
+    finally:
+        _recorders.reset(previous)
 
 
 def now() -> float:
@@ -88,8 +108,8 @@ class Connection(http.client.HTTPConnection):
 
     def connect(self) -> None:
         try:
-            super().connect()
-            self.sock = self._transport.secure(self.sock, self.host)
+            via = self._transport
+            self.sock = via.runtime.connect(self.host, self.port, self.timeout, via._tls)
         except OSError as cause:
             raise self._failure(cause, UnavailableError) from cause
 
@@ -284,13 +304,15 @@ class Transport:
 
     def __init__(
         self,
+        runtime: Runtime,
         seeds: Sequence[str],
-        tls: Certificates | ssl.SSLContext | None,
+        tls: Tls | None,
         token: Token | None,
         timeout: float,
         discover: bool,
         stated: int | None = None,
     ) -> None:
+        self.runtime = runtime
         self.cluster = stated  # None until a seed has responded; 0 if none could name its cluster
         self.successor: Transport | None = None
         self.doubts: deque[str] = deque(maxlen=_DOUBTS_MAX)  # the keys of ambiguous writes
@@ -301,7 +323,7 @@ class Transport:
         self._probe_at = 0.0
         self._once: dict[str, int] = {}  # setdefault is atomic, and unlike a lock survives a fork
         self._used = now()  # when the last attempt began
-        self._checker: threading.Thread | None = None
+        self._checker: Job | None = None
         self.timeout = timeout
         self.closed = False
         self._tls = tls
@@ -311,9 +333,6 @@ class Transport:
         self._discover_at = 0.0 if discover else float("inf")
         self._idle: deque[Connection] = deque()
         self._pid = os.getpid()
-
-    def secure(self, sock: socket.socket, host: str) -> socket.socket:
-        return sock if self._tls is None else self._tls.wrap_socket(sock, server_hostname=host)
 
     def headers(self) -> dict[str, str]:
         headers = _PROGRAM | {"Content-Type": "application/json"}
@@ -339,7 +358,8 @@ class Transport:
 
     def _survey(self, addresses: Sequence[str], wait: float) -> Iterator[tuple[str, int]]:
         """Ask addresses in parallel, and yield those that respond, with their clusters."""
-        results: SimpleQueue[tuple[str, int | None]] = SimpleQueue()
+        results: deque[tuple[str, int | None]] = deque()
+        arrived = self.runtime.event()
 
         def ask(address: str) -> None:
             cluster = None
@@ -349,15 +369,21 @@ class Transport:
                 with contextlib.closing(connection), contextlib.suppress(KvdError):
                     cluster = connection.identify()
             finally:
-                results.put((address, cluster))
+                results.append((address, cluster))
+                arrived.set()
 
         for address in (distinct := set(addresses)):
             try:
-                threading.Thread(target=ask, args=(address,), name="kvd-ask", daemon=True).start()
+                self.runtime.start("kvd-ask", functools.partial(ask, address))
             except RuntimeError:  # the interpreter is shutting down
                 ask(address)
         for _ in distinct:
-            address, cluster = results.get()
+            while not results:
+                if self.closed:  # closing may have cancelled the jobs
+                    return
+                arrived.wait(wait)
+                arrived.clear()
+            address, cluster = results.popleft()
             if cluster is not None:
                 yield address, cluster
 
@@ -417,12 +443,10 @@ class Transport:
             f"{self.cluster or 'unknown'}: check the address"
         )
 
-    def _start_check(self) -> threading.Thread | None:
+    def _start_check(self) -> Job | None:
         if not (self._checker and self._checker.is_alive()):
-            checker = threading.Thread(target=self._check_replaced, name="kvd-check", daemon=True)
             with contextlib.suppress(RuntimeError):  # the interpreter is shutting down
-                checker.start()
-                self._checker = checker
+                self._checker = self.runtime.start("kvd-check", self._check_replaced)
         return self._checker
 
     def _check_replaced(self) -> None:
@@ -440,7 +464,9 @@ class Transport:
             return  # a seed that has always been wrong must not take over during a restart
         address = seeds[0]
         discover = self._discover_at != float("inf")
-        successor = Transport(self.seeds, self._tls, self._token, self.timeout, discover)
+        successor = Transport(
+            self.runtime, self.seeds, self._tls, self._token, self.timeout, discover
+        )
         successor.cluster, successor.current = cluster, address
         if self._once.setdefault("successor", id(successor)) == id(successor):
             logging.getLogger("kvd").warning(
@@ -468,7 +494,7 @@ class Transport:
         if not unknown or now() < self._probe_at:
             return
         self._probe_at = now() + _GONE_AFTER
-        sample, done = random.sample(unknown, min(len(unknown), _PROBES_MAX)), threading.Event()
+        sample, done = random.sample(unknown, min(len(unknown), _PROBES_MAX)), self.runtime.event()
 
         def probe() -> None:
             for address, cluster in self._survey(sample, _GONE_AFTER):
@@ -478,7 +504,7 @@ class Transport:
             done.set()
 
         try:
-            threading.Thread(target=probe, name="kvd-probe", daemon=True).start()
+            self.runtime.start("kvd-probe", probe)
         except RuntimeError:  # the interpreter is shutting down
             self._reached.update(sample)
         else:
@@ -527,7 +553,7 @@ class Transport:
         response = connection.begin(target, prepared.method, prepared.body, limit)
         with connection.guarded():
             content = response.read()
-        if self.closed or len(self._idle) >= _IDLE_CONNECTIONS_MAX:
+        if self.closed or len(self._idle) >= IDLE_CONNECTIONS_MAX:
             connection.close()
         else:
             self._idle.append(connection)
@@ -544,9 +570,20 @@ class Transport:
         wait is how long the node is expected to hold the request, as given in its field "wait".
         """
         timeout = self.timeout if timeout is None else timeout
+        deadline = now() + wait + timeout
+        if request.path.startswith(("/v1/_leases", "/v1/_locks", "/v1/_groups", "/v1/_outcome")):
+            return self._send(request, timeout, wait, deadline)  # a renewal must never queue
+        # Requests that wait for a claim must not hold up the reads and the commit of its owner.
+        lane = "write" if request.idempotency_key else "read"
+        claims = request.fields.get("for_update")
+        if request.fields.get("retry_token"):
+            lane += " of a claim's owner"
+        with self.runtime.slot("claiming " + lane if claims else lane):
+            return self._send(request, timeout, wait, deadline)
+
+    def _send(self, request: Request, timeout: float, wait: float, deadline: float) -> Response:
         key = request.idempotency_key
         prepared = prepare(request)
-        deadline = now() + wait + timeout
         # A frozen node must not use up the timeout, but a slow request must get enough time.
         limit = wait + max(timeout / 10, 0.5) + len(prepared.body or b"") / _BYTES_PER_SECOND_MIN
         in_doubt, blind, failures = False, False, Failures(self)
@@ -585,7 +622,7 @@ class Transport:
             if self.current == address:  # unless another thread has moved on already
                 self.current = following
                 self._drop_idle()
-            time.sleep(failures.pause())
+            self.runtime.sleep(failures.pause())
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
             doubt.idempotency_key = key
@@ -616,12 +653,18 @@ class Transport:
         deadline = now() + self.timeout
         while True:
             request = Request(method, path, fields, uuid.uuid4().hex)
+            for keys in _recorders.get():
+                keys.append(request.idempotency_key)
             try:
                 return self.send(request, timeout=deadline - now()).json()
             except ConflictError:
                 # A write that depends on no reads can lose only to its own earlier attempt.
                 if fields.get("read_timestamp") or now() > deadline:
                     raise
+            except BaseException as error:
+                if not isinstance(error, KvdError):  # such as a cancellation
+                    self.doubts.append(request.idempotency_key)
+                raise
 
     def _discover(self, address: str) -> None:
         """Occasionally ask a node that has just responded for the addresses of the others."""

@@ -28,7 +28,7 @@ class Stream:
     def __init__(self, transport: Transport, request: Request) -> None:
         self.request = request  # for the next connection
         self._transport = transport
-        self._closed = threading.Event()
+        self._closed = transport.runtime.event()
         self._socket: socket.socket | None = None
         self._pid = os.getpid()  # of the process that opened the socket
 
@@ -40,7 +40,7 @@ class Stream:
         self._closed.set()
         if (sock := self._socket) and not self._inherited():
             with contextlib.suppress(OSError):  # it may be closed already
-                socket.socket.shutdown(sock, socket.SHUT_RDWR)  # wakes a thread that is reading
+                self._transport.runtime.interrupt(sock)
 
     def messages(self) -> Generator[Json | None, None, None]:
         """Yield each message, and None after each lost connection.

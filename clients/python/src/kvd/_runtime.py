@@ -1,0 +1,81 @@
+"""Every way in which the client waits. No other module may block, sleep or start a thread."""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable
+from typing import Protocol, TypeVar
+
+from ._credentials import Certificates
+
+T = TypeVar("T")
+Tls = Certificates | ssl.SSLContext
+
+
+class Event(Protocol):
+    def set(self) -> None: ...
+    def clear(self) -> None: ...
+    def is_set(self) -> bool: ...
+    def wait(self, timeout: float | None = None) -> bool: ...
+
+
+class Job(Protocol):
+    def is_alive(self) -> bool: ...
+    def join(self, timeout: float | None = None) -> None: ...
+
+
+class Runtime:
+    """Waits by blocking a thread. The asyncio client runs the same logic on a subclass."""
+
+    def connect(
+        self, host: str, port: int, timeout: float | None, tls: Tls | None
+    ) -> socket.socket:
+        sock = socket.create_connection((host, port), timeout)
+        try:
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            return sock if tls is None else tls.wrap_socket(sock, server_hostname=host)
+        except BaseException:
+            sock.close()
+            raise
+
+    def interrupt(self, sock: socket.socket) -> None:
+        """Wake the reader of a socket."""
+        socket.socket.shutdown(sock, socket.SHUT_RDWR)
+
+    def sleep(self, seconds: float) -> None:
+        time.sleep(seconds)
+
+    def event(self) -> Event:
+        return threading.Event()
+
+    def start(self, name: str, function: Callable[[], object]) -> Job:
+        """Run a function in the background. Raise RuntimeError if the interpreter is ending."""
+        thread = threading.Thread(target=function, name=name, daemon=True)
+        thread.start()
+        return thread
+
+    def slot(self, lane: str) -> contextlib.AbstractContextManager[None]:
+        """Limit the concurrent requests of one kind. The number of threads does that already."""
+        return contextlib.nullcontext()
+
+    # The other methods matter only if the caller can be cancelled, which a thread cannot.
+
+    def shield(
+        self,
+        function: Callable[[], T],
+        undo: Callable[[T], object] | None = None,
+        owner: object = None,
+    ) -> T:
+        """Run a function to its end. If the caller is cancelled, undo gets the result instead."""
+        return function()
+
+    def clean_up(self, function: Callable[[], object], owner: object = None) -> None:
+        """Like shield, for a caller that handles an exception, which must not be delayed long."""
+        function()
+
+    def settle(self, owner: object) -> None:
+        """Wait for the work that cancelled calls of shield and clean_up have left for an owner."""

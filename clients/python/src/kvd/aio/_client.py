@@ -1,0 +1,216 @@
+"""Clients, snapshots and transactions."""
+
+from __future__ import annotations
+
+import asyncio
+import copy
+import functools
+import inspect
+import os
+import ssl
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast
+
+from .. import _client, _reader, _transaction
+from .._coordination import TTL_DEFAULT
+from .._types import Changes, Data, Duration, Json, Range, to_range
+from ._adapters import Facade, Opening, awaited, immediate, iterated, unwrapped
+from ._bridge import run, suspend
+from ._handles import Group, Leadership, Lease, Lock, Watch
+from ._runtime import Tasks
+
+P = ParamSpec("P")
+R = TypeVar("R", bound=_reader.Reader)
+T = TypeVar("T")
+
+
+class _Reader(Facade[R]):
+    get = awaited(_reader.Reader.get)
+    get_many = awaited(_reader.Reader.get_many)
+    count = awaited(_reader.Reader.count)
+    scan = iterated(_reader.Reader.scan)
+    children = iterated(_reader.Reader.children)
+    history = iterated(_reader.Reader.history)
+
+
+class Snapshot(_Reader[_reader.Snapshot]):
+    """An asynchronous kvd.Snapshot."""
+
+    def __init__(self, inner: _reader.Snapshot) -> None:
+        super().__init__(inner)
+        self.timestamp = inner.timestamp
+
+    get_pair = awaited(_reader.Snapshot.get_pair)
+
+    async def keyspace(self, name: str) -> Snapshot:
+        return Snapshot(await run(self._inner.keyspace, name))
+
+
+class Transaction(Facade[_transaction.Transaction]):
+    """An asynchronous kvd.Transaction. Its writes are buffered, so they are not awaited.
+
+    Concurrent reads take turns, because they must share one timestamp. get_many is faster.
+    """
+
+    def __init__(self, inner: _transaction.Transaction, of: Transaction | None = None) -> None:
+        super().__init__(inner)
+        self._turn = asyncio.Lock() if of is None else of._turn
+
+    def keyspace(self, name: str) -> Transaction:
+        return Transaction(self._inner.keyspace(name), self)
+
+    @property
+    def peek(self) -> Transaction:
+        return Transaction(self._inner.peek, self)
+
+    get = awaited(_transaction.Transaction.get)
+    get_for_update = awaited(_transaction.Transaction.get_for_update)
+    get_many = awaited(_transaction.Transaction.get_many)
+    count = awaited(_transaction.Transaction.count)
+    scan = iterated(_transaction.Transaction.scan)
+    put = immediate(_transaction.Transaction.put)
+    add = immediate(_transaction.Transaction.add)
+    delete = immediate(_transaction.Transaction.delete)
+    delete_range = immediate(_transaction.Transaction.delete_range)
+    commit = awaited(_transaction.Transaction.commit)
+
+    def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
+        self._inner.fence(key, unwrapped(owner))
+
+
+class _Logic(_client.Client):
+    _runtime_type = Tasks
+
+    def _rows(self, *args: Any, **kwargs: Any) -> Iterator[Json]:
+        """Choose the cluster at the first row, because that may wait, and scan is not awaited."""
+        yield from super()._rows(*args, **kwargs)
+
+
+class Client(_Reader[_client.Client]):
+    """An asynchronous kvd.Client, which the tasks of one event loop may share."""
+
+    def __init__(
+        self,
+        target: str | Sequence[str] = "127.0.0.1:7411",
+        keyspace: str = "default",
+        *,
+        certs: str | os.PathLike[str] | ssl.SSLContext | None = None,
+        token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        timeout: Duration = 30.0,
+        discover: bool = True,
+        cluster_id: int | str | None = None,
+    ) -> None:
+        self._inner = _Logic(
+            target,
+            keyspace,
+            certs=certs,
+            token=token,
+            token_file=token_file,
+            timeout=timeout,
+            discover=discover,
+            cluster_id=cluster_id,
+        )
+
+    def _view(self, inner: _client.Client) -> Client:
+        other = copy.copy(self)
+        other._inner = inner
+        return other
+
+    def keyspace(self, name: str) -> Client:
+        return self._view(self._inner.keyspace(name))
+
+    def with_priority(self, priority: int) -> Client:
+        return self._view(self._inner.with_priority(priority))
+
+    async def close(self) -> None:
+        """Wait up to 10 seconds for the cleanup of cancelled calls, and then close the client."""
+        await cast(Tasks, self._inner._origin.runtime).close(self._inner.close)
+
+    async def __aenter__(self) -> Client:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    get_pair = awaited(_client.Client.get_pair)
+    put = awaited(_client.Client.put)
+    delete = awaited(_client.Client.delete)
+    delete_range = awaited(_client.Client.delete_range)
+    add = awaited(_client.Client.add)
+    expires_at = awaited(_client.Client.expires_at)
+    ttl = awaited(_client.Client.ttl)
+    renew = awaited(_client.Client.renew)
+    outcome = awaited(_client.Client.outcome)
+    keyspaces = awaited(_client.Client.keyspaces)
+
+    async def create_keyspace(
+        self,
+        name: str,
+        *,
+        scheme: str = "range",
+        buckets: int = 0,
+        split_at: Iterable[Data] = (),
+        retention: Duration | None = None,
+        exist_ok: bool = False,
+    ) -> Client:
+        await run(
+            self._inner.create_keyspace,
+            name,
+            scheme=scheme,
+            buckets=buckets,
+            split_at=split_at,
+            retention=retention,
+            exist_ok=exist_ok,
+        )
+        return self.keyspace(name)
+
+    async def transact(
+        self,
+        function: Callable[Concatenate[Transaction, P], Awaitable[T]],
+        *args: P.args,
+        **kwargs: P.kwargs,
+    ) -> T:
+        """Like kvd.Client.transact. The function is awaited in the caller's task."""
+
+        def attempt(tx: _transaction.Transaction, /, *args: Any, **kwargs: Any) -> T:
+            result = function(Transaction(tx), *args, **kwargs)
+            return suspend(result) if inspect.isawaitable(result) else result
+
+        return await run(lambda: self._inner._transact(function, attempt, args, kwargs))
+
+    async def begin(self, *, retry_token: str | None = None) -> Transaction:
+        return Transaction(await run(self._inner.begin, retry_token=retry_token))
+
+    async def snapshot(self, at: int | None = None) -> Snapshot:
+        return Snapshot(await run(self._inner.snapshot, at))
+
+    def watch(
+        self,
+        keys: Data | Range = b"",
+        *,
+        resume: str | None = None,
+        after: int | Snapshot | None = None,
+        initial: bool = False,
+        prev: bool = False,
+        progress: bool = False,
+    ) -> Opening[Watch[Changes]]:
+        start = functools.partial(
+            self._inner.watch, to_range(keys), resume=resume, after=unwrapped(after)
+        )
+        return Opening(lambda: Watch(start(initial=initial, prev=prev, progress=progress)))
+
+    def lease(self, ttl: Duration = TTL_DEFAULT) -> Opening[Lease]:
+        return Opening(lambda: Lease(self._inner.lease(ttl)))
+
+    def lock(
+        self, name: str, *, ttl: Duration = TTL_DEFAULT, wait: Duration | None = None
+    ) -> Opening[Lock]:
+        return Opening(lambda: Lock(self._inner.lock(name, ttl=ttl, wait=wait)))
+
+    async def try_lock(self, name: str, *, ttl: Duration = TTL_DEFAULT) -> Lock | None:
+        lock = await run(self._inner.try_lock, name, ttl=ttl)
+        return None if lock is None else Lock(lock)
+
+    def group(self, name: str) -> Group:
+        return Group(self._inner.group(name))

@@ -1,0 +1,155 @@
+"""The waits of the client as operations of the event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import socket
+import weakref
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any, TypeVar, cast
+
+from .._errors import KvdError
+from .._runtime import Runtime, Tls
+from .._transport import IDLE_CONNECTIONS_MAX
+from .._watch import Watch
+from ._bridge import Wakeup, run, suspend
+from ._socket import Socket
+
+T = TypeVar("T")
+
+_CLEAN_UP_WAIT = 1.0  # how long an unresponsive cluster may delay a cancellation
+_CLOSE_WAIT = 10.0  # by then, a lease with the default TTL has expired anyway
+
+
+class _Event:
+    def __init__(self) -> None:
+        self._set = False
+        self._waiters: list[Wakeup] = []
+
+    def set(self) -> None:
+        self._set = True
+        for waiter in self._waiters:
+            waiter.wake()
+
+    def clear(self) -> None:
+        self._set = False
+
+    def is_set(self) -> bool:
+        return self._set
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if not self._set:
+            self._waiters.append(waiter := Wakeup())
+            try:
+                waiter.wait(timeout)
+            finally:
+                self._waiters.remove(waiter)
+        return self._set
+
+
+class _Job:
+    def __init__(self, task: asyncio.Task[Any]) -> None:
+        self.task = task
+
+    def is_alive(self) -> bool:
+        return not self.task.done()
+
+    def join(self, timeout: float | None = None) -> None:
+        suspend(asyncio.wait([self.task], timeout=timeout))  # a cancellation leaves the task alone
+
+
+class Tasks(Runtime):
+    """Owns the tasks and the watches of one client."""
+
+    def __init__(self) -> None:
+        self.watches: weakref.WeakSet[Watch[Any]] = weakref.WeakSet()
+        self._tasks: set[asyncio.Task[Any]] = set()
+        self._shielded: dict[asyncio.Task[Any], object] = {}  # with their owners
+        self._lanes: dict[str, asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(IDLE_CONNECTIONS_MAX)
+        )
+
+    def connect(
+        self, host: str, port: int, timeout: float | None, tls: Tls | None
+    ) -> socket.socket:
+        return cast(socket.socket, Socket(host, port, timeout, tls))
+
+    def interrupt(self, sock: socket.socket) -> None:
+        super().interrupt(cast(Socket, sock).raw)
+
+    def sleep(self, seconds: float) -> None:
+        Wakeup().wait(seconds)
+
+    def event(self) -> _Event:
+        return _Event()
+
+    def start(self, name: str, function: Callable[[], object]) -> _Job:
+        task = asyncio.get_running_loop().create_task(run(function), name=name)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.remove)
+        return _Job(task)
+
+    @contextlib.contextmanager
+    def slot(self, lane: str) -> Iterator[None]:
+        suspend(self._lanes[lane].acquire())
+        try:
+            yield
+        finally:
+            self._lanes[lane].release()
+
+    def _start_shielded(self, function: Callable[[], object], owner: object) -> _Job:
+        job = self.start("kvd-shield", function)
+        self._shielded[job.task] = owner
+        job.task.add_done_callback(self._shielded.pop)
+        job.task.add_done_callback(ignore_error)
+        return job
+
+    def shield(
+        self,
+        function: Callable[[], T],
+        undo: Callable[[T], object] | None = None,
+        owner: object = None,
+    ) -> T:
+        job = self._start_shielded(function, owner)
+        try:
+            job.join()
+        except asyncio.CancelledError:
+            if undo is not None:
+                self._start_shielded(lambda: undo(suspend(job.task)), owner)
+            raise
+        if job.task.cancelled():
+            raise KvdError("the client is closed")
+        return cast(T, job.task.result())
+
+    def clean_up(self, function: Callable[[], object], owner: object = None) -> None:
+        self._start_shielded(function, owner).join(_CLEAN_UP_WAIT)
+
+    def settle(self, owner: object) -> None:
+        while tasks := [task for task, its in self._shielded.items() if its is owner]:
+            suspend(asyncio.wait(tasks))
+
+    async def close(self, disconnect: Callable[[], None]) -> None:
+        """Let the shielded work finish, and then disconnect and end all other work."""
+        await asyncio.shield(self.start("kvd-close", lambda: self._close(disconnect)).task)
+
+    def _close(self, disconnect: Callable[[], None]) -> None:
+        try:
+            if self._shielded:
+                suspend(asyncio.wait(list(self._shielded), timeout=_CLOSE_WAIT))
+        finally:
+            disconnect()
+            others = [task for task in self._tasks if task.get_name() != "kvd-close"]
+            for task in others:
+                task.cancel()
+            for watch in list(self.watches):
+                watch.close()
+        if others:
+            suspend(asyncio.wait(others))
+
+
+def ignore_error(task: asyncio.Task[Any]) -> None:
+    """Keep asyncio from logging the error of a task whose caller may have been cancelled."""
+    if not task.cancelled():
+        task.exception()

@@ -1,0 +1,124 @@
+"""Non-blocking sockets that wait in the event loop, for http.client to speak HTTP on."""
+
+from __future__ import annotations
+
+import asyncio
+import io
+import os
+import socket
+import ssl
+from collections.abc import Callable, Sequence
+from typing import Any, TypeVar
+
+from .._runtime import Tls
+from ._bridge import Wakeup, suspend
+
+T = TypeVar("T")
+
+
+class Socket:
+    """The part of socket.socket that the client uses."""
+
+    def __init__(self, host: str, port: int, timeout: float | None, tls: Tls | None) -> None:
+        self._timeout = timeout
+        addresses = _resolve(host, port, timeout)
+        for tried, (family, _, _, _, address) in enumerate(addresses, 1):
+            try:
+                self._connect(family, address)
+                break
+            except OSError:
+                if tried == len(addresses):
+                    raise
+        try:
+            if tls is not None:
+                secured = tls.wrap_socket(
+                    self.raw, server_hostname=host, do_handshake_on_connect=False
+                )
+                self.raw: socket.socket = secured
+                self.retry(secured.do_handshake)
+        except BaseException:
+            self.close()
+            raise
+
+    def _connect(self, family: int, address: Any) -> None:
+        self.raw = socket.socket(family)
+        try:
+            self.raw.setblocking(False)
+            self.raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            try:
+                self.raw.connect(address)
+            except BlockingIOError:
+                self._wait(writing=True)
+            if code := self.raw.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
+                raise OSError(code, os.strerror(code))
+        except BaseException:
+            self.close()
+            raise
+
+    def _wait(self, writing: bool) -> None:
+        ready, fd = Wakeup(), self.raw.fileno()
+        (ready.loop.add_writer if writing else ready.loop.add_reader)(fd, ready.wake)
+        try:
+            if not ready.wait(self._timeout):
+                raise TimeoutError("timed out")
+        finally:
+            (ready.loop.remove_writer if writing else ready.loop.remove_reader)(fd)
+
+    def retry(self, operation: Callable[..., T], *args: object, writing: bool = False) -> T:
+        while True:
+            try:
+                return operation(*args)
+            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
+                if self._timeout == 0:
+                    raise
+                if isinstance(error, ssl.SSLError):
+                    writing = isinstance(error, ssl.SSLWantWriteError)
+            self._wait(writing)
+
+    def settimeout(self, timeout: float | None) -> None:
+        self._timeout = timeout
+
+    def sendall(self, data: bytes) -> None:
+        rest = memoryview(data)
+        while rest:
+            rest = rest[self.retry(self.raw.send, rest, writing=True) :]
+
+    def recv(self, size: int) -> bytes:
+        return self.retry(self.raw.recv, size)
+
+    def makefile(self, _mode: str) -> io.BufferedIOBase:
+        return io.BufferedReader(_Input(self))
+
+    def close(self) -> None:
+        self.raw.close()
+
+
+class _Input(io.RawIOBase):
+    def __init__(self, sock: Socket) -> None:
+        self._socket = sock
+        self._hold = sock.raw.makefile("rb", 0)  # a socket stays open until its files are closed
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        return self._socket.retry(self._socket.raw.recv_into, buffer)
+
+    def close(self) -> None:
+        self._hold.close()
+        super().close()
+
+
+def _resolve(host: str, port: int, timeout: float | None) -> Sequence[Any]:
+    try:
+        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
+    except socket.gaierror:
+        loop = asyncio.get_running_loop()
+        lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    try:
+        suspend(asyncio.wait([lookup], timeout=timeout))
+        if not lookup.done():
+            raise TimeoutError("the lookup of the name timed out")
+        return lookup.result()
+    finally:
+        lookup.cancel()
