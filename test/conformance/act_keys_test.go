@@ -62,7 +62,7 @@ func (p *program) writeOne(via string, s *space, c call) {
 	if stateless(via) && c.Op != "renew" && c.Idempotency == "" && !p.oneIn(3) {
 		c.Idempotency = p.idempotencyKey()
 	}
-	c.Resend = len(kinds) == 0 && (c.Idempotency != "" || via == viaPython) && p.oneIn(3)
+	c.Resend = len(kinds) == 0 && (c.Idempotency != "" || python(via)) && p.oneIn(3)
 	r := p.do(via, c, kinds...)
 	switch {
 	case c.Idempotency == "":
@@ -130,8 +130,13 @@ func (p *program) checkTTL(via string, s *space, key data) {
 		return
 	}
 	// The cluster may round the commit's timestamp up to the next millisecond.
-	if got := p.do(via, c).Number; got != v.ends+1 {
-		p.same("the expiry time", got, v.ends)
+	r := p.do(via, c)
+	if r.Number != v.ends+1 {
+		p.same("the expiry time", r.Number, v.ends)
+	}
+	// The TTLs differ by hours, so this tolerates any delay that a program survives.
+	if want := max(v.ends-millis(p.now), 0); max(r.Left-want, want-r.Left) > hour/2 {
+		p.same("the time left", r.Left, want)
 	}
 }
 
@@ -216,7 +221,7 @@ func (p *program) advance(k *cursor, c call) {
 		p.sameRows(r.Rows, want[:min(len(want), len(r.Rows))])
 		return
 	}
-	if k.via == viaPython && c.Op == "get" && (c.Session != 0 || len(c.Keys) > 1) {
+	if python(k.via) && c.Op == "get" && (c.Session != 0 || len(c.Keys) > 1) {
 		want = withoutVersions(want)
 	}
 	p.sameRows(r.Rows, want)

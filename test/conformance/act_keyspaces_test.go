@@ -119,3 +119,22 @@ func (p *program) outlive(t *session, old *space) {
 	}
 	p.end(t)
 }
+
+// catalog creates a keyspace through one interface, and lists it through another.
+func (p *program) catalog() {
+	c := call{Op: "create_keyspace", Name: fmt.Sprint(p.name, "-new-", p.handle()), Key: "m\xff", Buckets: pick(p, 0, 2)}
+	var want []row
+	if p.login.token != "" {
+		p.do(p.via(everyInterface...), c, "denied")
+	} else {
+		p.do(p.via(everyInterface...), c)
+		defer func() { _ = p.admin.Admin().DropKeyspace(p.ctx, c.Name) }() // at worst, it ends with the cluster
+		p.do(p.via(everyInterface...), c, "exists")
+		t, err := p.admin.Admin().Topology(p.ctx, c.Name)
+		p.must(err)
+		p.same("the number of partitions", len(t.Partitions), 2)
+		want = []row{{Key: data(c.Name), Value: map[int]data{0: "range", 2: "hash"}[c.Buckets], Version: uint64(t.Keyspaces[0].ID)}}
+	}
+	all := p.do(p.via(everyInterface...), call{Op: "keyspaces"}).Rows
+	p.sameRows(slices.DeleteFunc(all, func(r row) bool { return r.Key != data(c.Name) && r.Key[0] != '_' }), want)
+}

@@ -17,9 +17,6 @@ type lease struct {
 	revoked bool
 }
 
-// usableBy reports whether an interface can refer to the lease. Python takes no lease IDs.
-func (l *lease) usableBy(via string) bool { return via != viaPython || l.via == via }
-
 func (p *program) coverLease(via string, c call) {
 	if slices.ContainsFunc(p.leases, func(l *lease) bool { return l.id == c.Lease && l.via != via }) {
 		p.cover(via, "foreign lease")

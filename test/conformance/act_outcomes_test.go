@@ -63,9 +63,9 @@ func (p *program) giveUp(via string, c call, writes ...call) {
 func (r receipt) query() call { return call{Op: "outcome", Token: r.token, Idempotency: r.idempotency} }
 
 func (p *program) checkOutcome(of receipt) {
-	via, kinds := p.via(viaHTTP, viaGRPC, viaPython), []string{ok}
+	via, kinds := p.via(viaHTTP, viaGRPC, viaPython, viaAsyncio), []string{ok}
 	if of.token != "" {
-		if via = p.via(viaHTTP, viaGRPC, viaGo, viaCLI); of.orphaned() {
+		if via = p.via(everyInterface...); of.orphaned() {
 			kinds = append(kinds, p.gone()...)
 			p.cover(viaAdmin, "outcome after drop")
 		}

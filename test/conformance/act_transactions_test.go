@@ -68,11 +68,11 @@ func (p *program) noteChange(at place, c certainty) {
 	}
 }
 
-func (p *program) begin() *session {
+func (p *program) begin(priority int8) *session {
 	t := &session{id: p.handle(), via: p.via(everyInterface...)}
-	t.managed = (t.via == viaGo || t.via == viaPython) && p.oneIn(2)
+	t.managed = (t.via == viaGo || python(t.via)) && p.oneIn(2)
 	t.restart()
-	p.do(t.via, call{Op: "begin", Session: t.id, Keyspace: pick(p, p.spaces[:]...).name, Managed: t.managed})
+	p.do(t.via, call{Op: "begin", Session: t.id, Keyspace: pick(p, p.spaces[:]...).name, Managed: t.managed, Priority: priority})
 	return t
 }
 
@@ -96,7 +96,7 @@ func (p *program) forgetCursors(t *session) bool {
 func (p *program) transact() {
 	i, s := p.random.IntN(2), pick(p, p.spaces[:]...)
 	if p.sessions[i] == nil {
-		p.sessions[i] = p.begin()
+		p.sessions[i] = p.begin(0)
 	}
 	switch t, n := p.sessions[i], p.random.IntN(30); {
 	case n < 9 || t.at == 0 && n < 24:
@@ -228,7 +228,7 @@ func (p *program) commit(t *session) {
 	}
 	c, kinds := call{Op: "commit", Session: t.id}, p.verdicts(t)
 	certain := slices.Equal(kinds, []string{ok})
-	if certain && !t.managed && t.via != viaPython && p.oneIn(12) {
+	if certain && !t.managed && !python(t.via) && p.oneIn(12) {
 		p.giveUp(t.via, c, t.writes...)
 		p.end(t)
 		return
@@ -236,7 +236,7 @@ func (p *program) commit(t *session) {
 	if stateless(t.via) && p.oneIn(2) {
 		c.Idempotency = p.idempotencyKey()
 	}
-	c.Resend = certain && (c.Idempotency != "" || t.via == viaPython) && p.oneIn(3)
+	c.Resend = certain && (c.Idempotency != "" || python(t.via)) && p.oneIn(3)
 	switch r := p.do(t.via, c, kinds...); {
 	case r.Err == ok:
 		p.apply(r.Stamp, t.writes...)
@@ -293,7 +293,7 @@ func (p *program) linger() {
 
 // rewriteKey commits several writes of a key. With keep, all that can do so keep its TTL.
 func (p *program) rewriteKey(s *space, key data, keep bool) {
-	t := p.begin()
+	t := p.begin(0)
 	for range 2 + p.random.IntN(2) {
 		c := p.someWrite(t.via, s, key, true)
 		c.Keep = c.Keep || keep && (c.Op == "put" || c.Op == "add" && !native(t.via))

@@ -55,6 +55,21 @@ func (p *program) watch() {
 	}
 }
 
+// progress takes a token from a watch without changes, and resumes from it through any interface.
+func (p *program) progress() {
+	quiet := p.newWatcher(position{space: pick(p, p.spaces[:]...), prefix: counters[0], after: p.now})
+	events, token := p.nextChanges(quiet, true)
+	p.sameRows(events, nil)
+	p.do(quiet.via, call{Op: "abandon", Handle: quiet.handle})
+	if p.watcher != nil {
+		p.do(p.watcher.via, call{Op: "abandon", Handle: p.watcher.handle})
+	}
+	quiet.token = token
+	p.watcher = p.newWatcher(quiet.position)
+	p.watch()
+	p.cover(quiet.via, "progress token")
+}
+
 func (p *program) openWatch() *watcher {
 	if len(p.positions) > 0 && p.oneIn(2) {
 		from := pick(p, p.positions...)

@@ -46,9 +46,14 @@ type call struct {
 	TTL       int64 // milliseconds
 	Lease     int64
 	Keep      bool
-	If        string // "absent", "version" or "value"
+	If        string // "absent", "version", "value" or "between"
 	IfVersion uint64
 	IfValue   data
+	Min, Max  int64 // for "between"; the extreme integers stand for no bound
+
+	ForUpdate bool
+	Priority  int8
+	Buckets   int // of a new keyspace, which otherwise is split at Key
 
 	Name        string // of a lock or a group
 	Election    bool   // the call refers to the group's leadership instead of its lock
@@ -85,6 +90,7 @@ type result struct {
 	Rows         []row
 	Stamp        uint64 // the commit timestamp, if the interface reports it
 	Number       int64  // a count, a sum, a fencing token, or an expiry time in Unix milliseconds
+	Left         int64  // the milliseconds until the expiry
 	Lease        int64
 	Committed    bool
 	Token        string // the commit token of an ambiguous write

@@ -54,7 +54,7 @@ func TestConformance(t *testing.T) {
 
 // suite adds up what the programs have covered.
 type suite struct {
-	python          bool
+	python          []string // the Python clients that can run here
 	mu              sync.Mutex
 	covered         map[string]int
 	programs, calls int
@@ -95,7 +95,7 @@ func (s *suite) missing() (all []string) {
 	for _, r := range required {
 		for what := range strings.SplitSeq(r.what, ", ") {
 			for _, via := range r.through {
-				if name := via + ": " + what; s.covered[name] == 0 && (via != viaPython || s.python) {
+				if name := via + ": " + what; s.covered[name] == 0 && (!python(via) || slices.Contains(s.python, via)) {
 					all = append(all, name)
 				}
 			}

@@ -1,6 +1,6 @@
 // Package conformance checks that all client interfaces give the answers that the manual promises.
 //
-// A seed generates a program. Each of its calls goes through the Go client, the Python client, HTTP,
+// A seed generates a program. Each of its calls goes through the Go client, a Python client, HTTP,
 // gRPC or kvcli to three kvd processes, and each result is compared with one reference model. The
 // calls of a program run one at a time, but its transactions, snapshots, iterators and watches stay
 // open across other calls. Versions, tokens and lease IDs pass freely between the interfaces.

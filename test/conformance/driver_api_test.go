@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"strings"
 
@@ -100,7 +101,7 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 		return result{Number: a.GetCount()}, err
 	case "put", "delete", "add", "delete_range":
 		if tx == nil {
-			return writeOnce(ctx, keys, c)
+			return writeOnce(ctx, d.node(c), c)
 		}
 		w := writeMessage(c)
 		w.Keyspace, tx.Writes = c.Keyspace, append(tx.Writes, w)
@@ -108,7 +109,9 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 		return stamped(keys.RenewTTL(ctx, &apipb.RenewTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key), Ttl: durationpb.New(c.duration())}))
 	case "ttl":
 		a, err := keys.GetTTL(ctx, &apipb.GetTTLRequest{Keyspace: c.Keyspace, Key: []byte(c.Key)})
-		return result{Number: a.GetExpiresAt().AsTime().UnixMilli()}, err
+		return result{Number: a.GetExpiresAt().AsTime().UnixMilli(), Left: a.GetLeft().AsDuration().Milliseconds()}, err
+	case "create_keyspace", "keyspaces":
+		return catalogAPI(ctx, apipb.NewKeyspacesClient(d.node(c)), c)
 	case "watch":
 		return d.iterators.open(c, func(yield func(row, error) bool) { watchAPI(ctx, keys, c, yield) })
 	case "next":
@@ -116,7 +119,7 @@ func (d *apiDriver) call(ctx context.Context, keys apipb.KeysClient, c call) (r 
 	case "abandon":
 		d.iterators[c.Handle].stop()
 	case "begin":
-		d.sessions[c.Session] = &apipb.CommitRequest{Keyspace: c.Keyspace}
+		d.sessions[c.Session] = &apipb.CommitRequest{Keyspace: c.Keyspace, Priority: int64(c.Priority)}
 	case "snapshot":
 		d.sessions[c.Session] = &apipb.CommitRequest{}
 		return d.get(ctx, keys, c)
@@ -168,12 +171,15 @@ func (d *apiDriver) get(ctx context.Context, keys apipb.KeysClient, c call) (r r
 		}
 		return r, err
 	}
-	q := &apipb.ReadRequest{Keyspace: c.Keyspace}
+	q := &apipb.ReadRequest{Keyspace: c.Keyspace, ForUpdate: c.ForUpdate, Priority: tx.GetPriority()}
 	q.At, q.KeyspaceId = d.state(c)
 	for _, key := range c.Keys {
 		q.Keys = append(q.Keys, &apipb.Key{Keyspace: c.Keyspace, Key: []byte(key)})
 	}
 	a, err := keys.Read(ctx, q)
+	if c.ForUpdate {
+		tx.RetryToken = a.GetRetryToken()
+	}
 	for _, p := range a.GetPairs() {
 		if p.Version != 0 {
 			r.Rows = append(r.Rows, pairRow(p))
@@ -249,11 +255,36 @@ func rangeMessage(c call) *apipb.Range {
 	return &apipb.Range{Prefix: []byte(c.Prefix), Start: []byte(c.Start), End: []byte(c.End)}
 }
 
+// bound returns nil for the integers that stand for no bound.
+func bound(n int64) *int64 {
+	if n == math.MinInt64 || n == math.MaxInt64 {
+		return nil
+	}
+	return &n
+}
+
+func catalogAPI(ctx context.Context, node apipb.KeyspacesClient, c call) (r result, err error) {
+	if c.Op == "create_keyspace" {
+		q := &apipb.CreateKeyspaceRequest{Name: c.Name, Scheme: "hash", Buckets: uint32(c.Buckets)}
+		if c.Buckets == 0 {
+			q.Scheme, q.SplitAt = "", []*apipb.Boundary{{Key: []byte(c.Key)}}
+		}
+		_, err = node.CreateKeyspace(ctx, q)
+		return r, err
+	}
+	a, err := node.ListKeyspaces(ctx, &apipb.ListKeyspacesRequest{})
+	for _, k := range a.GetKeyspaces() {
+		r.Rows = append(r.Rows, row{Key: data(k.Name), Value: data(k.Scheme), Version: uint64(k.Id)})
+	}
+	return r, err
+}
+
 func writeMessage(c call) *apipb.Write {
 	w := &apipb.Write{Key: []byte(c.Key), Lease: c.Lease, KeepTtl: c.Keep, Expect: map[string]*apipb.Expect{
 		"absent":  {Is: &apipb.Expect_Exists{}},
 		"version": {Is: &apipb.Expect_Version{Version: c.IfVersion}},
 		"value":   {Is: &apipb.Expect_Value{Value: []byte(c.IfValue)}},
+		"between": {Is: &apipb.Expect_Between{Between: &apipb.Bounds{AtLeast: bound(c.Min), AtMost: bound(c.Max)}}},
 	}[c.If]}
 	if c.TTL != 0 {
 		w.Ttl = durationpb.New(c.duration())
@@ -272,8 +303,14 @@ func writeMessage(c call) *apipb.Write {
 }
 
 // writeOnce makes a single write with its own call, or as a commit.
-func writeOnce(ctx context.Context, keys apipb.KeysClient, c call) (result, error) {
+func writeOnce(ctx context.Context, node connection, c call) (result, error) {
+	keys := apipb.NewKeysClient(node)
 	switch w := writeMessage(c); {
+	case c.If == "between":
+		a, err := apipb.NewCountersClient(node).AddIf(ctx, &apipb.AddIfRequest{
+			Keyspace: c.Keyspace, Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency, AtLeast: bound(c.Min), AtMost: bound(c.Max),
+		})
+		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err
 	case c.Op == "add":
 		a, err := keys.Add(ctx, &apipb.AddRequest{Keyspace: c.Keyspace, Key: w.Key, Delta: &c.Delta, Ttl: w.Ttl, KeepTtl: c.Keep, IdempotencyKey: c.Idempotency})
 		return result{Number: a.GetSum(), Stamp: a.GetTimestamp()}, err

@@ -42,12 +42,12 @@ func (d *cliDriver) start(args ...string) *process {
 
 // exitKinds lists the error kinds for which each exit code stands.
 var exitKinds = map[int]string{
-	0: ok, 1: "limit", 2: "invalid", 3: "not_found key_not_found no_lease", 4: "conflict expectation_failed locked",
+	0: ok, 1: "limit", 2: "invalid", 3: "not_found key_not_found no_lease", 4: "conflict expectation_failed locked exists",
 	5: "unavailable", 6: "ambiguous", 7: "denied", 124: "timeout",
 }
 
 // refused is the kind of an error in a script, which has no exit code for each line.
-const refused = "invalid limit denied not_found key_not_found no_lease expectation_failed unavailable"
+const refused = "invalid limit denied not_found key_not_found no_lease expectation_failed unavailable exists"
 
 var (
 	scriptError    = regexp.MustCompile(`(?m)^line \d+: (warning)?`)
@@ -182,6 +182,9 @@ func commandLine(c call) (words []string) {
 		}
 	}
 	lease := fmt.Sprintf("%x", c.Lease)
+	if c.spelled(3) {
+		lease = fmt.Sprintf("%+d", c.Lease)
+	}
 	switch c.Op {
 	case "get":
 		add(true, "get")
@@ -198,21 +201,29 @@ func commandLine(c call) (words []string) {
 	case "put", "add":
 		add(c.Op == "add", "add", c.Key, c.Delta)
 		add(c.Op == "put" && c.If == "", "put", c.Key, c.Value)
-		add(c.If != "", "cas", c.Key, c.Value, "--expect-"+c.If)
+		add(c.If == "between" && bound(c.Min) != nil, "--if-at-least", c.Min)
+		add(c.If == "between" && bound(c.Max) != nil, "--if-at-most", c.Max)
+		add(c.Op == "put" && c.If != "", "cas", c.Key, c.Value, "--expect-"+c.If)
 		add(c.If == "version", c.IfVersion)
 		add(c.If == "value", c.IfValue)
 		add(c.TTL != 0, "--ttl", c.duration())
 		add(c.Lease != 0, "--lease", lease)
 		add(c.Keep, "--keep-ttl")
 	case "begin":
-		return []string{"begin"}
+		add(true, "begin")
+		add(c.Priority != 0, "--priority", c.Priority)
+		return words
+	case "create_keyspace":
+		add(true, "keyspace", "create", c.Name)
+		add(c.Buckets > 0, "--scheme", "hash", "--partitions", c.Buckets)
+		add(c.Buckets == 0, "--split-at", c.Key)
 	case "snapshot":
 		return []string{"begin", "ro"}
 	default:
 		add(true, map[string][]any{
 			"delete": {"del", c.Key}, "history": {"history", c.Key}, "ttl": {"ttl", c.Key}, "renew": {"renew", c.Key, c.duration()},
 			"commit": {"commit"}, "retry": {"retry"}, "end": {"rollback"}, "outcome": {"outcome", c.Token},
-			"grant": {"lease", "grant", c.duration()}, "revoke": {"lease", "revoke", lease},
+			"grant": {"lease", "grant", c.duration()}, "revoke": {"lease", "revoke", lease}, "keyspaces": {"keyspace", "list"},
 		}[c.Op]...)
 	}
 	if add(c.Keyspace != "", "--keyspace", c.Keyspace); c.Op == "watch" {
@@ -228,6 +239,7 @@ func commandLine(c call) (words []string) {
 	add(c.Limit != 0, "--limit", c.Limit)
 	add(c.Reverse, "--reverse")
 	add(c.KeysOnly, "--keys-only")
+	add(c.ForUpdate, "--for-update")
 	add(c.Peek, "--peek")
 	add(c.GiveUp, "--timeout", giveUpAfter)
 	return words
@@ -261,8 +273,12 @@ func (r *result) addLine(c call, line string) {
 		})
 	case "ttl":
 		if at, err := time.Parse(time.RFC3339, text("expires")); err == nil {
-			r.Number = at.UnixMilli()
+			left, _ := time.ParseDuration(text("left_ms") + "ms")
+			r.Number, r.Left = at.UnixMilli(), left.Milliseconds()
 		}
+	case "keyspaces":
+		id, _ := strconv.ParseUint(text("id"), 10, 64)
+		r.Rows = append(r.Rows, row{Key: data(text("name")), Value: data(text("scheme")), Version: id})
 	case "grant":
 		r.Lease, _ = strconv.ParseInt(text("id"), 16, 64)
 	default:

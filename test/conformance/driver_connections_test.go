@@ -83,6 +83,7 @@ var routes = map[string]string{
 	"History": "GET {keyspace}/history/{key}", "DeleteRange": "DELETE {keyspace}/keys", "Add": "POST {keyspace}/counters/{key}",
 	"GetTTL": "GET {keyspace}/ttl/{key}", "RenewTTL": "PUT {keyspace}/ttl/{key}", "Watch": "POST {keyspace}/watch",
 	"Read": "POST {keyspace}/read", "Commit": "POST {keyspace}/commit", "Outcome": "POST _outcome", "Nodes": "GET _nodes",
+	"AddIf": "POST {keyspace}/add-if/{key}", "CreateKeyspace": "POST _keyspaces", "ListKeyspaces": "GET _keyspaces",
 	"GrantLease": "POST _leases", "RevokeLease": "DELETE _leases/{id}",
 	"Lock": "POST _locks/{name}", "Unlock": "DELETE _locks/{name}", "GetLock": "GET _locks/{name}",
 	"Join": "POST _groups/{group}/members/{name}", "Leader": "GET _groups/{group}/leader",
@@ -172,6 +173,13 @@ func (h *httpConnection) send(ctx context.Context, name string, m any) (*http.Re
 		}
 	}
 	body := []byte(take("value"))
+	if method != http.MethodPost && method != http.MethodPut && c.spelled(4) {
+		query.Set("method", method)
+		method = http.MethodPost
+	}
+	if fields["lease"] != nil && c.Lease != 0 && c.spelled(5) {
+		fields["lease"] = fmt.Sprintf("%#x", c.Lease)
+	}
 	if method == http.MethodPost {
 		body, _ = json.Marshal(fields) // they were decoded from JSON
 		clear(fields)

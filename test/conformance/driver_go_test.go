@@ -146,7 +146,7 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 	case "ttl":
 		at, expires, err := db.ExpiresAt(ctx, d.lend(c.Key))
 		if expires {
-			r.Number = at.UnixMilli()
+			r.Number, r.Left = at.UnixMilli(), time.Until(at).Milliseconds()
 		}
 		return r, err
 	case "watch":
@@ -166,6 +166,8 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 			return r, s.Close()
 		}
 		d.txs[c.Session].rollback()
+	case "create_keyspace", "keyspaces":
+		return d.catalog(ctx, c)
 	case "outcome":
 		o, err := db.OutcomeOf(ctx, c.Token)
 		if err == nil && o == client.Unknown {
@@ -178,13 +180,27 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 	return r, err
 }
 
+func (d *goDriver) catalog(ctx context.Context, c call) (r result, _ error) {
+	switch {
+	case c.Buckets > 0:
+		return r, d.client.Admin().CreateKeyspace(ctx, c.Name, client.ByHash(c.Buckets))
+	case c.Op == "create_keyspace":
+		return r, d.client.Admin().CreateKeyspace(ctx, c.Name, client.ByRange(d.lend(c.Key)))
+	}
+	all, err := d.client.Admin().Keyspaces(ctx)
+	for _, k := range all {
+		r.Rows = append(r.Rows, row{Key: data(k.Name), Value: data(k.Scheme.String()), Version: uint64(k.ID)})
+	}
+	return r, err
+}
+
 func (c call) duration() time.Duration { return time.Duration(c.TTL) * time.Millisecond }
 
 // begin starts a transaction. Update runs as a coroutine, whose function returns at the commit.
 func (d *goDriver) begin(ctx context.Context, db *client.Client, c call) (err error) {
-	t := &goTransaction{}
+	t, priority := &goTransaction{}, client.WithPriority(client.Priority(c.Priority))
 	if !c.Managed {
-		if t.Tx, err = db.Begin(ctx); err == nil {
+		if t.Tx, err = db.Begin(ctx, priority); err == nil {
 			d.txs[c.Session], t.commit, t.rollback = t, t.Commit, func() { _ = t.Rollback(ctx) } // it may have ended
 		}
 		return err
@@ -196,7 +212,7 @@ func (d *goDriver) begin(ctx context.Context, db *client.Client, c call) (err er
 				return errors.New("rolled back")
 			}
 			return nil
-		})
+		}, priority)
 	})
 	t.commit = func(context.Context) (client.Commit, error) {
 		if t.Tx, _ = attempt(); t.Tx != nil {
@@ -281,7 +297,7 @@ func (d *goDriver) get(ctx context.Context, db *client.Client, in client.Reader,
 		pairs, err = in.GetMany(ctx, keys...)
 	case len(keys) > 1:
 		pairs, err = db.GetMany(ctx, keys, bound...)
-	case tx != nil && !c.Peek && c.spelled(0) && strings.HasPrefix(string(keys[0]), "a"): // a claim needs write access
+	case c.ForUpdate, tx != nil && !c.Peek && c.spelled(0) && strings.HasPrefix(string(keys[0]), "a"): // a claim needs write access
 		pairs[0], err = tx.GetForUpdate(ctx, keys[0])
 	case in != nil:
 		pairs[0], err = in.Get(ctx, keys[0])
@@ -309,6 +325,7 @@ func (d *goDriver) writeOptions(ctx context.Context, c call) (options []client.W
 	if c.If != "" {
 		options = append(options, client.If(map[string]client.Expect{
 			"absent": client.Absent(), "version": client.VersionIs(client.Timestamp(c.IfVersion)), "value": client.ValueIs(d.lend(c.IfValue)),
+			"between": client.Between(c.Min, c.Max),
 		}[c.If]))
 	}
 	if c.Lease != 0 {
@@ -335,7 +352,11 @@ func (d *goDriver) write(ctx context.Context, db *client.Client, c call) (r resu
 		case "delete":
 			tx.Delete(key)
 		case "add":
-			tx.Add(key, c.Delta)
+			if c.If == "" {
+				tx.Add(key, c.Delta)
+			} else {
+				tx.AddIf(key, client.Between(c.Min, c.Max), c.Delta)
+			}
 		default:
 			tx.DeleteRange(d.rangeOf(c))
 		}

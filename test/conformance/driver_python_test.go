@@ -9,16 +9,23 @@ import (
 // pythonDriver exchanges calls and results with testdata/driver.py, as lines of JSON.
 type pythonDriver struct{ *process }
 
-func havePython(t *testing.T) bool {
-	err := exec.Command("python3", "-c", "import ssl, sys; sys.exit(sys.version_info < (3, 10))").Run()
-	if err != nil {
-		t.Run("python", func(t *testing.T) { t.Skipf("the Python client needs python3 in version 3.10 or later: %v", err) })
+// havePython returns the Python clients that can run here.
+func havePython(t *testing.T) (found []string) {
+	for _, c := range []struct{ via, module string }{{viaPython, "ssl"}, {viaAsyncio, "greenlet"}} {
+		err := exec.Command("python3", "-c", "import sys, "+c.module+"; sys.exit(sys.version_info < (3, 10))").Run()
+		if err != nil {
+			t.Run(c.via, func(t *testing.T) {
+				t.Skipf("this client needs python3 in version 3.10 or later, with %s: %v", c.module, err)
+			})
+			break
+		}
+		found = append(found, c.via)
 	}
-	return err == nil
+	return found
 }
 
-func newPythonDriver(p *program) driver {
-	return pythonDriver{p.start("env", "PYTHONPATH=../../clients/python/src", "python3", "-B", "testdata/driver.py")}
+func newPythonDriver(p *program, via string) driver {
+	return pythonDriver{p.start("env", "PYTHONPATH=../../clients/python/src", "python3", "-B", "testdata/driver.py", via)}
 }
 
 func (d pythonDriver) do(c call) (r result) {

@@ -99,7 +99,7 @@ func (p *program) someWrite(via string, s *space, key data, inTransaction bool) 
 	}
 	c.TTL, c.Keep = pick[int64](p, 0, 0, hour, 5*hour, 48*hour), !p.oneIn(3)
 	if len(p.leases) > 0 && p.oneIn(3) && (c.Op == "put" || native(via) || stateless(via) && inTransaction) {
-		if l := pick(p, p.leases...); l.usableBy(via) && !(l.revoked && inTransaction) {
+		if l := pick(p, p.leases...); !l.revoked || !inTransaction {
 			c.Lease = l.id
 		}
 	}

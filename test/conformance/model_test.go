@@ -65,6 +65,9 @@ func (old cell) meets(w call) bool {
 		return old.exists && old.version == w.IfVersion
 	case "value":
 		return old.exists && old.value == w.IfValue
+	case "between":
+		n, _ := strconv.ParseInt(string(old.value), 10, 64) // a missing counter is 0
+		return w.Min <= n && n <= w.Max
 	}
 	return true
 }

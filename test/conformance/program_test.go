@@ -13,22 +13,26 @@ import (
 
 // These are the names of the drivers.
 const (
-	viaGo     = "go"
-	viaPython = "python"
-	viaHTTP   = "http"
-	viaGRPC   = "grpc"
-	viaCLI    = "kvcli"
-	viaAdmin  = "admin" // a Go client with all rights, which prepares and observes
+	viaGo      = "go"
+	viaPython  = "python"
+	viaAsyncio = "asyncio"
+	viaHTTP    = "http"
+	viaGRPC    = "grpc"
+	viaCLI     = "kvcli"
+	viaAdmin   = "admin" // a Go client with all rights, which prepares and observes
 )
 
 var (
-	everyInterface = []string{viaGo, viaPython, viaHTTP, viaGRPC, viaCLI}
-	libraries      = []string{viaGo, viaPython, viaHTTP, viaGRPC}
+	everyInterface = []string{viaGo, viaPython, viaAsyncio, viaHTTP, viaGRPC, viaCLI}
+	libraries      = []string{viaGo, viaPython, viaAsyncio, viaHTTP, viaGRPC}
 	protocols      = []string{viaHTTP, viaGRPC}
 )
 
 // native reports whether an interface is built on the Go client.
 func native(via string) bool { return via == viaGo || via == viaCLI || via == viaAdmin }
+
+// python reports whether an interface is one of the Python clients.
+func python(via string) bool { return via == viaPython || via == viaAsyncio }
 
 // stateless reports whether an interface is a bare protocol, whose transactions do not read their
 // own writes.
@@ -55,6 +59,10 @@ var actions = []struct {
 	{14, (*program).lock},
 	{1, (*program).expire},
 	{2, (*program).recreate},
+	{8, (*program).addWithin},
+	{5, (*program).claim},
+	{3, (*program).catalog},
+	{2, (*program).progress},
 }
 
 // required lists the calls that must have succeeded, the errors that must have been returned and
@@ -66,8 +74,9 @@ var required = []struct {
 	{everyInterface, "get, scan, count, list, history, ttl, put, delete, add, renew, delete_range, begin, commit, snapshot, " +
 		"watch, outcome, grant, revoke, acquire, release, conflict, expectation_failed, denied, invalid, not_found, " +
 		"maximal key, repeated write, lost response, lost lock, foreign resume token"},
+	{everyInterface, "within bounds, out of bounds, bounds in a transaction, for update, progress token, create_keyspace, keyspaces"},
 	{libraries, "fence, abandon, scan open at commit"},
-	{[]string{viaGo, viaPython, viaCLI}, "forced retry"},
+	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "forced retry"},
 	{protocols, "repeated request, foreign lease"},
 	{[]string{viaAdmin}, "expired key, lost response of a commit, outcome after drop, commit after drop, watch after drop, two transactions"},
 }
@@ -177,7 +186,7 @@ func (p *program) send(via string, c call) result {
 		c.Spelling = p.random.IntN(1 << 8)
 	}
 	r := p.drivers[via].do(c)
-	p.log = append(p.log, fmt.Sprintf("%4d %-6s %s -> %v", len(p.log)+1, via, strings.TrimPrefix(c.String(), "Op="), r))
+	p.log = append(p.log, fmt.Sprintf("%4d %-7s %s -> %v", len(p.log)+1, via, strings.TrimPrefix(c.String(), "Op="), r))
 	if p.ctx.Err() != nil {
 		p.doubtf("the call did not return in time")
 	}

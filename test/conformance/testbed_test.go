@@ -36,12 +36,12 @@ type testbed struct {
 	addresses []string // for each node, the address that clients use
 	admin     *client.Client
 	caOnly    string // the certificate directory of a user with a token
-	python    bool
+	python    []string
 	runs      atomic.Int64
 	freezing  sync.Mutex
 }
 
-func newTestbed(t *testing.T, secure, python bool) *testbed {
+func newTestbed(t *testing.T, secure bool, python []string) *testbed {
 	newCluster := cluster.New
 	if *onePort {
 		newCluster = cluster.NewIsolated
@@ -121,8 +121,8 @@ func (p *program) connect() {
 	p.drivers[viaAdmin] = newGoDriver(p, login{certs: p.cluster.ClientCerts})
 	p.drivers[viaGo] = newGoDriver(p, p.login)
 	p.drivers[viaCLI] = newCLIDriver(p)
-	if p.python {
-		p.drivers[viaPython] = newPythonDriver(p)
+	for _, via := range p.python {
+		p.drivers[via] = newPythonDriver(p, via)
 	}
 }
 

@@ -1,6 +1,8 @@
-"""Makes the calls of the conformance suite with the Python client. See ../call_test.go."""
+"""Makes the calls of the conformance suite with a Python client. See ../call_test.go."""
 
+import asyncio
 import http.client
+import inspect
 import itertools
 import json
 import os
@@ -9,7 +11,7 @@ import threading
 from collections.abc import Callable, Iterator
 from queue import SimpleQueue
 from types import SimpleNamespace as Call
-from typing import Any
+from typing import Any, cast
 
 import kvd
 
@@ -65,9 +67,56 @@ class Managed:
         return attempt
 
 
+class Blocking:
+    """Gives an object of kvd.aio the synchronous interface, by running it in a loop's thread."""
+
+    loop: asyncio.AbstractEventLoop
+
+    def __init__(self, target: Any) -> None:
+        self.target = target
+
+    @staticmethod
+    def wrap(value: Any) -> Any:
+        ours = callable(value) or type(value).__module__.startswith("kvd.aio")
+        return Blocking(value) if ours else value
+
+    def __getattr__(self, name: str) -> Any:
+        return self.wrap(getattr(self.target, name))
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        def plain(value: Any) -> Any:
+            return value.target if isinstance(value, Blocking) else value
+
+        async def call() -> Any:
+            result = self.target(*map(plain, args), **{k: plain(v) for k, v in kwargs.items()})
+            return await result if inspect.isawaitable(result) else result
+
+        return self.wrap(asyncio.run_coroutine_threadsafe(call(), self.loop).result())
+
+    def __iter__(self) -> Iterator[Any]:
+        return iter(lambda: Blocking(anext)(self, None), None)
+
+    def __enter__(self) -> Any:
+        return self.__aenter__()
+
+    def __exit__(self, *error: object) -> None:
+        self.__aexit__(*error)
+
+    def transact(self, function: Callable[..., object], *args: object) -> Any:
+        async def attempt(*args: object) -> object:
+            return await asyncio.to_thread(function, *map(self.wrap, args))
+
+        return Blocking(self.target.transact)(attempt, *args)
+
+
 def connect(timeout: float) -> kvd.Client:
     env = os.environ
     certs, token = env.get("KVD_CERTS"), env.get("KVD_TOKEN")
+    if sys.argv[1] == "asyncio":
+        from kvd import aio
+
+        client = aio.Client(env["KVD_TARGET"], certs=certs, token=token, timeout=timeout)
+        return cast(kvd.Client, Blocking(client))
     return kvd.Client(env["KVD_TARGET"], certs=certs, token=token, timeout=timeout)
 
 
@@ -136,7 +185,8 @@ class Driver:
             pair = self.target(c).get_pair(c.Keys[0])
             return {"Rows": [row(*pair)] if pair else []}
         reader = self.target(c)
-        values = reader.get_many(c.Keys) if len(c.Keys) > 1 else [reader.get(c.Keys[0])]
+        get = reader.get_for_update if c.ForUpdate else reader.get
+        values = reader.get_many(c.Keys) if len(c.Keys) > 1 else [get(c.Keys[0])]
         return {"Rows": [row(k, v) for k, v in zip(c.Keys, values, strict=True) if v is not None]}
 
     def open(self, c: Call, rows: Iterator[Json]) -> Json:
@@ -163,17 +213,31 @@ class Driver:
         return {"Number": self.target(c).count(range_of(c))}
 
     def do_ttl(self, c: Call) -> Json:
-        at = self.db(c).expires_at(c.Key)
-        return {"Number": round(at.timestamp() * 1000) if at else 0}
+        at, left = self.db(c).expires_at(c.Key), self.db(c).ttl(c.Key) or 0
+        return {"Number": round(at.timestamp() * 1000) if at else 0, "Left": round(left * 1000)}
+
+    def do_create_keyspace(self, c: Call) -> None:
+        if c.Buckets:
+            self.db(c).create_keyspace(c.Name, scheme="hash", buckets=c.Buckets)
+        else:
+            self.db(c).create_keyspace(c.Name, split_at=[c.Key])
+
+    def do_keyspaces(self, c: Call) -> Json:
+        found = self.db(c).keyspaces()
+        return {"Rows": [row(k.name.encode(), k.scheme.encode(), k.id) for k in found]}
 
     def do_watch(self, c: Call) -> Json:
         watch = self.db(c).watch(
-            c.Prefix, resume=c.Token or None, after=c.At or None, initial=c.Initial, prev=True
+            c.Prefix,
+            resume=c.Token or None,
+            after=c.At or None,
+            initial=c.Initial,
+            prev=True,
+            progress=True,
         )
 
         def rows() -> Iterator[Json]:
             with watch:
-                yield {}  # the watch has started
                 for changes in watch:
                     for e in changes.events:
                         prev = {"HasPrev": True, "Prev": e.prev.value.hex()} if e.prev else {}
@@ -183,9 +247,16 @@ class Driver:
         return self.open(c, rows())
 
     def options(self, c: Call) -> Json:
-        given = {"ttl": c.TTL / 1000, "keep_ttl": c.Keep, "lease": self.leases.get(c.Lease)}
+        given = {
+            "ttl": c.TTL / 1000,
+            "keep_ttl": c.Keep,
+            "lease": self.leases.get(c.Lease, c.Lease),
+        }
         options = {name: value for name, value in given.items() if value}
-        if c.If:
+        if c.If == "between":
+            bounds = {"if_at_least": c.Min, "if_at_most": c.Max}
+            options |= {name: n for name, n in bounds.items() if abs(n) < 2**63 - 1}
+        elif c.If:
             options |= {"if_value": c.IfValue} if c.If == "value" else {"if_version": c.IfVersion}
         return options
 
@@ -206,10 +277,10 @@ class Driver:
 
     def do_begin(self, c: Call) -> None:
         if c.Managed:
-            self.managed[c.Session] = Managed(self.db(c))
+            self.managed[c.Session] = Managed(self.db(c).with_priority(c.Priority))
             self.handles[c.Session] = self.managed[c.Session].attempt()
         else:
-            self.handles[c.Session] = self.db(c).begin()
+            self.handles[c.Session] = self.db(c).with_priority(c.Priority).begin()
 
     def do_snapshot(self, c: Call) -> None:
         self.handles[c.Session] = self.db(c).snapshot()
@@ -227,7 +298,7 @@ class Driver:
             managed.commits.put(False)
 
     def do_outcome(self, c: Call) -> Json:
-        stamp = self.db(c).outcome(c.Idempotency)
+        stamp = self.db(c).outcome(c.Idempotency or None, commit_token=c.Token or None)
         return {"Committed": stamp is not None, "Stamp": stamp}
 
     def do_grant(self, c: Call) -> Json:
@@ -256,10 +327,12 @@ class Driver:
 
     def do_fence(self, c: Call) -> None:
         owner = self.handles[c.Handle] if c.Handle else c.Fence
-        self.db(c).transact(kvd.Transaction.fence, c.Key, owner)
+        self.db(c).transact(lambda tx: tx.fence(c.Key, owner))
 
 
 if __name__ == "__main__":
+    Blocking.loop = asyncio.new_event_loop()
+    threading.Thread(target=Blocking.loop.run_forever, daemon=True).start()
     driver = Driver()
     for line in sys.stdin:
         print(json.dumps(driver.run(Call(**json.loads(line)))), flush=True)
