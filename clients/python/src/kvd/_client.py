@@ -6,7 +6,6 @@ import copy
 import inspect
 import itertools
 import os
-import re
 import ssl
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -16,13 +15,14 @@ from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeVar
 
 from ._coordination import TTL_DEFAULT, AnyLease, Group, Lease, Lock, acquire, grant
-from ._credentials import Certificates, Token
+from ._credentials import Certificates, Token, system_roots
 from ._errors import ConflictError, KvdError
 from ._identity import parse_id
 from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
 from ._runtime import Runtime
+from ._target import target_of
 from ._transaction import Transaction, bounds, checked_delta, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
@@ -57,8 +57,9 @@ class Client(Reader):
 
     Args:
         target: The addresses of one or more nodes, as in "db1:7411,db2:7411", or that of a
-            forwarded port or a load balancer.
-        keyspace: The keyspace to use.
+            forwarded port or a load balancer. It may also be a connection string, such as
+            "kvd://db1:7411/shop?certs=DIR&token_file=FILE", which the other arguments override.
+        keyspace: The keyspace to use, instead of the one in target or "default".
         certs: A directory with the cluster's ca.crt and, unless there is a token, the user's
             tls.crt and tls.key. Any node of that CA is trusted, whatever its address. An
             SSLContext is used as it is.
@@ -78,7 +79,7 @@ class Client(Reader):
     def __init__(
         self,
         target: str | Sequence[str] = "127.0.0.1:7411",
-        keyspace: str = "default",
+        keyspace: str | None = None,
         *,
         certs: str | os.PathLike[str] | ssl.SSLContext | None = None,
         token: str | None = None,
@@ -87,9 +88,11 @@ class Client(Reader):
         discover: bool = True,
         cluster_id: int | str | None = None,
     ) -> None:
-        seeds = [s.strip() for s in (target.split(",") if isinstance(target, str) else target)]
-        if not seeds or not all(re.fullmatch(r"[^/\s]+:\d+", seed) for seed in seeds):
-            raise ValueError(f"target must be HOST:PORT,HOST:PORT,..., got {target!r}")
+        named = target_of(target)
+        if certs is None:
+            certs = system_roots() if named.tls else named.certs
+        if token is None and token_file is None:
+            token_file = named.token_file
         if token is not None and token_file is not None:
             raise ValueError("pass either token or token_file")
         secret = token if token_file is None else Path(token_file)
@@ -102,10 +105,14 @@ class Client(Reader):
             if certs is None or isinstance(certs, ssl.SSLContext)
             else Certificates(Path(certs))
         )
-        stated = None if cluster_id is None else parse_id(cluster_id)
+        stated = named.cluster_id if cluster_id is None else parse_id(cluster_id)
+        if named.cluster_id not in (None, stated):
+            raise ValueError("target and cluster_id name different clusters: remove one of them")
         login = None if secret is None else Token(secret)
-        transport = Transport(self._runtime_type(), seeds, tls, login, timeout, discover, stated)
-        super().__init__(transport, keyspace)
+        transport = Transport(
+            self._runtime_type(), named.addresses, tls, login, timeout, discover, stated
+        )
+        super().__init__(transport, named.keyspace if keyspace is None else keyspace)
 
     @property
     def _transport(self) -> Transport:

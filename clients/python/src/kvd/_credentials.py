@@ -13,6 +13,14 @@ _TOKEN_FILE_BYTES_MAX = 4 << 10
 _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w+/=\s]+-----END CERTIFICATE-----")
 
 
+def system_roots() -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.minimum_version = ssl.TLSVersion.TLSv1_3
+    context.hostname_checks_common_name = False
+    context.load_default_certs()
+    return context
+
+
 class Certificates:
     """A directory of certificates, which is read again for each connection."""
 
@@ -57,7 +65,10 @@ class Token:
 
     def __init__(self, source: str | Path) -> None:
         self._source = source.absolute() if isinstance(source, Path) else source
-        self._token = self._load()
+        try:
+            self._token = self._load()
+        except OSError as error:  # the path may be a token that was passed by mistake
+            raise OSError(error.errno, f"cannot read token_file: {error.strerror}") from None
 
     def _load(self) -> str:
         if isinstance(self._source, str):

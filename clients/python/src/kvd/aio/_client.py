@@ -92,7 +92,7 @@ class Client(_Reader[_client.Client]):
     def __init__(
         self,
         target: str | Sequence[str] = "127.0.0.1:7411",
-        keyspace: str = "default",
+        keyspace: str | None = None,
         *,
         certs: str | os.PathLike[str] | ssl.SSLContext | None = None,
         token: str | None = None,
