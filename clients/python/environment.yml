@@ -7,6 +7,7 @@ dependencies:
   - setuptools
   - pytest
   - greenlet
+  - aiohttp
   - ruff=0.16
   - mypy=1.20
   - nodejs>=22.18

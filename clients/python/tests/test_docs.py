@@ -57,7 +57,7 @@ def test_offline_installation(tmp_path: Path) -> None:
 def test_page(tmp_path: Path) -> None:
     empty, site = tmp_path / "empty", str(tmp_path / "site")
     empty.mkdir()
-    assert len(PROGRAMS) == len(re.findall(r"^```(?!sh)\w", PAGE, re.MULTILINE)) == 3
+    assert len(PROGRAMS) == len(re.findall(r"^```(?!sh)\w", PAGE, re.MULTILINE)) == 4
     for name, text in PROGRAMS:
         (empty / name).write_text(text)
     script = "".join(re.findall(r"```sh\n(.*?)```", PAGE, re.DOTALL))
@@ -82,8 +82,9 @@ def test_page(tmp_path: Path) -> None:
         assert expected in lines, printed
     assert '"error"' not in printed
 
-    check(empty, "ruff", "check", "--config", ROOT / "clients/python/pyproject.toml", "example.py")
-    check(empty, "mypy", "--strict", "example.py", PYTHONPATH=site)  # needs the installed py.typed
+    programs = ["example.py", "tasks.py"]
+    check(empty, "ruff", "check", "--config", ROOT / "clients/python/pyproject.toml", *programs)
+    check(empty, "mypy", "--strict", *programs, PYTHONPATH=site)  # needs the installed py.typed
     check(
         empty,
         "tsc",
