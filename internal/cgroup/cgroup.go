@@ -49,17 +49,34 @@ func (l *Limits) CPUs() float64 {
 
 // quota returns the lowest CPU limit, or infinity.
 func (l *Limits) quota() float64 {
-	lowest := cmp.Or(float64(l.lxcfsCPUs), math.Inf(1))
+	_, lowest := l.tightest()
+	return lowest
+}
+
+// Throttled returns the number of scheduling periods so far under the lowest CPU limit, and the
+// number of them in which the limit was reached. Both are 0 without a limit.
+func (l *Limits) Throttled() (periods, throttled int64) {
+	dir, _ := l.tightest()
+	if dir == "" {
+		return 0, 0
+	}
+	stat := l.read(dir, "cpu.stat")
+	return positive(field(stat, "nr_periods")), positive(field(stat, "nr_throttled"))
+}
+
+// tightest returns the lowest CPU limit, and the directory of the group that sets it, if visible.
+func (l *Limits) tightest() (group string, lowest float64) {
+	lowest = cmp.Or(float64(l.lxcfsCPUs), math.Inf(1))
 	for _, dir := range l.cpu {
 		quota, period, version2 := strings.Cut(l.read(dir, "cpu.max"), " ")
 		if !version2 {
 			quota, period = l.read(dir, "cpu.cfs_quota_us"), l.read(dir, "cpu.cfs_period_us")
 		}
-		if q, p := positive(quota), positive(period); q > 0 && p > 0 {
-			lowest = min(lowest, float64(q)/float64(p))
+		if q, p := positive(quota), positive(period); q > 0 && p > 0 && float64(q)/float64(p) <= lowest {
+			group, lowest = dir, float64(q)/float64(p)
 		}
 	}
-	return lowest
+	return group, lowest
 }
 
 // Memory returns the lowest memory limit in bytes, or 0 if every limit exceeds MachineMemory.

@@ -112,3 +112,15 @@ func FuzzLimits(f *testing.F) {
 		}
 	})
 }
+
+func TestThrottlingIsThatOfTheLowestLimit(t *testing.T) {
+	for limit, want := range map[string]int64{"1 1": 7, "3 1": 2} {
+		l := find(tree("0::/a/b", unified, files{
+			"a/cpu.max": limit, "a/cpu.stat": "nr_periods 70\nnr_throttled 7",
+			"a/b/cpu.max": "2 1", "a/b/cpu.stat": "nr_periods 20\nnr_throttled 2",
+		}), physical)
+		if periods, throttled := l.Throttled(); periods != 10*want || throttled != want {
+			t.Errorf("with a parent's limit of %q, %d of %d periods were throttled, want %d", limit, throttled, periods, want)
+		}
+	}
+}
