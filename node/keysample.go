@@ -18,6 +18,8 @@ type keySample struct {
 type sampledKey struct {
 	key    kv.Key
 	number int // arrival number of the request
+
+	written writtenRange
 }
 
 const (
@@ -33,9 +35,9 @@ func (s *keySample) add(q *kv.Request, rng *rand.Rand) {
 	}
 	s.seen++
 	if len(s.keys) < sampleKeysMax {
-		s.keys = append(s.keys, sampledKey{slices.Clone(key), s.seen})
+		s.keys = append(s.keys, sampledKey{slices.Clone(key), s.seen, writtenBy(q)})
 	} else if i := rng.IntN(s.seen); i < sampleKeysMax {
-		s.keys[i] = sampledKey{slices.Clone(key), s.seen}
+		s.keys[i] = sampledKey{slices.Clone(key), s.seen, writtenBy(q)}
 	}
 }
 
@@ -55,7 +57,7 @@ func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
 
 // splitKey returns the median sampled key, or nil if the sample is too small. If no split would
 // divide the load, it returns the reason (a hot key or sequential writes) and a key that
-// illustrates it.
+// illustrates it. The key is also nil if the split would cut too many commits.
 func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	n := len(s.keys)
 	if n < sampleKeysMin {
@@ -75,6 +77,9 @@ func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	}
 	if 10*max(ascending, n-ascending) >= 9*n {
 		return s.keys[n/2].key, kv.SkewSequential
+	}
+	if s.cutsCommits(s.keys[n/2].key) {
+		return nil, kv.SkewNone
 	}
 	return s.keys[n/2].key, kv.SkewNone
 }

@@ -75,6 +75,15 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	}
 }
 
+// drainLimit is longer for a split by load, because transactions queue on an overloaded node, which
+// could otherwise never shed the partition's work.
+func (x *split) drainLimit() kv.Instant {
+	if x.ByLoad {
+		return 3 * drainMax
+	}
+	return drainMax
+}
+
 // middle is the result of a search for a split key: the key that halves the partition's bytes, or
 // the partition's only key.
 type middle struct {
@@ -102,7 +111,7 @@ func (s *splits) drain(x *split, at kv.Key) {
 		s.decline(x, kv.SkewNone, nil)
 		return
 	}
-	x.At, x.phase, x.until = at, splitDraining, s.loop.now+drainMax
+	x.At, x.phase, x.until = at, splitDraining, s.loop.now+x.drainLimit()
 	x.rep.usedAt = s.loop.now
 	s.loop.activate(x.rep)
 	x.rep.timestamped.Drain(at)
@@ -141,7 +150,7 @@ func (s *splits) cut(x *split) {
 	}
 	if left := x.rep.timestamped.Shut(); left != "" {
 		if s.loop.now >= x.until {
-			s.giveUp(x, fmt.Sprintf("it waited %v for %s; run kvcli txs for details", time.Duration(drainMax), left))
+			s.giveUp(x, fmt.Sprintf("it waited %v for %s; run kvcli txs for details", time.Duration(x.drainLimit()), left))
 		}
 		return
 	}
