@@ -208,6 +208,9 @@ bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB parti
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
 
+bench-scale: build ## measure 3, 6 and 9 nodes with CPU quotas, and rewrite docs/scaling.md and its picture; needs root; ARGS="-rounds 1 -rows grow"
+	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -scaling ../../bin/scaling-$$(cksum <../../bin/kvd | cut -d' ' -f1) -markdown ../../docs/scaling.md $(ARGS)
+
 bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; needs root, strace and PostgreSQL; ARGS="-only native,etcd"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)
 

@@ -38,7 +38,8 @@ type settings struct {
 	scale         float64       // size factor for the large points
 	delay         time.Duration // one-way link delay; with regions, the delay within a region
 	network       *network
-	syncs         slowSyncs // applies to all servers from startup
+	syncs         slowSyncs  // applies to all servers from startup
+	groups        *cpuGroups // limits all servers; nil except with -scaling
 	modes
 }
 
@@ -63,6 +64,11 @@ type modes struct {
 	clients  []string
 	stops    int // number of leader kills, and of leader freezes
 	parallel bool
+
+	scaling string  // directory of the saved rounds
+	quota   float64 // CPUs per server
+	workers int     // of the skewed load
+	hot     int     // partitions under the skewed load
 
 	growth bool
 	bounds bool

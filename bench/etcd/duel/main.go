@@ -29,7 +29,7 @@ func main() {
 	pressureMain()
 	// Servers are started by this thread, which lives as long as the process: see child.EndWithParent.
 	runtime.LockOSThread()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil {
 		if errors.Is(err, flag.ErrHelp) {
@@ -85,6 +85,7 @@ func parse(args []string) (settings, error) {
 	f.BoolVar(&s.contention, "contention", false, "mode: measure transactions on hot keys, on six kvd nodes with spread leaders")
 	f.BoolVar(&s.orders, "orders", false, "mode: compare order entry, modeled on TPC-C, with PostgreSQL and two standbys")
 	s.boundsFlags(f)
+	s.scalingFlags(f)
 	if err := f.Parse(args); err != nil {
 		return s, err
 	}
@@ -107,6 +108,9 @@ func parse(args []string) (settings, error) {
 	}
 	if s.contests() != nil {
 		s.seconds = cmp.Or(s.seconds, contestSeconds)
+	}
+	if s.scaling != "" {
+		s.seconds = cmp.Or(s.seconds, scalingSeconds)
 	}
 	if s.seconds == 0 && !s.badDay {
 		s.seconds = 10
@@ -145,7 +149,7 @@ func describeGroups() string {
 
 // given returns the number of selected modes.
 func (m modes) given() (n int) {
-	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth, m.contention, m.orders} {
+	for _, is := range []bool{m.failovers > 0, m.idle > 0, m.regions != nil, m.size > 0, m.badDay, m.bounds, m.growth, m.contention, m.orders, m.scaling != ""} {
 		if is {
 			n++
 		}
@@ -172,7 +176,7 @@ func (s settings) validate(rest []string) error {
 	case s.partitions < 1 || s.partitions > kv.HashPartitionsMax:
 		return fmt.Errorf("-partitions is %d, but must be between 1 and %d", s.partitions, kv.HashPartitionsMax)
 	case s.modes.given() > 1:
-		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds, -growth, -contention and -orders are separate modes: choose one")
+		return errors.New("-failover, -idle, -regions, -size, -bad-day, -bounds, -growth, -scaling, -contention and -orders are separate modes: choose one")
 	case s.paired() && s.modes.given() > 0:
 		return errors.New("-baseline and -snapshot-cost compare points, and cannot be combined with another mode, except -baseline with -bad-day")
 	case s.failovers < 0 || s.idle < 0 || s.size < 0:
@@ -185,10 +189,16 @@ func (s settings) validate(rest []string) error {
 		return errors.New("-bounds, -growth, -contention and -orders measure kvd, without TLS: omit -tls and -sides")
 	case s.delay > 0 && (s.badDay || s.bounds || s.growth):
 		return errors.New("-bad-day, -bounds and -growth run on the loopback interface: omit -delay")
+	case s.scaling != "" && (s.tls || s.delay > 0 || !slices.Contains(s.sides, "kvd") || !slices.Contains(s.sides, "etcd")):
+		return errors.New("-scaling selects its systems with -rows: omit -sides, -tls and -delay")
+	case s.scaling != "" && !(s.quota >= quotaMin && scalingNodes*s.quota <= 0.75*float64(runtime.NumCPU())):
+		return fmt.Errorf("-quota is %v, but must be at least %v, and %d nodes must leave a quarter of the CPUs to the client", s.quota, quotaMin, scalingNodes)
+	case s.scaling != "" && (s.hot < 1 || s.hot > 100 || s.workers < 1 || s.workers > scalingKeys/2):
+		return fmt.Errorf("-hot must be between 1 and 100, and -workers between 1 and %d", scalingKeys/2)
 	case s.stops < 1:
 		return fmt.Errorf("-stops is %d, but must be 1 or more", s.stops)
-	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth && s.contests() == nil:
-		return errors.New("-rows selects rows of -bad-day, -bounds, -growth, -contention or -orders: add one of them, or select with -points")
+	case len(s.rows) > 0 && !s.badDay && !s.bounds && !s.growth && s.scaling == "" && s.contests() == nil:
+		return errors.New("-rows selects rows of -bad-day, -bounds, -growth, -scaling, -contention or -orders: add one of them, or select with -points")
 	case slices.ContainsFunc(s.clients, func(c string) bool { return c != clientEtcd && c != clientKvd }):
 		return fmt.Errorf("-clients is %q: the clients are etcd and kvd", s.clients)
 	}
@@ -272,6 +282,8 @@ func runMode(ctx context.Context, s settings, about string, chosen []point, out 
 		summary, err = runBounds(ctx, s, about, out)
 	case s.contests() != nil:
 		summary, err = runContests(ctx, s, about, out)
+	case s.scaling != "":
+		err = runScaling(ctx, s, about, out)
 	case s.failovers > 0:
 		err = runFailover(ctx, s, about, out)
 	case s.idle > 0:
@@ -292,10 +304,10 @@ func (s *settings) selectSides(out io.Writer) ([]point, error) {
 	without := func(name string) []string {
 		return slices.DeleteFunc(slices.Clone(s.sides), func(side string) bool { return side == name })
 	}
-	if s.bounds && !s.measures(rowDelete) || s.growth && !s.measures(rowLists) {
+	if s.bounds && !s.measures(rowDelete) || s.growth && !s.measures(rowLists) || s.scaling != "" && !s.measures("etcd") {
 		s.sides = without("etcd")
 	}
-	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth {
+	if s.failovers > 0 || s.idle > 0 || s.size > 0 || s.badDay || s.bounds || s.growth || s.scaling != "" {
 		s.sides = without("postgres")
 		return nil, nil
 	}

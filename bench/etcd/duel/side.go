@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/bench"
 )
 
-// nodes is the size of all clusters, except with -contention.
+// nodes is the size of all clusters, except with -contention and -scaling.
 const nodes = 3
 
 // side is a running system under comparison: etcd, kvd or PostgreSQL.

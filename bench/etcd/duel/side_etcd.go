@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 // no other effect.
 const etcdQuota = 64 << 30
 
-// etcdSide is a three-member etcd cluster and its clients.
+// etcdSide is an etcd cluster and its clients.
 type etcdSide struct {
 	cluster   cluster
 	version   string
@@ -32,24 +33,28 @@ type etcdSide struct {
 // startEtcd starts a cluster with its data in settings.dir.
 func startEtcd(ctx context.Context, settings settings) (*etcdSide, error) {
 	g, dir := settings.network, settings.dir
-	ports, err := g.addresses(2 * nodes)
+	n := g.servers()
+	ports, err := g.addresses(2 * n)
 	if err != nil {
 		return nil, err
 	}
-	s := &etcdSide{cluster: cluster{side: "etcd"}, endpoints: ports[:nodes], certs: g.certs}
+	s := &etcdSide{cluster: cluster{side: "etcd"}, endpoints: ports[:n], certs: g.certs}
 	var peers []string
-	for i, peer := range ports[nodes:] {
+	for i, peer := range ports[n:] {
 		peers = append(peers, fmt.Sprintf("etcd%d=%s", i+1, g.certs.url(peer)))
 	}
-	for i := range nodes {
+	for i := range n {
 		name := fmt.Sprint("etcd", i+1)
 		s.cluster.processes = append(s.cluster.processes, &process{
 			name: name, path: settings.etcdnode, logPath: filepath.Join(dir, name+".log"), host: g.host(i), syncs: settings.syncs,
 			args: []string{
-				"-name", name, "-data", filepath.Join(dir, name), "-client", ports[i], "-peer", ports[nodes+i],
+				"-name", name, "-data", filepath.Join(dir, name), "-client", ports[i], "-peer", ports[n+i],
 				"-cluster", strings.Join(peers, ","), "-quota", fmt.Sprint(etcdQuota), "-certs", g.certs.node,
 			},
 		})
+	}
+	if err := settings.confine(s.cluster.processes); err != nil {
+		return nil, err
 	}
 	if err := s.connect(ctx); err != nil {
 		s.stop()
@@ -108,7 +113,7 @@ func (s *etcdSide) leaders(ctx context.Context, _ string) string {
 	if err != nil {
 		return fmt.Sprintf("unknown (%v)", err)
 	}
-	parts := []string{"0", "0", "0"}
+	parts := slices.Repeat([]string{"0"}, len(s.endpoints))
 	parts[i] = "1"
 	return strings.Join(parts, "/")
 }

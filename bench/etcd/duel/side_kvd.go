@@ -60,6 +60,9 @@ func startKvd(ctx context.Context, settings settings, side string) (*kvdSide, er
 		configure(p, i, peers, endpoints[i])
 		s.cluster.processes = append(s.cluster.processes, p)
 	}
+	if err := settings.confine(s.cluster.processes); err != nil {
+		return nil, err
+	}
 	if err := s.connect(ctx); err != nil {
 		s.stop()
 		return nil, err

@@ -1,0 +1,209 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// scalingResults holds all saved rounds of all parts.
+type scalingResults []scalingResult
+
+var scalingClusters = []struct {
+	side  string
+	nodes int
+}{{"kvd", 3}, {"kvd", 6}, {"kvd", scalingNodes}, {"etcd", 3}, {"etcd", 5}}
+
+// rounds returns a figure of a workload on a cluster, for each round.
+func (all scalingResults) rounds(side string, nodes int, workload string, figure func(sizeResult) float64) (xs []float64) {
+	for _, r := range all {
+		for _, x := range r.Sizes {
+			if x.Side == side && x.Nodes == nodes && x.Workload == workload {
+				xs = append(xs, figure(x))
+			}
+		}
+	}
+	return xs
+}
+
+func sizeRate(x sizeResult) float64 { return x.Rate }
+
+func (all scalingResults) growths() (runs []*growResult) {
+	for _, r := range all {
+		if r.Growth != nil {
+			runs = append(runs, r.Growth)
+		}
+	}
+	return runs
+}
+
+func (r *growResult) gain() float64 { return ratio(r.after(), r.before()) }
+
+func (all scalingResults) summary() table {
+	t := table{head: []string{"Figure", "Median", "Each round"}}
+	add := func(text string, xs []float64) {
+		var each []string
+		for _, x := range xs {
+			each = append(each, format(x))
+		}
+		t.rows = append(t.rows, []string{text, format(median(xs)), strings.Join(each, ", ")})
+	}
+	for _, w := range scalingWorkloads {
+		gains := all.rounds("kvd", scalingNodes, w.name, sizeRate)
+		for i, base := range all.rounds("kvd", nodes, w.name, sizeRate) {
+			gains[i] = ratio(gains[i], base)
+		}
+		add(w.name+", 9 nodes against 3", gains)
+	}
+	grown := func(text string, figure func(*growResult) float64) {
+		var xs []float64
+		for _, r := range all.growths() {
+			xs = append(xs, figure(r))
+		}
+		add(text, xs)
+	}
+	grown("Skewed transfers per second on 3 nodes", (*growResult).before)
+	grown("The same, five minutes after 6 nodes join", (*growResult).after)
+	grown("Skewed transfers, 9 nodes against 3", (*growResult).gain)
+	grown("Seconds from the join until settled", func(r *growResult) float64 { return float64(r.settled() - r.Joined) })
+	grown("Replica moves in the next five minutes", (*growResult).steadyMoves)
+	grown("Seconds to remove 6 nodes", func(r *growResult) float64 { return float64(r.Left - r.Leaving) })
+	grown("Failed requests while growing and shrinking", func(r *growResult) float64 { return float64(r.Failures) })
+	return t
+}
+
+func (all scalingResults) sizes() table {
+	t := table{head: []string{"Median"}}
+	for _, c := range scalingClusters {
+		t.head = append(t.head, fmt.Sprintf("%s, %d nodes", c.side, c.nodes))
+	}
+	add := func(text, workload string, figure func(sizeResult) float64) {
+		row := []string{text}
+		for _, c := range scalingClusters {
+			row = append(row, format(median(all.rounds(c.side, c.nodes, workload, figure))))
+		}
+		t.rows = append(t.rows, row)
+	}
+	add("Idle node, % of its quota", transfersName, func(x sizeResult) float64 { return 100 * x.Idle / all[0].Quota })
+	for _, w := range scalingWorkloads {
+		add("**"+w.name+"** per second", w.name, sizeRate)
+		add("CPU of all nodes for each, µs", w.name, func(x sizeResult) float64 { return ratio(1e6*x.Busy*float64(x.Nodes), x.Rate) })
+		add("Quota used, %", w.name, func(x sizeResult) float64 { return math.Round(100 * x.Busy / all[0].Quota) })
+	}
+	return t
+}
+
+// publish prints the tables and draws the picture. With -markdown, it rewrites the marked tables of
+// that file, and puts the picture beside it.
+func (all scalingResults) publish(s settings, out io.Writer) error {
+	all.summary().writeText(out)
+	all.sizes().writeText(out)
+	dir := s.scaling
+	if s.markdown != "" {
+		dir = filepath.Dir(s.markdown)
+		about, failures := "", 0
+		for _, r := range all {
+			if len(r.Conditions) > len(about) { // only a run with etcd names its version
+				about = r.Conditions
+			}
+			for _, x := range r.Sizes {
+				failures += x.Failures
+			}
+		}
+		if err := cmp.Or(
+			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %v CPUs per node.", about, s.quota)),
+			writeTable(s.markdown, "sizes", all.sizes(), fmt.Sprintf("Failed requests in all rounds: %d.", failures)),
+		); err != nil {
+			return err
+		}
+	}
+	return writeFile(filepath.Join(dir, "scaling.svg"), all.picture())
+}
+
+// The geometry of the picture in pixels, and its colors.
+const (
+	plotTop, plotBottom = 64.0, 264.0
+	kvdColor, etcdColor = "#0b6bcb", "#8c959f"
+)
+
+// plot is a picture in progress. Its panels share one vertical scale, which starts at 0.
+type plot struct {
+	strings.Builder
+	step, top float64 // transfers per second between grid lines, and at the top
+}
+
+func (p *plot) y(rate float64) float64 { return plotBottom - (plotBottom-plotTop)*rate/p.top }
+
+func (p *plot) text(x, y float64, anchor, text string) {
+	fmt.Fprintf(p, "<text x=\"%.0f\" y=\"%.0f\" text-anchor=%q>%s</text>\n", x, y, anchor, text)
+}
+
+func (p *plot) box(x, y, width, height float64, color string) {
+	fmt.Fprintf(p, "<rect x=\"%.0f\" y=\"%.0f\" width=\"%.0f\" height=\"%.0f\" fill=%q/>\n", x, y, width, height, color)
+}
+
+func (p *plot) panel(left, width float64, title string) {
+	p.text(left, 26, "start", `<tspan font-size="14" font-weight="bold">`+title+"</tspan>")
+	for rate := 0.0; rate <= p.top; rate += p.step {
+		p.box(left, p.y(rate), width, 1, "#e4e8ec")
+		p.text(left-6, p.y(rate)+4, "end", format(rate))
+	}
+}
+
+// picture draws the transfers of each cluster, and the round of "grow" with the median gain.
+func (all scalingResults) picture() string {
+	const smoothing = 5 // seconds per point
+	var bars, curve []float64
+	for _, c := range scalingClusters {
+		bars = append(bars, median(all.rounds(c.side, c.nodes, transfersName, sizeRate)))
+	}
+	var run *growResult
+	if runs := all.growths(); len(runs) > 0 {
+		slices.SortFunc(runs, func(a, b *growResult) int { return cmp.Compare(a.gain(), b.gain()) })
+		run = runs[(len(runs)-1)/2]
+		for end := smoothing; end <= len(run.Commits); end += smoothing {
+			curve = append(curve, run.rate(end, smoothing))
+		}
+	}
+	highest := slices.MaxFunc(slices.Concat(bars, curve, []float64{10}), cmp.Compare) // ignores NaN
+	p := &plot{step: math.Pow(10, math.Floor(math.Log10(highest)))}
+	if highest < 3*p.step {
+		p.step /= 2
+	}
+	p.top = p.step * math.Ceil(highest/p.step)
+	p.WriteString(`<svg xmlns="http://www.w3.org/2000/svg" width="880" height="336" viewBox="0 0 880 336" font-family="sans-serif" font-size="12" fill="#24292f">` + "\n")
+	p.box(0, 0, 880, 336, "#fff")
+	p.panel(52, 300, "Transfers per second, uniform keys")
+	for i, c := range scalingClusters {
+		if x := 82 + 60*float64(i); !math.IsNaN(bars[i]) {
+			p.box(x-20, p.y(bars[i]), 40, plotBottom-p.y(bars[i]), map[string]string{"kvd": kvdColor, "etcd": etcdColor}[c.side])
+			p.text(x, p.y(bars[i])-5, "middle", format(math.RoundToEven(bars[i])))
+			p.text(x, plotBottom+17, "middle", c.side)
+			p.text(x, plotBottom+32, "middle", fmt.Sprint(c.nodes, " nodes"))
+		}
+	}
+	if run != nil {
+		x := func(second int) float64 { return 420 + 440*float64(second)/float64(len(run.Commits)) }
+		p.panel(420, 440, "3 to 9 nodes and back, all load on a tenth of the keys")
+		for second := 0; second <= len(run.Commits); second += 60 {
+			p.text(x(second), plotBottom+17, "middle", fmt.Sprint(second/60))
+		}
+		p.text(640, plotBottom+32, "middle", "minutes")
+		for _, second := range []int{run.Joined, run.Leaving} {
+			p.box(x(second), plotTop-20, 1, plotBottom-plotTop+20, etcdColor)
+		}
+		p.text(x(run.Joined)+5, plotTop-9, "start", "6 nodes join")
+		p.text(x(run.Leaving)-5, plotTop-9, "end", "6 nodes leave")
+		fmt.Fprintf(p, `<polyline fill="none" stroke=%q stroke-width="2" stroke-linejoin="round" points="`, kvdColor)
+		for i, rate := range curve {
+			fmt.Fprintf(p, "%.0f,%.0f ", x(i*smoothing+smoothing/2), p.y(rate))
+		}
+		p.WriteString("\"/>\n")
+	}
+	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %v CPUs.", all[0].Quota))
+	return p.String() + "</svg>\n"
+}
