@@ -18,6 +18,7 @@ type LoadReport struct {
 	Draw       time.Duration // best-case latency of a timestamp request; 0 if unknown
 	Disk       kv.DiskSpace
 	Partitions []PartitionLoad
+	Capacity   int // thousandths of a CPU that the node may use; 0 before cluster version 10
 }
 
 // PartitionLoad describes the recent load on a partition's leader. Rates are per second.
@@ -52,17 +53,25 @@ const (
 	cpuHigh    = 750
 	cpuLow     = 600
 	cpuHighFor = kv.Instant(10 * time.Second)
+	// overloadLasting is how long leader moves get to end an overload before replicas move.
+	overloadLasting = kv.Instant(20 * time.Second)
+	// strainTTL is how long after an overload a node attracts no leaders.
+	strainTTL = kv.Instant(5 * time.Minute)
 )
 
 // overload tracks whether a node is overloaded.
 type overload struct {
-	since kv.Instant // when utilization rose above cpuHigh; 0 if it is not above
-	now   bool
+	since       kv.Instant // when utilization rose above cpuHigh; 0 if it is not above
+	now         bool
+	began, last kv.Instant // first and last moment of overloads less than strainTTL apart, or 0
 }
+
+func (o *overload) recent(now kv.Instant) bool { return o.last != 0 && now-o.last < strainTTL }
 
 // leaderPlacement holds the inputs for deciding where a partition's leader should be.
 type leaderPlacement struct {
 	demand        demand
+	work          averageWork
 	refused       []refusedNode
 	lastDrawAt    kv.Instant // last report with timestamp requests; 0 if none
 	frequent      frequency
@@ -137,6 +146,7 @@ func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
 			p.writers = x.Writers
 		}
 		p.frequent.record(m.env.now, x.Draws)
+		p.work.record(m.env.now, from, x)
 	}
 }
 
@@ -195,7 +205,7 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 func (ns *nodeState) load() (l placement.NodeLoad) {
 	for i := range ns.loops {
 		x := &ns.loops[i].load
-		l.CPU = max(l.CPU, x.CPU)
+		l.CPU, l.Capacity = max(l.CPU, x.CPU), max(l.Capacity, min(x.Capacity, loopCapacity*len(ns.loops)))
 		if x.Draw != 0 && (l.Draw == 0 || x.Draw < l.Draw) {
 			l.Draw = x.Draw
 		}
@@ -216,14 +226,20 @@ func (m *members) updateOverload() {
 		case o.since == 0:
 			o.since = max(now, 1)
 		}
-		o.now = o.now && cpu >= cpuLow || o.since != 0 && now-o.since >= cpuHighFor
+		if o.now = o.now && cpu >= cpuLow || o.since != 0 && now-o.since >= cpuHighFor; o.now {
+			if !o.recent(now) {
+				o.began = now
+			}
+			o.last = now
+		}
 		return true
 	})
 }
 
 // estimatedLoad returns a node's reported load, adjusted for recent leader moves.
 func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
-	l := ns.load()
+	l, o := ns.load(), ns.overload
+	l.Lasting, l.Strained = o.now && o.last-o.began >= overloadLasting, o.recent(m.env.listened)
 	for _, x := range m.workMoves {
 		switch n {
 		case x.from:
@@ -249,6 +265,8 @@ func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Frequent: now < p.frequent.until, Rests: now < p.cooldownUntil}
 	load.Rising = !load.Frequent && p.currentDemand(now).draws >= frequentDraws
+	work := p.work.current(now)
+	load.LeaderWork, load.ReplicaWork = work.leader, work.replica
 	if p.drawing(now) {
 		load.Draws = p.currentDemand(now).draws
 	}

@@ -253,6 +253,7 @@ func (ops *operators) complete(o *operator) {
 	}
 	ops.events.addDecision(o.partition, o.kind(), cmp.Or(o.moveTo, o.add, o.remove), o.String())
 	ops.end(o, nil)
+	ops.followReplica(o)
 }
 
 func (ops *operators) end(o *operator, err *kv.Error) {

@@ -96,6 +96,9 @@ func (pl *plans) limits() placement.View {
 		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
 		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
 	}
+	if o.LeaderMovesMax < 0 {
+		v.LoadMovesMax = 0
+	}
 	// Older releases truncate their logs during a snapshot transfer, and do not report disk space.
 	if pl.state.version >= kv.VersionSplits {
 		v.ReplicaMovesMax = cmp.Or(o.ReplicaMovesMax, 2*nodes)
@@ -213,7 +216,8 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	for i := range t.steps {
 		x := &t.steps[i]
-		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || x.Cause == placement.ForBalance && pl.members.silence(x.Node) > reportsMissed {
+		balances := x.Cause == placement.ForBalance || x.Cause == placement.ForLoad && x.Kind == placement.ReplaceReplica
+		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || balances && pl.members.silence(x.Node) > reportsMissed {
 			continue
 		}
 		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.members.coreTooLarge() {

@@ -206,7 +206,7 @@ func (sp *splits) applied(p, born kv.PartitionID) {
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
 	// The new half has the same leader, so it inherits the placement inputs.
-	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers}
+	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
 	reason := "the split was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}

@@ -136,6 +136,7 @@ func (l *loop) iterate(now kv.Instant) {
 		l.learnFromLoops(now)
 		if used, ok := l.usage.measure(now); ok {
 			n.InUse(now, used)
+			n.Capacity(now, l.usage.capacity)
 		}
 		n.DiskTimes(now, l.executors.disk.health.times())
 		n.Tick(now, l.wall().UnixMilli())

@@ -19,9 +19,38 @@ type usage struct {
 	awake time.Duration  // time the loop worked from the last measurement until it last woke
 	woke  time.Time      // when the loop last woke up
 	cpus  func() float64 // returns the number of CPUs that the process may use now
+
+	capacity   int // thousandths of a CPU at the last measurement
+	throttling throttling
 }
 
-func newUsage() usage { return usage{cpus: cgroup.Self().CPUs} }
+// throttling detects that the process often exhausts its CPU quota. Requests then wait for the next
+// scheduling period, even if the average utilization is low.
+type throttling struct {
+	read               func() (periods, throttled int64) // cumulative counts; may be nil
+	periods, throttled int64
+	share              float64 // smoothed fraction of the periods that were throttled
+}
+
+// frequent reports whether over a tenth of the periods were throttled, both since the last call and
+// in the last few seconds. A single burst, such as a garbage collection, does not count.
+func (t *throttling) frequent() bool {
+	if t.read == nil {
+		return false
+	}
+	periods, throttled := t.read()
+	latest := 0.0
+	if t.periods != 0 && periods > t.periods {
+		latest = float64(throttled-t.throttled) / float64(periods-t.periods)
+	}
+	t.periods, t.throttled, t.share = periods, throttled, t.share+(latest-t.share)/16
+	return min(latest, t.share) > 0.1
+}
+
+func newUsage() usage {
+	limits := cgroup.Self()
+	return usage{cpus: limits.CPUs, throttling: throttling{read: limits.Throttled}}
+}
 
 // wake records that the loop has started working, and sleep that it is about to block. A loop that
 // always has work calls neither, so it pays for no clock readings.
@@ -43,9 +72,13 @@ func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 	cpu := time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	u.sleep() // count the busy time up to now
 	u.wake()
-	process := time.Duration(float64(cpu-u.cpu) / u.cpus())
+	cpus := u.cpus()
+	process := time.Duration(float64(cpu-u.cpu) / cpus)
 	first := u.at == 0
 	share = int(1000 * max(process, u.awake) / span)
-	u.at, u.cpu, u.awake = now, cpu, 0
+	if u.throttling.frequent() {
+		share = 1000
+	}
+	u.at, u.cpu, u.awake, u.capacity = now, cpu, 0, int(1000*cpus)
 	return share, !first
 }

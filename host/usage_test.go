@@ -37,3 +37,21 @@ func TestUsageKnowsTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlySustainedThrottlingCounts(t *testing.T) {
+	periods, throttled := int64(1000), int64(1000) // before the process started
+	x := throttling{read: func() (int64, int64) { return periods, throttled }}
+	for i, step := range []struct {
+		calls, ofFive int64
+		want          bool
+	}{{1, 0, false}, {1, 5, false}, {20, 0, false}, {20, 1, true}, {1, 0, false}} {
+		var got bool
+		for range step.calls {
+			periods, throttled = periods+5, throttled+step.ofFive
+			got = x.frequent()
+		}
+		if got != step.want {
+			t.Errorf("step %d: frequent is %v", i, got)
+		}
+	}
+}

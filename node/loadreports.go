@@ -17,9 +17,20 @@ type loadReports struct {
 	latest  int  // latest CPU utilization, in thousandths
 	usual   int  // smoothed CPU utilization
 	known   bool // the host measures CPU utilization
+	cpus    int  // thousandths of a CPU that the node may use; 0 if unknown
 	disk    kv.DiskSpace
 	at      kv.Instant
 }
+
+// Capacity reports how many thousandths of a CPU the node may use. If the host never calls it,
+// replicas are not moved to balance load.
+func (n *Node) Capacity(now kv.Instant, thousandths int) {
+	n.at(now)
+	n.core.load.cpus = thousandths
+}
+
+// versionCapacity is the cluster version from which load reports end with the node's capacity.
+const versionCapacity = 10
 
 // inUse records the current CPU utilization.
 func (x *loadReports) inUse(thousandths int) {
@@ -50,6 +61,9 @@ func (x *loadReports) send(to kv.NodeID) {
 	x.at = x.loop.now
 	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
 	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.draws.took.least()), Disk: x.disk}
+	if x.loop.id.Version() >= versionCapacity {
+		rep.Capacity = x.cpus
+	}
 	for _, r := range x.loop.active {
 		if !r.leading {
 			continue
@@ -151,6 +165,9 @@ func appendLoadReport(b []byte, r *core.LoadReport) []byte {
 			b = words(kv.AppendString(b, w.Locality), uint64(w.Share))
 		}
 	}
+	if r.Capacity != 0 {
+		b = words(b, uint64(r.Capacity))
+	}
 	return b
 }
 
@@ -166,6 +183,11 @@ func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 			x.Writers = append(x.Writers, placement.WriteShare{Locality: d.String(kv.LocalityBytesMax), Share: int(d.Uvarint(1000))})
 		}
 		r.Partitions = append(r.Partitions, x)
+	}
+	if d.More() {
+		if r.Capacity = int(d.Uvarint(most)); r.Capacity == 0 {
+			d.Fail("a load report has a capacity of 0")
+		}
 	}
 	return r
 }

@@ -163,3 +163,21 @@ func TestAdministratorsMoveIsTold(t *testing.T) {
 		}
 	}
 }
+
+func TestCapacityWaitsForTheClusterVersion(t *testing.T) {
+	for version, want := range map[kv.Version]int{versionCapacity - 1: 0, versionCapacity: 1500} {
+		f := newFollowed(t)
+		newest := f.loads(version)
+		for _, n := range f.nodes {
+			n.Capacity(f.now, 1500)
+		}
+		for range 100 {
+			f.put("v")
+			f.run(10 * time.Millisecond)
+		}
+		d := kv.NewDecoder("load report", appendLoadReport(nil, *newest))
+		if got := decodeLoadReport(d).Capacity; got != want || d.Finish() != nil {
+			t.Errorf("version %d: the capacity is %d, want %d: %v", version, got, want, d.Finish())
+		}
+	}
+}

@@ -10,7 +10,8 @@ import (
 // The balancer evens out two quantities per node: the number of replicas, and their bytes in units
 // of the mean partition size. Every move lowers the sum of the squares of both quantities over all
 // nodes by a margin. So balancing terminates, the two goals cannot undo each other, and a replica
-// moves back only if sizes have changed by more than the margin.
+// moves back only if sizes have changed by more than the margin. Work takes precedence over both
+// quantities (see tolerates).
 
 const (
 	// fixedOne is the fixed-point value of one replica, or of the bytes of a partition of mean
@@ -50,7 +51,7 @@ func (p *planner) balanceReplicas() {
 		return cmp.Or(cmp.Compare(p.weight(a), p.weight(b)), cmp.Compare(a.Node, b.Node))
 	}
 	filling := false // a lighter node needs more replicas but is at its limit of transfers
-	for pairs := max(pairsMax/max(len(targets), 1), 2); len(targets) > 0 && p.mayMove(); {
+	for pairs := max(pairsMax/max(len(targets), 1), 2); len(targets) > 0 && p.mayBalance(); {
 		to := slices.MinFunc(targets, lighter)
 		if filling && (p.weight(to)+fixedOne)*int64(len(sources)) > sum {
 			return // this node would exceed the mean and have to pass the replica on later
@@ -100,7 +101,7 @@ func (p *planner) bestReplica(from, to *Node) (best *partition) {
 		size := p.scaled(part.Bytes)
 		step := fixedOne*fixedOne + size*size
 		gain := fixedOne*number + size*bytes - step // half of what the move lowers the nodes' squared loads by
-		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) {
+		if 2*gain < step || !part.keepsSpread(from, to) || !part.changeable() || part.Pinned || !to.Takes(part.Partition, ForBalance) || !p.toleratesReplica(part, from, to) {
 			continue
 		}
 		score := float64(gain) / math.Sqrt(float64(step))

@@ -16,6 +16,9 @@ type NodeLoad struct {
 	CPU        int           // utilization, in thousandths of the node's available CPUs
 	Coming     int           // estimated part of the CPU field due to leaders that just moved here
 	Overloaded bool          // utilization has been too high for a while, so leaders move away
+	Lasting    bool          // the overload has lasted long enough to justify moving replicas
+	Strained   bool          // the node was overloaded in the last few minutes
+	Capacity   int           // thousandths of a CPU that the node can use; 0 if unknown
 }
 
 // PartitionLoad is the load on a partition's leader.
@@ -26,6 +29,9 @@ type PartitionLoad struct {
 	Rising          bool // it does so now, but not yet for long enough to be Frequent
 	Rests           bool // the leader moved recently and must stay where it is
 	Writers         []WriteShare
+	// ReplicaWork is the estimated work of each replica, and LeaderWork is the additional work of the
+	// leader. Their unit is arbitrary, but the same for all partitions.
+	LeaderWork, ReplicaWork int64
 }
 
 // WriteShare is the fraction of a partition's writes that comes from one locality.
@@ -91,8 +97,9 @@ func (p *planner) gather() {
 	}
 }
 
-// relieve moves leaders off overloaded nodes. It starts with the leaders that serve the most
-// requests per timestamp request, because they lose the least by moving away from the oracle.
+// relieve moves leaders off overloaded nodes by measured utilization, which includes the costs that
+// estimates of work miss. It starts with the leaders that serve the most requests per timestamp
+// request, because they lose the least by moving away from the oracle.
 func (p *planner) relieve() {
 	for i := range p.nodes {
 		from := &p.nodes[i]
@@ -128,7 +135,7 @@ func (p *planner) relieve() {
 // closestToOracle returns the node with the lowest timestamp latency among the partition's voters
 // that have spare CPU. It returns nil if the gain over from would not justify a move.
 func (p *planner) closestToOracle(part *partition, from *Node) *Node {
-	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && p.attracts(part, n, from) }, func(a, b *Node) int {
+	return p.best(part, func(n *Node) bool { return p.hasSpareCPU(n, part) && p.attracts(part, n, from) && p.mayGather(n, from) }, func(a, b *Node) int {
 		return cmp.Compare(a.Load.Draw, b.Load.Draw)
 	})
 }
@@ -296,10 +303,11 @@ func (p *planner) hasSpareCPU(n *Node, part *partition) bool {
 }
 
 // relieves reports whether n, after taking over the partition, would still have clearly less load
-// than from has now. It does not require spare CPU, so that the busiest node is relieved even when
-// all nodes are busy.
+// than from has now. If the nodes' work is known, n must not become overloaded, because shedLeaders
+// decides between overloaded nodes.
 func (p *planner) relieves(n, from *Node, part *partition) bool {
-	return n.Load.CPU+p.work(part)+cpuGain <= from.Load.CPU
+	after := n.Load.CPU + p.work(part)
+	return after+cpuGain <= from.Load.CPU && (!p.weighed() || after <= cpuBusy && !n.Load.Overloaded)
 }
 
 // acceptsMoreWork reports whether a node can take over a partition's load without exceeding
@@ -323,10 +331,10 @@ func (p *planner) work(part *partition) int {
 // administrator's move, or a past or imminent move for load reasons.
 func (p *planner) conflictsWithLoad(part *partition, from, to *Node) bool {
 	switch {
-	case part.Load.Rests:
+	case part.Load.Rests || !p.tolerates(from, to, part.Load.LeaderWork):
 		return true
 	case !p.view.Gather:
-		return false
+		return part.Load.Requests > 0 && to.Load.Strained && !p.relieves(to, from, part)
 	case part.Load.Rising: // the cooldown after this move would keep the leader from gathering
 		return true
 	case part.Load.Drew && p.movesAway(part, from, to):

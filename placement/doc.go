@@ -34,12 +34,14 @@
 //	leaders.go  leader on a draining node      move the leader
 //	split.go    partition too large            split it
 //	colocate.go leader on an overloaded node   move it to a node with clearly less load
-//	            leader far from the oracle     move it to the oracle's node or to the clients'
+//	shed.go     its work is above the mean     move it to a node with less work (work.go)
+//	colocate.go leader far from the oracle     move it to the oracle's node or to the clients'
 //	            or from its clients            region, while there is spare CPU
 //	split.go    hot, node still overloaded     split it, if another node has spare CPU
 //	moves.go    replica on a leaving node      replace it (*)
 //	            disk nearly full               replace a replica (*)
 //	            replicas share a domain        replace one, if another domain is free (*)
+//	shed.go     leader moves do not help       move a replica, or else split a partition (*)
 //	balance.go  replicas unevenly spread       move one from the heaviest node to the lightest (*)
 //	leaders.go  leaders unevenly spread        move a leader
 //	split.go    partition is hot               sample its requests for skew

@@ -26,7 +26,7 @@ func (p *planner) evacuate() {
 			return
 		}
 		from := part.leaving()
-		if to := p.target(part, from, ForLeaving); to != nil && !p.saturated(to, ForLeaving) {
+		if to := p.target(part, from, ForLeaving); to != nil && p.mayEvacuateTo(to) {
 			p.emit(part, evacuation(from, to.Node))
 		}
 	}

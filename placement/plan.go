@@ -15,8 +15,9 @@ func Plan(v *View) []Operator {
 	p.repair()
 	p.drain()
 	p.splitBySize()
+	p.relieve()
+	p.shedLeaders()
 	if v.Gather {
-		p.relieve()
 		p.gather()
 	}
 	p.splitByLoad()
@@ -26,6 +27,8 @@ func Plan(v *View) []Operator {
 		// Balancing waits for the mandatory moves. They go to the lightest nodes, and may make
 		// balancing unnecessary.
 		if p.used.evacuations == 0 && p.mayMove() && !p.spread() {
+			p.shedReplicas()
+			p.splitByWork()
 			p.balanceReplicas()
 		}
 	}
@@ -42,6 +45,7 @@ type planner struct {
 	parts     []*partition      // partitions that have a leader and are not busy, by ID
 	places    map[string]*place // cache of the localities from which clients write
 	meanBytes int64             // mean partition size
+	load      workload
 	used      usage
 	operators []Operator
 }
@@ -52,6 +56,7 @@ type usage struct{ repairs, surplus, evacuations, replicaMoves, leaderMoves, dra
 // tally holds the values that a plan computes for a node.
 type tally struct {
 	position
+	burden
 	requests      int          // requests per second, over all partitions that the node leads
 	leads         []*partition // the partitions in planner.parts that the node leads
 	holds         []*partition // the healthy data partitions in planner.parts that it holds
@@ -82,6 +87,7 @@ func newPlanner(v *View) *planner {
 	p := &planner{view: v, places: map[string]*place{}}
 	p.addNodes()
 	all := p.addPartitions()
+	p.weigh(all)
 	for _, o := range v.Running {
 		if i, ok := slices.BinarySearchFunc(all, o.Partition, func(x partition, id kv.PartitionID) int { return cmp.Compare(x.id, id) }); ok {
 			p.account(&all[i], o)
@@ -170,6 +176,7 @@ func (p *planner) emit(part *partition, o Operator) {
 func (p *planner) account(part *partition, o Operator) {
 	part.touched = true
 	p.used.add(o)
+	p.accountWork(part, o)
 	switch n := p.node(o.Node); o.Kind {
 	case AddReplica, ReplaceReplica:
 		part.addIncoming(n)
@@ -211,7 +218,7 @@ func (u *usage) add(o Operator) {
 		u.splits++
 	case o.Cause == ForDrain:
 		u.drains++
-	case o.Cause == ForLoad:
+	case o.Cause == ForLoad && o.Kind == MoveLeader:
 		u.loadMoves++
 	case o.Kind == MoveLeader:
 		u.leaderMoves++

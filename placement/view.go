@@ -20,7 +20,7 @@ type View struct {
 	CopiesMax       int   // limit on snapshot transfers to one node, doubled for repairs; 0 means 4
 	LeaderMovesMax  int   // limit on leader moves for balance
 	DrainMovesMax   int   // limit on leader moves off draining nodes
-	Gather          bool  // move leaders by timestamp latency and load, where known
+	Gather          bool  // move leaders by timestamp latency, where known
 	LoadMovesMax    int   // limit on leader moves for load
 	SplitsMax       int   // limit on splits
 	PartitionBytes  int64 // size above which a partition is split; 0 or less also disables splits by load
@@ -90,7 +90,8 @@ const (
 	AddReplica    OperatorKind = 1 // adds a voter on Node, or promotes the learner there
 	RemoveReplica OperatorKind = 2 // removes the replica on Node
 	MoveLeader    OperatorKind = 3 // transfers leadership to the voter on Node
-	// ReplaceReplica combines AddReplica on Node and RemoveReplica on Old in one joint change.
+	// ReplaceReplica combines AddReplica on Node and RemoveReplica on Old in one joint change. If its
+	// cause is ForLoad, the new replica then takes over the leadership.
 	ReplaceReplica OperatorKind = 4
 	Split          OperatorKind = 5 // the leader on Node halves the bytes, or the requests if ForLoad
 	Sample         OperatorKind = 6 // the leader on Node checks its requests for skew, such as a hot key

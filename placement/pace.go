@@ -1,0 +1,30 @@
+package placement
+
+// A copy costs CPU time on all nodes of its partition, and a split blocks writes. Many at once would
+// take most of an overloaded cluster's throughput, so they are paced (rule Z12).
+
+// nodesPerCopy is the number of nodes for each concurrent move that evens out counts or bytes in an
+// overloaded cluster. nodesPerSplit is that for splits by work.
+const nodesPerCopy, nodesPerSplit = 3, 16
+
+// mayBalance reports whether another replica may move to even out counts or bytes. Moves for load
+// use up the same allowance, and are planned first.
+func (p *planner) mayBalance() bool {
+	if p.weighed() && p.used.replicaMoves >= max(1, len(p.nodes)/nodesPerCopy) {
+		for i := range p.nodes {
+			if n := &p.nodes[i]; n.Load.Lasting && n.eligible() {
+				return false
+			}
+		}
+	}
+	return p.mayMove()
+}
+
+// mayEvacuateTo reports whether a node may receive another replica from a leaving node now.
+func (p *planner) mayEvacuateTo(n *Node) bool {
+	return !p.saturated(n, ForLeaving) && (!n.Load.Lasting || n.incoming == 0)
+}
+
+func (p *planner) maySplitByWork(part *partition) bool {
+	return part.Split.ByLoad && p.splits(part) && p.used.splits <= len(p.nodes)/nodesPerSplit
+}
