@@ -144,6 +144,9 @@ const HoldForgotten Mutant = "HoldForgotten"
 // GatherBlind moves leaders to the oracle's node whether or not that node has spare capacity.
 const GatherBlind Mutant = "GatherBlind"
 
+// CountsIgnoreWork evens out replicas and leaders by number, even if that undoes a move for load.
+const CountsIgnoreWork Mutant = "CountsIgnoreWork"
+
 // CoreInOneZone makes the core choose its number of voters from the number of nodes alone,
 // ignoring their failure domains.
 const CoreInOneZone Mutant = "CoreInOneZone"

@@ -24,6 +24,7 @@ func (l *eventLoop) measure(now kv.Instant) {
 	u.share += (latest - u.share) / 4
 	u.requests, u.at = 0, now
 	l.node.InUse(now, latest)
+	l.node.Capacity(now, l.p.m.cpus())
 }
 
 // gathering tests the colocation of leaders with the oracle, at a round-trip time of 1 ms. At

@@ -3,6 +3,7 @@ package sim
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
 )
@@ -55,6 +56,8 @@ type Shape struct {
 
 	witnesses bool   // nodes witness each other's logs
 	seed      uint64 // set by Run
+
+	largeNode kv.NodeID // reports more CPUs than the others; 0 for none
 }
 
 // LogDiskFaults configures faults of a log's disk. Intervals are the mean times between faults.

@@ -77,6 +77,7 @@ var smoke = []struct {
 	{"onelost", []uint64{1}, 20 * time.Second, 0},
 	{"unproved", []uint64{1}, 0, 0},
 	{"lagging", []uint64{1}, 0, 0},
+	{"shedding", []uint64{1}, 0, 0},
 	{"gathering", []uint64{1}, 0, 0},
 	{"feeds", []uint64{1, 2}, 5 * time.Second, 0},
 	{"feeds-parallel", []uint64{1}, 5 * time.Second, 0},
