@@ -36,9 +36,13 @@ type shared struct {
 }
 
 // Open connects to a cluster through any of the nodes in target. The target has the form
-// "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?tls=system". If it names no keyspace, the
+// "h1:7400,h2:7400" or "kvd://h1:7400,h2:7400/keyspace?certs=DIR". If it names no keyspace, the
 // client uses "default". The keyspace does not have to exist yet. One reachable address is enough: the
 // node behind it relays the connections to nodes that the client cannot reach directly.
+//
+// The target's options are separated by "&". certs=DIR, token_file=FILE and cluster_id=ID correspond to
+// WithCerts, WithTokenFile and WithClusterID, and tls=system trusts the system's root certificates.
+// Certificates and tokens in opts override those in the target.
 //
 // The client uses only nodes of the cluster that the target's addresses report. If they later lead to
 // another cluster, and no node of the first one responds, the client logs a warning and adopts the new
@@ -50,7 +54,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	if err != nil {
 		return nil, typed(err)
 	}
-	s := settings{tls: t.tls, cluster: t.cluster}
+	s := t.settings
 	for _, o := range opts {
 		o(&s)
 	}

@@ -44,7 +44,7 @@ func (t *userToken) configure(c *router.Config) *kv.Error {
 		return nil
 	}
 	if c.Certs == nil {
-		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts")
+		return kv.Errorf(kv.Invalid, "a token is never sent over a plain connection: pass the directory with the cluster's ca.crt to --certs or client.WithCerts, or add certs=DIR to the target")
 	}
 	if c.PerCall = t; t.file == nil {
 		return wire.CheckToken(t.user, t.token)

@@ -3,7 +3,6 @@ package client
 import (
 	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -40,26 +39,4 @@ func FuzzResumeToken(f *testing.F) {
 			t.Fatalf("%q became %x, %d, %d", s, c, k, a)
 		}
 	})
-}
-
-// FuzzTarget: a target is refused, or has at least one address and a keyspace's name.
-func FuzzTarget(f *testing.F) {
-	for _, s := range []string{"h:1", "h:1,[::1]:2", "kvd://h:1/a%20b?tls=system", "kvd://h:1/?tls=off", "kvd://", "x://h:1", "kvd://h:1/%zz"} {
-		f.Add(s)
-	}
-	f.Fuzz(func(t *testing.T, s string) {
-		got, err := parseTarget(s)
-		if err == nil && (len(got.seeds) == 0 || got.keyspace == "") {
-			t.Fatalf("%q: %+v", s, got)
-		}
-	})
-}
-
-// Without the scheme, a keyspace or an option would become part of the last port and be ignored.
-func TestTargetNeedsSchemeForKeyspace(t *testing.T) {
-	for _, s := range []string{"a:1,b:2/shop", "a:1,b:2?tls=system"} {
-		if _, err := parseTarget(s); err == nil || !strings.Contains(err.Error(), "must begin with kvd://") {
-			t.Errorf("%q: got %v, want an error that names the scheme", s, err)
-		}
-	}
 }

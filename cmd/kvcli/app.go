@@ -42,6 +42,7 @@ type globals struct {
 	clusterID  string
 	certs      string
 	login      login
+	explicit   explicit
 	keyspace   string
 	timeout    time.Duration
 	format     string
@@ -89,6 +90,7 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 	if g.target == "" {
 		return nil, usage("no cluster specified: pass --target HOST:PORT,... or set KVD_TARGET")
 	}
+	g = g.withTarget()
 	if a.session != nil && a.connection.clusterID != g.clusterID {
 		return nil, usage("a transaction (%s) is open: commit or rollback before changing --cluster-id", a.session.Name())
 	}
@@ -189,7 +191,7 @@ func (c *invocation) finish(ctx context.Context, ran *cobra.Command, err error) 
 	case ctx.Err() != nil && exitCode(err) != exitAmbiguous:
 		return kv.Errorf(kv.Canceled, "interrupted")
 	case c.globals.target != c.app.usualTarget && !errors.As(err, new(*targetError)):
-		return &targetError{cause: err, target: c.globals.target}
+		return &targetError{cause: err, target: c.globals.shownTarget()}
 	}
 	return err
 }

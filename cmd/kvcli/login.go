@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/kvd-db/kvd/internal/target"
 )
 
 // login holds the flags for token authentication. If both --token and --token-file are given, the
@@ -45,7 +47,7 @@ func (l login) check() error {
 	return nil
 }
 
-// withoutToken returns a copy of args with the value of --token redacted.
+// withoutToken returns a copy of args with the value of --token and any invalid target redacted.
 func withoutToken(args []string) []string {
 	shown := slices.Clone(args)
 	for i, a := range args {
@@ -53,6 +55,10 @@ func withoutToken(args []string) []string {
 			shown[i] = "--token=..."
 		} else if i > 0 && args[i-1] == "--token" {
 			shown[i] = "..."
+		} else if value, ok := strings.CutPrefix(a, "--target="); ok {
+			shown[i] = "--target=" + target.Redact(value)
+		} else if i > 0 && args[i-1] == "--target" {
+			shown[i] = target.Redact(a)
 		}
 	}
 	return shown

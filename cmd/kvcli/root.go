@@ -48,7 +48,8 @@ func newRoot(c *invocation) *cobra.Command {
 		PersistentPreRunE:  func(cmd *cobra.Command, args []string) error { return c.start(cmd, args) },
 	}
 	f := root.PersistentFlags()
-	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster (env KVD_TARGET)")
+	f.StringVar(&c.globals.target, "target", c.globals.target, "`HOST:PORT,...` addresses of one or more nodes of the cluster, or kvd://HOST:PORT,.../KEYSPACE?certs=DIR&token_file=FILE&cluster_id=ID (env KVD_TARGET)")
+	f.Lookup("target").DefValue = c.globals.shownTarget()
 	f.Func("cluster-id", "`ID` use only the cluster with this ID, which kvcli status prints (env KVD_CLUSTER_ID)", func(id string) error {
 		c.globals.clusterID = id
 		return notEmpty(id)
@@ -134,6 +135,7 @@ func (c *invocation) start(cmd *cobra.Command, args []string) error {
 		return usage("--timeout %v: must be greater than zero", c.globals.timeout)
 	}
 	c.started = true
+	c.globals.explicit.note(cmd.Flags())
 	if a := c.app; a.session == nil && !c.completing && store.Replaced(a.connection.store) {
 		fmt.Fprintf(a.err, "kvcli: warning: %s belongs to another cluster now, which the following commands use\n", a.connection.target)
 		a.close()

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
+	"github.com/kvd-db/kvd/internal/target"
 )
 
 // Terminal is a line editor.
@@ -60,10 +62,17 @@ func (p *Prompt) Run(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// isInvalidTarget reports whether a word has a malformed connection string, which may hold a secret.
+func isInvalidTarget(word string) bool {
+	_, rest, found := strings.Cut(word, "kvd://")
+	_, err := target.Parse("kvd://" + strings.TrimRight(rest, `"'`))
+	return found && err != nil
+}
+
 // line runs one line. The only error that it returns is ErrExit.
 func (p *Prompt) line(ctx context.Context, line string) error {
 	words, err := literal.SplitTyped(line)
-	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") { // keep tokens out of the history file
+	if len(words) > 0 && !strings.HasPrefix(line, " ") && !strings.Contains(line, "--token") && !slices.ContainsFunc(strings.Fields(line), isInvalidTarget) { // keep tokens out of the history file
 		p.Terminal.Remember(line)
 	}
 	if err != nil {

@@ -104,7 +104,7 @@ func TestExit(t *testing.T) {
 }
 
 func TestHistoryKeepsNoToken(t *testing.T) {
-	y := &typist{lines: []string{"get k --token s3cret", "get k"}}
+	y := &typist{lines: []string{"get k --token s3cret", "get k --target kvd://app:s3cret@h:1", "get k"}}
 	p := newPrompt(y, io.Discard, func(context.Context, []string) (string, error) { return "", nil })
 	if err := p.Run(t.Context()); err != nil || !slices.Equal(y.history, []string{"get k"}) {
 		t.Errorf("%v, and the history is %q", err, y.history)
