@@ -39,7 +39,7 @@ type Hooks struct {
 type CallInfo struct {
 	// Method is get, get_many, scan, count, list, history, expires_at, put, delete,
 	// compare_and_set, add, renew, batch, view or transaction. Within a transaction, it is also
-	// attempt for each run of Update's function, or commit for Tx.Commit.
+	// attempt for each run of Update's function, timestamp for Tx.Timestamp, or commit for Tx.Commit.
 	Method   string
 	Keyspace string
 	Key      string // the key of a single-key call, or the start of a range

@@ -59,10 +59,32 @@ func (s *Snapshot) list(ctx context.Context, l *listing) {
 	ctx, call := s.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: s.keyspace}, l.prefix)
 	defer call.end(&failure)
 	if failure = ErrTxDone; !s.closed.Load() {
-		failure = typed(l.run(ctx, s))
+		failure = l.run(ctx, s.merge)
 	}
 	if failure != nil {
 		l.yield(Entry{}, failure)
+	}
+}
+
+// merge prepares a scan that has no writes to overlay.
+func (s *Snapshot) merge(ctx context.Context, r Range, settings *scanSettings) (*merge, error) {
+	ks, err := s.view.keyspace(ctx, s.keyspace)
+	return &merge{view: s.view, whole: r, settings: settings, ks: ks}, typed(err)
+}
+
+// List is like Client.List, and sees the transaction's own writes as of the start of the listing. As
+// with Scan, the part of the range that was iterated counts as read. That includes the keys that were
+// skipped below a prefix, so a change to one of them is a conflict.
+func (t *Tx) List(ctx context.Context, prefix, delimiter []byte, opts ...ScanOption) iter.Seq2[Entry, error] {
+	prefix, delimiter, opts = slices.Clone(prefix), slices.Clone(delimiter), slices.Clone(opts)
+	return func(yield func(Entry, error) bool) {
+		var failure error
+		ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "list", Keyspace: t.space.name, Within: t.within}, prefix)
+		defer call.end(&failure)
+		l := listing{prefix: prefix, delimiter: delimiter, settings: scanSettingsOf(opts), yield: yield}
+		if failure = l.run(ctx, t.merge); failure != nil {
+			yield(Entry{}, failure)
+		}
 	}
 }
 
@@ -83,69 +105,71 @@ type listing struct {
 
 	rest    Range // the keys that no entry has covered yet
 	yielded int
-	done    bool
+	done    bool // no key remains
+	stopped bool // by the caller or the limit
 }
 
-func (l *listing) run(ctx context.Context, s *Snapshot) *kv.Error {
+func (l *listing) run(ctx context.Context, open func(context.Context, Range, *scanSettings) (*merge, error)) error {
 	after := l.settings.after
 	l.rest, l.settings.after = Prefix(l.prefix), nil
 	switch {
 	case len(l.delimiter) == 0:
-		return kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix")
+		return typed(kv.Errorf(kv.Invalid, "the delimiter must not be empty: use Scan to list all keys with a prefix"))
 	case len(after) == 0:
 	case !bytes.HasPrefix(after, l.prefix):
-		return kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries", l.prefix, after)
+		return typed(kv.Errorf(kv.Invalid, "a listing of %q cannot start after %q: pass the key of one of its entries", l.prefix, after))
 	default:
 		l.pass(l.entryOf(after))
 	}
+	if l.done || l.rest.empty() {
+		return nil
+	}
+	m, err := open(ctx, l.rest, &l.settings)
+	if err != nil {
+		return err
+	}
+	defer m.close()
 	for found := 1; !l.done && !l.rest.empty(); {
-		q, err := s.query(ctx, l.rest, &l.settings)
-		if err != nil {
-			return err
-		}
-		if q.Limit > 0 {
-			found = min(found, q.Limit-l.yielded)
-		}
-		q.Limit = min(found*listRowsPerEntry, listRowsMax)
-		page, err := s.view.scan(ctx, q)
-		if err != nil {
-			return err
+		if l.settings.limit > 0 {
+			found = min(found, l.settings.limit-l.yielded)
 		}
 		before := l.yielded
-		if err := l.page(page, q.Keyspace, q.Limit); err != nil {
+		if err := l.page(ctx, m, min(found*listRowsPerEntry, listRowsMax)); err != nil || l.stopped {
 			return err
 		}
 		found = l.yielded - before
 	}
+	m.reach(nil)
 	return nil
 }
 
-// page yields the entries of a scan that was limited to limit rows, and closes it.
-func (l *listing) page(r *rows, ks kv.Keyspace, limit int) *kv.Error {
-	defer r.close()
+// page yields the entries of the next limit rows.
+func (l *listing) page(ctx context.Context, m *merge, limit int) error {
+	if err := m.seek(ctx, l.rest, limit); err != nil {
+		return err
+	}
 	var copies arena
-	for waste := 0; r.more; limit-- {
-		key := ks.UserKey(r.next.Key)
-		if !rangesContain([]Range{l.rest}, key) {
-			waste += len(key) + len(r.next.Value)
-		} else {
+	for waste := 0; limit > 0 && waste <= listWasteMax && !l.done && !l.stopped; limit-- {
+		switch key, value, version, err := m.next(); {
+		case err != nil:
+			return m.failed(key, err)
+		case key == nil:
+			l.done = true
+		case !rangesContain([]Range{l.rest}, key):
+			waste += len(key) + len(value)
+		case !m.reach(key):
+			return ErrTxDone
+		default:
 			name, isPrefix := l.entryOf(key)
 			e := Entry{Pair: copies.pair(name, nil, 0), IsPrefix: true}
-			if waste = len(r.next.Value); !isPrefix {
-				e, waste = Entry{Pair: copies.pair(key, r.next.Value, r.next.Version)}, 0
+			if waste = len(value); !isPrefix {
+				e, waste = Entry{Pair: copies.pair(key, value, version)}, 0
 			}
 			l.pass(name, isPrefix)
 			l.yielded++
-			l.done = !l.yield(e, nil) || l.done || l.yielded == l.settings.limit
-		}
-		if l.done || waste > listWasteMax {
-			return nil
-		}
-		if err := r.advance(); err != nil {
-			return err
+			l.stopped = !l.yield(e, nil) || l.yielded == l.settings.limit
 		}
 	}
-	l.done = limit > 0
 	return nil
 }
 

@@ -114,6 +114,26 @@ func (t *Tx) ID() TxID {
 // Attempt returns the number of this attempt, starting at 1.
 func (t *Tx) Attempt() int { return t.number }
 
+// Timestamp returns the timestamp of the state that this attempt reads. It may send a request, and
+// fixes that state as a first read does. Pass the result to At to read the same state elsewhere, without
+// the transaction's own writes. Those get a later timestamp at the commit.
+//
+// Transactions can share a timestamp, so it is not a unique ID.
+func (t *Tx) Timestamp(ctx context.Context) (_ Timestamp, failure error) {
+	ctx, call := t.client.hooks.begin(ctx, CallInfo{Method: "timestamp", Keyspace: t.space.name, Within: t.within}, nil)
+	defer call.end(&failure)
+	t.mu.Lock()
+	done := t.done
+	t.mu.Unlock()
+	if done {
+		return 0, ErrTxDone
+	}
+	if err := t.view.draw(ctx, t.space.name); err != nil {
+		return 0, t.failed(err)
+	}
+	return t.view.timestamp(), nil
+}
+
 // OnCommit registers fn to be called only if the transaction commits. Use it for side effects that
 // must not happen more than once, such as sending a message. The functions run in the order of
 // registration, before Update or Commit returns.
@@ -174,7 +194,7 @@ func (t *Tx) AddIf(key []byte, want Expect, delta int64) {
 
 // DeleteRange deletes all keys in a range. The commit scans the range at the transaction's
 // timestamp to find the keys, which counts as a read of the range. It fails with a LimitError if
-// there are more than kv.CommitKeysMax.
+// there are more than kv.CommitKeysMax; Client.DeleteInBatches has no limit.
 //
 // The zero Range and the Prefix of no bytes contain all keys. Use DeletePrefix for a computed prefix.
 func (t *Tx) DeleteRange(r Range) {

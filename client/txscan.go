@@ -23,6 +23,9 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 		defer call.end(&failure)
 		s := scanSettingsOf(opts)
 		m, err := t.merge(ctx, r, &s)
+		if err == nil {
+			err = m.seek(ctx, r, s.limit)
+		}
 		if err != nil {
 			failure = err
 			yield(Pair{}, failure)
@@ -34,10 +37,7 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 			key, value, version, bad := m.next()
 			switch {
 			case bad != nil:
-				if key != nil { // an addition failed, which reveals the stored value
-					m.reach(key)
-				}
-				failure = t.failed(bad)
+				failure = m.failed(key, bad)
 				yield(Pair{}, failure)
 				return
 			case key == nil:
@@ -57,7 +57,8 @@ func (t *Tx) Scan(ctx context.Context, r Range, opts ...ScanOption) iter.Seq2[Pa
 
 // merge is an open scan that overlays the transaction's writes on the stored rows.
 type merge struct {
-	t        *Tx
+	t        *Tx // nil in a snapshot
+	view     *view
 	whole    Range
 	settings *scanSettings
 	ks       kv.Keyspace
@@ -71,9 +72,9 @@ type merge struct {
 	finished bool   // the whole range was iterated
 }
 
-// merge starts a scan.
+// merge prepares a scan with the writes made so far.
 func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error) {
-	m := &merge{t: t, whole: r, settings: s}
+	m := &merge{t: t, view: t.view, whole: r, settings: s}
 	t.mu.Lock()
 	done := t.done
 	m.writes = t.space.writes.in(r, s.reverse)
@@ -90,28 +91,53 @@ func (t *Tx) merge(ctx context.Context, r Range, s *scanSettings) (*merge, error
 	if m.ks, err = t.view.keyspace(ctx, t.space.name); err != nil {
 		return nil, t.failed(err)
 	}
-	q, err := queryOf(m.ks, r, s)
+	return m, nil
+}
+
+// seek starts to read rest, which must follow all pairs returned so far. If limit is not 0, the caller
+// may take only that many pairs before it seeks again.
+func (m *merge) seek(ctx context.Context, rest Range, limit int) error {
+	q, err := queryOf(m.ks, rest, m.settings)
 	if err != nil {
-		return nil, typed(err)
+		return typed(err)
+	}
+	m.store.close()
+	q.Limit, m.used = limit, false
+	for len(m.writes) > 0 && !rangesContain([]Range{rest}, m.writes[0].key) {
+		m.writes = m.writes[1:]
 	}
 	// Fetch extra rows, because each buffered write can hide one stored row and a deleted range can
 	// hide any number.
 	switch {
-	case len(m.cleared) > 0:
+	case slices.ContainsFunc(m.cleared, rest.overlaps):
 		q.Limit = 0
 	case q.Limit > 0:
 		q.Limit += min(len(m.writes), math.MaxInt-q.Limit)
 	}
-	if m.store, err = t.view.scan(ctx, q); err != nil {
-		return nil, t.failed(err)
+	if m.store, err = m.view.scan(ctx, q); err != nil {
+		return m.failed(nil, err)
 	}
-	return m, nil
+	return nil
+}
+
+// failed converts an error of the scan. key is set if an addition failed, which reveals the stored value.
+func (m *merge) failed(key []byte, err *kv.Error) error {
+	if m.t == nil {
+		return typed(err)
+	}
+	if key != nil {
+		m.reach(key)
+	}
+	return m.t.failed(err)
 }
 
 // reach extends the part of the range that counts as read up to key, or to the whole range if key is
 // nil. It returns false if the attempt has ended, so that the key can no longer be validated.
 func (m *merge) reach(key []byte) bool {
 	t := m.t
+	if t == nil {
+		return true
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.done || t.peeks {
@@ -141,6 +167,9 @@ func (m *merge) note() {
 func (m *merge) close() {
 	m.store.close()
 	t := m.t
+	if t == nil {
+		return
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if i := slices.Index(t.scans, m); i >= 0 {

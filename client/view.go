@@ -301,7 +301,7 @@ func (r *rows) advance() (err *kv.Error) {
 }
 
 func (r *rows) close() {
-	if r.scan != nil {
+	if r != nil && r.scan != nil {
 		r.scan.Close()
 	}
 }
@@ -316,6 +316,7 @@ func (v *view) draw(ctx context.Context, keyspace string) *kv.Error {
 		return err
 	}
 	return v.read(ctx, func(at Timestamp) (Timestamp, *kv.Error) {
+		at = v.claim(ctx, at, nil) // a transaction can claim only before it has a timestamp
 		if at == 0 && v.router.IsUser() {
 			return v.router.Draw(ctx, ks, v.meter)
 		}

@@ -32,14 +32,7 @@ type goTransaction struct {
 }
 
 func newGoDriver(p *program, as login) driver {
-	var options []client.Option
-	if as.certs != "" {
-		options = append(options, client.WithCerts(as.certs))
-	}
-	if as.token != "" {
-		options = append(options, client.WithToken("", as.token))
-	}
-	c, err := client.Open(p.ctx, pick(p, p.addresses...), options...)
+	c, err := openGoClient(p, as)
 	p.must(err)
 	return &goDriver{
 		p: p, client: c, iterators: iterators{},
@@ -153,6 +146,11 @@ func (d *goDriver) call(ctx context.Context, db *client.Client, c call) (r resul
 		return d.watch(ctx, db, c)
 	case "next":
 		return d.iterators.take(c)
+	case "delete_in_batches":
+		return d.deleteInBatches(ctx, db, c)
+	case "timestamp":
+		at, err := d.txs[c.Session].In(c.Keyspace).Timestamp(ctx)
+		return result{Stamp: uint64(at)}, err
 	case "abandon":
 		d.iterators[c.Handle].stop()
 	case "begin":
@@ -271,7 +269,11 @@ func (d *goDriver) read(ctx context.Context, db *client.Client, c call) (r resul
 		r.Number, err = db.Count(ctx, d.rangeOf(c), options...)
 		return r, err
 	case c.Op == "list":
-		return iterate(d, c, db.List(ctx, d.lend(c.Prefix), d.lend("/"), options...), func(e client.Entry) row {
+		list := db.List
+		if tx, is := in.(*client.Tx); is {
+			list = tx.List
+		}
+		return iterate(d, c, list(ctx, d.lend(c.Prefix), d.lend("/"), options...), func(e client.Entry) row {
 			r := d.row(e.Pair)
 			r.IsPrefix = e.IsPrefix
 			return r

@@ -46,6 +46,8 @@ var actions = []struct {
 	{24, (*program).write},
 	{4, (*program).renew},
 	{2, (*program).deleteRange},
+	{1, (*program).deleteInBatches},
+	{3, (*program).listInTransaction},
 	{16, (*program).read},
 	{4, (*program).history},
 	{6, (*program).iterate},
@@ -77,6 +79,7 @@ var required = []struct {
 	{everyInterface, "within bounds, out of bounds, bounds in a transaction, for update, progress token, create_keyspace, keyspaces"},
 	{libraries, "fence, abandon, scan open at commit"},
 	{[]string{viaGo, viaPython, viaAsyncio, viaCLI}, "forced retry"},
+	{[]string{viaGo}, "delete_in_batches, timestamp, conflict of a listing, commit of a listing"},
 	{protocols, "repeated request, foreign lease"},
 	{[]string{viaAdmin}, "expired key, lost response of a commit, outcome after drop, commit after drop, watch after drop, two transactions"},
 }
