@@ -225,6 +225,13 @@ test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both re
 	$(GO) test -C test/etcd -count=1 -timeout 20m $(ARGS) ./...
 	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
 
+test-openbao: ## lint examples/openbao, and run OpenBao's storage tests on it while nodes are killed
+	$(call lint-module,examples/openbao)
+	$(GO) test -C examples/openbao -tags invariants -count=1 $(ARGS) ./...
+
+test-importers: ## build and run programs that import both kvd and etcd's client 3.5 or 3.6; needs a module proxy
+	$(GO) test -tags invariants -count=1 -timeout 20m ./test/importers -packages 'client/kvtest embedded'
+
 test-bench: ## lint and test the benchmark in bench/etcd
 	$(call lint-module,bench/etcd)
 	$(GO) test -C bench/etcd -count=1 $(ARGS) ./...
@@ -276,7 +283,7 @@ endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
 NIGHTLY = scenarios sim interleavings churn soak soak-engine conformance mistakes \
-	differential test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
+	differential test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
 nightly: ## run etcd's suite, other users of etcd, the planted bugs, and every checker on fresh seeds; DURATION and SEEDS apply to each
 	KVD_SOAK=$(DURATION) $(MAKE) --keep-going $(NIGHTLY) SEED=$(SEED)

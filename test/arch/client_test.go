@@ -25,3 +25,17 @@ func TestClientStandsAlone(t *testing.T) {
 		}
 	}
 }
+
+// TestLibrariesOmitEtcdAPI lets applications replace etcd's API with an older version (docs/layers.md).
+func TestLibrariesOmitEtcdAPI(t *testing.T) {
+	for _, s := range sources(t) {
+		if top, _, _ := strings.Cut(s.pkg, "/"); top == "etcdapi" || top == "cmd" || top == "test" {
+			continue
+		}
+		for _, i := range s.file.Imports {
+			if strings.Contains(i.Path.Value, "go.etcd.io/etcd/") || strings.Contains(i.Path.Value, "kvd/etcdapi") {
+				t.Errorf("%s imports %s", s.pkg, i.Path.Value)
+			}
+		}
+	}
+}
