@@ -10,7 +10,8 @@ import (
 const (
 	// commitsMax limits the number of in-flight commits of a sweep.
 	commitsMax = 16
-	// commitTimeout limits the duration of a set of commits.
+	// commitTimeout limits the duration of a set of commits. Each set gets the whole time, or an
+	// unavailable partition would keep the keys of other keyspaces from expiring.
 	commitTimeout = 5 * time.Second
 	// misfiledMin is the threshold for moving an index entry that came due too early. If its key
 	// has more than this time left to live, the entry is rewritten with the correct due time, so
@@ -101,14 +102,13 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 // that commit has no effect, and remove retries each half of it separately.
 func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 	groups, done := s.group(due)
-	end := s.cluster.Times().Clock.Add(commitTimeout)
 	for len(groups) > 0 {
 		n := min(len(groups), commitsMax)
 		commits := make([][]kv.Write, n)
 		for i, g := range groups[:n] {
 			commits[i] = g.deletions()
 		}
-		for i, err := range s.cluster.Commit(commits, time.Duration(end-s.cluster.Times().Clock)) {
+		for i, err := range s.cluster.Commit(commits, commitTimeout) {
 			g := groups[i]
 			switch {
 			case err == nil:
@@ -123,7 +123,12 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 				s.postpone(g)
 			}
 		}
-		groups = groups[n:]
+		groups = slices.DeleteFunc(groups[n:], func(g group) bool { // wait for each partition only once
+			if s.failed[g.location] {
+				s.postpone(g)
+			}
+			return s.failed[g.location]
+		})
 	}
 	return done
 }
