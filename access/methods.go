@@ -43,9 +43,11 @@ var rules = map[string]rule{
 	"/kvd.v1.Admin/Topology":          {who: users},
 	"/kvd.v1.Admin/Lifetime":          {who: users},
 	"/kvd.v1.Admin/Hold":              {who: users},
+	"/kvd.v1.Admin/HotKeys":           {who: users}, // the response has only keys that the caller may read
 	"/kvd.v1.Admin/CreateKeyspace":    {who: users, changes: true},
 	"/kvd.v1.Admin/DropKeyspace":      {who: admins, changes: true},
 	"/kvd.v1.Admin/SetKeyspace":       {who: admins, changes: true},
+	"/kvd.v1.Admin/SetReplicas":       {who: admins, changes: true},
 	"/kvd.v1.Admin/SetQuota":          {who: admins, changes: true},
 	"/kvd.v1.Admin/SetAutoCompaction": {who: admins, changes: true},
 	"/kvd.v1.Admin/ChangeEtcdAuth":    {who: admins, changes: true},
@@ -149,7 +151,7 @@ func (r *Rights) Message(message any) *kv.Error {
 func createsInternalKeyspace(m *kvpb.CreateKeyspaceRequest) bool {
 	is := func(name string, s kv.Scheme, partitions uint32, splitAt [][]byte) bool {
 		return m.GetName() == name && m.GetScheme() == uint32(s) && m.GetPartitions() == partitions && m.GetRetentionNanos() == 0 &&
-			slices.EqualFunc(m.GetSplitAt(), splitAt, bytes.Equal)
+			m.GetReplicas() == 0 && slices.EqualFunc(m.GetSplitAt(), splitAt, bytes.Equal)
 	}
 	return is(kv.KeyspaceLeases, kv.SchemeRevisioned, 1, nil) || is(kv.KeyspaceExpiry, kv.SchemeRange, 0, kv.ExpirySplitAt())
 }

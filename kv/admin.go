@@ -33,12 +33,14 @@ type CreateKeyspace struct {
 	Partitions int           // number of buckets for SchemeHash; ignored for SchemeRange
 	SplitAt    [][]byte      // partition boundaries for SchemeRange: user keys, strictly ascending
 	Retention  time.Duration // how long old versions are kept; 0 means the nodes' default
+	Replicas   int           // ReplicasDefault or ReplicasRaised; 0 means the cluster's default
 }
 
-// SetKeyspace changes how long a keyspace retains old versions.
+// SetKeyspace changes how long a keyspace retains old versions, or its number of replicas.
 type SetKeyspace struct {
 	Name      string
 	Retention time.Duration // 0 means the nodes' configured default
+	Replicas  int           // if it is not 0, only the number of replicas changes
 }
 
 // Hold requests a GC hold: for a limited time, no partition garbage-collects the versions that a
@@ -105,6 +107,7 @@ type StatusQuery struct {
 // NodeQuery requests the state of the node that receives it.
 type NodeQuery struct {
 	Slow bool // return only the node's Info and its list of recent slow requests
+	Hot  bool // return only the node's Info and the hot keys that the caller may read
 	// Lifetime asks the node to look up when a key expires instead (AdminResponse.Lifetime).
 	Lifetime *LifetimeQuery
 }
@@ -275,6 +278,7 @@ type NodeStatus struct {
 	Heard    Timestamp // the newest timestamp that the node has observed
 	Peers    []PeerStatus
 	Slow     []SlowRequest // oldest first
+	Hot      []HotKey      // in no particular order; see HottestKeys
 }
 
 // PeerStatus describes the reporting node's connection to another node.

@@ -134,10 +134,14 @@ func (d *Descriptor) Validate() error {
 //	[format 1][id][name][scheme byte][partitions][retention in nanoseconds]
 //
 // If Recreated is set, the scheme byte has the bit schemeRecreated, and the timestamp follows it.
+// If Replicas is ReplicasRaised, it has the bit schemeRaised.
 func AppendKeyspace(b []byte, k Keyspace) []byte {
 	b = append(b, keyspaceFormat)
 	b = binary.AppendUvarint(b, uint64(k.ID))
 	b = AppendString(b, k.Name)
+	if k.Replicas == ReplicasRaised {
+		k.Scheme |= schemeRaised
+	}
 	if k.Recreated == 0 {
 		b = append(b, byte(k.Scheme))
 	} else {
@@ -147,7 +151,7 @@ func AppendKeyspace(b []byte, k Keyspace) []byte {
 	return AppendRetention(b, k.Retention)
 }
 
-const schemeRecreated = 0x80
+const schemeRecreated, schemeRaised = 0x80, 0x40
 
 // AppendRetention appends a retention, which must not be negative, in nanoseconds.
 func AppendRetention(b []byte, d time.Duration) []byte { return binary.AppendUvarint(b, uint64(d)) }
@@ -330,6 +334,9 @@ func (d *Decoder) Descriptor() *Descriptor {
 func (d *Decoder) Keyspace() Keyspace {
 	d.Format(keyspaceFormat)
 	k := Keyspace{ID: KeyspaceID(d.Uvarint(1<<32 - 1)), Name: d.String(KeyspaceNameBytesMax), Scheme: Scheme(d.Byte())}
+	if k.Scheme&schemeRaised != 0 {
+		k.Scheme, k.Replicas = k.Scheme&^schemeRaised, ReplicasRaised
+	}
 	if k.Scheme&schemeRecreated != 0 {
 		if k.Scheme, k.Recreated = k.Scheme&^schemeRecreated, Timestamp(d.Uint64()); k.Recreated == 0 {
 			d.Fail("the timestamp of the creation is 0")

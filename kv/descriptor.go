@@ -55,6 +55,8 @@ type Keyspace struct {
 	// Recreated is a timestamp that was allocated for the creation, if a dropped keyspace had the
 	// same name. Otherwise it is 0. All versions in the keyspace are newer.
 	Recreated Timestamp
+	// Replicas is ReplicasRaised if an administrator has requested that, and otherwise 0.
+	Replicas int
 }
 
 // CheckReadAt returns a NotFound error if the name may have belonged to another keyspace at the given

@@ -61,6 +61,8 @@ type Losses struct {
 	Tier     string   // the level of failure domain: TierNode, or a locality key such as "zone"
 	Survived []string // names of failure domains, such as "node 2" or "region=eu,zone=a"
 	Fatal    []string
+	// Keyspaces counts the failures that each keyspace survives. It is set only for TierNode.
+	Keyspaces []Tolerance
 }
 
 // Survival summarizes Status.Losses for display. If all domains of a tier have the same result, the

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -63,6 +64,15 @@ func (svc *adminService) SetKeyspace(ctx context.Context, m *kvpb.SetKeyspaceReq
 	return callAdmin(ctx, svc, q, pickEmpty[kvpb.SetKeyspaceResponse])
 }
 
+// SetReplicas implements kvpb.AdminServer.
+func (svc *adminService) SetReplicas(ctx context.Context, m *kvpb.SetReplicasRequest) (*kvpb.SetKeyspaceResponse, error) {
+	r := &kv.SetKeyspace{Name: m.GetName(), Replicas: int(m.GetReplicas())}
+	if err := kv.CheckReplicas(r.Replicas); err != nil { // 0 would reset the retention
+		return nil, wire.Status(err)
+	}
+	return callAdmin(ctx, svc, &kv.AdminRequest{SetKeyspace: r}, pickEmpty[kvpb.SetKeyspaceResponse])
+}
+
 // Hold implements kvpb.AdminServer.
 func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.HoldResponse, error) {
 	q := &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp())}}
@@ -102,6 +112,17 @@ func (svc *adminService) Status(ctx context.Context, m *kvpb.StatusRequest) (*kv
 func (svc *adminService) NodeStatus(ctx context.Context, m *kvpb.NodeStatusRequest) (*kvpb.NodeStatusResponse, error) {
 	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Slow: m.GetSlow()}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
+}
+
+// HotKeys implements kvpb.AdminServer. Grants cover prefixes, so a caller who may read a truncated key
+// may read all the keys that it stands for.
+func (svc *adminService) HotKeys(ctx context.Context, _ *kvpb.HotKeysRequest) (*kvpb.NodeStatusResponse, error) {
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Hot: true}}
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, func(n *kv.NodeStatus) *kvpb.NodeStatusResponse {
+		rights := svc.server.guard.CallerOf(ctx).Rights()
+		hidden := func(k kv.HotKey) bool { return rights.Key(kv.VerbRead, k.Key) != nil }
+		return wire.NodeStatusMessage(&kv.NodeStatus{Info: n.Info, Hot: slices.DeleteFunc(n.Hot, hidden)})
+	}))
 }
 
 // MoveLeader implements kvpb.AdminServer.

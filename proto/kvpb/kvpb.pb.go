@@ -2335,8 +2335,10 @@ type CreateKeyspaceRequest struct {
 	// nodes' configured default.
 	RetentionNanos int64  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	NamedScheme    Scheme `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // an alternative to scheme; if both are set, they must agree
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// 3 or 5; 0 means the cluster's default. Nodes that predate cluster version 10 ignore it.
+	Replicas      int64 `protobuf:"varint,7,opt,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CreateKeyspaceRequest) Reset() {
@@ -2409,6 +2411,13 @@ func (x *CreateKeyspaceRequest) GetNamedScheme() Scheme {
 		return x.NamedScheme
 	}
 	return Scheme_SCHEME_UNSPECIFIED
+}
+
+func (x *CreateKeyspaceRequest) GetReplicas() int64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
 }
 
 type CreateKeyspaceResponse struct {
@@ -2635,6 +2644,58 @@ func (*SetKeyspaceResponse) Descriptor() ([]byte, []int) {
 	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{31}
 }
 
+type SetReplicasRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Replicas      int64                  `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"` // 3 or 5
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetReplicasRequest) Reset() {
+	*x = SetReplicasRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetReplicasRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetReplicasRequest) ProtoMessage() {}
+
+func (x *SetReplicasRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetReplicasRequest.ProtoReflect.Descriptor instead.
+func (*SetReplicasRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *SetReplicasRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *SetReplicasRequest) GetReplicas() int64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
 type HoldRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
@@ -2644,7 +2705,7 @@ type HoldRequest struct {
 
 func (x *HoldRequest) Reset() {
 	*x = HoldRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2717,7 @@ func (x *HoldRequest) String() string {
 func (*HoldRequest) ProtoMessage() {}
 
 func (x *HoldRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[32]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2730,7 @@ func (x *HoldRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldRequest.ProtoReflect.Descriptor instead.
 func (*HoldRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{32}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *HoldRequest) GetTimestamp() uint64 {
@@ -2688,7 +2749,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2761,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[33]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2774,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{33}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *HoldResponse) GetOldest() uint64 {
@@ -2735,7 +2796,7 @@ type TopologyRequest struct {
 
 func (x *TopologyRequest) Reset() {
 	*x = TopologyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2808,7 @@ func (x *TopologyRequest) String() string {
 func (*TopologyRequest) ProtoMessage() {}
 
 func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2821,7 @@ func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyRequest.ProtoReflect.Descriptor instead.
 func (*TopologyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TopologyRequest) GetKeyspace() string {
@@ -2809,7 +2870,7 @@ type TopologyResponse struct {
 
 func (x *TopologyResponse) Reset() {
 	*x = TopologyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2821,7 +2882,7 @@ func (x *TopologyResponse) String() string {
 func (*TopologyResponse) ProtoMessage() {}
 
 func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2834,7 +2895,7 @@ func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyResponse.ProtoReflect.Descriptor instead.
 func (*TopologyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TopologyResponse) GetClusterId() uint64 {
@@ -2919,7 +2980,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +2992,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3005,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Timeline) GetId() uint64 {
@@ -2983,7 +3044,7 @@ type ClusterTime struct {
 
 func (x *ClusterTime) Reset() {
 	*x = ClusterTime{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2995,7 +3056,7 @@ func (x *ClusterTime) String() string {
 func (*ClusterTime) ProtoMessage() {}
 
 func (x *ClusterTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3008,7 +3069,7 @@ func (x *ClusterTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTime.ProtoReflect.Descriptor instead.
 func (*ClusterTime) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClusterTime) GetNow() uint64 {
@@ -3057,7 +3118,7 @@ type TimeStep struct {
 
 func (x *TimeStep) Reset() {
 	*x = TimeStep{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3069,7 +3130,7 @@ func (x *TimeStep) String() string {
 func (*TimeStep) ProtoMessage() {}
 
 func (x *TimeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3082,7 +3143,7 @@ func (x *TimeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeStep.ProtoReflect.Descriptor instead.
 func (*TimeStep) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TimeStep) GetBound() uint64 {
@@ -3110,7 +3171,7 @@ type TimeRange struct {
 
 func (x *TimeRange) Reset() {
 	*x = TimeRange{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3122,7 +3183,7 @@ func (x *TimeRange) String() string {
 func (*TimeRange) ProtoMessage() {}
 
 func (x *TimeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3135,7 +3196,7 @@ func (x *TimeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeRange.ProtoReflect.Descriptor instead.
 func (*TimeRange) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TimeRange) GetFrom() uint64 {
@@ -3162,13 +3223,14 @@ type Keyspace struct {
 	RetentionNanos int64                  `protobuf:"varint,5,opt,name=retention_nanos,json=retentionNanos,proto3" json:"retention_nanos,omitempty"`
 	NamedScheme    Scheme                 `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // the same as scheme; older releases do not set it
 	Recreated      uint64                 `protobuf:"varint,7,opt,name=recreated,proto3" json:"recreated,omitempty"`                                           // the timestamp of the creation if a dropped keyspace had the same name, otherwise 0
+	Replicas       int64                  `protobuf:"varint,8,opt,name=replicas,proto3" json:"replicas,omitempty"`                                             // 5 if that was requested, otherwise 0
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3242,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3255,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Keyspace) GetId() uint32 {
@@ -3245,6 +3307,13 @@ func (x *Keyspace) GetRecreated() uint64 {
 	return 0
 }
 
+func (x *Keyspace) GetReplicas() int64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
 // A partition with its last known leader and size.
 type PartitionInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3262,7 +3331,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3274,7 +3343,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3287,7 +3356,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *PartitionInfo) GetPartition() *Descriptor {
@@ -3363,7 +3432,7 @@ type PartitionDetail struct {
 
 func (x *PartitionDetail) Reset() {
 	*x = PartitionDetail{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3444,7 @@ func (x *PartitionDetail) String() string {
 func (*PartitionDetail) ProtoMessage() {}
 
 func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3457,7 @@ func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
 func (*PartitionDetail) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PartitionDetail) GetRequests() int64 {
@@ -3448,7 +3517,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3460,7 +3529,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3473,7 +3542,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -3533,7 +3602,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3614,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3627,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -3614,7 +3683,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3695,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3708,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -3672,7 +3741,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3684,7 +3753,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3697,7 +3766,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *StatusRequest) GetLocal() bool {
@@ -3733,7 +3802,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3745,7 +3814,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3758,7 +3827,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -3885,7 +3954,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +3966,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +3979,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BackupReport) GetDestination() string {
@@ -3942,7 +4011,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3954,7 +4023,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3967,7 +4036,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 type LifetimeRequest struct {
@@ -3981,7 +4050,7 @@ type LifetimeRequest struct {
 
 func (x *LifetimeRequest) Reset() {
 	*x = LifetimeRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3993,7 +4062,7 @@ func (x *LifetimeRequest) String() string {
 func (*LifetimeRequest) ProtoMessage() {}
 
 func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4006,7 +4075,7 @@ func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeRequest.ProtoReflect.Descriptor instead.
 func (*LifetimeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LifetimeRequest) GetFullKey() []byte {
@@ -4042,7 +4111,7 @@ type LifetimeResponse struct {
 
 func (x *LifetimeResponse) Reset() {
 	*x = LifetimeResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4054,7 +4123,7 @@ func (x *LifetimeResponse) String() string {
 func (*LifetimeResponse) ProtoMessage() {}
 
 func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4067,7 +4136,7 @@ func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeResponse.ProtoReflect.Descriptor instead.
 func (*LifetimeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LifetimeResponse) GetEnd() uint64 {
@@ -4108,7 +4177,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +4189,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4133,7 +4202,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BackupStatus) GetReport() *BackupReport {
@@ -4161,7 +4230,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4173,7 +4242,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4186,7 +4255,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -4207,16 +4276,17 @@ func (x *ProblemCount) GetCount() int64 {
 // domain failed now.
 type Losses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          string                 `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"`         // "node", or a key in the nodes' localities, such as "zone"
-	Survived      []string               `protobuf:"bytes,2,rep,name=survived,proto3" json:"survived,omitempty"` // domains whose loss the cluster would survive
-	Fatal         []string               `protobuf:"bytes,3,rep,name=fatal,proto3" json:"fatal,omitempty"`       // domains whose loss it would not survive
+	Tier          string                 `protobuf:"bytes,1,opt,name=tier,proto3" json:"tier,omitempty"`           // "node", or a key in the nodes' localities, such as "zone"
+	Survived      []string               `protobuf:"bytes,2,rep,name=survived,proto3" json:"survived,omitempty"`   // domains whose loss the cluster would survive
+	Fatal         []string               `protobuf:"bytes,3,rep,name=fatal,proto3" json:"fatal,omitempty"`         // domains whose loss it would not survive
+	Keyspaces     []*Tolerance           `protobuf:"bytes,4,rep,name=keyspaces,proto3" json:"keyspaces,omitempty"` // set only for the tier "node"
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4228,7 +4298,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4241,7 +4311,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Losses) GetTier() string {
@@ -4265,6 +4335,82 @@ func (x *Losses) GetFatal() []string {
 	return nil
 }
 
+func (x *Losses) GetKeyspaces() []*Tolerance {
+	if x != nil {
+		return x.Keyspaces
+	}
+	return nil
+}
+
+// How many more nodes can fail before a keyspace loses a quorum that it needs.
+type Tolerance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Replicas      int64                  `protobuf:"varint,2,opt,name=replicas,proto3" json:"replicas,omitempty"`                   // the current target for each of its partitions
+	Failures      int64                  `protobuf:"varint,3,opt,name=failures,proto3" json:"failures,omitempty"`                   // -1 if a quorum is lost already
+	LimitedBy     string                 `protobuf:"bytes,4,opt,name=limited_by,json=limitedBy,proto3" json:"limited_by,omitempty"` // "core" or an internal keyspace, if it survives fewer failures than the keyspace itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tolerance) Reset() {
+	*x = Tolerance{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tolerance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tolerance) ProtoMessage() {}
+
+func (x *Tolerance) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tolerance.ProtoReflect.Descriptor instead.
+func (*Tolerance) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+}
+
+func (x *Tolerance) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *Tolerance) GetReplicas() int64 {
+	if x != nil {
+		return x.Replicas
+	}
+	return 0
+}
+
+func (x *Tolerance) GetFailures() int64 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *Tolerance) GetLimitedBy() string {
+	if x != nil {
+		return x.LimitedBy
+	}
+	return ""
+}
+
 // One node, as the core's leader sees it.
 type NodeReport struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -4285,7 +4431,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4297,7 +4443,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4310,7 +4456,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -4403,7 +4549,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4561,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4574,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -4468,7 +4614,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4480,7 +4626,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4493,7 +4639,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -4512,13 +4658,14 @@ type NodeStatusResponse struct {
 	Heard         uint64                 `protobuf:"varint,5,opt,name=heard,proto3" json:"heard,omitempty"` // the newest timestamp that the node has observed
 	Peers         []*PeerStatus          `protobuf:"bytes,6,rep,name=peers,proto3" json:"peers,omitempty"`
 	Slow          []*SlowRequest         `protobuf:"bytes,7,rep,name=slow,proto3" json:"slow,omitempty"` // recent slow requests, oldest first
+	Hot           []*HotKey              `protobuf:"bytes,8,rep,name=hot,proto3" json:"hot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4530,7 +4677,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4543,7 +4690,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -4595,6 +4742,118 @@ func (x *NodeStatusResponse) GetSlow() []*SlowRequest {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetHot() []*HotKey {
+	if x != nil {
+		return x.Hot
+	}
+	return nil
+}
+
+type HotKeysRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HotKeysRequest) Reset() {
+	*x = HotKeysRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HotKeysRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HotKeysRequest) ProtoMessage() {}
+
+func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HotKeysRequest.ProtoReflect.Descriptor instead.
+func (*HotKeysRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+}
+
+// A key with its recent request rates, which are estimated from a sample.
+type HotKey struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Key             []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`              // a full key
+	Truncated       bool                   `protobuf:"varint,2,opt,name=truncated,proto3" json:"truncated,omitempty"` // key may be only a prefix
+	ReadsPerSecond  float64                `protobuf:"fixed64,3,opt,name=reads_per_second,json=readsPerSecond,proto3" json:"reads_per_second,omitempty"`
+	WritesPerSecond float64                `protobuf:"fixed64,4,opt,name=writes_per_second,json=writesPerSecond,proto3" json:"writes_per_second,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *HotKey) Reset() {
+	*x = HotKey{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HotKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HotKey) ProtoMessage() {}
+
+func (x *HotKey) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
+func (*HotKey) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+}
+
+func (x *HotKey) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *HotKey) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *HotKey) GetReadsPerSecond() float64 {
+	if x != nil {
+		return x.ReadsPerSecond
+	}
+	return 0
+}
+
+func (x *HotKey) GetWritesPerSecond() float64 {
+	if x != nil {
+		return x.WritesPerSecond
+	}
+	return 0
+}
+
 // A request that took a long time, with a breakdown of that time.
 type SlowRequest struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
@@ -4615,7 +4874,7 @@ type SlowRequest struct {
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4886,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4899,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -4730,7 +4989,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4742,7 +5001,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4755,7 +5014,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -4792,7 +5051,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +5063,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +5076,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -4907,7 +5166,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4919,7 +5178,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4932,7 +5191,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -4957,7 +5216,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4969,7 +5228,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4982,7 +5241,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 type CheckRequest struct {
@@ -4994,7 +5253,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5006,7 +5265,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5019,7 +5278,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -5041,7 +5300,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5312,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5325,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -5111,7 +5370,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5123,7 +5382,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5136,7 +5395,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -5185,7 +5444,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5197,7 +5456,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5210,7 +5469,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -5242,7 +5501,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5513,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5526,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -5284,7 +5543,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5296,7 +5555,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5309,7 +5568,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -5346,7 +5605,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5358,7 +5617,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5371,7 +5630,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -5429,7 +5688,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5441,7 +5700,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5454,7 +5713,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -5526,7 +5785,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5797,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5810,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -5644,7 +5903,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5656,7 +5915,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5669,7 +5928,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -5710,7 +5969,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5722,7 +5981,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5735,7 +5994,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -5762,7 +6021,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +6033,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +6046,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -5812,7 +6071,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5824,7 +6083,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5837,7 +6096,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 type MembersRequest struct {
@@ -5848,7 +6107,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5860,7 +6119,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5873,7 +6132,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 type ChangeMemberRequest struct {
@@ -5889,7 +6148,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +6160,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +6173,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ChangeMemberRequest) GetAction() uint32 {
@@ -5963,7 +6222,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5975,7 +6234,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5988,7 +6247,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *MembersResponse) GetMembers() []*EtcdMember {
@@ -6028,7 +6287,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6040,7 +6299,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6053,7 +6312,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *EtcdMember) GetId() uint64 {
@@ -6120,7 +6379,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6132,7 +6391,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6145,7 +6404,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 type OperatorsResponse struct {
@@ -6157,7 +6416,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6169,7 +6428,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6182,7 +6441,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -6208,7 +6467,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6220,7 +6479,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6233,7 +6492,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -6297,7 +6556,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6568,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6581,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -6348,7 +6607,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6360,7 +6619,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6373,7 +6632,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -6398,7 +6657,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6410,7 +6669,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6423,7 +6682,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -6483,7 +6742,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6495,7 +6754,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6508,7 +6767,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -6549,7 +6808,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6561,7 +6820,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6574,7 +6833,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -6635,7 +6894,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6647,7 +6906,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6660,7 +6919,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -6680,7 +6939,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6692,7 +6951,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6705,7 +6964,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -6735,7 +6994,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6747,7 +7006,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6760,7 +7019,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -6796,7 +7055,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6808,7 +7067,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6821,7 +7080,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -6863,7 +7122,7 @@ type PolicyResponse struct {
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6875,7 +7134,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6888,7 +7147,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -6951,7 +7210,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6963,7 +7222,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6976,7 +7235,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *User) GetName() string {
@@ -7012,7 +7271,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7024,7 +7283,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7037,7 +7296,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -7074,7 +7333,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7086,7 +7345,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7099,7 +7358,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -7319,7 +7578,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"generation\x18\x05 \x01(\x04R\n" +
 	"generation\x12+\n" +
 	"\breplicas\x18\x06 \x03(\v2\x0f.kvd.v1.ReplicaR\breplicas\x12!\n" +
-	"\fnext_replica\x18\a \x01(\x04R\vnextReplica\"\xda\x01\n" +
+	"\fnext_replica\x18\a \x01(\x04R\vnextReplica\"\xf6\x01\n" +
 	"\x15CreateKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06scheme\x18\x02 \x01(\rR\x06scheme\x12\x1e\n" +
@@ -7328,7 +7587,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"partitions\x12\x19\n" +
 	"\bsplit_at\x18\x04 \x03(\fR\asplitAt\x12'\n" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
-	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\"\x18\n" +
+	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\x12\x1a\n" +
+	"\breplicas\x18\a \x01(\x03R\breplicas\"\x18\n" +
 	"\x16CreateKeyspaceResponse\"h\n" +
 	"\x13DropKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -7338,7 +7598,10 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x12SetKeyspaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fretention_nanos\x18\x02 \x01(\x03R\x0eretentionNanos\"\x15\n" +
-	"\x13SetKeyspaceResponse\"+\n" +
+	"\x13SetKeyspaceResponse\"D\n" +
+	"\x12SetReplicasRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\x03R\breplicas\"+\n" +
 	"\vHoldRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"&\n" +
 	"\fHoldResponse\x12\x16\n" +
@@ -7381,7 +7644,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
 	"\tTimeRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xe0\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xfc\x01\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -7391,7 +7654,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"partitions\x12'\n" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
 	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\x12\x1c\n" +
-	"\trecreated\x18\a \x01(\x04R\trecreated\"\xfc\x01\n" +
+	"\trecreated\x18\a \x01(\x04R\trecreated\x12\x1a\n" +
+	"\breplicas\x18\b \x01(\x03R\breplicas\"\xfc\x01\n" +
 	"\rPartitionInfo\x120\n" +
 	"\tpartition\x18\x01 \x01(\v2\x12.kvd.v1.DescriptorR\tpartition\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +
@@ -7477,11 +7741,18 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\"8\n" +
 	"\fProblemCount\x12\x12\n" +
 	"\x04sort\x18\x01 \x01(\tR\x04sort\x12\x14\n" +
-	"\x05count\x18\x02 \x01(\x03R\x05count\"N\n" +
+	"\x05count\x18\x02 \x01(\x03R\x05count\"\x7f\n" +
 	"\x06Losses\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\tR\x04tier\x12\x1a\n" +
 	"\bsurvived\x18\x02 \x03(\tR\bsurvived\x12\x14\n" +
-	"\x05fatal\x18\x03 \x03(\tR\x05fatal\"\xba\x02\n" +
+	"\x05fatal\x18\x03 \x03(\tR\x05fatal\x12/\n" +
+	"\tkeyspaces\x18\x04 \x03(\v2\x11.kvd.v1.ToleranceR\tkeyspaces\"~\n" +
+	"\tTolerance\x12\x1a\n" +
+	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x1a\n" +
+	"\breplicas\x18\x02 \x01(\x03R\breplicas\x12\x1a\n" +
+	"\bfailures\x18\x03 \x01(\x03R\bfailures\x12\x1d\n" +
+	"\n" +
+	"limited_by\x18\x04 \x01(\tR\tlimitedBy\"\xba\x02\n" +
 	"\n" +
 	"NodeReport\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x12\x1a\n" +
@@ -7503,7 +7774,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\vunavailable\x18\x03 \x01(\x03R\vunavailable\x12\x18\n" +
 	"\aunknown\x18\x04 \x01(\x03R\aunknown\"'\n" +
 	"\x11NodeStatusRequest\x12\x12\n" +
-	"\x04slow\x18\x01 \x01(\bR\x04slow\"\x8a\x02\n" +
+	"\x04slow\x18\x01 \x01(\bR\x04slow\"\xac\x02\n" +
 	"\x12NodeStatusResponse\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x121\n" +
 	"\breplicas\x18\x02 \x03(\v2\x15.kvd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
@@ -7511,7 +7782,14 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bdraining\x18\x04 \x01(\bR\bdraining\x12\x14\n" +
 	"\x05heard\x18\x05 \x01(\x04R\x05heard\x12(\n" +
 	"\x05peers\x18\x06 \x03(\v2\x12.kvd.v1.PeerStatusR\x05peers\x12'\n" +
-	"\x04slow\x18\a \x03(\v2\x13.kvd.v1.SlowRequestR\x04slow\"\xfa\x02\n" +
+	"\x04slow\x18\a \x03(\v2\x13.kvd.v1.SlowRequestR\x04slow\x12 \n" +
+	"\x03hot\x18\b \x03(\v2\x0e.kvd.v1.HotKeyR\x03hot\"\x10\n" +
+	"\x0eHotKeysRequest\"\x8e\x01\n" +
+	"\x06HotKey\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
+	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12(\n" +
+	"\x10reads_per_second\x18\x03 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
+	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\"\xfa\x02\n" +
 	"\vSlowRequest\x12\"\n" +
 	"\rat_unix_nanos\x18\x01 \x01(\x03R\vatUnixNanos\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\tR\arequest\x12\x1c\n" +
@@ -7752,16 +8030,18 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xe9\f\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xf0\r\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
-	"\vSetKeyspace\x12\x1a.kvd.v1.SetKeyspaceRequest\x1a\x1b.kvd.v1.SetKeyspaceResponse\x12=\n" +
+	"\vSetKeyspace\x12\x1a.kvd.v1.SetKeyspaceRequest\x1a\x1b.kvd.v1.SetKeyspaceResponse\x12F\n" +
+	"\vSetReplicas\x12\x1a.kvd.v1.SetReplicasRequest\x1a\x1b.kvd.v1.SetKeyspaceResponse\x12=\n" +
 	"\bTopology\x12\x17.kvd.v1.TopologyRequest\x1a\x18.kvd.v1.TopologyResponse\x121\n" +
 	"\x04Join\x12\x13.kvd.v1.JoinRequest\x1a\x14.kvd.v1.JoinResponse\x127\n" +
 	"\x06Status\x12\x15.kvd.v1.StatusRequest\x1a\x16.kvd.v1.StatusResponse\x12C\n" +
 	"\n" +
-	"NodeStatus\x12\x19.kvd.v1.NodeStatusRequest\x1a\x1a.kvd.v1.NodeStatusResponse\x12C\n" +
+	"NodeStatus\x12\x19.kvd.v1.NodeStatusRequest\x1a\x1a.kvd.v1.NodeStatusResponse\x12=\n" +
+	"\aHotKeys\x12\x16.kvd.v1.HotKeysRequest\x1a\x1a.kvd.v1.NodeStatusResponse\x12C\n" +
 	"\n" +
 	"MoveLeader\x12\x19.kvd.v1.MoveLeaderRequest\x1a\x1a.kvd.v1.MoveLeaderResponse\x124\n" +
 	"\x05Check\x12\x14.kvd.v1.CheckRequest\x1a\x15.kvd.v1.CheckResponse\x12O\n" +
@@ -7796,7 +8076,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 97)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
 	(Scheme)(0),                      // 1: kvd.v1.Scheme
@@ -7833,209 +8113,219 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*DropKeyspaceResponse)(nil),     // 32: kvd.v1.DropKeyspaceResponse
 	(*SetKeyspaceRequest)(nil),       // 33: kvd.v1.SetKeyspaceRequest
 	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
-	(*HoldRequest)(nil),              // 35: kvd.v1.HoldRequest
-	(*HoldResponse)(nil),             // 36: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),          // 37: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),         // 38: kvd.v1.TopologyResponse
-	(*Timeline)(nil),                 // 39: kvd.v1.Timeline
-	(*ClusterTime)(nil),              // 40: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 41: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 42: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 43: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 44: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 45: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 46: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 47: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 48: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 49: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 50: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 51: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 52: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 53: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 54: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 55: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 56: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 57: kvd.v1.Losses
-	(*NodeReport)(nil),               // 58: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 59: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 60: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 61: kvd.v1.NodeStatusResponse
-	(*SlowRequest)(nil),              // 62: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 63: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 64: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 65: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 66: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 67: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 68: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 69: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 70: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 71: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 72: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 73: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 74: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 75: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 76: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 77: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 78: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 79: kvd.v1.SetDutyResponse
-	(*MembersRequest)(nil),           // 80: kvd.v1.MembersRequest
-	(*ChangeMemberRequest)(nil),      // 81: kvd.v1.ChangeMemberRequest
-	(*MembersResponse)(nil),          // 82: kvd.v1.MembersResponse
-	(*EtcdMember)(nil),               // 83: kvd.v1.EtcdMember
-	(*OperatorsRequest)(nil),         // 84: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 85: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 86: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 87: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 88: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 89: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 90: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 91: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 92: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 93: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 94: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 95: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 96: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 97: kvd.v1.User
-	(*Grant)(nil),                    // 98: kvd.v1.Grant
-	(*Quota)(nil),                    // 99: kvd.v1.Quota
+	(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
+	(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
+	(*HoldResponse)(nil),             // 37: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 38: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 39: kvd.v1.TopologyResponse
+	(*Timeline)(nil),                 // 40: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 41: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 42: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 43: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 44: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 45: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 46: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 47: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 48: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 49: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 50: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 51: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 52: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 53: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 54: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 55: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 56: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 57: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 58: kvd.v1.Losses
+	(*Tolerance)(nil),                // 59: kvd.v1.Tolerance
+	(*NodeReport)(nil),               // 60: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 61: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 62: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 63: kvd.v1.NodeStatusResponse
+	(*HotKeysRequest)(nil),           // 64: kvd.v1.HotKeysRequest
+	(*HotKey)(nil),                   // 65: kvd.v1.HotKey
+	(*SlowRequest)(nil),              // 66: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 67: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 68: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 69: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 70: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 71: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 72: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 73: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 74: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 75: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 76: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 77: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 78: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 79: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 80: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 81: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 82: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 83: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 84: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 85: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 86: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 87: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 88: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 89: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 90: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 91: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 92: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 93: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 94: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 95: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 96: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 97: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 98: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 99: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 100: kvd.v1.PolicyResponse
+	(*User)(nil),                     // 101: kvd.v1.User
+	(*Grant)(nil),                    // 102: kvd.v1.Grant
+	(*Quota)(nil),                    // 103: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
-	5,  // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
-	7,  // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
-	5,  // 2: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
-	12, // 3: kvd.v1.PutRequest.name:type_name -> kvd.v1.CommitName
-	12, // 4: kvd.v1.DeleteRequest.name:type_name -> kvd.v1.CommitName
-	17, // 5: kvd.v1.CompareAndSetRequest.expect:type_name -> kvd.v1.Expectation
-	12, // 6: kvd.v1.CompareAndSetRequest.name:type_name -> kvd.v1.CommitName
-	12, // 7: kvd.v1.AddRequest.name:type_name -> kvd.v1.CommitName
-	17, // 8: kvd.v1.Write.expect:type_name -> kvd.v1.Expectation
-	19, // 9: kvd.v1.CommitPart.ranges:type_name -> kvd.v1.KeyRange
-	18, // 10: kvd.v1.CommitPart.writes:type_name -> kvd.v1.Write
-	19, // 11: kvd.v1.CommitRequest.ranges:type_name -> kvd.v1.KeyRange
-	18, // 12: kvd.v1.CommitRequest.writes:type_name -> kvd.v1.Write
-	12, // 13: kvd.v1.CommitRequest.name:type_name -> kvd.v1.CommitName
-	20, // 14: kvd.v1.CommitRequest.parts:type_name -> kvd.v1.CommitPart
-	12, // 15: kvd.v1.CommitResponse.name:type_name -> kvd.v1.CommitName
-	12, // 16: kvd.v1.OutcomeRequest.name:type_name -> kvd.v1.CommitName
-	2,  // 17: kvd.v1.OutcomeResponse.outcome:type_name -> kvd.v1.OutcomeResponse.Outcome
-	28, // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
-	5,  // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
-	0,  // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
-	27, // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
-	1,  // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
-	43, // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	44, // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	46, // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	40, // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
-	39, // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
-	41, // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
-	42, // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
-	1,  // 30: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
-	28, // 31: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	45, // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	46, // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	58, // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	59, // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	56, // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	57, // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	40, // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	55, // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	55, // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
-	51, // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	46, // 42: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	46, // 43: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	64, // 44: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	63, // 45: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	62, // 46: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	69, // 47: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	75, // 48: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	74, // 49: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	76, // 50: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	83, // 51: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	86, // 52: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	89, // 53: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	97, // 54: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	43, // 55: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	99, // 56: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	95, // 57: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	98, // 58: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,  // 59: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,  // 60: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10, // 61: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13, // 62: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14, // 63: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15, // 64: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16, // 65: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21, // 66: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23, // 67: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24, // 68: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,  // 69: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29, // 70: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31, // 71: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33, // 72: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	37, // 73: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	47, // 74: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	49, // 75: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	60, // 76: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	65, // 77: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	67, // 78: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	70, // 79: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	72, // 80: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	35, // 81: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	77, // 82: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	78, // 83: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	53, // 84: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	51, // 85: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	80, // 86: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	81, // 87: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	84, // 88: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	87, // 89: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	90, // 90: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	91, // 91: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	93, // 92: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	94, // 93: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	92, // 94: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	7,  // 95: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,  // 96: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11, // 97: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22, // 98: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22, // 99: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22, // 100: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22, // 101: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22, // 102: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12, // 103: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25, // 104: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,  // 105: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30, // 106: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32, // 107: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34, // 108: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	38, // 109: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	48, // 110: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	50, // 111: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	61, // 112: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	66, // 113: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	68, // 114: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	71, // 115: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	73, // 116: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	36, // 117: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	38, // 118: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	79, // 119: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	54, // 120: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	52, // 121: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	82, // 122: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	82, // 123: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	85, // 124: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	88, // 125: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	96, // 126: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	96, // 127: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	96, // 128: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	96, // 129: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	96, // 130: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	95, // [95:131] is the sub-list for method output_type
-	59, // [59:95] is the sub-list for method input_type
-	59, // [59:59] is the sub-list for extension type_name
-	59, // [59:59] is the sub-list for extension extendee
-	0,  // [0:59] is the sub-list for field type_name
+	5,   // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
+	7,   // 1: kvd.v1.GetManyResponse.answers:type_name -> kvd.v1.GetResponse
+	5,   // 2: kvd.v1.ScanPage.pairs:type_name -> kvd.v1.Pair
+	12,  // 3: kvd.v1.PutRequest.name:type_name -> kvd.v1.CommitName
+	12,  // 4: kvd.v1.DeleteRequest.name:type_name -> kvd.v1.CommitName
+	17,  // 5: kvd.v1.CompareAndSetRequest.expect:type_name -> kvd.v1.Expectation
+	12,  // 6: kvd.v1.CompareAndSetRequest.name:type_name -> kvd.v1.CommitName
+	12,  // 7: kvd.v1.AddRequest.name:type_name -> kvd.v1.CommitName
+	17,  // 8: kvd.v1.Write.expect:type_name -> kvd.v1.Expectation
+	19,  // 9: kvd.v1.CommitPart.ranges:type_name -> kvd.v1.KeyRange
+	18,  // 10: kvd.v1.CommitPart.writes:type_name -> kvd.v1.Write
+	19,  // 11: kvd.v1.CommitRequest.ranges:type_name -> kvd.v1.KeyRange
+	18,  // 12: kvd.v1.CommitRequest.writes:type_name -> kvd.v1.Write
+	12,  // 13: kvd.v1.CommitRequest.name:type_name -> kvd.v1.CommitName
+	20,  // 14: kvd.v1.CommitRequest.parts:type_name -> kvd.v1.CommitPart
+	12,  // 15: kvd.v1.CommitResponse.name:type_name -> kvd.v1.CommitName
+	12,  // 16: kvd.v1.OutcomeRequest.name:type_name -> kvd.v1.CommitName
+	2,   // 17: kvd.v1.OutcomeResponse.outcome:type_name -> kvd.v1.OutcomeResponse.Outcome
+	28,  // 18: kvd.v1.Error.descriptors:type_name -> kvd.v1.Descriptor
+	5,   // 19: kvd.v1.Error.actual:type_name -> kvd.v1.Pair
+	0,   // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
+	27,  // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
+	1,   // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
+	44,  // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	45,  // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	47,  // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	41,  // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	40,  // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
+	42,  // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	43,  // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	1,   // 30: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
+	28,  // 31: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
+	46,  // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	47,  // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	60,  // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	61,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	57,  // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	58,  // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	41,  // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	56,  // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	56,  // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
+	52,  // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	59,  // 42: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
+	47,  // 43: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	47,  // 44: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	68,  // 45: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	67,  // 46: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	66,  // 47: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	65,  // 48: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
+	73,  // 49: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	79,  // 50: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	78,  // 51: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	80,  // 52: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	87,  // 53: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	90,  // 54: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	93,  // 55: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	101, // 56: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	44,  // 57: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	103, // 58: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	99,  // 59: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	102, // 60: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,   // 61: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,   // 62: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10,  // 63: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13,  // 64: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14,  // 65: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15,  // 66: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16,  // 67: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21,  // 68: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23,  // 69: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24,  // 70: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,   // 71: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29,  // 72: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31,  // 73: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33,  // 74: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35,  // 75: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
+	38,  // 76: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	48,  // 77: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	50,  // 78: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	62,  // 79: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	64,  // 80: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
+	69,  // 81: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	71,  // 82: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	74,  // 83: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	76,  // 84: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	36,  // 85: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	81,  // 86: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	82,  // 87: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	54,  // 88: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	52,  // 89: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	84,  // 90: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	85,  // 91: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	88,  // 92: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	91,  // 93: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	94,  // 94: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	95,  // 95: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	97,  // 96: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	98,  // 97: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	96,  // 98: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	7,   // 99: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,   // 100: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11,  // 101: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22,  // 102: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22,  // 103: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22,  // 104: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22,  // 105: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22,  // 106: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12,  // 107: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25,  // 108: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,   // 109: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30,  // 110: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32,  // 111: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34,  // 112: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	34,  // 113: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
+	39,  // 114: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	49,  // 115: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	51,  // 116: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	63,  // 117: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	63,  // 118: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
+	70,  // 119: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	72,  // 120: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	75,  // 121: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	77,  // 122: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	37,  // 123: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	39,  // 124: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	83,  // 125: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	55,  // 126: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	53,  // 127: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	86,  // 128: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	86,  // 129: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	89,  // 130: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	92,  // 131: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	100, // 132: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	100, // 133: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	100, // 134: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	100, // 135: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	100, // 136: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	99,  // [99:137] is the sub-list for method output_type
+	61,  // [61:99] is the sub-list for method input_type
+	61,  // [61:61] is the sub-list for extension type_name
+	61,  // [61:61] is the sub-list for extension extendee
+	0,   // [0:61] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -8059,7 +8349,7 @@ func file_proto_kvpb_kvpb_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   97,
+			NumMessages:   101,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -565,10 +565,12 @@ const (
 	Admin_CreateKeyspace_FullMethodName    = "/kvd.v1.Admin/CreateKeyspace"
 	Admin_DropKeyspace_FullMethodName      = "/kvd.v1.Admin/DropKeyspace"
 	Admin_SetKeyspace_FullMethodName       = "/kvd.v1.Admin/SetKeyspace"
+	Admin_SetReplicas_FullMethodName       = "/kvd.v1.Admin/SetReplicas"
 	Admin_Topology_FullMethodName          = "/kvd.v1.Admin/Topology"
 	Admin_Join_FullMethodName              = "/kvd.v1.Admin/Join"
 	Admin_Status_FullMethodName            = "/kvd.v1.Admin/Status"
 	Admin_NodeStatus_FullMethodName        = "/kvd.v1.Admin/NodeStatus"
+	Admin_HotKeys_FullMethodName           = "/kvd.v1.Admin/HotKeys"
 	Admin_MoveLeader_FullMethodName        = "/kvd.v1.Admin/MoveLeader"
 	Admin_Check_FullMethodName             = "/kvd.v1.Admin/Check"
 	Admin_ChangeReplicas_FullMethodName    = "/kvd.v1.Admin/ChangeReplicas"
@@ -602,6 +604,8 @@ type AdminClient interface {
 	DropKeyspace(ctx context.Context, in *DropKeyspaceRequest, opts ...grpc.CallOption) (*DropKeyspaceResponse, error)
 	// SetKeyspace changes how long a keyspace retains old versions.
 	SetKeyspace(ctx context.Context, in *SetKeyspaceRequest, opts ...grpc.CallOption) (*SetKeyspaceResponse, error)
+	// SetReplicas changes a keyspace's number of replicas. It does not wait for them to be copied.
+	SetReplicas(ctx context.Context, in *SetReplicasRequest, opts ...grpc.CallOption) (*SetKeyspaceResponse, error)
 	// Topology returns the keyspaces, partitions and nodes.
 	Topology(ctx context.Context, in *TopologyRequest, opts ...grpc.CallOption) (*TopologyResponse, error)
 	// Join registers a node. Only nodes may call it.
@@ -610,6 +614,9 @@ type AdminClient interface {
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// NodeStatus returns the state of the node that receives the call.
 	NodeStatus(ctx context.Context, in *NodeStatusRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
+	// HotKeys returns the busiest keys of the node that receives the call, in the fields info and hot.
+	// Any user may call it, and gets only the keys that the user may read.
+	HotKeys(ctx context.Context, in *HotKeysRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
 	// MoveLeader transfers the leadership of a partition.
 	MoveLeader(ctx context.Context, in *MoveLeaderRequest, opts ...grpc.CallOption) (*MoveLeaderResponse, error)
 	// Check compares the data of all replicas of a partition.
@@ -695,6 +702,16 @@ func (c *adminClient) SetKeyspace(ctx context.Context, in *SetKeyspaceRequest, o
 	return out, nil
 }
 
+func (c *adminClient) SetReplicas(ctx context.Context, in *SetReplicasRequest, opts ...grpc.CallOption) (*SetKeyspaceResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetKeyspaceResponse)
+	err := c.cc.Invoke(ctx, Admin_SetReplicas_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Topology(ctx context.Context, in *TopologyRequest, opts ...grpc.CallOption) (*TopologyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TopologyResponse)
@@ -729,6 +746,16 @@ func (c *adminClient) NodeStatus(ctx context.Context, in *NodeStatusRequest, opt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NodeStatusResponse)
 	err := c.cc.Invoke(ctx, Admin_NodeStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) HotKeys(ctx context.Context, in *HotKeysRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeStatusResponse)
+	err := c.cc.Invoke(ctx, Admin_HotKeys_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -928,6 +955,8 @@ type AdminServer interface {
 	DropKeyspace(context.Context, *DropKeyspaceRequest) (*DropKeyspaceResponse, error)
 	// SetKeyspace changes how long a keyspace retains old versions.
 	SetKeyspace(context.Context, *SetKeyspaceRequest) (*SetKeyspaceResponse, error)
+	// SetReplicas changes a keyspace's number of replicas. It does not wait for them to be copied.
+	SetReplicas(context.Context, *SetReplicasRequest) (*SetKeyspaceResponse, error)
 	// Topology returns the keyspaces, partitions and nodes.
 	Topology(context.Context, *TopologyRequest) (*TopologyResponse, error)
 	// Join registers a node. Only nodes may call it.
@@ -936,6 +965,9 @@ type AdminServer interface {
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// NodeStatus returns the state of the node that receives the call.
 	NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error)
+	// HotKeys returns the busiest keys of the node that receives the call, in the fields info and hot.
+	// Any user may call it, and gets only the keys that the user may read.
+	HotKeys(context.Context, *HotKeysRequest) (*NodeStatusResponse, error)
 	// MoveLeader transfers the leadership of a partition.
 	MoveLeader(context.Context, *MoveLeaderRequest) (*MoveLeaderResponse, error)
 	// Check compares the data of all replicas of a partition.
@@ -1000,6 +1032,9 @@ func (UnimplementedAdminServer) DropKeyspace(context.Context, *DropKeyspaceReque
 func (UnimplementedAdminServer) SetKeyspace(context.Context, *SetKeyspaceRequest) (*SetKeyspaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetKeyspace not implemented")
 }
+func (UnimplementedAdminServer) SetReplicas(context.Context, *SetReplicasRequest) (*SetKeyspaceResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetReplicas not implemented")
+}
 func (UnimplementedAdminServer) Topology(context.Context, *TopologyRequest) (*TopologyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Topology not implemented")
 }
@@ -1011,6 +1046,9 @@ func (UnimplementedAdminServer) Status(context.Context, *StatusRequest) (*Status
 }
 func (UnimplementedAdminServer) NodeStatus(context.Context, *NodeStatusRequest) (*NodeStatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method NodeStatus not implemented")
+}
+func (UnimplementedAdminServer) HotKeys(context.Context, *HotKeysRequest) (*NodeStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method HotKeys not implemented")
 }
 func (UnimplementedAdminServer) MoveLeader(context.Context, *MoveLeaderRequest) (*MoveLeaderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method MoveLeader not implemented")
@@ -1141,6 +1179,24 @@ func _Admin_SetKeyspace_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_SetReplicas_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetReplicasRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetReplicas(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetReplicas_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetReplicas(ctx, req.(*SetReplicasRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Topology_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TopologyRequest)
 	if err := dec(in); err != nil {
@@ -1209,6 +1265,24 @@ func _Admin_NodeStatus_Handler(srv interface{}, ctx context.Context, dec func(in
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).NodeStatus(ctx, req.(*NodeStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_HotKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HotKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).HotKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_HotKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).HotKeys(ctx, req.(*HotKeysRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1557,6 +1631,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_SetKeyspace_Handler,
 		},
 		{
+			MethodName: "SetReplicas",
+			Handler:    _Admin_SetReplicas_Handler,
+		},
+		{
 			MethodName: "Topology",
 			Handler:    _Admin_Topology_Handler,
 		},
@@ -1571,6 +1649,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "NodeStatus",
 			Handler:    _Admin_NodeStatus_Handler,
+		},
+		{
+			MethodName: "HotKeys",
+			Handler:    _Admin_HotKeys_Handler,
 		},
 		{
 			MethodName: "MoveLeader",

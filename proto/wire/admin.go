@@ -48,7 +48,7 @@ func keyspaceMessages(all []kv.Keyspace) (ms []*kvpb.Keyspace) {
 	for _, k := range all {
 		ms = append(ms, &kvpb.Keyspace{
 			Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions),
-			RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme), Recreated: uint64(k.Recreated),
+			RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme), Recreated: uint64(k.Recreated), Replicas: int64(k.Replicas),
 		})
 	}
 	return ms
@@ -58,7 +58,7 @@ func keyspacesOf(ms []*kvpb.Keyspace) (all []kv.Keyspace) {
 	for _, k := range ms {
 		all = append(all, kv.Keyspace{
 			ID: kv.KeyspaceID(k.GetId()), Name: k.GetName(), Scheme: kv.Scheme(k.GetScheme()), Partitions: int(k.GetPartitions()),
-			Retention: time.Duration(k.GetRetentionNanos()), Recreated: kv.Timestamp(k.GetRecreated()),
+			Retention: time.Duration(k.GetRetentionNanos()), Recreated: kv.Timestamp(k.GetRecreated()), Replicas: int(k.GetReplicas()),
 		})
 	}
 	return all
@@ -127,7 +127,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 		m.Problems = append(m.Problems, &kvpb.ProblemCount{Sort: p.Sort, Count: int64(p.Count)})
 	}
 	for _, l := range s.Losses {
-		m.Losses = append(m.Losses, &kvpb.Losses{Tier: l.Tier, Survived: l.Survived, Fatal: l.Fatal})
+		m.Losses = append(m.Losses, &kvpb.Losses{Tier: l.Tier, Survived: l.Survived, Fatal: l.Fatal, Keyspaces: toleranceMessages(l.Keyspaces)})
 	}
 	return m
 }
@@ -157,9 +157,23 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 		s.Problems = append(s.Problems, kv.ProblemCount{Sort: p.GetSort(), Count: int(p.GetCount())})
 	}
 	for _, l := range m.GetLosses() {
-		s.Losses = append(s.Losses, kv.Losses{Tier: l.GetTier(), Survived: l.GetSurvived(), Fatal: l.GetFatal()})
+		s.Losses = append(s.Losses, kv.Losses{Tier: l.GetTier(), Survived: l.GetSurvived(), Fatal: l.GetFatal(), Keyspaces: tolerancesOf(l.GetKeyspaces())})
 	}
 	return s
+}
+
+func toleranceMessages(all []kv.Tolerance) (ms []*kvpb.Tolerance) {
+	for _, t := range all {
+		ms = append(ms, &kvpb.Tolerance{Keyspace: t.Keyspace, Replicas: int64(t.Replicas), Failures: int64(t.Failures), LimitedBy: t.LimitedBy})
+	}
+	return ms
+}
+
+func tolerancesOf(ms []*kvpb.Tolerance) (all []kv.Tolerance) {
+	for _, t := range ms {
+		all = append(all, kv.Tolerance{Keyspace: t.GetKeyspace(), Replicas: int(t.GetReplicas()), Failures: int(t.GetFailures()), LimitedBy: t.GetLimitedBy()})
+	}
+	return all
 }
 
 // NodeStatusMessage converts a kv.NodeStatus to its protobuf message.
@@ -174,6 +188,9 @@ func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 	}
 	for i := range s.Slow {
 		m.Slow = append(m.Slow, slowMessage(&s.Slow[i]))
+	}
+	for _, k := range s.Hot {
+		m.Hot = append(m.Hot, &kvpb.HotKey{Key: k.Key, Truncated: k.Truncated, ReadsPerSecond: k.Reads, WritesPerSecond: k.Writes})
 	}
 	for _, p := range s.Peers {
 		m.Peers = append(m.Peers, &kvpb.PeerStatus{Node: uint64(p.Node), Reached: p.Reached})
@@ -194,6 +211,9 @@ func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
 	}
 	for _, x := range m.GetSlow() {
 		s.Slow = append(s.Slow, slowOf(x))
+	}
+	for _, k := range m.GetHot() {
+		s.Hot = append(s.Hot, kv.HotKey{Key: k.GetKey(), Truncated: k.GetTruncated(), Reads: k.GetReadsPerSecond(), Writes: k.GetWritesPerSecond()})
 	}
 	for _, p := range m.GetPeers() {
 		s.Peers = append(s.Peers, kv.PeerStatus{Node: kv.NodeID(p.GetNode()), Reached: p.GetReached()})

@@ -25,6 +25,13 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		r := q.DropKeyspace
 		_, err := c.DropKeyspace(ctx, &kvpb.DropKeyspaceRequest{Name: r.Name, Force: r.Force, DismissThrough: r.DismissThrough}, opts...)
 		return &kv.AdminResponse{}, err
+	case q.SetKeyspace != nil && q.SetKeyspace.Replicas != 0:
+		// This needs its own method, because an older node would reset the retention instead.
+		_, err := c.SetReplicas(ctx, &kvpb.SetReplicasRequest{Name: q.SetKeyspace.Name, Replicas: int64(q.SetKeyspace.Replicas)}, opts...)
+		return &kv.AdminResponse{}, explainUnimplemented(err, "change the number of replicas")
+	case q.NodeStatus != nil && q.NodeStatus.Hot:
+		m, err := c.HotKeys(ctx, &kvpb.HotKeysRequest{}, opts...)
+		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err, "list hot keys")
 	case q.SetKeyspace != nil:
 		r := q.SetKeyspace
 		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)}, opts...)
@@ -69,6 +76,13 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	return a, err
 }
 
+func explainUnimplemented(err error, action string) error {
+	if status.Code(err) == codes.Unimplemented {
+		return kv.Errorf(kv.TooNew, "a node runs an older kvd that cannot %s: upgrade all nodes first", action)
+	}
+	return err
+}
+
 // callSince8 calls the methods that were added in version 8.
 func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
 	switch {
@@ -104,13 +118,13 @@ func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opt
 
 // CreateKeyspaceMessage converts a kv.CreateKeyspace to its protobuf message.
 func CreateKeyspaceMessage(q *kv.CreateKeyspace) *kvpb.CreateKeyspaceRequest {
-	return &kvpb.CreateKeyspaceRequest{Name: q.Name, Scheme: uint32(q.Scheme), Partitions: uint32(q.Partitions), SplitAt: q.SplitAt, RetentionNanos: int64(q.Retention)}
+	return &kvpb.CreateKeyspaceRequest{Name: q.Name, Scheme: uint32(q.Scheme), Partitions: uint32(q.Partitions), SplitAt: q.SplitAt, RetentionNanos: int64(q.Retention), Replicas: int64(q.Replicas)}
 }
 
 // CreateKeyspaceOf is the inverse of CreateKeyspaceMessage.
 func CreateKeyspaceOf(m *kvpb.CreateKeyspaceRequest) *kv.CreateKeyspace {
 	return &kv.CreateKeyspace{
 		Name: m.GetName(), Scheme: kv.Scheme(min(cmp.Or(m.GetScheme(), uint32(m.GetNamedScheme())), math.MaxUint8)), Partitions: int(m.GetPartitions()), SplitAt: m.GetSplitAt(),
-		Retention: time.Duration(m.GetRetentionNanos()),
+		Retention: time.Duration(m.GetRetentionNanos()), Replicas: int(m.GetReplicas()),
 	}
 }

@@ -69,6 +69,8 @@ func (c *recordingConn) Invoke(_ context.Context, method string, _, _ any, _ ...
 // correspond one to one. TestEveryMethodHasRule in package access requires a rule for each method.
 func TestEveryAdminRequestHasMethod(t *testing.T) {
 	requests := variants[kv.AdminRequest]()
+	requests["SetKeyspace.Replicas"] = &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Replicas: 5}}
+	requests["NodeStatus.Hot"] = &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Hot: true}}
 	requests["Status.Operators"] = &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}
 	requests["Status.Members"] = &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}}
 	requests["Status.Backup"] = &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &kv.BackupReport{}}}

@@ -340,9 +340,14 @@ func TestAdminMessages(t *testing.T) {
 	same(t, StatusMessage, StatusOf, func(a *kv.Status) {
 		a.Nodes, a.Problems, a.Losses = clean(a.Nodes), clean(a.Problems), clean(a.Losses)
 		a.ContinuousBackups = clean(a.ContinuousBackups)
+		for i := range a.Losses {
+			a.Losses[i].Keyspaces = clean(a.Losses[i].Keyspaces)
+		}
 		cleanTime(a.Time)
 	})
-	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) { a.Replicas, a.Peers, a.Slow = clean(a.Replicas), clean(a.Peers), clean(a.Slow) })
+	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) {
+		a.Replicas, a.Peers, a.Slow, a.Hot = clean(a.Replicas), clean(a.Peers), clean(a.Slow), clean(a.Hot)
+	})
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
 	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})
 	same(t, PolicyMessage, PolicyOf, func(a *kv.PolicyAnswer) {
