@@ -191,7 +191,7 @@ func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 			ar.reply(w, nil, err)
 			return
 		}
-		ar.proposeFor(w, c)
+		ar.proposeFor(w, withReplicas(c, r.Replicas))
 	})
 }
 
@@ -213,8 +213,11 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	if err := ar.state.checkCreatable(r.Name, count); err != nil {
 		return nil, err
 	}
+	if err := ar.checkReplicas(kv.Keyspace{Name: r.Name, Scheme: r.Scheme}, r.Replicas); err != nil {
+		return nil, err
+	}
 	nodes, live := ar.members.candidates()
-	voters := min(ar.state.dataVoters(), len(nodes))
+	voters := min(targetsOf(ar.state).ofNew(r), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
 	}

@@ -40,15 +40,15 @@ func (ro *roster) countAwaited(all []kv.Member) {
 
 // census holds the facts about nodes that countAwaited needs for every partition.
 type census struct {
-	roster       *roster
-	liveness     map[kv.NodeID]kv.Liveness
-	staying      map[kv.NodeID]bool // the nodes that count and are not leaving
-	takers       int                // how many of them can receive replicas now
-	data, system int                // target numbers of voters
+	roster   *roster
+	liveness map[kv.NodeID]kv.Liveness
+	staying  map[kv.NodeID]bool // the nodes that count and are not leaving
+	takers   int                // how many of them can receive replicas now
+	targets  voterTargets
 }
 
 func (ro *roster) census() *census {
-	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, data: ro.state.dataVoters()}
+	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: targetsOf(ro.state)}
 	for _, n := range ro.state.nodeList() {
 		v := ro.members.view(n)
 		if c.liveness[n.ID] = v.Liveness; ro.state.counts(n) && !v.Leaving {
@@ -59,17 +59,14 @@ func (ro *roster) census() *census {
 		}
 	}
 	// resizeCore raises the core's target only once the new nodes are steady.
-	c.system = max(systemVoters(ro.state), placement.Voters(coreVotersKept, c.takers))
+	c.targets.system = max(c.targets.system, placement.Voters(coreVotersKept, c.takers))
 	return c
 }
 
 // shortage reports whether the planner can give a partition another voter now, and whether a node
 // without a vote in it must expect to get one.
 func (c *census) shortage(d *kv.Descriptor) (grows, vacancy bool) {
-	want, quorum := c.data, voters(d)/2+1
-	if d.Partition == kv.SystemPartition {
-		want = c.system
-	}
+	want, quorum := c.targets.of(d), voters(d)/2+1
 	var live, present, silent int
 	for _, r := range d.Replicas {
 		liveness := c.liveness[r.Node]

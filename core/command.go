@@ -49,6 +49,9 @@ const (
 	kindBeginTimeline       kind = 32
 	kindSettleDisplaced     kind = 33
 	kindRecordContradiction kind = 34
+
+	kindSetReplicas  kind = 40 // since version 10
+	kindCreateRaised kind = 41
 )
 
 // command is a replicated change to the applied state.
@@ -124,6 +127,10 @@ func newCommand(k kind) command {
 		return &forgetNode{}
 	case kindSetKeyspace:
 		return &setKeyspace{}
+	case kindSetReplicas:
+		return &setReplicas{}
+	case kindCreateRaised:
+		return &createRaised{}
 	case kindRaiseVersion:
 		return &raiseVersion{}
 	case kindReserveSplit:

@@ -172,10 +172,10 @@ func (s *state) remainingNodes() int {
 	return n
 }
 
-// dataVoters returns the target number of voters for a data partition.
+// dataVoters returns the target number of voters for a data partition, unless targetsOf raises it.
 func (s *state) dataVoters() int { return max(baseVoters(s), memberCopies(s)) }
 
-// systemVoters returns the target number of voters for the core.
+// systemVoters returns the target number of voters for the core, unless targetsOf raises it.
 func systemVoters(s *state) int { return max(s.cluster.Voters, memberCopies(s)) }
 
 // baseVoters is the part of dataVoters that outlasts the loss of a node. Dead and leaving nodes are
@@ -198,12 +198,7 @@ func baseVoters(s *state) int {
 }
 
 // wantedVoters returns the target number of voters for a partition.
-func (s *state) wantedVoters(d *kv.Descriptor) int {
-	if d.Partition == kv.SystemPartition {
-		return systemVoters(s)
-	}
-	return s.dataVoters()
-}
+func (s *state) wantedVoters(d *kv.Descriptor) int { return targetsOf(s).of(d) }
 
 func (s *state) verifyDuties() error {
 	for _, id := range sortedKeys(s.duties) {

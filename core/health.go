@@ -99,6 +99,8 @@ func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *pr
 	switch {
 	case s.env.now < ps.pinnedUntil:
 		remedy = "an administrator has moved a replica; move it back with kvcli move-replica, or wait an hour"
+	case s.targets.isRaised(d):
+		remedy += "; five replicas need three nodes outside that domain, so add nodes or return to three replicas if there are fewer"
 	case d.Partition == kv.SystemPartition && s.state.version < kv.VersionDomains:
 		remedy = fmt.Sprintf("the core can reduce its voters only from cluster version %d on", kv.VersionDomains)
 	}

@@ -33,6 +33,7 @@ type plans struct {
 	due    bool       // TakePlan should return a task
 	task   *PlanTask  // the task in progress, or nil
 	rounds int        // number of tasks handed out
+	shrink shrinkGuard
 }
 
 // PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
@@ -41,7 +42,7 @@ type PlanTask struct {
 	view         placement.View // lacks Partitions, which Run adds off the event loop
 	now          kv.Instant
 	version      kv.Version
-	data, system int         // target numbers of voters for data partitions and for the core
+	voterTargets voterTargets
 	promoting    []kv.NodeID // the etcd learners that are receiving their votes
 	learners     learnerPlan
 	keyspaces    *btree.BTreeG[keyspaceRecord]
@@ -64,7 +65,7 @@ func (pl *plans) take() *PlanTask {
 		return nil
 	}
 	t := &PlanTask{
-		view: pl.limits(), now: pl.env.now, version: pl.state.version, data: pl.state.dataVoters(), system: systemVoters(pl.state),
+		view: pl.limits(), now: pl.env.now, version: pl.state.version, voterTargets: targetsOf(pl.state),
 		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
 	}
 	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
@@ -80,6 +81,7 @@ func (pl *plans) take() *PlanTask {
 	for _, o := range pl.operators.running {
 		t.view.Running = append(t.view.Running, o.view())
 	}
+	pl.shrink.observe(t.voterTargets, pl.env.listened)
 	pl.due, pl.task = false, t
 	pl.rounds++
 	return t
@@ -168,11 +170,8 @@ func (t *PlanTask) wholeView() *placement.View {
 
 func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partitionState, led bool) placement.Partition {
 	p := placement.Partition{
-		Descriptor: d, Want: t.data, Bytes: ps.size.bytes, Damaged: ps.damaged, Unready: ps.place.refusedBy(t.now), Load: ps.place.load(t.now),
+		Descriptor: d, Want: t.voterTargets.of(d), Bytes: ps.size.bytes, Damaged: ps.damaged, Unready: ps.place.refusedBy(t.now), Load: ps.place.load(t.now),
 		Busy: ps.busy(d, t.now), Paused: t.now < ps.failure.until, Pinned: t.now < ps.pinnedUntil,
-	}
-	if d.Partition == kv.SystemPartition {
-		p.Want = t.system
 	}
 	if led {
 		p.Leader = ps.leader
@@ -201,7 +200,7 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	pl.task = nil
 	pl.partitions.release()
-	if len(t.steps) == 0 || t.data != pl.state.dataVoters() || t.system != systemVoters(pl.state) {
+	if len(t.steps) == 0 || !t.voterTargets.equal(targetsOf(pl.state)) {
 		return
 	}
 	changed := pl.changedNodes(t)
@@ -223,7 +222,7 @@ func (pl *plans) finish(t *PlanTask) {
 		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.members.coreTooLarge() {
 			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
-		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) {
+		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) && !pl.shrink.delays(x, pl.members) {
 			pl.startStep(x)
 		}
 	}

@@ -112,7 +112,9 @@ func (pol *policies) commandApplied(c command) {
 		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setCompaction:
 		pol.events.add(kv.Event{Kind: "compaction", Text: c.describe(pol.state)})
-	case *createKeyspace, *recreateKeyspace, *setKeyspace, *dropKeyspace, *sealKeyspace:
+	case *setReplicas:
+		pol.events.add(c.event(pol.state))
+	case *createKeyspace, *recreateKeyspace, *createRaised, *setKeyspace, *dropKeyspace, *sealKeyspace:
 	default:
 		return
 	}

@@ -54,6 +54,10 @@ func (ar *adminRequests) setKeyspace(id RequestID, r *kv.SetKeyspace) {
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list", r.Name))
 		return
 	}
+	if r.Replicas != 0 {
+		ar.setReplicas(id, k, r.Replicas)
+		return
+	}
 	if err := checkRetention(k.Scheme, r.Retention); err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return

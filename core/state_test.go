@@ -339,6 +339,7 @@ func sampleCommands() []command {
 		&beginTimeline{ID: 300},
 		&settleDisplaced{Node: 300, Returned: true},
 		&recordContradiction{Node: 2, Why: "why"},
+		&setReplicas{Keyspace: 300, Replicas: 5}, withReplicas(&createKeyspace{Name: "a", Scheme: kv.SchemeHash}, 5),
 	}
 }
 
@@ -384,7 +385,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x1f\x1d\x01a\x02\x00\x01\x01\x01\x00\x00\x04\x00\x00\x00\x00\x00\x00",
 		"\x20\x1e\xac\x02",
 		"\x21\x1f\xac\x02\x01",
-		"\x22\x20\x02\x03why",
+		"\x22\x20\x02\x03why", "\x28\x21\xac\x02\x05", "\x29\x22\x01a\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

@@ -99,6 +99,7 @@ func (m *Machine) status() *kv.Status {
 		return true
 	})
 	s.Losses = survey.exposure.Losses()
+	s.Losses[0].Keyspaces = survey.tolerances(problems) // the first tier is that of nodes
 	m.historyStatus(sizes, problems)
 	for i := range s.Nodes {
 		s.Nodes[i].Left = survey.blockersOf(s.Nodes[i].Info.ID)
@@ -155,15 +156,16 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 			sound++
 		}
 	}
+	s.addSpare(d, sound)
 	switch young := time.Duration(s.env.listened) < s.env.opts.SuspectAfter; {
 	case !led && young:
 		counts.Unknown++
 	case !led:
 		counts.Unavailable++
 		problems.add(kv.ProblemUnavailable, fmt.Sprintf("partition %d has no leader", d.Partition))
-	case sound < s.wanted(d):
+	case sound < s.targets.of(d):
 		counts.UnderReplicated++
-		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, sound, s.wanted(d)))
+		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, sound, s.targets.of(d)))
 	}
 	s.domainStatus(d, ps, problems)
 	for _, r := range ps.damaged {

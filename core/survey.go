@@ -21,7 +21,8 @@ type survey struct {
 	// alive is indexed by node ID for speed. A status looks up every replica, and timestamp
 	// requests wait until it is done.
 	alive     []bool
-	data      int // target number of voters of a data partition
+	targets   voterTargets
+	spare     map[kv.KeyspaceID]int // the fewest voters that a partition can lose; 0 is the core's key
 	repairing bool
 	left      map[kv.NodeID][]blocker
 	exposure  *placement.Exposure
@@ -38,7 +39,7 @@ type blocker struct {
 func (m *Machine) survey() *survey {
 	s := &survey{
 		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, members: &m.lead.members,
-		nodes: map[kv.NodeID]*placement.Node{}, data: m.state.dataVoters(), left: map[kv.NodeID][]blocker{},
+		nodes: map[kv.NodeID]*placement.Node{}, targets: targetsOf(m.state), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
 	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
@@ -48,7 +49,7 @@ func (m *Machine) survey() *survey {
 		s.alive[info.ID] = n.Liveness == kv.NodeLive
 		return true
 	})
-	s.exposure = placement.NewExposure(nodes, s.data)
+	s.exposure = placement.NewExposure(nodes, s.targets.data)
 	s.repairing = slices.ContainsFunc(m.lead.operators.running, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
 	return s
 }
@@ -59,13 +60,6 @@ func (s *survey) live(n kv.NodeID) bool {
 
 func (s *survey) sound(ps *partitionState, r kv.Replica) bool {
 	return r.Role == kv.RoleVoter && s.live(r.Node) && !slices.Contains(ps.damaged, r.ID)
-}
-
-func (s *survey) wanted(d *kv.Descriptor) int {
-	if d.Partition == kv.SystemPartition {
-		return systemVoters(s.state)
-	}
-	return s.data
 }
 
 // addBlockers records why a partition still has a replica on a leaving or removed node, or its
@@ -112,7 +106,10 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 		return "it has no leader: start its other nodes, or see kvd recover if they are permanently lost"
 	case ps.operator != nil && ps.operator.remove == n:
 		return "its replica is moving"
-	case len(d.Replicas) <= s.wanted(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
+	case len(d.Replicas) <= s.targets.of(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
+		if s.targets.isRaised(d) {
+			return "no other node can take it: start one, or return every keyspace to three replicas with kvcli keyspace set --replicas 3"
+		}
 		return "no other node can take it: start one"
 	case s.env.now < ps.failure.until:
 		return "a step failed and will be retried (see kvcli events for the cause)"

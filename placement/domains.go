@@ -3,6 +3,8 @@ package placement
 import (
 	"cmp"
 	"slices"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // A partition survives the loss of a failure domain that holds a minority of its voters. Every
@@ -127,6 +129,17 @@ func homeScoreOf(nodes []choice, domain []int) (c homeScore) {
 func everyNode(*choice) bool { return true }
 
 func notAvoided(c *choice) bool { return !c.Avoid }
+
+// fewestVoters returns the lowest target of any data partition, or 0 if there is none. It selects the
+// home domain, so that a keyspace with five replicas does not weaken those with three.
+func fewestVoters(all []Partition) (fewest int) {
+	for i := range all {
+		if x := &all[i]; (fewest == 0 || x.Want < fewest) && x.Descriptor.Partition != kv.SystemPartition {
+			fewest = x.Want
+		}
+	}
+	return fewest
+}
 
 // locate sorts the nodes by ID and sets their positions. Lost and leaving nodes are ignored in
 // choosing the home domain, and have Avoid set in the result.

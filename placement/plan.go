@@ -98,11 +98,7 @@ func newPlanner(v *View) *planner {
 
 func (p *planner) addNodes() {
 	p.nodes, p.byID = slices.Clone(p.view.Nodes), map[kv.NodeID]*Node{}
-	voters := 0 // target number of voters for data partitions
-	if i := slices.IndexFunc(p.view.Partitions, func(x Partition) bool { return x.Descriptor.Partition != kv.SystemPartition }); i >= 0 {
-		voters = p.view.Partitions[i].Want
-	}
-	locate(p.nodes, voters)
+	locate(p.nodes, fewestVoters(p.view.Partitions))
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		n.tally = tally{position: n.position, leads: make([]*partition, 0, n.Leaders), holds: make([]*partition, 0, n.Replicas)}

@@ -1,0 +1,48 @@
+package core
+
+import (
+	"fmt"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// addSpare records how many more voters a partition can lose, given the number of its sound ones.
+func (s *survey) addSpare(d *kv.Descriptor, sound int) {
+	spare := max(sound-(voters(d)/2+1), -1)
+	if least, ok := s.spare[d.Keyspace]; !ok || spare < least {
+		s.spare[d.Keyspace] = spare
+	}
+}
+
+// tolerances returns the failures that each keyspace survives, and adds a problem for each that lacks
+// the nodes for its replicas. partitionStatus must have been called for all partitions.
+func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
+	s.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+		if k.dropped() {
+			return true
+		}
+		t := s.tolerance(k.Keyspace)
+		if t.Replicas < k.Replicas {
+			problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("keyspace %q has too few nodes for its five replicas: add nodes, or run kvcli keyspace set %s --replicas 3", k.Name, k.Name))
+		}
+		all = append(all, t)
+		return true
+	})
+	return all
+}
+
+func (s *survey) tolerance(k kv.Keyspace) kv.Tolerance {
+	t := kv.Tolerance{Keyspace: k.Name, Replicas: s.targets.ofKeyspace(k.ID), Failures: s.spare[k.ID]}
+	if core := s.spare[0]; core < t.Failures {
+		t.Failures, t.LimitedBy = core, "core"
+	}
+	if k.Own() || k.Scheme == kv.SchemeRevisioned { // a revisioned keyspace stores its own leases
+		return t
+	}
+	for _, name := range []string{kv.KeyspaceExpiry, kv.KeyspaceLeases, kv.KeyspaceRequests} {
+		if id, ok := s.state.names[name]; ok && s.spare[id] < t.Failures {
+			t.Failures, t.LimitedBy = s.spare[id], name
+		}
+	}
+	return t
+}
