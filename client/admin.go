@@ -65,6 +65,11 @@ func (a *Admin) CreateKeyspace(ctx context.Context, name string, s Scheme, opts 
 	for _, o := range opts {
 		o(q)
 	}
+	if q.Replicas != 0 {
+		if err := a.checkReplicas(ctx, q.Replicas); err != nil {
+			return err
+		}
+	}
 	err := a.client.createKeyspace(ctx, q)
 	if err == nil {
 		a.refreshCached(ctx, name)

@@ -39,6 +39,12 @@ func (a *Admin) Slow(ctx context.Context) (*Local, error) {
 	return a.local(ctx, &kv.NodeQuery{Slow: true})
 }
 
+// HotKeys is like Local, but each node reports the keys that received the most requests in the last 15
+// to 20 seconds, among those that the user may read. kv.HottestKeys combines the reports.
+func (a *Admin) HotKeys(ctx context.Context) (*Local, error) {
+	return a.local(ctx, &kv.NodeQuery{Hot: true})
+}
+
 func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	a = a.bind(ctx)
 	answers := a.askNodes(ctx, q, false)
@@ -115,7 +121,7 @@ func (a *Admin) askNodes(ctx context.Context, q *kv.NodeQuery, status bool) []no
 		case <-grace:
 			grace = nil
 		}
-		if grace == nil && !q.Slow { // slow-request reports do not list reachable peers
+		if grace == nil && !q.Slow && !q.Hot { // those reports do not list reachable peers
 			x := newOutage(all)
 			if x.Topology != nil && len(x.Nodes) > 0 && !slices.ContainsFunc(pending, func(n kv.NodeID) bool { return x.reached[n] }) {
 				break

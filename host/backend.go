@@ -62,6 +62,9 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	if req.NodeStatus != nil && req.NodeStatus.Slow { // bypass the event loops, which may be what is slow
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Slow: h.metrics.requests.slow.all()}}, nil
 	}
+	if req.NodeStatus != nil && req.NodeStatus.Hot {
+		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Hot: h.metrics.requests.keys.Hot(steadyUnixNanos(stopwatch()))}}, nil
+	}
 	if a, err := h.answerStale(ctx, req); a != nil || err != nil {
 		return a, err
 	}

@@ -253,7 +253,7 @@ func (r *Router) matchesExisting(q *kv.CreateKeyspace) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	k, ok := r.session.Map.Keyspace(q.Name)
-	if !ok || k.Scheme != q.Scheme || k.Retention != q.Retention {
+	if !ok || k.Scheme != q.Scheme || k.Retention != q.Retention || cmp.Or(k.Replicas, kv.ReplicasDefault) != cmp.Or(q.Replicas, kv.ReplicasDefault) {
 		return false
 	}
 	if k.Scheme == kv.SchemeHash {

@@ -45,7 +45,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 	if err != nil {
 		return err
 	}
-	if replicasWanted(t) == 1 {
+	if replicasWanted(t, 0) == 1 {
 		warnf(c, "each partition of this cluster has one replica, so there is nothing to compare it with")
 	}
 	l := c.list()
@@ -57,13 +57,13 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 			return cmp.Or(c.listed(l), differs, missing)
 		}
 		for _, p := range due {
-			id := p.Descriptor.Partition
+			id, wanted := p.Descriptor.Partition, replicasWanted(t, p.Descriptor.Keyspace)
 			seen[id] = true
-			a, err := compare(ctx, s, id, replicasWanted(t), touch)
+			a, err := compare(ctx, s, id, wanted, touch)
 			if err != nil {
 				return errors.Join(l.Close(), fmt.Errorf("partition %d: %w", id, err))
 			}
-			d, m := compareDigests(a, replicasWanted(t))
+			d, m := compareDigests(a, wanted)
 			if err := l.Row(checkRecord(a, d, m)); err != nil {
 				return err
 			}
@@ -91,10 +91,13 @@ func compare(ctx context.Context, s store.Store, p kv.PartitionID, wanted int, t
 	return s.Check(ctx, p)
 }
 
-// replicasWanted returns the expected number of replicas per partition, which is three if the
-// cluster has enough nodes.
-func replicasWanted(t *kv.Topology) int {
-	const replicas = 3 // the replication factor of every cluster
+// replicasWanted returns the expected number of replicas per partition of a keyspace, which is three
+// or five if the cluster has enough nodes.
+func replicasWanted(t *kv.Topology, id kv.KeyspaceID) int {
+	replicas := kv.ReplicasDefault
+	if i := slices.IndexFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.ID == id }); i >= 0 {
+		replicas = max(replicas, t.Keyspaces[i].Replicas)
+	}
 	nodes := 0
 	for _, n := range t.Nodes {
 		if !n.Replaced {

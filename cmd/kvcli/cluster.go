@@ -31,7 +31,8 @@ func newStatus(c *invocation) *cobra.Command {
 				if strict && lost == nil && len(st.Unhealthy) > 0 {
 					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
 				}
-				return errors.Join(c.one(append(statusRecord(st), routeFields(ctx, s, st)...), ""), lost)
+				r := append(statusRecord(st), routeFields(ctx, s, st)...)
+				return errors.Join(c.one(append(r, toleranceField(st, c.format)), ""), lost)
 			})
 		},
 	}

@@ -43,7 +43,7 @@ var examples = map[string][]string{
 	"members":         {"kvcli members scheduler --follow"},
 	"keyspace create": {"kvcli keyspace create users --scheme hash --partitions 8", "kvcli keyspace create words --split-at h,p"},
 	"keyspace list":   {"kvcli keyspace list"},
-	"keyspace set":    {"kvcli keyspace set users --retention 24h", "kvcli keyspace set shop --quota 10GiB", "kvcli keyspace set etcd --auto-compact 1h"},
+	"keyspace set":    {"kvcli keyspace set users --retention 24h", "kvcli keyspace set shop --quota 10GiB", "kvcli keyspace set etcd --auto-compact 1h", "kvcli keyspace set shop --replicas 5"},
 	"keyspace drop":   {"kvcli keyspace drop users --yes"},
 
 	"keyspace force-drop":     {"kvcli keyspace force-drop users --yes"},
@@ -54,6 +54,7 @@ var examples = map[string][]string{
 	"nodes":         {"kvcli nodes"},
 	"partitions":    {"kvcli partitions --keyspace users", "kvcli partitions --hot --limit 5", "kvcli partitions --why"},
 	"locate":        {"kvcli locate greeting"},
+	"hot":           {"kvcli hot", "kvcli hot --keyspace users --limit 5"},
 	"slow":          {"kvcli slow --limit 10"},
 	"check":         {"kvcli check"},
 	"move-replica":  {"kvcli move-replica 2 1 4   # partition 2, from node 1 to node 4"},

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -36,6 +38,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	var partitions int
 	var splitAt []string
 	var keep string
+	var replicas replicasFlag
 	cmd := &cobra.Command{
 		Use:   "create NAME",
 		Short: "Create a keyspace",
@@ -47,7 +50,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 		Args:              exactly("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			q := kv.CreateKeyspace{Name: args[0], Partitions: partitions}
+			q := kv.CreateKeyspace{Name: args[0], Partitions: partitions, Replicas: int(replicas)}
 			if err := c.setScheme(&q, scheme, splitAt); err != nil {
 				return err
 			}
@@ -62,7 +65,8 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 				if err := s.CreateKeyspace(ctx, q); err != nil {
 					return err
 				}
-				return c.one(output.Record{{Name: "name", Value: q.Name}, {Name: "scheme", Value: q.Scheme.String()}, {Name: "partitions", Value: max(q.Partitions, len(q.SplitAt)+1)}, {Name: "retention", Value: retentionOf(q.Scheme, q.Retention)}}, "name")
+				r := output.Record{{Name: "name", Value: q.Name}, {Name: "scheme", Value: q.Scheme.String()}, {Name: "partitions", Value: max(q.Partitions, len(q.SplitAt)+1)}, {Name: "retention", Value: retentionOf(q.Scheme, q.Retention)}}
+				return c.one(append(r, replicas.fields()...), "name")
 			})
 		},
 	}
@@ -71,6 +75,7 @@ func newKeyspaceCreate(c *invocation) *cobra.Command {
 	f.IntVar(&partitions, "partitions", 0, "for the hash scheme, the permanent number of buckets; each bucket starts as one partition")
 	f.StringArrayVar(&splitAt, "split-at", nil, "`KEY,...` for the range scheme, start a new partition at each of these keys; may be repeated")
 	addRetention(f, &keep)
+	replicas.add(f)
 	c.mustComplete(cmd, "scheme", []string{"range", "hash", "revisioned"})
 	return cmd
 }
@@ -122,14 +127,15 @@ func retentionText(d time.Duration) string {
 
 func newKeyspaceSet(c *invocation) *cobra.Command {
 	var keep, quota, compact string
+	var replicas replicasFlag
 	cmd := &cobra.Command{
-		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP]",
-		Short:             "Change a keyspace's retention, quota or automatic compaction",
+		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP] [--replicas N]",
+		Short:             "Change a keyspace's retention, quota, automatic compaction or replicas",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") && !cmd.Flags().Changed("auto-compact") {
-				return usage("specify a setting to change: --retention DURATION, --quota BYTES or --auto-compact KEEP")
+			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") && !cmd.Flags().Changed("auto-compact") && replicas == 0 {
+				return usage("specify a setting to change: --retention DURATION, --quota BYTES, --auto-compact KEEP or --replicas N")
 			}
 			d, err := parseRetention(keep)
 			if err != nil {
@@ -157,6 +163,10 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 					err = setAutoCompaction(ctx, s, args[0], history)
 					r = append(r, autoCompactionField(history))
 				}
+				if err == nil && replicas != 0 {
+					err = s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Replicas: int(replicas)})
+					r = append(r, replicas.fields()...)
+				}
 				if err != nil {
 					return err
 				}
@@ -165,6 +175,7 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 		},
 	}
 	addRetention(cmd.Flags(), &keep)
+	replicas.add(cmd.Flags())
 	cmd.Flags().StringVar(&quota, "quota", noQuota, "`BYTES` maximum size of all keys and values, including old versions, such as 10GiB; for no limit, use "+noQuota)
 	cmd.Flags().StringVar(&compact, "auto-compact", noAutoCompaction, "`KEEP` compact a revisioned keyspace automatically, keeping this much history: a duration such as 1h, a number of revisions such as 10000, or "+noAutoCompaction)
 	return cmd
@@ -269,6 +280,7 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 				for _, p := range t.Partitions {
 					partitions[p.Descriptor.Keyspace]++
 				}
+				raised := slices.ContainsFunc(t.Keyspaces, func(k kv.Keyspace) bool { return k.Replicas != 0 })
 				l := c.list()
 				for _, k := range t.Keyspaces {
 					if k.Own() {
@@ -280,6 +292,9 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 					}
 					if len(compactions) > 0 {
 						r = append(r, autoCompactionField(compactions[k.ID]))
+					}
+					if raised {
+						r = append(r, output.Field{Name: "replicas", Value: cmp.Or(k.Replicas, kv.ReplicasDefault)})
 					}
 					if err := l.Row(r); err != nil {
 						return err

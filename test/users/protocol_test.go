@@ -52,7 +52,7 @@ func clientCertificateIsNoNode(s *scene) {
 func everyAdminCall(s *scene) {
 	user, c := s.user("clerk", writes("shop", "")), s.grpc(1, "clerk")
 	for _, method := range methodsOf(kvpb.Admin_ServiceDesc) {
-		if !slices.Contains([]string{"Topology", "Hold"}, method) {
+		if !slices.Contains([]string{"Topology", "Hold", "HotKeys"}, method) {
 			s.denied(s.call(c, kvpb.Admin_ServiceDesc, method, &emptypb.Empty{}), `"clerk"`)
 		}
 	}

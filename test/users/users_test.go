@@ -31,6 +31,7 @@ func TestUsers(t *testing.T) {
 		"OldGrantAfterRevocation":      oldGrantAfterRevocation,
 		"ScanEndsWithGrant":            scanEndsWithGrant,
 		"ClientCertificateIsNoNode":    clientCertificateIsNoNode,
+		"HotKeysFollowGrants":          hotKeysFollowGrants,
 		"EveryAdminCall":               everyAdminCall,
 		"EveryPlainCall":               everyPlainCall,
 		"UnknownCallers":               unknownCallers,

@@ -60,6 +60,7 @@ type keyspace struct {
 	Scheme    kv.Scheme     `json:"scheme"`
 	Buckets   int           `json:"buckets,omitempty"`
 	Retention time.Duration `json:"retention_ns"`
+	Replicas  int           `json:"replicas,omitempty"`
 	Bounds    [][]byte      `json:"bounds,omitempty"` // partition start keys, except the first
 	// Partitions are the IDs of the partitions that start at Bounds. A plan has them instead of
 	// Bounds, because it must be readable without a private key.

@@ -160,7 +160,7 @@ func (t *taker) chosen() []kv.Keyspace {
 }
 
 func describe(d kv.Keyspace, topology *kv.Topology) *keyspace {
-	k := &keyspace{ID: d.ID, Name: d.Name, Scheme: d.Scheme, Retention: d.Retention}
+	k := &keyspace{ID: d.ID, Name: d.Name, Scheme: d.Scheme, Retention: d.Retention, Replicas: d.Replicas}
 	if d.Scheme == kv.SchemeHash {
 		k.Buckets = d.Partitions
 	}

@@ -134,3 +134,13 @@ func (r *restorer) restoreCompaction(ctx context.Context, t *target) error {
 	}
 	return nil
 }
+
+// restoreReplicas gives a keyspace five replicas if it had them. A cluster that cannot provide them
+// still gets the data, with a warning.
+func (r *restorer) restoreReplicas(ctx context.Context, t *target) {
+	if n := t.from.top().Replicas; n > t.Replicas {
+		if _, err := r.router.Admin(ctx, "", &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Name: t.Name, Replicas: n}}); err != nil {
+			r.notef("warning: could not set keyspace %q to the %d replicas that it had: %s", t.Name, n, err.Message)
+		}
+	}
+}

@@ -192,6 +192,7 @@ func (r *restorer) prepare(ctx context.Context, command string) error {
 		if err != nil {
 			return err
 		}
+		r.restoreReplicas(ctx, t)
 		// Set etcd's users before the first key, so that the data is never open to everybody.
 		if err := r.restoreEtcdAuth(ctx, t); err != nil {
 			return err

@@ -239,7 +239,7 @@ func (c *Client) CreateKeyspace(ctx context.Context, q kv.CreateKeyspace) error 
 	case kv.SchemeRevisioned:
 		scheme = client.Revisioned()
 	}
-	return translate(nil, c.client.Admin().CreateKeyspace(ctx, q.Name, scheme, client.WithRetention(q.Retention)))
+	return translate(nil, c.client.Admin().CreateKeyspace(ctx, q.Name, scheme, client.WithRetention(q.Retention), client.WithReplicas(q.Replicas)))
 }
 
 // DropKeyspace deletes a keyspace and all its data.
@@ -247,8 +247,11 @@ func (c *Client) DropKeyspace(ctx context.Context, name string) error {
 	return translate(nil, c.client.Admin().DropKeyspace(ctx, name))
 }
 
-// SetKeyspace changes how long a keyspace retains old versions.
+// SetKeyspace changes how long a keyspace retains old versions, or its number of replicas.
 func (c *Client) SetKeyspace(ctx context.Context, q kv.SetKeyspace) error {
+	if q.Replicas != 0 {
+		return translate(nil, c.client.Admin().SetReplicas(ctx, q.Name, q.Replicas))
+	}
 	return translate(nil, c.client.Admin().SetRetention(ctx, q.Name, q.Retention))
 }
 

@@ -48,7 +48,14 @@ func (f *Fake) SetKeyspace(_ context.Context, q kv.SetKeyspace) error {
 	if i < 0 {
 		return kv.Errorf(kv.NotFound, "keyspace %q does not exist", q.Name)
 	}
-	f.keyspaces[i].Retention = q.Retention
+	switch k := &f.keyspaces[i]; q.Replicas {
+	case 0:
+		k.Retention = q.Retention
+	case kv.ReplicasDefault:
+		k.Replicas = 0
+	default:
+		k.Replicas = q.Replicas
+	}
 	return nil
 }
 
