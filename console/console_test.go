@@ -203,3 +203,10 @@ func TestStaleMap(t *testing.T) {
 		t.Errorf("%+v", o)
 	}
 }
+
+func TestIdleInternalPartitionsComeLast(t *testing.T) {
+	all := []partitionRow{{ID: 2, Leader: 1, Requests: 3, internal: true}, {ID: 3, Leader: 1}, {ID: 4, Leader: 1, Requests: 500, internal: true}}
+	if rows := choosePartitions(all, "", partitionOrders["busiest"]).Rows; rows[0].ID != 4 || rows[1].ID != 3 {
+		t.Errorf("the list begins with partitions %d and %d", rows[0].ID, rows[1].ID)
+	}
+}

@@ -5,8 +5,8 @@
 //	 page/     access.go  shared by   queries all nodes concurrently,
 //	                      all viewers for at most one second
 //
-// overview.go converts a survey into the page's data, using health.go, partitions.go, watchers.go
-// and activity.go. trend.go merges the nodes' charts. heatmap.go builds the heat map from the keys
+// overview.go converts a survey into the page's data, using health.go, partitions.go, watchers.go,
+// hotkeys.go and activity.go. trend.go merges the charts. heatmap.go builds the heat map from the keys
 // that the nodes sampled (samples.go), grouped into rows by heatrows.go. data.go guards stored data,
 // which browser.go and coordination.go read. keys.go formats keys.
 //

@@ -2,7 +2,6 @@ package console
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 	"time"
 
@@ -60,7 +59,7 @@ func (s *sampleSet) heatMap(v heatView) *heatMap {
 func (s *sampleSet) draw(v heatView) *heatMap {
 	interval := s.resolution.Interval()
 	shown, more := head(s.choose(v), heatKeyspacesMax)
-	slices.SortFunc(shown, func(a, b traffic) int { return cmp.Compare(a.keyspace.Name, b.keyspace.Name) })
+	slices.SortFunc(shown, func(a, b traffic) int { return usersFirst(a.keyspace, b.keyspace) })
 	m := &heatMap{Start: (time.Duration(s.newest-heat.Intervals+1) * interval).Milliseconds(), Interval: millis(interval), MoreKeyspaces: more, Missing: s.missing}
 	for _, t := range shown {
 		block := heatBlock{Name: t.keyspace.Name}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/kvd-db/kvd/kv"
@@ -46,4 +47,15 @@ func (p keyPrinter) userKey(key []byte) string {
 		return p.format(key[:printedKeyBytesMax]) + "…"
 	}
 	return p.format(key)
+}
+
+// usersFirst orders keyspaces by name, with the internal ones last.
+func usersFirst(a, b kv.Keyspace) int {
+	switch {
+	case a.Own() == b.Own():
+		return cmp.Compare(a.Name, b.Name)
+	case a.Own():
+		return 1
+	}
+	return -1
 }

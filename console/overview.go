@@ -32,6 +32,7 @@ type overview struct {
 	Nodes        []nodeRow       `json:"nodes"`
 	Keyspaces    []keyspaceRow   `json:"keyspaces"`
 	Partitions   partitionList   `json:"partitions"`
+	HotKeys      []hotKeyRow     `json:"hotKeys"`
 	Slow         []slowRow       `json:"slow"`
 	Transactions transactionList `json:"transactions"`
 	Watchers     watcherList     `json:"watchers"`
@@ -60,7 +61,7 @@ func (c *Console) describe(s *survey) *snapshot {
 	partitions := s.partitionRows(keys)
 	o := overview{
 		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
-		Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
+		HotKeys: s.hotKeyRows(keys), Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
 		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {
@@ -146,12 +147,25 @@ type keyspaceRow struct {
 	Requests   int    `json:"requests"`  // per second
 	Quota      int64  `json:"quota"`     // bytes; 0 means no quota
 	QuotaUsed  int64  `json:"quotaUsed"` // bytes counted against the quota
+	Internal   bool   `json:"internal"`
+	// The following fields are those of kv.Tolerance. Replicas is 0 if they are unknown.
+	Replicas  int    `json:"replicas"`
+	Failures  int    `json:"failures"`
+	LimitedBy string `json:"limitedBy"`
 }
 
 func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []keyspaceRow {
 	rows, byID := make([]keyspaceRow, len(s.topology.Keyspaces)), map[kv.KeyspaceID]*keyspaceRow{}
-	for i, k := range s.topology.Keyspaces {
-		rows[i], byID[k.ID] = keyspaceRow{Name: k.Name, Scheme: k.Scheme.String()}, &rows[i]
+	tolerances := map[string]kv.Tolerance{}
+	if s.status != nil {
+		for _, t := range s.status.Tolerances() {
+			tolerances[t.Keyspace] = t
+		}
+	}
+	for i, k := range slices.SortedFunc(slices.Values(s.topology.Keyspaces), usersFirst) {
+		t := tolerances[k.Name]
+		rows[i] = keyspaceRow{Name: k.Name, Scheme: k.Scheme.String(), Internal: k.Own(), Replicas: t.Replicas, Failures: t.Failures, LimitedBy: t.LimitedBy}
+		byID[k.ID] = &rows[i]
 	}
 	for _, p := range partitions {
 		if k := byID[p.keyspaceID]; k != nil {
@@ -166,7 +180,6 @@ func (s *survey) keyspaceRows(partitions []partitionRow, quotas []kv.Quota) []ke
 			k.Quota, k.QuotaUsed = q.BytesMax, q.Bytes
 		}
 	}
-	slices.SortFunc(rows, func(a, b keyspaceRow) int { return cmp.Compare(a.Name, b.Name) })
 	return rows
 }
 

@@ -26,8 +26,10 @@ type partitionRow struct {
 	Trouble  string         `json:"trouble"`
 	Skew     string         `json:"skew"`
 	SkewKey  string         `json:"skewKey"`
+	Reason   string         `json:"reason"` // the running move, or else the latest one, with its cause
 
 	keyspaceID kv.KeyspaceID
+	internal   bool
 }
 
 func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
@@ -44,6 +46,7 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 			}
 			if d := p.Detail; d != nil {
 				row.Requests, row.Trouble, row.Skew, row.SkewKey = d.Requests, d.Trouble, d.Skew.String(), keys.key(d.SkewKey)
+				row.Reason = d.Reason
 			}
 		}
 		row.applyLiveness(up)
@@ -54,7 +57,7 @@ func (s *survey) partitionRows(keys keyPrinter) []partitionRow {
 
 func newPartitionRow(d *kv.Descriptor, keys keyPrinter) partitionRow {
 	k := keys.keyspace(d.Keyspace)
-	row := partitionRow{ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start), End: keys.key(d.Span.End), keyspaceID: k.ID}
+	row := partitionRow{ID: d.Partition, Keyspace: k.Name, Start: keys.key(d.Span.Start), End: keys.key(d.Span.End), keyspaceID: k.ID, internal: k.Own()}
 	if k.Scheme == kv.SchemeHash {
 		var prefix [kv.KeyspacePrefixBytes + kv.BucketBytes]byte // the first bucket's start key may omit the bucket
 		copy(prefix[:], d.Span.Start)
@@ -134,13 +137,16 @@ var partitionOrders = map[string]func(a, b *partitionRow) int{
 }
 
 // urgency ranks partitions with problems first. They receive few requests, so sorting by load alone
-// would list them last.
+// would list them last. Internal partitions come last, unless they are really busy.
 func (p *partitionRow) urgency() int {
+	const sweepsMax = 10 // requests per second that expiry sweeps cause in an idle cluster, with a margin
 	switch {
 	case p.Leader == 0:
 		return 2
 	case p.Trouble != "":
 		return 1
+	case p.internal && p.Requests <= sweepsMax:
+		return -1
 	}
 	return 0
 }

@@ -36,8 +36,8 @@ type service struct {
 	activity cache[*consolepb.ActivityResponse]
 }
 
-// Activity returns this node's status, request rates, slow requests, watchers and transactions. The
-// response is cached for activityFresh.
+// Activity returns this node's status, request rates, slow requests, hot keys, watchers and
+// transactions. The response is cached for activityFresh.
 func (s *service) Activity(context.Context, *consolepb.ActivityRequest) (*consolepb.ActivityResponse, error) {
 	return s.activity.get(activityFresh, func(*consolepb.ActivityResponse) *consolepb.ActivityResponse { return s.inspect() }), nil
 }
@@ -57,6 +57,9 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	status.Replicas = slices.DeleteFunc(status.Replicas, func(r kv.ReplicaStatus) bool { return r.Role != roleLeader })
 	slow := s.node.SlowRequests()
 	status.Slow = slow[max(len(slow)-listedMax, 0):]
+	if a, err := s.node.Inspect(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Hot: true}}); err == nil {
+		status.Hot, _ = head(kv.HottestKeys(a.Node), listedMax)
+	}
 	m.Status = wire.NodeStatusMessage(status)
 	s.addWatchers(m)
 	addTransactions(m, s.queryTransactions(ctx, status.Replicas))

@@ -2,7 +2,7 @@
 // section's ID.
 
 import { el } from "./dom.js";
-import { bytes, counted, duration, number, percent, sum, time } from "./format.js";
+import { bytes, counted, duration, estimate, number, percent, sum, time } from "./format.js";
 import { badge, key, meter, muted, note, range, table } from "./widgets.js";
 
 const unknown = "–";
@@ -67,19 +67,46 @@ export function nodes(overview, unfolded) {
 
 export function keyspaces(overview, unfolded) {
   const quota = (k) => [k.quotaUsed >= k.quota && badge("bad", "full"), " ", bytes(k.quota), fullness(k.quotaUsed / k.quota)];
+  const known = (cell) => (k) => (k.replicas ? cell(k) : unknown);
+  const survives = (k) => [
+    k.failures < 0 ? badge("bad", "quorum lost") : badge(2 * k.failures + 2 < k.replicas ? "warning" : "plain", counted(k.failures, "node failure")),
+    k.limitedBy && el("small", `limited by ${k.limitedBy}`),
+  ];
   return table({
     unfolded,
     rows: overview.keyspaces,
+    internal: overview.keyspaces.filter((k) => k.internal).length,
     empty: "No keyspaces are known.",
     columns: [
       ["Keyspace", (k) => [el("b", k.name), " ", muted(k.scheme)], "wide"],
       ["Partitions", (k) => number(k.partitions), "number"],
+      ["Replicas", known((k) => k.replicas), "number"],
+      ["Survives", known(survives)],
       ["Keys", lastKnown(overview, (k) => number(k.keys)), "number"],
       ["Size", lastKnown(overview, (k) => bytes(k.bytes)), "number"],
       ["Quota", (k) => (k.quota ? quota(k) : muted("none")), "number"],
       ["Requests/s", fromLeader(overview, (k) => number(k.requests)), "number"],
     ],
   });
+}
+
+export function hot(overview, unfolded) {
+  const rate = (k) => k.reads + k.writes;
+  return [
+    table({
+      unfolded,
+      rows: overview.hotKeys,
+      empty: "No key stands out.",
+      columns: [
+        ["Key", (k) => [el("b", k.keyspace), " ", key(k.key) || muted("scans from the start")], "wide"],
+        ["Partition", (k) => k.partition || unknown, "number"],
+        ["Reads/s", (k) => estimate(k.reads), "number"],
+        ["Writes/s", (k) => estimate(k.writes), "number"],
+        ["Requests/s", (k) => [estimate(rate(k)), meter(rate(k) / rate(overview.hotKeys[0]))], "number"],
+      ],
+    }),
+    missingNodes(overview),
+  ];
 }
 
 function bounds(p) {
@@ -99,7 +126,7 @@ export function partitions(overview, unfolded) {
       total: matching,
       empty: total ? `None of ${counted(total, "partition")} matches the filter.` : "No partitions are known.",
       columns: [
-        ["Partition", (p) => [el("b.id", p.id), " ", bounds(p), " ", remarks(p)], "wide"],
+        ["Partition", (p) => [el("b.id", p.id), " ", bounds(p), " ", remarks(p), p.reason && el("small", p.reason)], "wide"],
         ["Leader", (p) => (p.leader ? `node ${p.leader}` : "none")],
         ["Replicas on", (p) => [p.voters?.join(", "), p.learners && muted(` + learner ${p.learners.join(", ")}`)]],
         ["Keys", lastKnown(overview, (p) => number(p.keys)), "number"],

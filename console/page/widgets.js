@@ -20,14 +20,17 @@ export function meter(share, level = "plain") {
 
 // table renders rows, showing only the first few unless it is unfolded. Each column is
 // [title, function from row to cell, class]. total includes the rows that the node omitted.
-export function table({ rows, columns, empty, unfolded, total = rows?.length }) {
+// internal is the number of rows at the end that are always folded away.
+export function table({ rows, columns, empty, unfolded, internal = 0, total = rows?.length }) {
   if (!rows?.length) return el("p.empty", empty);
-  const shown = unfolded ? rows : rows.slice(0, rowsFolded);
+  const few = Math.min(rowsFolded, rows.length - internal);
+  const shown = unfolded ? rows : rows.slice(0, few);
+  const more = few + internal === rows.length ? `Show ${internal} internal` : "Show more";
   const head = columns.map(([title, , kind = "text"]) => el(`th.${kind}`, title));
   const cells = (row) => columns.map(([title, cell, kind = "text"]) => withAttributes(el(`td.${kind}`, cell(row)), { "data-title": title }));
   return [
     el("table", el("thead", el("tr", head)), el("tbody", shown.map((row) => el("tr", cells(row))))),
-    rows.length > rowsFolded &&
-      el("p.more", muted(`${shown.length} of ${number(total)}`), el("button.fold", unfolded ? "Show fewer" : "Show more")),
+    rows.length > few &&
+      el("p.more", muted(`${shown.length} of ${number(total)}`), el("button.fold", unfolded ? "Show fewer" : more)),
   ];
 }

@@ -31,6 +31,7 @@ func TestPage(t *testing.T) {
 	stop := keepLocking(t, db)
 	b.awaitText("#transactions", `write people "<script>`)
 	b.awaitText("#slow", "transaction", "on node") // once the load stops, the page's own reads displace these
+	b.awaitText("#hot", `people "<script>`, "default account/")
 	checkCoordination(t, b, db)
 	checkKeys(t, b, db)
 	checkCharts(b)
@@ -89,9 +90,13 @@ func keepLocking(t *testing.T, db *client.Client) (stop func()) {
 func checkSections(b *browser, c *cluster.Cluster) {
 	b.awaitText("#verdict", "Healthy")
 	b.awaitText("#nodes", c.Nodes[0].Address, c.Nodes[1].Address, c.Nodes[2].Address, "leads the core", `zone=<u>a</u>\u202e`)
-	b.awaitText("#keyspaces", "default range 2", "people hash 12", "_leases revisioned 1")
+	b.awaitText("#keyspaces", "default range 2 3 1 node failure", "people hash 12", "internal")
+	b.await(`$("#keyspaces").innerText.includes("_leases")`, "false")
+	b.click("#keyspaces .fold")
+	b.awaitText("#keyspaces", "_leases revisioned 1")
+	b.click("#keyspaces .fold")
 	b.click("#partitions .fold")
-	b.awaitText("#partitions", "the core", "people bucket 11", `default start to "m<u>long`)
+	b.awaitText("#partitions", "the core", "people bucket 11", `default start to "m<u>long`, "initial placement")
 	// Moves of leaders can push the split behind the fold at any time.
 	b.await(`$$("#events .fold").filter(e => e.innerText == "Show more").forEach(e => e.click()), $("#events").innerText.includes("was split off")`, "true")
 	b.awaitText("#users", `reader read default prefix "<u>/"`, "without TLS")
@@ -146,7 +151,7 @@ func checkRefresh(b *browser, c *cluster.Cluster) {
 	b.eval(`$("#slow .fold").focus(), getSelection().selectAllChildren($("#keyspaces b")), scrollTo(0, 30)`)
 	c.MustCLI(b.t, "keyspace", "create", "all-pods", "--scheme", "range")
 	b.await(`$$("#partitions tbody tr").length`, "2")
-	b.await(`[document.activeElement === $("#slow .fold"), getSelection(), scrollY > 0]`, "true,_leases,true")
+	b.await(`[document.activeElement === $("#slow .fold"), getSelection(), scrollY > 0]`, "true,default,true")
 	b.eval("getSelection().empty()")
 	b.awaitText("#keyspaces", "all-pods")
 }
