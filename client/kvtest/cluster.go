@@ -12,7 +12,6 @@ import (
 
 	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -139,18 +138,11 @@ func (c *Cluster) addresses() []string {
 func (c *Cluster) start(n *node) error {
 	ctx, cancel := context.WithTimeout(context.Background(), waitMax)
 	defer cancel()
-	if err := n.host.Start(ctx); err != nil {
+	if err := n.parts.Start(ctx, nil); err != nil {
 		return err
 	}
-	n.sweeper = expiry.Start(expiry.Options{Router: n.server.Router(), Node: n.host.Info().ID})
-	for !n.host.Answered() {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(5 * time.Millisecond):
-		}
-	}
-	return nil
+	n.server = n.parts.Server
+	return n.parts.AwaitCluster(ctx)
 }
 
 func (c *Cluster) stop() {

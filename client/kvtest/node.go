@@ -4,12 +4,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/expiry"
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host"
-	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/assembly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
@@ -19,9 +17,9 @@ type node struct {
 	proxy    *proxy
 	dir      string
 	locality string
-	host     *host.Host // nil while stopped
-	server   *server.Server
-	sweeper  *expiry.Sweeper // nil until the node has started
+	parts    *assembly.Node // nil while stopped
+	host     *host.Host     // that of parts
+	server   *server.Server // that of parts, once it has started
 }
 
 // open opens the node's data directory and listener. Cluster.start must follow.
@@ -37,16 +35,12 @@ func (n *node) open(join []string, c *Cluster) (err error) {
 		Network: network,
 		Storage: host.Storage{CacheBytes: 8 << 20, MemTableBytes: 4 << 20, EntryCacheBytes: 4 << 20, LogSegmentBytes: 4 << 20, ReserveBytes: 1 << 20},
 		Timing:  host.Timing{Wall: c.wall, Retain: retainEvery},
-		Admin:   server.AskAdminWith(network.Dialer()),
-		Services: func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-			n.server = server.Register(r, backend{h, &c.faults}, server.Options{Certs: network.Dialer()})
-			return n.server.Protocols()
-		},
 	}
 	o.Timing.Core.ClockJumpMax = jumpMax
 	o.Timing.Core.PartitionBytes = c.partitionBytes
-	n.host, err = host.Open(o)
+	n.parts, err = assembly.Open(assembly.Options{Host: o, Backend: func(h *host.Host) router.Backend { return backend{h, &c.faults} }})
 	if err == nil {
+		n.host = n.parts.Host
 		n.proxy.pointTo(n.host.ListenAddress())
 	}
 	return err
@@ -61,15 +55,9 @@ const (
 // stop stops the node without transferring leaderships or waiting for requests in flight.
 func (n *node) stop() error {
 	n.proxy.pointTo("")
-	if n.sweeper != nil {
-		n.sweeper.Close()
-	}
-	if n.server != nil {
-		_ = n.server.Close() // never fails
-	}
-	h := n.host
-	n.host, n.server, n.sweeper = nil, nil, nil
-	return h.Close()
+	parts := n.parts
+	n.parts, n.host, n.server = nil, nil, nil
+	return parts.Close()
 }
 
 // faults holds the failure to inject into the next commit at any node.

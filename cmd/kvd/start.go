@@ -17,11 +17,10 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/console"
-	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/host/logging"
-	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/assembly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
@@ -106,18 +105,16 @@ func start(cfg *config, out *logWriter) error {
 	}
 	defer cfg.listeners.close()
 	n := &process{signals: signals, out: out, log: log, listeners: cfg.listeners, prepare: cfg.prepare, asEtcd: cfg.asEtcd, drainTimeout: cmp.Or(cfg.host.Timing.Drain, host.DrainDefault)}
-	dialer := cfg.host.Network.Dialer()
-	cfg.host.Log, cfg.host.Admin = log, server.AskAdminWith(dialer)
-	cfg.host.Timing.Wall = testWallClock(cfg.host.Data)
-	cfg.host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
-		n.clients = server.Register(r, h, server.Options{Certs: dialer, Log: log.Named("doors"), Dev: cfg.dev, Hosts: &cfg.httpHosts})
-		n.console.Register(r)
-		return n.clients.Protocols()
-	}
+	cfg.host.Log, cfg.host.Timing.Wall = log, testWallClock(cfg.host.Data)
 	var err error
-	if n.host, err = host.Open(cfg.host); err != nil {
+	n.node, err = assembly.Open(assembly.Options{
+		Host: cfg.host, Server: server.Options{Dev: cfg.dev, Hosts: &cfg.httpHosts},
+		Register: func(r grpc.ServiceRegistrar) { n.console.Register(r) },
+	})
+	if err != nil {
 		return err
 	}
+	n.host = n.node.Host
 	n.host.AddMetrics(buildInfo())
 	n.console = newConsole(n.host, cfg)
 	go func() {
@@ -142,9 +139,8 @@ func stopSignals() []os.Signal {
 
 // process manages the lifecycle of the node in this process.
 type process struct {
-	host      *host.Host
-	clients   *server.Server  // nil until the host has started to serve
-	sweeper   *expiry.Sweeper // nil until the node has started
+	node      *assembly.Node
+	host      *host.Host // that of node
 	console   *console.Console
 	listeners listeners
 	prepare   func(context.Context, listenerNode) error // may be nil
@@ -163,15 +159,16 @@ func (p *process) run() error {
 	started := make(chan error, 1)
 	removed := make(chan error, 1)
 	go func() {
-		err := p.host.Start(ctx)
-		node := listenerNode{host: p.host, clients: p.clients, log: p.log}
-		if err == nil && p.prepare != nil {
-			err = p.prepare(ctx, node)
-		}
+		var node listenerNode
+		err := p.node.Start(ctx, func(ctx context.Context) error {
+			node = listenerNode{host: p.host, clients: p.node.Server, log: p.log}
+			if p.prepare == nil {
+				return nil
+			}
+			return p.prepare(ctx, node)
+		})
 		if err == nil {
-			p.sweeper = expiry.Start(expiry.Options{Router: p.clients.Router(), Node: p.host.Info().ID, Log: p.log.Named("expiry")})
-			p.host.AddMetrics(p.sweeper.Metrics())
-			p.console.SetRouter(p.clients.Router())
+			p.console.SetRouter(p.node.Server.Router())
 			go func() { removed <- p.host.AwaitRemoval(ctx) }()
 			p.listeners.open(node)
 			p.awaitCluster(ctx)
@@ -226,8 +223,7 @@ const startTimeout = 5 * time.Second
 // anyway, so that it can be queried for diagnosis.
 const clusterTimeout = 10 * time.Second
 
-// awaitCluster waits until this node has received a timestamp from the oracle, which shows that the
-// cluster is formed and accepts requests. It also waits for the additional listeners. A new etcd
+// awaitCluster waits until the cluster and the additional listeners accept requests. A new etcd
 // member first waits for its replicas, without a timeout, because tools go on once it is ready.
 func (p *process) awaitCluster(ctx context.Context) {
 	if p.asEtcd {
@@ -238,14 +234,7 @@ func (p *process) awaitCluster(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
-	look := time.NewTicker(20 * time.Millisecond)
-	defer look.Stop()
-	for !p.host.Answered() && ctx.Err() == nil {
-		select {
-		case <-ctx.Done():
-		case <-look.C:
-		}
-	}
+	_ = p.node.AwaitCluster(ctx) // see clusterTimeout
 	p.listeners.await(ctx)
 }
 
@@ -295,8 +284,7 @@ func (p *process) finishCalls() {
 	for _, l := range p.listeners {
 		ports.Go(func() { l.Drain(ctx) })
 	}
-	ports.Go(func() { p.clients.Drain(ctx) })
-	p.host.FinishCalls(ctx)
+	p.node.FinishCalls(ctx)
 	ports.Wait()
 	if ctx.Err() != nil {
 		p.log.Warn("drain timed out; aborting the remaining calls", "waited", p.drainTimeout)
@@ -306,13 +294,7 @@ func (p *process) finishCalls() {
 func (p *process) close() error {
 	p.listeners.close()
 	p.console.Close()
-	if p.sweeper != nil {
-		p.sweeper.Close()
-	}
-	if p.clients != nil {
-		_ = p.clients.Close() // never fails
-	}
-	err := p.host.Close()
+	err := p.node.Close()
 	select {
 	case <-p.host.Failed():
 		return p.host.Failure()

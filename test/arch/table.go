@@ -91,8 +91,9 @@ var floors = []struct {
 	{6, "etcdapi", []string{"internal/backoff", "internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
 	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                 // optional: only cmd/kvd/etcd.go imports it
 	{6, "cmd/kvd/internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
+	{6, "internal/assembly", []string{"client/router", "expiry", "host", "host/mux", "server"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},
-	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "expiry", "host", "host/mux", "kv", "server"}, false},
+	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "client/router", "host", "internal/assembly", "kv", "server"}, false},
 	{7, "internal/orders", []string{"kv", "client"}, false},
 	{7, "bench", []string{"internal/orders", "kv", "client", "bench/machine", "bench/ycsb", "sim/check"}, false},
 	{7, "bench/lab", nil, false},

@@ -1,0 +1,107 @@
+// Package assembly puts a node together from a host, the server for its clients, and the sweeper of
+// expired keys, and starts and stops them in the right order. It changes no process-wide state.
+package assembly
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"google.golang.org/grpc"
+
+	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/expiry"
+	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/server"
+)
+
+// Options configures a node. Only Host is required.
+type Options struct {
+	Host     host.Options                    // Open sets Admin and Services
+	Server   server.Options                  // Open sets Certs and Log
+	Backend  func(*host.Host) router.Backend // wraps the host for the server
+	Register func(grpc.ServiceRegistrar)     // adds services to the node's port
+}
+
+// Node is an assembled node. To stop it gracefully, call Host.Drain, FinishCalls and Close.
+type Node struct {
+	Host   *host.Host
+	Server *server.Server // nil until Start
+
+	sweeper *expiry.Sweeper // nil unless Start has succeeded
+	log     hclog.Logger
+}
+
+// Open locks the data directory and binds the node's addresses.
+func Open(o Options) (_ *Node, err error) {
+	if o.Host.Log == nil {
+		o.Host.Log = hclog.NewNullLogger()
+	}
+	n := &Node{log: o.Host.Log}
+	o.Server.Certs, o.Server.Log = o.Host.Network.Dialer(), n.log.Named("doors")
+	o.Host.Admin = server.AskAdminWith(o.Server.Certs)
+	o.Host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
+		var backend router.Backend = h
+		if o.Backend != nil {
+			backend = o.Backend(h)
+		}
+		n.Server = server.Register(r, backend, o.Server)
+		if o.Register != nil {
+			o.Register(r)
+		}
+		return n.Server.Protocols()
+	}
+	if n.Host, err = host.Open(o.Host); err != nil {
+		return nil, err
+	}
+	return n, nil
+}
+
+// Start starts the node. At a first start, it waits for the other nodes until ctx is done. prepare
+// may be nil; it runs once the node serves, and before keys begin to expire.
+func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) error {
+	err := n.Host.Start(ctx)
+	if err == nil && prepare != nil {
+		err = prepare(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	n.sweeper = expiry.Start(expiry.Options{Router: n.Server.Router(), Node: n.Host.Info().ID, Log: n.log.Named("expiry")})
+	n.Host.AddMetrics(n.sweeper.Metrics())
+	return nil
+}
+
+// AwaitCluster waits until the node has received a timestamp from the oracle, which shows that the
+// cluster is formed and accepts requests. It fails only if ctx is done first.
+func (n *Node) AwaitCluster(ctx context.Context) error {
+	for !n.Host.Answered() {
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return nil
+}
+
+// FinishCalls refuses new calls, and waits until those in flight have finished or ctx is done.
+func (n *Node) FinishCalls(ctx context.Context) {
+	var pipes sync.WaitGroup
+	pipes.Go(func() { n.Server.Drain(ctx) })
+	n.Host.FinishCalls(ctx)
+	pipes.Wait()
+}
+
+// Close stops the node. It may be called before Start, or after Start has returned.
+func (n *Node) Close() error {
+	if n.sweeper != nil {
+		n.sweeper.Close()
+	}
+	if n.Server != nil {
+		_ = n.Server.Close() // never fails
+	}
+	return n.Host.Close()
+}
