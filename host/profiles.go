@@ -2,7 +2,7 @@ package host
 
 import (
 	"net/http"
-	"net/http/pprof"
+	"strings"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/hostname"
@@ -12,12 +12,6 @@ import (
 // profiles returns the handler for /debug/pprof. It is restricted to admins, because it reveals the
 // command line and can keep a CPU busy.
 func (h *Host) profiles() http.HandlerFunc {
-	mux := http.NewServeMux()
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	names := h.Names()
 	return func(w http.ResponseWriter, r *http.Request) {
 		var user, token string
@@ -27,7 +21,7 @@ func (h *Host) profiles() http.HandlerFunc {
 		switch err := h.guard.CheckAdmin(certs.PeerOf(r.TLS), user, token); {
 		case err == nil:
 			if r.TLS != nil || hostname.Admit(w, r, names) {
-				mux.ServeHTTP(w, r)
+				serveProfile(w, r)
 			}
 		case r.TLS == nil: // a prompt would make the client send its token unencrypted
 			http.Error(w, "profiles require admin rights; use https with a certificate or a token", http.StatusForbidden)
@@ -38,4 +32,17 @@ func (h *Host) profiles() http.HandlerFunc {
 			http.Error(w, err.Message, http.StatusUnauthorized)
 		}
 	}
+}
+
+// serveProfile calls the handlers of net/http/pprof, if the program imports that package. Importing it
+// here would publish the profiles on the default mux of every program that embeds a node.
+func serveProfile(w http.ResponseWriter, r *http.Request) {
+	get := *r
+	get.Method = http.MethodGet // the handlers are registered for GET, but symbols are also posted
+	handler, pattern := http.DefaultServeMux.Handler(&get)
+	if !strings.Contains(pattern, "/debug/pprof/") {
+		http.Error(w, "this program serves no profiles; import net/http/pprof in it", http.StatusNotFound)
+		return
+	}
+	handler.ServeHTTP(w, r)
 }

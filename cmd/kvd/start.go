@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	_ "net/http/pprof" // for the admin port
 	"os"
 	"os/signal"
 	"sync"
