@@ -71,7 +71,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 		}
 		h.readiness.waits.Store(&waits)
 		if waits == "" {
-			wasReady = true
+			wasReady, pause = true, readyCheckMax // only the core's silence remains to be checked
 			h.readiness.markJoined(h.dir)
 		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
 			logged = time.Now()
