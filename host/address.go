@@ -69,7 +69,7 @@ func (h *Host) checkJoinList(ctx context.Context) error {
 // until ctx is done.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
 	pause := peerSearch.Min
-	for sleep(ctx, pause) {
+	for !h.options.portless() && sleep(ctx, pause) {
 		if len(r.peers.Missing()) == 0 {
 			pause = peerSearch.Min
 			continue
@@ -127,7 +127,7 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 func (h *Host) registerAddress(ctx context.Context, r *running) {
 	r.peers.AwaitLink(ctx) // a second process with this node's ID exits before this returns
 	pause, next, said := registerBackoff.Min, time.Now(), ""
-	for sleep(ctx, registerCheckEvery) {
+	for ; sleep(ctx, registerCheckEvery); r.disk.lull.wait(ctx.Done()) {
 		before := h.registeredAddress()
 		if before == "" || before == h.address || time.Now().Before(next) {
 			continue

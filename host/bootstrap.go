@@ -58,6 +58,7 @@ type bootstrapper struct {
 	majority atomic.Pointer[time.Time]
 
 	assumeSelf bool // see Network.AssumeSelf
+	alone      bool // no step waits for another node, so none is followed by a pause
 
 	mu     sync.Mutex
 	heard  map[string]uint64 // nonce of the latest responder, by --join address
@@ -83,6 +84,9 @@ func (b *bootstrapper) run(ctx context.Context) error {
 		}
 		if err := b.step(ctx); err != nil {
 			return err
+		}
+		if b.alone && len(b.dir.Current().Founders) == 1 {
+			continue
 		}
 		select {
 		case <-ctx.Done():

@@ -160,7 +160,7 @@ func (c *continuity) receive(from kv.NodeID, messages []node.Message) []node.Mes
 
 // announce reports the progress of this node's log to its peers until ctx is done.
 func (c *continuity) announce(ctx context.Context, r *running) {
-	for sleep(ctx, progressEvery) {
+	for ; sleep(ctx, progressEvery); r.disk.lull.wait(ctx.Done()) {
 		var m node.Message
 		end, serves := r.disk.log.Stats().Durable, r.coreAnswered() != 0 && r.clock.Now() > r.votesFrom && !c.halted.Load()
 		c.dir.Witness.Use(func(s *witness.State) {

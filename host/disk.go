@@ -35,6 +35,7 @@ type disk struct {
 	fail      func(error)
 	logger    hclog.Logger
 	probeFile wal.File
+	lull      *lull // may be nil
 
 	line    overtake.Line[diskWork]
 	staging staging
@@ -169,6 +170,7 @@ func (d *disk) written(appends []*replication.Append, positions [][]wal.Position
 	if positions == nil {
 		return false
 	}
+	d.lull.wrote(appends)
 	d.stored(stored{appends: appends, positions: positions})
 	d.reportGrowth(newestSegment(positions))
 	return true
@@ -278,6 +280,7 @@ func (d *disk) prepare() {
 				d.logger.Info("disk space available again")
 			}
 		}
+		d.lull.wait(d.end)
 		select {
 		case <-d.end:
 			return

@@ -141,6 +141,7 @@ func (d *disk) watch() {
 	var hung *writing // stalled write that was logged, or nil
 	asked := d.health.now()
 	for {
+		d.lull.wait(d.end)
 		select {
 		case <-d.end:
 			return

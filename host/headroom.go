@@ -74,6 +74,7 @@ func (h *Host) watchRoom(ctx context.Context, r *running) {
 			told = u.room
 			r.loops.every(func(n *node.Node, now kv.Instant) { n.Room(now, u.room) })
 		}
+		r.disk.lull.wait(ctx.Done())
 		if !sleep(ctx, roomEvery) {
 			return
 		}

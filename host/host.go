@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -118,13 +119,19 @@ func Open(o Options) (*Host, error) {
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
 		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
+		alone: o.Embedded && len(o.Join) == 0,
 	}
 	return h, nil
 }
 
 func (h *Host) listen() error {
 	var err error
-	if h.net.listener, err = listenOnAll(append([]string{h.options.Listen}, h.options.Network.AlsoListen...)); err != nil {
+	if h.options.portless() {
+		err = h.listenInProcess()
+	} else {
+		h.net.listener, err = listenOnAll(append([]string{h.options.Listen}, h.options.Network.AlsoListen...))
+	}
+	if err != nil {
 		return err
 	}
 	if a := h.options.Network.AdminListen; a != "" {
@@ -135,7 +142,7 @@ func (h *Host) listen() error {
 	}
 	h.address = h.options.Network.Advertise
 	if h.address == "" {
-		h.address = reachable(h.net.listener.Addr().String(), h.options.Listen)
+		h.address = reachable(h.ListenAddress(), cmp.Or(h.options.Listen, h.ListenAddress()))
 	}
 	return nil
 }
@@ -222,7 +229,9 @@ func (h *Host) Start(ctx context.Context) error {
 		defer started()
 		r.awaitCore(tasksCtx)
 	})
-	h.group.Go(func() { returnMemory(tasksCtx) })
+	if !h.options.Embedded {
+		h.group.Go(func() { returnMemory(tasksCtx) })
+	}
 	supervisor.Go(func() { h.supervise(tasksCtx, r) })
 	return nil
 }
@@ -236,7 +245,8 @@ func (h *Host) fail(err error) {
 }
 
 // Failed returns a channel that is closed after a fatal error, such as a failed sync. The process
-// must then exit immediately, without touching the disk. Failure returns the error.
+// must then exit immediately, without touching the disk, or call Halt if the node is embedded. Failure
+// returns the error.
 func (h *Host) Failed() <-chan struct{} { return h.failed }
 
 // Failure returns the fatal error. It is valid only after the Failed channel is closed.
@@ -306,7 +316,7 @@ func (h *Host) Close() error {
 	h.stop()
 	var err error
 	if r := h.running.Swap(nil); r != nil {
-		err = r.stop()
+		err = r.stop(h.abandoned)
 	}
 	if h.net.server != nil {
 		h.net.server.Stop()
@@ -323,6 +333,10 @@ func (h *Host) Close() error {
 	}
 	h.tls.stop()
 	h.group.Wait()
-	h.dir.Close()
+	if h.abandoned() {
+		abandonedDirs.Store(h.dir, nil)
+	} else {
+		h.dir.Close()
+	}
 	return err
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
 	"github.com/kvd-db/kvd/kv"
@@ -43,9 +44,10 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: headerBytesMax}
+	s.ErrorLog = h.options.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
 	d := h.ports.openAdmin(listener)
 	h.group.Go(func() {
-		if err := s.Serve(d); !errors.Is(err, http.ErrServerClosed) {
+		if err := s.Serve(d); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
 			h.fail(kv.Errorf(kv.Internal, "failed to serve the admin port %s: %v", listener.Addr(), err))
 		}
 	})

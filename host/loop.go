@@ -165,7 +165,11 @@ func (l *loop) iterate(now kv.Instant) {
 // pace adjusts the ticker to the period that the node asks for. A shorter period takes effect
 // immediately, a longer one only after a tick.
 func (l *loop) pace(ticked bool) {
-	if every := l.node.TickEvery(); every < l.tickEvery || ticked && every > l.tickEvery {
+	every := l.node.TickEvery()
+	if every > tickInterval && l.requests.open == 0 && l.executors.disk.lull != nil {
+		every = lullTick
+	}
+	if every < l.tickEvery || ticked && every > l.tickEvery {
 		l.tickEvery = every
 		l.ticker.Reset(every)
 	}

@@ -70,6 +70,9 @@ func (h *Host) startNode() (*running, error) {
 	}
 	r := &running{engine: engine, pacing: h.pacing, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
 	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
+	if h.options.portless() {
+		r.disk.lull = &lull{}
+	}
 	if err := h.assemble(r, log, recovered); err != nil {
 		_ = engine.Abandon()
 		_ = log.Close()
@@ -199,6 +202,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 		Info:  kv.NodeInfo{ID: s.Node, Address: h.address, Locality: h.options.Locality, Nonce: s.Nonce},
 		Loops: h.options.Loops, Versions: s.Versions,
 	}
+	id.Fresh = id.Fresh || h.options.portless() // it receives no votes and no requests for them (L6)
 	for _, f := range s.Founders {
 		id.Info.Core = id.Info.Core || f.ID == s.Node && f.Core
 	}
@@ -222,6 +226,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(), pacing: h.pacing,
 		})
 		r.loops[id.Loop].inbox.engine = r.engine
+		r.loops[id.Loop].usage.embedded = h.options.Embedded
 	}
 	if !id.Fresh {
 		r.votesFrom = r.clock.Now() + kv.Instant(s.Support)
@@ -325,8 +330,9 @@ func (h *Host) connectDisk(r *running) {
 	d.reportGrowth(d.log.Stats().Segment)
 }
 
-// stop shuts the components down, in an order that leaves no goroutine blocked.
-func (r *running) stop() error {
+// stop shuts the components down, in an order that leaves no goroutine blocked. If the node is
+// abandoned by then, it neither flushes the engine nor marks the log as closed.
+func (r *running) stop(abandoned func() bool) error {
 	for _, l := range r.loops {
 		l.inbox.close()
 	}
@@ -337,6 +343,9 @@ func (r *running) stop() error {
 	r.applier.close()
 	r.readers.comparer.close()
 	r.disk.close()
+	if abandoned() {
+		return r.engine.Abandon()
+	}
 	err := r.engine.Close()
 	if lerr := r.disk.log.Close(); err == nil {
 		err = lerr

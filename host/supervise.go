@@ -25,7 +25,7 @@ func (h *Host) supervise(ctx context.Context, r *running) {
 		}
 		h.running.Store(nil)
 		h.readiness.waits.Store(nil)
-		err := r.stop()
+		err := r.stop(h.abandoned)
 		if err = cmp.Or(h.refuseContradicted(ctx), err); err == nil {
 			r, err = h.startNode()
 		}

@@ -14,6 +14,8 @@ const usageEvery = 500 * time.Millisecond
 // result is the larger of the process's utilization and the fraction of time that the loop was
 // busy.
 type usage struct {
+	embedded bool // the process's CPU time includes an application's, so only the loop counts
+
 	at    kv.Instant     // time of the last measurement
 	cpu   time.Duration  // CPU time of the process at that time
 	awake time.Duration  // time the loop worked from the last measurement until it last woke
@@ -66,7 +68,7 @@ func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 		return 0, false
 	}
 	var r syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &r) != nil {
+	if !u.embedded && syscall.Getrusage(syscall.RUSAGE_SELF, &r) != nil {
 		return 0, false
 	}
 	cpu := time.Duration(r.Utime.Nano() + r.Stime.Nano())
