@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -33,6 +34,7 @@ type shared struct {
 	leases    *leases
 	closing   sync.Once
 	closed    atomic.Bool
+	node      *nodeonly.Embedded // nil unless the client owns a node
 }
 
 // Open connects to a cluster through any of the nodes in target. The target has the form
@@ -97,9 +99,10 @@ func (c *Client) In(keyspace string) *Client {
 func (c *Client) Keyspace() string { return c.keyspace }
 
 // Close aborts all calls in progress and closes all connections. It is safe to call more than once.
+// If package embedded has started a node for the client, Close stops it and reports its failure.
 func (c *Client) Close() error {
 	c.close()
-	return nil
+	return c.closeNode()
 }
 
 func (c *Client) close() {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -24,6 +25,7 @@ type settings struct {
 	farFrom  time.Duration // overrides router.Config.FarFrom in tests
 	hooks    Hooks
 	lazy     bool // views choose their timestamps late (WithLazySnapshots)
+	node     *nodeonly.Embedded
 }
 
 // WithCerts encrypts all connections using a certificate directory created by `kvd cert client`.

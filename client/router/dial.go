@@ -114,7 +114,7 @@ func (l *link) connectGRPC(ctx context.Context, address string) (net.Conn, error
 			_ = g.Close()
 		}
 		if direct {
-			connect = certs.TCP // connectTimeout is too short for a seed's name with a slow lookup or a dead IP address
+			connect = l.router.direct(certs.TCP) // connectTimeout is too short for a seed's name with a slow lookup or a dead IP address
 		}
 		return connect(ctx, address)
 	})

@@ -23,7 +23,7 @@ import (
 const ClusterChanged = "cluster changed"
 
 // Replaced returns the error with which all calls fail once another cluster has taken the place of the
-// router's (see Config.OnReplaced), and nil until then.
+// router's (see Config.OnReplaced) or its embedded node has stopped, and nil until then.
 func Replaced(r *Router) *kv.Error { return r.pin.replaced.Load() }
 
 // pin ties a router to one cluster for its whole life. Keyspace IDs, timestamps, leases and the

@@ -80,7 +80,7 @@ func reach[C io.Closer](ctx context.Context, rt *route, open func(ctx context.Co
 	}
 	var accepted atomic.Bool
 	paths := []certs.Connect{func(ctx context.Context, address string) (net.Conn, error) {
-		conn, err := connectTCP(ctx, address)
+		conn, err := rt.router.direct(connectTCP)(ctx, address)
 		accepted.Store(err == nil)
 		return conn, err
 	}, rt.tunnel}

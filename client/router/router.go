@@ -17,6 +17,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -82,6 +83,8 @@ type Config struct {
 	// cluster responds. It must not block. The router then fails all calls, and must still be closed.
 	// Without OnReplaced, the router waits for its cluster to return.
 	OnReplaced func(cluster uint64)
+	// Embedded is set only for the clients of package embedded.
+	Embedded *nodeonly.Embedded
 }
 
 // RPC describes one attempt of a request.
@@ -164,6 +167,7 @@ func New(c Config) *Router {
 	r.session.Nearest, r.session.Quiet = r.near.nearest, r.quiet
 	r.calls.New = func() any { return newClientCall() }
 	r.stop, r.cancel = context.WithCancel(context.Background())
+	r.endWithNode()
 	return r
 }
 
