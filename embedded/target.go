@@ -1,0 +1,100 @@
+package embedded
+
+import (
+	"net/url"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/units"
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// memoryDefault leaves the least budget of kvd start without a limit.
+	memoryDefault = 1 << 30
+	// memoryMin leaves a budget that admits the largest value.
+	memoryMin = 128 << 20
+	// segmentBytes determines the size of an empty store, which has two log segments and a reserve.
+	segmentBytes = 4 << 20
+)
+
+// config is a parsed target that names a directory.
+type config struct {
+	host     host.Options
+	keyspace string
+	certs    string
+}
+
+// isDirectory requires an explicit path, so that an address without its port is an error and not a
+// new, empty store.
+func isDirectory(target string) bool {
+	return strings.HasPrefix(target, "/") || strings.HasPrefix(target, ".")
+}
+
+func isRemote(target string) bool { return !isDirectory(target) && strings.Contains(target, ":") }
+
+// parseTarget parses "DIRECTORY?OPTIONS". Its errors repeat no part of the target, which may hold a
+// secret by mistake.
+func parseTarget(target string) (*config, error) {
+	if !isDirectory(target) {
+		return nil, kv.Errorf(kv.Invalid, "target: a directory must start with / or ./, and an address must have the form HOST:PORT")
+	}
+	dir, query, _ := strings.Cut(target, "?")
+	values, err := url.ParseQuery(query)
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "target: the options must have the form NAME=VALUE&NAME=VALUE, with the escapes of a URL")
+	}
+	c := &config{keyspace: client.KeyspaceDefault, host: host.Options{Embedded: true}}
+	o := &c.host
+	if o.Data, err = filepath.Abs(dir); err != nil { // the program may change its working directory
+		return nil, kv.Errorf(kv.Invalid, "target: cannot find the working directory: %v; use an absolute path", err)
+	}
+	join, insecure, memory := "", "false", strconv.Itoa(memoryDefault)
+	options := map[string]*string{
+		"keyspace": &c.keyspace, "memory": &memory, "listen": &o.Listen, "join": &join, "advertise": &o.Network.Advertise,
+		"certs": &c.certs, "insecure": &insecure, "locality": &o.Locality, "admin_listen": &o.Network.AdminListen,
+	}
+	for name, given := range values {
+		if options[name] == nil {
+			return nil, kv.Errorf(kv.Invalid, "target: unknown option; the options of a directory are keyspace, memory, listen, join, advertise, certs, insecure, locality and admin_listen")
+		}
+		if len(given) != 1 || given[0] == "" { // an empty join would found a separate cluster
+			return nil, kv.Errorf(kv.Invalid, "target: the option %s needs exactly one value", name)
+		}
+		*options[name] = given[0]
+	}
+	if o.Listen == "" && join+o.Network.Advertise+c.certs != "" {
+		return nil, kv.Errorf(kv.Invalid, "target: the options join, advertise and certs need a port; add listen=HOST:PORT")
+	}
+	if join != "" {
+		for address := range strings.SplitSeq(join, ",") {
+			if strings.TrimSpace(address) == "" {
+				return nil, kv.Errorf(kv.Invalid, "target: the option join has an empty address; list HOST:PORT,HOST:PORT")
+			}
+			o.Join = append(o.Join, address)
+		}
+	}
+	if o.Network.Insecure, err = strconv.ParseBool(insecure); err != nil {
+		return nil, kv.Errorf(kv.Invalid, "target: the option insecure must be true or false")
+	}
+	bytes, err := units.ParseBytes(memory)
+	if err != nil || bytes < memoryMin {
+		return nil, kv.Errorf(kv.Invalid, "target: the option memory must be a size of at least %s", kv.FormatBytes(memoryMin))
+	}
+	divideMemory(o, bytes)
+	return c, nil
+}
+
+// divideMemory gives half of the memory to requests, and less than a quarter to the caches and the
+// memtables. The rest is for garbage.
+func divideMemory(o *host.Options, bytes int64) {
+	memTable := min(max(bytes/128, 2<<20), 64<<20)
+	o.Limits.MemoryBytes = bytes / 2
+	o.Storage = host.Storage{
+		CacheBytes: bytes / 8, MemTableBytes: memTable, EntryCacheBytes: memTable,
+		LogKeepBytes: 4 * memTable, LogSegmentBytes: segmentBytes, ReserveBytes: segmentBytes,
+	}
+}
