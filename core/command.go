@@ -50,6 +50,11 @@ const (
 	kindSettleDisplaced     kind = 33
 	kindRecordContradiction kind = 34
 
+	kindReserveMerge kind = 35
+	kindDecideMerge  kind = 36
+	kindForgetMerge  kind = 37
+	kindKeepBoundary kind = 38
+
 	kindSetReplicas  kind = 40 // since version 10
 	kindCreateRaised kind = 41
 )
@@ -172,7 +177,7 @@ func newCommand(k kind) command {
 	case kindRecreateKeyspace:
 		return &recreateKeyspace{}
 	}
-	return nil
+	return newMergeCommand(k)
 }
 
 // PackCommands combines encoded commands into the data of one log entry.

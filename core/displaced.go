@@ -28,8 +28,8 @@ func sharingAddress(s *state, n kv.NodeInfo) []kv.NodeInfo {
 	})
 }
 
-// deleteRecord deletes a node's entry in records, and its system key.
-func deleteRecord[V any](s *state, records map[kv.NodeID]V, prefix string, n kv.NodeID) {
+// deleteRecord deletes an entry in records, and its system key.
+func deleteRecord[ID ~uint64, V any](s *state, records map[ID]V, prefix string, n ID) {
 	if _, had := records[n]; had {
 		delete(records, n)
 		s.del(idKey(prefix, n))

@@ -31,6 +31,7 @@
 //	plans           plan.go        runs package placement off the event loop
 //	operators       operator.go    moves replicas and leaders, one step at a time
 //	splits          split.go       splits partitions; the records are in split_state.go
+//	merges          merge.go       merges partitions; see also merge_plan.go and merge_state.go
 //	drops           drop.go        drains dropped keyspaces; also unresolved.go
 //	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
 //	roster          roster.go      serves etcd's member API; the records are in roster_state.go
@@ -60,8 +61,8 @@
 //     in its own term, and a new leader starts at or above all earlier bounds.
 //   - A GC ceiling that was sent to a node is permanent: no snapshot is ever held below it
 //     (hold.go).
-//   - A replica is created by an order for the first generation of its descriptor, by a split, or
-//     empty. A replica ID is never used again.
+//   - A replica is created by an order for the first generation of its descriptor, by a split, by a
+//     merge, or empty. A replica ID is never used again.
 //   - Volatile state does not outlive a leadership. A new leader rebuilds it from reports.
 //   - Orders, operators and commands that may be repeated are idempotent.
 //

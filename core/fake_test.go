@@ -291,6 +291,10 @@ func (f *fakeCluster) obey(id kv.NodeID, n *fakeNode, o Order) {
 		}
 	case o.ChangeReplicas != nil:
 		f.change(id, o.ChangeReplicas)
+	case o.Freeze != nil:
+		f.freeze(o.Freeze)
+	case o.Convert != nil:
+		f.convert(id, o.Convert)
 	case o.Split != nil:
 		f.cut(id, o.Split)
 	case o.MoveLeader != nil:

@@ -30,6 +30,8 @@ const (
 	prefixReplaced   = "replaced/"
 	prefixSplit      = "split/"
 	prefixNewborn    = "newborn/"
+	prefixMerge      = "merge/"
+	prefixAutomatic  = "automatic/"
 	prefixEvent      = "event/"
 	prefixDuty       = "duty/"
 	prefixMember     = "member/"
@@ -48,7 +50,7 @@ const (
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm, prefixDisplaced, prefixContradiction}
+var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixMerge, prefixAutomatic, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm, prefixDisplaced, prefixContradiction}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -223,6 +225,10 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		s.splits.next[kv.PartitionID(id)], s.splits.reserved[next] = next, true
 	case prefixNewborn:
 		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
+	case prefixMerge:
+		s.merges[kv.PartitionID(id)] = decodeMergeRecord(d)
+	case prefixAutomatic:
+		s.automatic[kv.PartitionID(id)] = true
 	case prefixDuty:
 		s.duties[kv.NodeID(id)] = decodeDuty(d)
 	case prefixMember:

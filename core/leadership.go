@@ -79,6 +79,10 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		operators: &l.operators, reports: &l.reports, admin: &l.admin,
 		early: map[kv.PartitionID]earlyReport{},
 	}
+	l.splits.merges = merges{
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		versions: &l.versions, operators: &l.operators, admin: &l.admin,
+	}
 	l.plans = plans{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		operators: &l.operators, splits: &l.splits,

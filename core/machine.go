@@ -61,6 +61,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 
 // commandApplied passes a command that was just applied to the components that run on the leader.
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
+	m.lead.splits.merges.commandApplied(p.command, res) // before stateChanged forgets the merged partitions
 	if changed {
 		m.stateChanged(res)
 		m.lead.events.addNodeChange(p.command, res)

@@ -61,6 +61,10 @@ type Order struct {
 	MoveLeader *LeaderMove
 	// Split tells a partition's leader to split the partition.
 	Split *SplitOrder
+	// Freeze tells a partition's leader to stop serving for a merge, or to resume.
+	Freeze *FreezeOrder
+	// Convert tells the node to turn two frozen replicas into that of the merged partition.
+	Convert *ConvertOrder
 	// Seal tells the leader of a dropped keyspace's partition to reject new work. The leader
 	// responds with a TransactionReport once its transactions have finished.
 	Seal *SealOrder
@@ -88,6 +92,10 @@ func (o *Order) Partition() kv.PartitionID {
 		return o.MoveLeader.Partition
 	case o.Split != nil:
 		return o.Split.Partition
+	case o.Freeze != nil:
+		return o.Freeze.Partition
+	case o.Convert != nil:
+		return o.Convert.Partition
 	case o.Seal != nil:
 		return o.Seal.Partition
 	case o.Settle != nil:
@@ -149,6 +157,30 @@ type SplitOrder struct {
 	// with ByLoad, the requests.
 	At     kv.Key
 	ByLoad bool
+}
+
+// FreezeOrder freezes a partition for the merge that would create the partition Into.
+type FreezeOrder struct {
+	Partition  kv.PartitionID
+	Generation kv.Generation // a leader at any other generation does not freeze
+	Into       kv.PartitionID
+	Thaw       bool // the merge was aborted, so its freeze ends
+}
+
+// FreezeReport tells the core's leader that the sender's replica is frozen.
+type FreezeReport struct {
+	Partition, Into kv.PartitionID
+	Term            kv.Term // the replica's term, or 0 until the freeze is flushed
+}
+
+// ConvertOrder describes a committed merge. It is done when a report lists the merged replica.
+type ConvertOrder struct {
+	Partition    kv.PartitionID // whose event loop takes the next step; the core starts with Lower
+	Lower, Upper kv.PartitionID
+	Merged       *kv.Descriptor // the first descriptor of the merged partition
+	Term         kv.Term        // its first term
+	// The node sets these fields on the way: it led Lower, or one of its two replicas is damaged.
+	First, Damaged bool
 }
 
 // SealOrder closes a partition of a dropped keyspace to new work.

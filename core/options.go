@@ -87,6 +87,9 @@ type Options struct {
 	// PartitionBytes is the size above which a partition is split. The default is
 	// PartitionBytesDefault. A negative value disables automatic splits, both by size and by load.
 	PartitionBytes int64
+	// MergeAfter is how long small neighbors must be idle before they merge. The default is 10 min. A
+	// negative value disables automatic merges.
+	MergeAfter time.Duration
 	// ReplicaMovesMax limits the number of concurrent replica moves for balance. The default is two
 	// per node. A negative value disables these moves.
 	ReplicaMovesMax int
@@ -122,6 +125,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.CompareEvery == 0 {
 		o.CompareEvery = 24 * time.Hour
+	}
+	if o.MergeAfter == 0 {
+		o.MergeAfter = 10 * time.Minute
 	}
 	if o.PartitionBytes == 0 {
 		o.PartitionBytes = PartitionBytesDefault

@@ -87,6 +87,8 @@ func (ord *orders) wanted(d *kv.Descriptor, ps *partitionState) []*order {
 			o.order.Drop = &DropOrder{Partition: d.Partition, Replica: r.ID}
 		case phase == phaseDropping || slices.Contains(ps.exist, r.ID):
 			continue
+		case ord.state.merges[d.Partition].converts(r):
+			o.order.Convert = ord.state.merges[d.Partition].order()
 		case phase == phaseCreating && d.Generation == 1:
 			o.order.Create = d
 		case phase == phaseCreating || r.Role == kv.RoleLearner || r.ID < ord.state.splits.newborn[d.Partition]:
@@ -146,6 +148,7 @@ func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
 	ps := ord.partitions.edit(done.Partition)
 	switch {
 	case done.Err != "" && done.Replica == 0:
+		ord.operators.splits.merges.orderFailed(done)
 		if op := ps.operator; op != nil && op.sent.to == from {
 			ord.operators.orderFailed(op, done.Err)
 		}

@@ -183,7 +183,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 }
 
 func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
-	return ps.operator != nil || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
+	return ps.operator != nil || ps.split.merge.running || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
 }
 
 // Planned starts the steps of a completed plan. It skips steps whose preconditions have changed

@@ -36,6 +36,8 @@ type History struct {
 	LostWrites  []kv.LostWrite                      `json:",omitempty"`
 	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
 	EtcdAuth    []kv.KeyspaceEtcdAuth               `json:",omitempty"`
+	// Automatic lists the partitions that may merge with the one before them without a request.
+	Automatic []kv.PartitionID `json:",omitempty"`
 }
 
 // Records exports the applied state. It returns nil if the cluster is not initialized.
@@ -60,6 +62,7 @@ func (m *Machine) Records() *Records {
 		r.Users = append(r.Users, s.users[name])
 	}
 	r.EtcdAuth = s.etcdAuthList()
+	r.Automatic = slices.Sorted(maps.Keys(s.automatic))
 	if len(s.compactions) > 0 {
 		r.Compactions = maps.Clone(s.compactions)
 	}
@@ -118,6 +121,11 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for i := range r.Partitions {
 		s.putPartition(&r.Partitions[i])
+	}
+	for _, p := range r.Automatic {
+		if _, ok := s.partition(p); ok {
+			putAutomatic(s, p)
+		}
 	}
 	return s.out, New(Options{}, nil).Load(func(yield func(string, []byte) bool) {
 		for _, w := range s.out {

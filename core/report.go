@@ -162,6 +162,8 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	switch {
 	case rp.state.cluster == nil || h.Partition >= rp.state.ids.Partition || rp.state.splits.reserved[h.Partition]:
 		return replicaUnknown
+	case !ok && awaitsConversion(rp.state, h.Partition, from):
+		return replicaUnknown
 	case !ok:
 		return replicaOrphan
 	case d.NodeOf(h.Replica) == from:

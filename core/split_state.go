@@ -96,6 +96,9 @@ func (s *state) putUpperHalf(old *kv.Descriptor, at kv.Key) kv.PartitionID {
 	_, upper := old.Split(at, s.splits.next[old.Partition])
 	s.deleteReservation(old.Partition)
 	s.putPartition(upper)
+	if s.version >= kv.VersionMerges {
+		putAutomatic(s, upper.Partition)
+	}
 	s.splits.newborn[upper.Partition] = upper.NextReplica
 	s.put(idKey(prefixNewborn, upper.Partition), appendNumber(nil, uint64(upper.NextReplica)))
 	return upper.Partition

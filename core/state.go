@@ -47,6 +47,9 @@ type descriptors struct {
 	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start and ID; omits the system partition
 	replicas   map[kv.NodeID]int                 // number of replicas on each node
 	compared   comparisonRecords
+
+	merges    map[kv.PartitionID]*mergeRecord // by the ID of the merged partition
+	automatic map[kv.PartitionID]bool         // partitions whose start key no administrator has asked for
 }
 
 // departures holds the state of nodes that are drained, leaving, removed or replaced.
@@ -115,6 +118,8 @@ func newState() *state {
 			byID:       map[kv.PartitionID]*kv.Descriptor{},
 			replicas:   map[kv.NodeID]int{},
 			compared:   comparisonRecords{agreedAt: map[kv.PartitionID]kv.Timestamp{}, alarms: map[kv.PartitionID]alarm{}},
+			merges:     map[kv.PartitionID]*mergeRecord{},
+			automatic:  map[kv.PartitionID]bool{},
 		},
 		names:   map[string]kv.KeyspaceID{},
 		ids:     idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
@@ -238,6 +243,8 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 	s.del(partitionKey(d.Partition))
 	s.deleteReservation(d.Partition)
 	s.deleteNewborn(d.Partition)
+	deleteRecord(s, s.merges, prefixMerge, d.Partition)
+	deleteRecord(s, s.automatic, prefixAutomatic, d.Partition)
 	s.compared.deleteResult(s, d.Partition)
 }
 

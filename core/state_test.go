@@ -200,6 +200,14 @@ func dump(s *state) map[string]string {
 		keys[keyTimelines] = string(encodeTimelines(s.timelines))
 	}
 	dumpComparisons(&s.compared, keys)
+	merges := newState()
+	for p := range s.automatic {
+		putAutomatic(merges, p)
+	}
+	for _, r := range s.merges {
+		putMerge(merges, r)
+	}
+	putAll(keys, merges.out)
 	if s.time.exists {
 		keys[keyTime] = string(appendTimeRecord(nil, &s.time))
 	}
@@ -340,6 +348,7 @@ func sampleCommands() []command {
 		&settleDisplaced{Node: 300, Returned: true},
 		&recordContradiction{Node: 2, Why: "why"},
 		&setReplicas{Keyspace: 300, Replicas: 5}, withReplicas(&createKeyspace{Name: "a", Scheme: kv.SchemeHash}, 5),
+		&reserveMerge{Lower: 2, Upper: 300}, &decideMerge{Merged: 300, Term: 4, Requested: true}, &forgetMerge{mergeTarget{300}}, &keepBoundary{mergeTarget{2}},
 	}
 }
 
@@ -386,6 +395,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x20\x1e\xac\x02",
 		"\x21\x1f\xac\x02\x01",
 		"\x22\x20\x02\x03why", "\x28\x21\xac\x02\x05", "\x29\x22\x01a\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",
+		"\x23\x23\x02\xac\x02", "\x24\x24\xac\x02\x04\x01", "\x25\x25\xac\x02", "\x26\x26\x02",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

@@ -8,6 +8,10 @@ import "time"
 type Split struct {
 	Keyspace string
 	Key      []byte // a user key
+	// MergeAt, if set instead of Key, requests the opposite: the partition that starts at this user key
+	// is merged with the one before it. The response is the Topology of the partition that then
+	// contains the key. If no partition starts at the key, nothing changes.
+	MergeAt []byte
 }
 
 // Duty is the administrative state of a node. It persists across restarts.

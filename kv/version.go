@@ -99,6 +99,10 @@ const VersionBounds = 9
 // VersionComparisons is the first version in which replicas are compared in the background.
 const VersionComparisons = 10
 
+// VersionMerges is the first version in which partitions merge, and in which the core records which
+// boundaries were chosen automatically.
+const VersionMerges = 10
+
 // VersionRecreated is the first version in which the core sets Keyspace.Recreated.
 const VersionRecreated = 10
 

@@ -21,6 +21,8 @@ type ReplicaState struct {
 	Horizon     kv.Timestamp // outcomes of commits at or below it may be forgotten (rule I2)
 	Counters    Counters
 	Sealed      bool // the keyspace is being dropped, so leaders reject new work (rule Q2)
+	// MergingInto is the ID of the merge for which the partition is frozen, or 0 (rule X13).
+	MergingInto kv.PartitionID
 }
 
 // Counters holds the estimated size of a partition, as computed by Measure. The caller keeps it up
@@ -201,6 +203,9 @@ const (
 	// stateSealed is the last byte of a sealed partition's state record. It was added in
 	// kv.VersionSeals.
 	stateSealed byte = 1
+	// stateFrozen, followed by MergingInto, ends a frozen partition's state record. A partition is never
+	// both sealed and frozen. It was added in kv.VersionMerges.
+	stateFrozen byte = 2
 )
 
 func appendApplied(dst []byte, index kv.LogIndex, term kv.Term) []byte {
@@ -254,6 +259,9 @@ func appendStateRecord(dst []byte, s *ReplicaState) []byte {
 		dst = binary.BigEndian.AppendUint64(dst, uint64(r.Node))
 		dst = append(dst, byte(r.Role))
 	}
+	if s.MergingInto != 0 {
+		dst = binary.BigEndian.AppendUint64(append(dst, stateFrozen), uint64(s.MergingInto))
+	}
 	if s.Sealed {
 		dst = append(dst, stateSealed)
 	}
@@ -280,6 +288,10 @@ func decodeStateRecord(b []byte, s *ReplicaState) error {
 	const replicaBytes = 17
 	for range c.Count(replicaBytes) {
 		d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(c.Uint64()), Node: kv.NodeID(c.Uint64()), Role: kv.Role(c.Byte())})
+	}
+	if len(c.Rest()) > 0 && c.Rest()[0] == stateFrozen {
+		c.Byte()
+		s.MergingInto = kv.PartitionID(c.Uint64())
 	}
 	if s.Sealed = len(c.Rest()) == 1 && c.Rest()[0] == stateSealed; s.Sealed {
 		c.Byte()

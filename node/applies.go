@@ -176,6 +176,7 @@ func (s *applies) applied(a *Apply) {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}
 	s.splits.applied(r, a.fromSplit)
+	s.loop.freezeApplied(r, was.mergingInto)
 	s.reads.applied(r)
 	if r.removed {
 		s.tombstones.destroy(r)

@@ -25,6 +25,8 @@ const (
 	applyAdopt             // read the state that a split wrote for a new replica
 	applyFlush             // flush a replica's applied state before it is destroyed
 	applyOutvote           // durably record that a replica differs from the majority
+	applyRetire            // wait for the earlier applies of a replica that is being merged
+	applyMerge             // replace two frozen replicas by that of the merged partition
 )
 
 // Apply is a unit of work for the applier, which writes to the engine. While an Apply is in
@@ -57,9 +59,11 @@ type progress struct {
 
 // making holds the fields of an Apply that concern a replica being created.
 type making struct {
-	creation *creation      // for applyClaim
-	holder   kv.PartitionID // result of applyClaim: a partition that has some of the keys, or 0
-	birth    *Birth         // for applyAdopt
+	creation *creation          // for applyClaim
+	holder   kv.PartitionID     // result of applyClaim: a partition that has some of the keys, or 0
+	birth    *Birth             // for applyAdopt
+	convert  *core.ConvertOrder // for applyRetire and applyMerge
+	merged   []core.DropOrder   // result of applyMerge: the replicas that it has replaced
 }
 
 // Deferred reports whether no request waits for this work. The host may then report its completion
@@ -246,6 +250,10 @@ func (r *runner) run(a *Apply) error {
 		return r.claim(a)
 	case applyAdopt:
 		return r.adopt(a)
+	case applyRetire:
+		return nil
+	case applyMerge:
+		return r.merge(a)
 	case applyFlush:
 		r.flush = true
 		return nil
@@ -331,7 +339,7 @@ func (r *runner) entries(a *Apply) error {
 // summaryOf returns the part of an applied state that the event loop keeps. Its flushed index is
 // accurate only if s was just read from disk.
 func summaryOf(s *mvcc.ReplicaState) applied {
-	return applied{gc: s.GC, horizon: s.Horizon, Counters: s.Counters, flushed: s.Applied}
+	return applied{gc: s.GC, horizon: s.Horizon, Counters: s.Counters, flushed: s.Applied, mergingInto: s.MergingInto}
 }
 
 // readSystem reads the system partition's keys from the engine, so that the event loop can load the
@@ -426,6 +434,9 @@ func reconfigure(m *machine.Machine, conf *raftpb.ConfState, e *raftpb.Entry) er
 		return kv.Errorf(kv.Internal, "cannot encode the Raft configuration: %v", err)
 	}
 	m.SetConfState(raw)
+	if into, ok := replication.MergingInto(cc); ok {
+		m.SetMergingInto(into)
+	}
 	m.SetDescriptor(replication.NextDescriptor(&m.State().Descriptor, cc, conf))
 	return nil
 }

@@ -20,7 +20,7 @@ func (n *Node) assemble() {
 	*locator = coreLocator{loop: l, draws: &n.draws}
 	*reports = coreReports{loop: l, logOnly: &n.lifecycle.creations.logOnly, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
 	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
-	n.core.orders = coreOrders{loop: l, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
+	n.core.orders = coreOrders{loop: l, merges: &n.lifecycle.merges, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
 	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: clientDraws{loop: l, requests: &n.requests}}
 	*closing = closedSender{loop: l, proposer: &n.leading.proposer, draws: &n.draws, epoch: first}
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
@@ -78,6 +78,10 @@ func (x *lifecycle) assemble(n *Node) {
 		leaderships: &n.leading.terms, missing: map[kv.PartitionID]missing{}, outvoted: map[string]bool{},
 	}
 	x.snapshots = snapshots{loop: l, sizes: &n.maintenance.sizes, applies: &n.applies, damage: &x.damage}
+	x.merges = merges{
+		loop: l, locator: &n.core.locator, splits: &n.leading.splits, leaderships: &n.leading.terms, applies: &n.applies,
+		creations: &x.creations, tombstones: &x.tombstones, damage: &x.damage, log: &n.maintenance.log,
+	}
 }
 
 func (m *maintenance) assemble(n *Node) {

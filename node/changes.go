@@ -117,6 +117,7 @@ func (m *replicaChanges) tick(r *replica) {
 	added, have := d.ReplicaOn(c.add)
 	removed, still := d.ReplicaOn(c.remove)
 	switch {
+	case r.applied.mergingInto != 0: // the merge relies on these members (rule X13)
 	case len(r.group.Conf().VotersOutgoing) > 0: // Raft leaves the joint configuration automatically
 	case c.add != 0 && !have:
 		c.addLearner(d)

@@ -177,6 +177,10 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 		c.withdraw(e)
 		return false
 	}
+	if r.mayBeFrozen() { // the merged partition may already accept writes (rule X12)
+		c.withdraw(e)
+		return true
+	}
 	if r.republish || !e.guard.Holds(c.loop.now) {
 		var ok bool
 		if e.guard, ok = r.group.Guard(); !ok {

@@ -11,6 +11,7 @@ type coreOrders struct {
 	loop       *loop
 	changes    *replicaChanges
 	splits     *splits
+	merges     *merges
 	creations  *creations
 	tombstones *tombstones
 	damage     *damage
@@ -29,6 +30,10 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 		k.change(from, o.ChangeReplicas)
 	case o.Split != nil:
 		k.splits.begin(from, o.Split)
+	case o.Freeze != nil:
+		k.merges.freeze(from, o.Freeze)
+	case o.Convert != nil:
+		k.merges.convert(*o.Convert)
 	case o.Seal != nil:
 		k.seal(from, o.Seal)
 	case o.Settle != nil:

@@ -195,6 +195,7 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 		return nil, err
 	}
 	r.group = g
+	x.loop.freezeApplied(r, 0)
 	x.sizes.changed(r)
 	return r, nil
 }

@@ -31,6 +31,7 @@
 //	│                                                                           │
 //	│ lifecycle          creations.go      creates replicas                     │
 //	│                    splitreplicas.go  starts replicas created by a split   │
+//	│                    merges.go         freezes and merges replicas          │
 //	│                    boot.go           reopens replicas after a restart     │
 //	│                    snapshots.go      sends and installs replica snapshots │
 //	│                    damage.go         stops damaged replicas               │
@@ -73,7 +74,7 @@
 //     seeded random source. Map iteration order never influences an effect.
 //   - A leader's decisions are valid only in the term in which it made them.
 //   - A replica is created only by an order from the core, over keys that the node has reserved for
-//     it, or by a split.
+//     it, or by a split or a merge.
 //   - An event loop holds only the replicas of the partitions assigned to it. Loop 0 also holds the
 //     core's replica and requests support from other nodes.
 package node

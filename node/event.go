@@ -137,6 +137,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.core.replica.machine.LeaderMoved(*m.LeaderMoved)
 	case m.SplitDeclined != nil:
 		n.core.replica.machine.SplitDeclined(from, *m.SplitDeclined)
+	case m.Frozen != nil:
+		n.core.replica.machine.Frozen(from, *m.Frozen)
 	case m.Birth != nil && from == n.loop.id.Node:
 		n.lifecycle.creations.birth(m.Birth)
 	}
@@ -183,6 +185,10 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 			n.lifecycle.creations.created(a.state)
 		case applyAdopt:
 			n.lifecycle.creations.adopted(a)
+		case applyRetire:
+			n.lifecycle.merges.retired(*a.making.convert)
+		case applyMerge:
+			n.lifecycle.merges.converted(a)
 		case applyFlush:
 			n.lifecycle.tombstones.write(a.state)
 		case applyOutvote:

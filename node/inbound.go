@@ -80,6 +80,9 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 	case ok:
 		e = kv.Errorf(kv.WrongPartition, "this node did not serve the request for partition %d; send it to one of the replicas in the attached descriptor", p)
 		e.Descriptors = []*kv.Descriptor{d}
+		if b.core.machine.Retired(p) { // d proves that the keyspace still has its records
+			e.What = partitionMerged
+		}
 	case to == 0:
 		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again", b.loop.id.Node, p)
 	case to != b.loop.id.Node:

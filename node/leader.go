@@ -59,6 +59,9 @@ type timestamped interface {
 	Drain(from kv.Key)
 	Shut() (left string)
 	Reopen(upper *kv.Descriptor)
+	// Freeze blocks all keys for a merge. CalledKey helps to trace a participant that was merged.
+	Freeze()
+	CalledKey(token uint64) kv.Key
 	// Seal closes a partition of a dropped keyspace to new work, and Sealed tells that this is
 	// durable. Unresolved summarizes the long-unresolved transactions, and Settle finishes those
 	// that wait for deleted keyspaces.

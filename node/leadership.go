@@ -70,6 +70,9 @@ func (l *leaderships) begin(r *replica) {
 	r.leading, r.term = true, r.group.Term()
 	l.reports.changed(r)
 	r.leader.Lead(r.term, r.group.Descriptor(), r.applied.gc, r.applied.horizon)
+	if r.applied.mergingInto != 0 {
+		r.timestamped.Freeze()
+	}
 	// A new leader may need ticks even if no request arrives, for example to expire client leases.
 	if r.leader.Waiting() > 0 {
 		l.loop.activate(r)

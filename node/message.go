@@ -35,6 +35,7 @@ type Message struct {
 	LeaderMoved    *core.LeaderMoved
 	SplitDeclined  *core.SplitDeclined
 	Birth          *Birth
+	Frozen         *core.FreezeReport
 	Health         *replication.Health
 	Findings       *core.Findings
 	ClockQuery     *core.ClockQuery
@@ -49,6 +50,9 @@ type Message struct {
 func (m *Message) Since() kv.Version {
 	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
 		return kv.VersionComparisons
+	}
+	if m.Frozen != nil || m.Order != nil && (m.Order.Freeze != nil || m.Order.Convert != nil) {
+		return kv.VersionMerges
 	}
 	if m.Progress != nil {
 		return kv.VersionIdentities

@@ -80,6 +80,7 @@ type lifecycle struct {
 	tombstones tombstones
 	damage     damage
 	snapshots  snapshots
+	merges     merges
 }
 
 // New starts a node from the state recovered from disk. The incarnation in id must already be
@@ -180,6 +181,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 func (n *Node) Flush(now kv.Instant) *Effects {
 	n.at(now)
 	n.leading.splits.advance()
+	n.lifecycle.merges.report()
 	n.leading.proposer.propose()
 	n.loop.groups.Drain()
 	n.leading.proposer.propose() // commands that the committed entries have unblocked

@@ -69,7 +69,7 @@ type outboundRequest struct {
 	node   kv.NodeID // node that the request was last sent to
 	find   bool      // the last message was a lookup of the partition's location
 	heard  bool      // the node was responding to heartbeats when the request was sent
-	moved  kv.Key    // transaction's anchor key, being looked up after a split moved it
+	moved  kv.Key    // key that is being looked up, because a split or a merge has moved it
 	hops   int
 	err    *kv.Error // why the request failed
 }
@@ -347,6 +347,9 @@ func (c *outboundRequests) receive(from kv.NodeID, d *RemoteResponse) {
 	}
 	if d.Err.Kind == kv.Unavailable {
 		c.forgetLeader(p, from)
+	}
+	if c.followMerge(x, d.Err) {
+		return
 	}
 	node, find, err := c.next(x, d.Err)
 	switch {

@@ -81,7 +81,6 @@ func (x *rewrite) engine(id []byte, records *core.Records) error {
 // removeReplicas deletes the state of the replicas that are not in the plan and writes their
 // tombstones. It keeps their data.
 func (x *rewrite) removeReplicas(all []*replay) error {
-	noKeys := kv.Span{Start: kv.Key{0}, End: kv.Key{0}}
 	x.old = map[kv.PartitionID]*mvcc.ReplicaState{}
 	for _, r := range all {
 		p := r.Descriptor.Partition
@@ -89,7 +88,7 @@ func (x *rewrite) removeReplicas(all []*replay) error {
 			continue
 		}
 		x.old[p] = &r.state
-		if err := cmp.Or(x.batch.DeleteReplica(p, noKeys), x.batch.PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(r.ID)))); err != nil {
+		if err := deleteState(x.batch, p, r.ID); err != nil {
 			return err
 		}
 	}
@@ -173,7 +172,7 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 	}
 	defer reader.Close()
 	return cmp.Or(reader.Locks(span, func(l *mvcc.Lock) (err error) {
-		if x.parts[l.Partition] == nil {
+		if x.parts[l.Partition] == nil && !x.hasSuccessor(&l.Attempt) {
 			_, _, err = x.batch.TakeLock(l.Key, l.Strength, l.ID)
 		}
 		return err
@@ -188,6 +187,13 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 		}
 		return x.batch.ReplaceRecord(r)
 	}))
+}
+
+// hasSuccessor reports whether a later partition has a transaction's anchor key, and so its outcome.
+func (x *rewrite) hasSuccessor(a *kv.Attempt) bool {
+	return x.plan.Core.Version >= kv.VersionMerges && slices.ContainsFunc(x.plan.Partitions, func(p recovery.Partition) bool {
+		return p.Descriptor.Partition > a.Partition && p.Descriptor.Span.Contains(a.Anchor)
+	})
 }
 
 // log writes tombstones for the removed replicas and starts the logs of the new ones.

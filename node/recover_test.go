@@ -135,6 +135,9 @@ func (d *survivorDisk) content() string {
 	var out []string
 	for i := range states {
 		x := &states[i].Descriptor
+		if states[i].MergingInto != 0 {
+			out = append(out, "frozen")
+		}
 		_, _, err := reconcile(s.Groups.Find(x.Partition), &states[i])
 		if d.must(err); x.Partition != kv.SystemPartition {
 			out = append(out, fmt.Sprintf("%dx%d", x.Partition, len(x.Replicas)))
@@ -168,6 +171,7 @@ func TestRecoverStores(t *testing.T) {
 	grown.Replicas, grown.NextReplica, grown.Generation = append(grown.Replicas, kv.Replica{ID: 4, Node: 4, Role: kv.RoleLearner}), 5, 2
 	add, swap, leave := changeEntry(replication.AddLearner(4, grown)), changeEntry(replication.Swap(4, 1, grown)), changeEntry(&raftpb.ConfChangeV2{})
 	cut := changeEntry(replication.Cut(wholeKeyspace().Split(userKey('m'), 3)))
+	freeze := changeEntry(replication.Freeze(wholeKeyspace(), 9))
 	type logs = [][]wal.Append // by node
 	for _, c := range []struct {
 		name   string
@@ -187,6 +191,7 @@ func TestRecoverStores(t *testing.T) {
 			's', "2x1 lock-k r s record-of-1",
 		},
 		{"a split at the end of the log", logs{{groupLog(2, 1, a, x, cut)}}, 'a', "2x1 3x1 a x"},
+		{"a frozen majority gets a new group", logs{{groupLog(2, 3, a, freeze)}, {groupLog(2, 3, a, freeze)}}, 'a', "2x1 a|"},
 		{"the new half has a log and no state yet", logs{{groupLog(2, 1, x, cut, b), groupLog(3, 1, y)}}, 'b', "2x1 3x1 b x y"},
 		{"a survivor has missed the split", logs{{groupLog(2, 2, x)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 0, "|2x1 3x1 x y"},
 		{"each has the better log of one half", logs{{groupLog(2, 1, x, cut, b)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 'b', "2x1 b|3x1 x y"},

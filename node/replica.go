@@ -69,6 +69,7 @@ func (x *applying) add(a *Apply, sign int) {
 // applied is the event loop's summary of a replica's applied state.
 type applied struct {
 	gc, horizon   kv.Timestamp
-	flushed       kv.LogIndex // applied index known to be durable
-	mvcc.Counters             // size counters as last measured
+	flushed       kv.LogIndex    // applied index known to be durable
+	mergingInto   kv.PartitionID // the merge for which the replica is frozen, or 0
+	mvcc.Counters                // size counters as last measured
 }

@@ -170,6 +170,7 @@ func (s *snapshots) installed(a *Apply) {
 	r.sizing.known, r.garbage.review, r.garbage.full = false, 0, false
 	s.sizes.changed(r)
 	s.loop.groups.Installed(r.group, conf, a.state.Descriptor.Clone())
+	s.loop.freezeApplied(r, 0)
 	if to := r.group.LeaderNode(); to != 0 {
 		s.loop.send(to, Message{Digest: &Digest{Partition: r.group.Partition(), Index: a.state.Applied, Replica: r.group.Replica()}})
 	}

@@ -25,7 +25,8 @@ type Birth struct {
 
 // logOnly holds the replicas that, at startup, existed in the log with a term past the initial one
 // but did not exist in the engine. They may have voted, so they must never be recreated. They
-// resume when their split entry is reapplied.
+// resume when their split entry is reapplied. It also holds the replicas that a merge has stopped,
+// until they are dropped.
 type logOnly struct {
 	groups      map[kv.PartitionID]*wal.GroupState
 	recordsLost bool // some log records are lost, so the list of log-only replicas may be incomplete
@@ -48,8 +49,8 @@ func (u *logOnly) refs() (refs []core.ReplicaRef) {
 	return refs
 }
 
-// justSplitOff reports whether s is the state that a split entry wrote for a new replica, with no
-// entries applied since.
+// justSplitOff reports whether s is the state that a split or a merge wrote for a new replica, with
+// no entries applied since.
 func justSplitOff(s *mvcc.ReplicaState) bool {
 	return s.Applied == firstIndex && s.AppliedTerm > firstTerm
 }

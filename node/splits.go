@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -35,6 +37,7 @@ type split struct {
 	until    kv.Instant  // deadline for sampling keys, or for the writes in progress to finish
 	sample   keySample   // used in the sampling phase
 	proposed kv.LogIndex // upper bound on the split entry's index; 0 if not known yet
+	freezes  bool        // all keys are drained, and the entry freezes them for the merge with the ID New
 }
 
 type splitPhase uint8
@@ -53,24 +56,16 @@ const (
 
 // begin handles a split order. The core repeats the order until the split is done.
 func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
-	r := s.loop.replicas[o.Partition]
-	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.group.Descriptor().Generation != o.Generation {
-		return
-	}
-	// A real split replaces an order that only samples the requests (New == 0).
-	if x := r.split; x != nil && (x.New != 0 || o.New == 0) {
-		return
-	}
-	x := &split{SplitOrder: *o, rep: r, core: from}
-	r.split, s.all = x, append(s.all, x)
+	x := s.admit(from, o)
 	switch {
+	case x == nil:
 	case len(o.At) > 0:
 		s.drain(x, o.At)
 	case o.ByLoad:
 		x.phase, x.until = splitSampling, s.loop.now+sampleTime
 	default:
 		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{
-			partition: o.Partition, rep: r, middle: &middle{of: x}, args: mvcc.GCArgs{Span: r.group.Descriptor().Span},
+			partition: o.Partition, rep: x.rep, middle: &middle{of: x}, args: mvcc.GCArgs{Span: x.rep.group.Descriptor().Span},
 		})
 	}
 }
@@ -82,6 +77,21 @@ func (x *split) drainLimit() kv.Instant {
 		return 3 * drainMax
 	}
 	return drainMax
+}
+
+// admit registers a split, or returns nil if this loop cannot follow the order now.
+func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
+	r := s.loop.replicas[o.Partition]
+	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.applied.mergingInto != 0 || r.group.Descriptor().Generation != o.Generation {
+		return nil
+	}
+	// A real split replaces an order that only samples the requests (New == 0).
+	if x := r.split; x != nil && (x.New != 0 || o.New == 0) {
+		return nil
+	}
+	x := &split{SplitOrder: *o, rep: r, core: from}
+	r.split, s.all = x, append(s.all, x)
+	return x
 }
 
 // middle is the result of a search for a split key: the key that halves the partition's bytes, or
@@ -107,7 +117,7 @@ func (s *splits) measured(m *middle, err error) {
 }
 
 func (s *splits) drain(x *split, at kv.Key) {
-	if span := x.rep.group.Descriptor().Span; x.New == 0 || !span.Contains(at) || bytes.Equal(at, span.Start) {
+	if span := x.rep.group.Descriptor().Span; x.New == 0 || !span.Contains(at) || bytes.Equal(at, span.Start) && !x.freezes {
 		s.decline(x, kv.SkewNone, nil)
 		return
 	}
@@ -154,11 +164,22 @@ func (s *splits) cut(x *split) {
 		}
 		return
 	}
-	if g.HandsOver() || g.ProposeConf(replication.Cut(g.Descriptor().Split(x.At, x.New))) != nil {
+	if g.HandsOver() || g.ProposeConf(x.entry()) != nil {
 		s.end(x, nil) // the core will repeat the order
 		return
 	}
 	x.phase = splitCutting
+	if x.freezes {
+		x.rep.timestamped.Freeze()
+	}
+}
+
+func (x *split) entry() *raftpb.ConfChangeV2 {
+	d := x.rep.group.Descriptor()
+	if x.freezes {
+		return replication.Freeze(d, x.New)
+	}
+	return replication.Cut(d.Split(x.At, x.New))
 }
 
 // announce sends a Birth message for each replica that r's splits have created, so that the owning

@@ -48,6 +48,7 @@ const (
 	wireUpkeep         byte = 28 // a Retain with additional fields
 	wireChecksum       byte = 29 // this and the following kinds: since version 10
 	wireProgress       byte = 30
+	wireFrozen         byte = 35
 )
 
 const (
@@ -118,6 +119,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return kv.AppendBytes(words(append(b, wireSplitDeclined), uint64(d.Partition), uint64(d.Skew)), d.Key)
 	case m.Birth != nil:
 		return append(words(append(b, wireBirth), uint64(m.Birth.Partition)), flag(m.Birth.First), flag(m.Birth.Again))
+	case m.Frozen != nil:
+		return words(append(b, wireFrozen), uint64(m.Frozen.Partition), uint64(m.Frozen.Into), uint64(m.Frozen.Term))
 	case m.Transactions != nil:
 		return appendTransactionReport(append(b, wireTransactions), m.Transactions)
 	case m.Checksum != nil:
@@ -257,6 +260,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
 	case wireBirth:
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
+	case wireFrozen:
+		m.Frozen = &core.FreezeReport{Partition: kv.PartitionID(word(d)), Into: kv.PartitionID(word(d)), Term: kv.Term(word(d))}
 	case wireTransactions:
 		m.Transactions = decodeTransactionReport(d)
 	case wireChecksum:

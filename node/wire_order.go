@@ -19,6 +19,8 @@ const (
 	orderCompare byte = 9 // since version 10
 	orderStop    byte = 10
 	orderLearner byte = 11 // an orderChange with Learner set
+	orderFreeze  byte = 12
+	orderConvert byte = 13
 )
 
 func appendOrder(b []byte, o *core.Order) []byte {
@@ -37,6 +39,13 @@ func appendOrder(b []byte, o *core.Order) []byte {
 		return kv.AppendString(words(append(b, kind), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
 	case o.MoveLeader != nil:
 		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
+	case o.Freeze != nil:
+		f := o.Freeze
+		return append(words(append(b, orderFreeze), uint64(f.Partition), uint64(f.Generation), uint64(f.Into)), flag(f.Thaw))
+	case o.Convert != nil:
+		c := o.Convert
+		b = words(append(b, orderConvert), uint64(c.Partition), uint64(c.Lower), uint64(c.Upper), uint64(c.Term))
+		return kv.AppendDescriptor(append(b, flag(c.First), flag(c.Damaged)), c.Merged)
 	case o.Seal != nil:
 		return words(append(b, orderSeal), uint64(o.Seal.Partition), uint64(o.Seal.Generation))
 	case o.Settle != nil:
@@ -67,6 +76,13 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.ChangeReplicas.Reason, o.ChangeReplicas.Learner = d.String(kv.LocalityBytesMax), kind == orderLearner
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
+	case orderFreeze:
+		o.Freeze = &core.FreezeOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Into: kv.PartitionID(word(d)), Thaw: d.Byte() == 1}
+	case orderConvert:
+		o.Convert = &core.ConvertOrder{
+			Partition: kv.PartitionID(word(d)), Lower: kv.PartitionID(word(d)), Upper: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
+			First: d.Byte() == 1, Damaged: d.Byte() == 1, Merged: d.Descriptor(),
+		}
 	case orderSeal:
 		o.Seal = &core.SealOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d))}
 	case orderCompare:

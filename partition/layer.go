@@ -34,6 +34,8 @@ type distributedLayer interface {
 	// anchoredIn returns a description of one transaction whose record is in the span, or "" if
 	// there is none.
 	anchoredIn(s kv.Span) string
+	// calledKey implements Partition.CalledKey.
+	calledKey(token uint64) kv.Key
 	blocks(id kv.TxID) bool
 	lockedBelow(g kv.Timestamp) bool
 	// markInMemoryLocks makes the given advance of the closed timestamp wait for the transactions

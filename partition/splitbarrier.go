@@ -15,6 +15,7 @@ type splitBarrier struct {
 	phase    barrierPhase
 	keys     kv.Span
 	splitOff []*kv.Descriptor // most recently split-off partitions, for redirects
+	frozen   bool             // with barrierShut: all keys are blocked, for a merge
 }
 
 type barrierPhase uint8
@@ -64,6 +65,7 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 		return
 	}
 	l.barrier.phase = barrierOpen
+	l.barrier.frozen = false
 	if upper != nil {
 		l.barrier.splitOff = append([]*kv.Descriptor{upper}, l.barrier.splitOff[:min(len(l.barrier.splitOff), splitOffMax-1)]...)
 	}
@@ -92,6 +94,8 @@ func (l *leader) mustPark(q *kv.Request) bool {
 	switch {
 	case l.barrier.phase == barrierOpen || !touches(q, l.barrier.keys):
 		return false
+	case l.barrier.frozen && (q.Prepare != nil || q.Outcome != nil && q.Outcome.Ask != kv.AskFinal):
+		return false // the other partition of the merge may need the response to drain (rule X12)
 	case l.barrier.phase == barrierShut:
 		return true
 	case q.Commit != nil:
@@ -104,7 +108,7 @@ func (l *leader) mustPark(q *kv.Request) bool {
 // deadlock: its transaction holds locks elsewhere, which may block the transactions that the split
 // is waiting for.
 func (g *splitBarrier) refuses(q *kv.Request) bool {
-	return g.phase == barrierDraining && touches(q, g.keys)
+	return g.frozen || g.phase == barrierDraining && touches(q, g.keys)
 }
 
 // parkReads parks the reads of the split-off keys that have not been handed to the engine yet. Such

@@ -200,3 +200,40 @@ func TestRecoveriesReuseNoRevision(t *testing.T) {
 		t.Errorf("recoveries a minute apart jump from %d to %d and %d", from, first, second)
 	}
 }
+
+// TestMergeInProgress recovers while the frozen partitions 2 and 3 are being merged into partition 4.
+func TestMergeInProgress(t *testing.T) {
+	lower, upper := onFirstThree(2, 1).Split(key(5), 3)
+	merged := onFirstThree(4, 1)
+	for _, c := range []struct {
+		recorded  bool // the core's records have the merge
+		converted int  // number of survivors that have partition 4
+		want      string
+	}{
+		{false, 0, "2 regroup 2@1, 3f regroup 3@1"},
+		{true, 0, "4 salvage 2@1, 3f regroup 3@1"},
+		{false, 1, "4 salvage 4@1"},
+		{true, 1, "4 salvage 4@1"},
+		{false, 2, "4 keep 4@1"},
+	} {
+		stores := newWorld(0).describe(1, 2)
+		for i, s := range stores {
+			held := []*kv.Descriptor{lower, upper}
+			if i < c.converted {
+				held = []*kv.Descriptor{merged}
+			}
+			s.Replicas = s.Replicas[:1]
+			for _, d := range held {
+				r := state{desc: d, replica: kv.ReplicaID(i + 1), index: 5}.described()
+				r.Changing = d != merged
+				s.Replicas = append(s.Replicas, r)
+			}
+			if s.Core.Partitions = append(s.Core.Partitions[:1], *lower, *upper); c.recorded {
+				s.Core.Partitions = append(s.Core.Partitions[:1], *merged)
+			}
+		}
+		if got := summary(mustMake(t, stores)); got != c.want {
+			t.Errorf("%+v: %q", c, got)
+		}
+	}
+}

@@ -65,8 +65,8 @@ func (p *planner) partitions() {
 // pieces assigns each key to the best replica that contains it. A new piece starts wherever that
 // replica changes or a known partition starts.
 func (p *planner) pieces() (pieces []piece) {
-	starts := p.starts()
 	bounds := p.bounds()
+	starts := p.starts(bounds)
 	index := func(k kv.Key) int {
 		i, _ := slices.BinarySearch(bounds, string(k))
 		return i
@@ -94,16 +94,21 @@ func (p *planner) pieces() (pieces []piece) {
 }
 
 // starts returns the partitions that are known to exist, indexed by start key. A partition's start
-// key never changes.
-func (p *planner) starts() map[string]kv.PartitionID {
-	starts := map[string]kv.PartitionID{string(kv.SystemSpan().Start): kv.SystemPartition}
-	for i := range p.records {
-		starts[string(p.records[i].Span.Start)] = p.records[i].Partition
-	}
+// key never changes, so it was merged if a partition with a higher ID has had that key.
+func (p *planner) starts(bounds []string) map[string]kv.PartitionID {
+	known := slices.Clone(p.records)
 	for _, r := range p.replicas {
 		if !r.Tentative() {
-			starts[string(r.Descriptor.Span.Start)] = r.Descriptor.Partition
+			known = append(known, r.Descriptor)
 		}
+	}
+	slices.SortFunc(known, func(a, b kv.Descriptor) int { return cmp.Compare(a.Partition, b.Partition) })
+	starts := map[string]kv.PartitionID{string(kv.SystemSpan().Start): kv.SystemPartition}
+	for _, d := range known {
+		for i, _ := slices.BinarySearch(bounds, string(d.Span.Start)); bounds[i] < string(d.Span.End); i++ {
+			delete(starts, bounds[i])
+		}
+		starts[string(d.Span.Start)] = d.Partition
 	}
 	return starts
 }

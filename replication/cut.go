@@ -1,6 +1,8 @@
 package replication
 
 import (
+	"encoding/binary"
+
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/kvd-db/kvd/kv"
@@ -25,12 +27,37 @@ func SplitOff(cc *raftpb.ConfChangeV2) *kv.Descriptor {
 	return nil
 }
 
+// Freeze returns the entry that freezes a partition for the merge with the given ID, or thaws it if
+// into is 0. Like a split entry, it changes no member. It differs from one by naming no replica.
+func Freeze(d *kv.Descriptor, into kv.PartitionID) *raftpb.ConfChangeV2 {
+	next := d.Clone()
+	next.Generation++
+	cc := change(next, raftpb.ConfChangeTransitionAuto, single(raftpb.ConfChangeUpdateNode, 0))
+	cc.Context = binary.BigEndian.AppendUint64(cc.Context, uint64(into))
+	return cc
+}
+
+// MergingInto returns the ID that was passed to Freeze. ok is false if cc is another kind of change.
+func MergingInto(cc *raftpb.ConfChangeV2) (into kv.PartitionID, ok bool) {
+	if _, _, err := decodeContext(cc); err != nil || !isFreeze(cc) {
+		return 0, false
+	}
+	return kv.PartitionID(binary.BigEndian.Uint64(cc.Context[len(cc.Context)-8:])), true
+}
+
+func isFreeze(cc *raftpb.ConfChangeV2) bool {
+	cs := cc.GetChanges()
+	return len(cs) == 1 && cs[0].GetType() == raftpb.ConfChangeUpdateNode && cs[0].GetNodeId() == 0
+}
+
 // decodeContext decodes the Context of a configuration change: the group's next descriptor and, for
 // a split entry, the descriptor of the new partition.
 func decodeContext(cc *raftpb.ConfChangeV2) (next, upper *kv.Descriptor, err error) {
 	d := kv.NewDecoder("descriptor", cc.GetContext())
 	next = d.Descriptor()
-	if cs := cc.GetChanges(); len(cs) == 1 && cs[0].GetType() == raftpb.ConfChangeUpdateNode {
+	if isFreeze(cc) {
+		d.Uint64()
+	} else if cs := cc.GetChanges(); len(cs) == 1 && cs[0].GetType() == raftpb.ConfChangeUpdateNode {
 		upper = d.Descriptor()
 	}
 	return next, upper, d.Finish()

@@ -241,6 +241,9 @@ func (g *Group) apply(m *raftpb.Message) {
 		if confs[i] = g.reconfigure(cc); confs[i] == nil {
 			return // the change is invalid, and the replica has stopped
 		}
+		if isFreeze(cc) { // the merge waits until every follower knows the commit index
+			g.lead.appends.sendDeferred()
+		}
 		if SplitOff(cc) != nil {
 			g.splitCommitted(kv.LogIndex(e.GetIndex()))
 		}

@@ -153,7 +153,7 @@ func (svc *adminService) Transactions(ctx context.Context, m *kvpb.TransactionsR
 
 // Split implements kvpb.AdminServer.
 func (svc *adminService) Split(ctx context.Context, m *kvpb.SplitRequest) (*kvpb.TopologyResponse, error) {
-	q := &kv.AdminRequest{Split: &kv.Split{Keyspace: m.GetKeyspace(), Key: m.GetKey()}}
+	q := &kv.AdminRequest{Split: &kv.Split{Keyspace: m.GetKeyspace(), Key: m.GetKey(), MergeAt: m.GetMergeAt()}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.Topology { return r.Topology }, wire.TopologyMessage))
 }
 

@@ -91,6 +91,7 @@ var settings = []setting{
 	duration("drain-timeout", "10s", "how long a shutdown waits for leadership transfers, and then again for in-flight calls", func(c *config, d time.Duration) { c.host.Timing.Drain = d }),
 	duration("slow-request", "100ms", "latency above which a request is logged and recorded for kvcli slow", func(c *config, d time.Duration) { c.host.Timing.SlowRequest = d }),
 	duration("dead-after", "5m", "how long a node may be unresponsive before its replicas are rebuilt on other nodes", func(c *config, d time.Duration) { c.host.Timing.Core.DeadAfter = d }),
+	durationOrOff("merge-after", "10m", "how long small neighboring partitions must be idle before they merge; \"off\" disables automatic merges. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.MergeAfter = d }),
 	durationOrOff("compare-interval", "24h", "interval of the background consistency check, which compares the replicas of each partition and rebuilds one that differs from the majority; \"off\" disables it. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.CompareEvery = d }),
 	duration("retention", "1h", "how long old versions are kept in keyspaces that set no retention of their own; at least 10m", func(c *config, d time.Duration) { c.host.Retention = d }),
 	duration("hold-max", "24h", "longest time for which an open snapshot protects its versions from garbage collection. The value on the core's leader applies", func(c *config, d time.Duration) { c.host.Timing.Core.HoldMax = d }),

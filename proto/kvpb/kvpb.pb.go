@@ -5962,7 +5962,8 @@ func (x *LockStatus) GetWaiters() int64 {
 type SplitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keyspace      string                 `protobuf:"bytes,1,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"` // the first user key of the upper half
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                        // the first user key of the upper half
+	MergeAt       []byte                 `protobuf:"bytes,3,opt,name=merge_at,json=mergeAt,proto3" json:"merge_at,omitempty"` // instead of key: the boundary to remove
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6007,6 +6008,13 @@ func (x *SplitRequest) GetKeyspace() string {
 func (x *SplitRequest) GetKey() []byte {
 	if x != nil {
 		return x.Key
+	}
+	return nil
+}
+
+func (x *SplitRequest) GetMergeAt() []byte {
+	if x != nil {
+		return x.MergeAt
 	}
 	return nil
 }
@@ -7884,10 +7892,11 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x1c\n" +
 	"\texclusive\x18\x03 \x01(\bR\texclusive\x12\x18\n" +
-	"\awaiters\x18\x04 \x01(\x03R\awaiters\"<\n" +
+	"\awaiters\x18\x04 \x01(\x03R\awaiters\"W\n" +
 	"\fSplitRequest\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\tR\bkeyspace\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"8\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12\x19\n" +
+	"\bmerge_at\x18\x03 \x01(\fR\amergeAt\"8\n" +
 	"\x0eSetDutyRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x12\n" +
 	"\x04duty\x18\x02 \x01(\rR\x04duty\"\x11\n" +

@@ -87,7 +87,7 @@ func explainUnimplemented(err error, action string) error {
 func callSince8(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts []grpc.CallOption) (*kv.AdminResponse, error) {
 	switch {
 	case q.Split != nil:
-		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key}, opts...)
+		m, err := c.Split(ctx, &kvpb.SplitRequest{Keyspace: q.Split.Keyspace, Key: q.Split.Key, MergeAt: q.Split.MergeAt}, opts...)
 		return &kv.AdminResponse{Topology: TopologyOf(m)}, err
 	case q.NodeStatus != nil:
 		return callLifetime(ctx, c, q.NodeStatus.Lifetime, opts)

@@ -1,0 +1,148 @@
+package core
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// freeze has all sound replicas confirm a freeze.
+func (f *fakeCluster) freeze(o *FreezeOrder) {
+	if p := f.parts[o.Partition]; p != nil && !o.Thaw && p.desc.Generation == o.Generation {
+		for _, r := range p.desc.Replicas {
+			if f.sound(o.Partition, r) {
+				f.m.Frozen(r.Node, FreezeReport{Partition: o.Partition, Into: o.Into, Term: 9})
+			}
+		}
+	}
+}
+
+func (f *fakeCluster) convert(id kv.NodeID, o *ConvertOrder) {
+	if lower := f.parts[o.Lower]; lower != nil {
+		f.parts[o.Merged.Partition] = &fakePart{desc: o.Merged, term: o.Term, bytes: lower.bytes + f.parts[o.Upper].bytes}
+		delete(f.parts, o.Lower)
+		delete(f.parts, o.Upper)
+	}
+	r, _ := o.Merged.ReplicaOn(id)
+	f.make(id, f.nodes[id], ReplicaRef{o.Merged.Partition, r.ID})
+}
+
+func (f *fakeCluster) merge(key string) RequestID {
+	return f.admin(&kv.AdminRequest{Split: &kv.Split{Keyspace: "default", MergeAt: []byte(key)}})
+}
+
+func (f *fakeCluster) defaultPartitions() []kv.PartitionInfo {
+	return f.m.Topology("default").Partitions
+}
+
+// swell makes partition 2 split for its size until the keyspace has n partitions, and then empties them.
+func (f *fakeCluster) swell(n int) {
+	f.parts[2].bytes = int64(n-len(f.defaultPartitions())+1) * PartitionBytesDefault
+	f.until(5*time.Minute, "the splits", func() bool { return len(f.defaultPartitions()) == n })
+	for _, p := range f.parts {
+		p.bytes = 0
+	}
+}
+
+// TestIdlePartitionsMerge checks that partitions which the balancer has scattered merge within one idle
+// period, keep a voter in each zone, and stop at an explicit boundary.
+func TestIdlePartitionsMerge(t *testing.T) {
+	const idle = 2 * time.Minute
+	for _, replicas := range []int{3, 5} {
+		f := newFakeCluster(t, Options{Self: 1, MergeAfter: idle})
+		f.found(2*replicas, replicas, func(i int) string { return fmt.Sprint("zone=", i%replicas) })
+		f.m.lead.env.propose(&raiseVersion{Version: kv.VersionNewest})
+		f.run(5 * time.Second)
+		f.reply(f.split("default", "m"))
+		f.swell(17)
+		f.m = loaded(t, f.opts, f, f.keys)
+		f.elect()
+		if f.run(idle - time.Second); len(f.defaultPartitions()) != 17 {
+			t.Fatal("partitions have merged before they were idle")
+		}
+		f.until(idle, "the merges", func() bool {
+			checkCovered(t, f.m.state)
+			for _, p := range f.defaultPartitions() {
+				zones := map[int]bool{}
+				for _, r := range p.Descriptor.Replicas {
+					zones[int(r.Node)%replicas] = true
+				}
+				if len(zones) != replicas {
+					t.Fatalf("%s has left a zone", descriptorString(p.Descriptor))
+				}
+			}
+			return len(f.defaultPartitions()) == 2
+		})
+		if !slices.ContainsFunc(f.m.state.events, func(e kv.Event) bool { return strings.Contains(e.Text, "about to merge") }) {
+			t.Error("no replica had to move")
+		}
+		if f.run(time.Minute); len(f.defaultPartitions()) != 2 || len(f.m.state.merges)+len(f.m.state.automatic) != 0 {
+			t.Fatalf("%d partitions, and the records %v and %v", len(f.defaultPartitions()), f.m.state.merges, f.m.state.automatic)
+		}
+		if r := f.reply(f.merge("m")); r.err != nil || len(f.defaultPartitions()) != 1 {
+			t.Errorf("a merge on request: %v", r.err)
+		}
+		f.wantHealthy()
+	}
+}
+
+func TestPartitionsThatStayApart(t *testing.T) {
+	for name, each := range map[string]func(*fakeCluster){
+		"nothing": func(*fakeCluster) {},
+		"off":     func(f *fakeCluster) { f.m.lead.env.opts.MergeAfter = -1 },
+		"large":   func(f *fakeCluster) { f.parts[2].bytes = PartitionBytesDefault / mergeShare },
+		"down":    func(f *fakeCluster) { f.nodes[3].alive = false },
+		"busy": func(f *fakeCluster) {
+			f.m.LoadReport(f.parts[2].leader, &LoadReport{Partitions: []PartitionLoad{{Partition: 2, Requests: idleRequests + 1}}})
+		},
+		"requested later": func(f *fakeCluster) { f.split("default", string(f.parts[2].desc.Span.End[kv.KeyspacePrefixBytes:])) },
+	} {
+		f := newest(t, 3, Options{MergeAfter: 5 * time.Second})
+		f.swell(2)
+		for i := 0; i < 20 && f.parts[2] != nil; i++ {
+			each(f)
+			f.run(time.Second)
+		}
+		if merged := f.parts[2] == nil; merged != (name == "nothing") {
+			t.Errorf("%s: merged is %v", name, merged)
+		}
+	}
+}
+
+func TestOlderBoundariesAreExplicit(t *testing.T) {
+	f := newFakeCluster(t, Options{Self: 1, MergeAfter: time.Second})
+	f.found(3, 3, func(int) string { return "" })
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionMerges - 1})
+	f.run(5 * time.Second)
+	f.swell(2)
+	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionMerges})
+	if f.run(30 * time.Second); len(f.defaultPartitions()) != 2 {
+		t.Error("a boundary from before the upgrade was removed")
+	}
+}
+
+func TestMergesRefused(t *testing.T) {
+	old := founded(t)
+	old.wantError(old.merge("m"), kv.Unavailable, "require cluster version 10")
+	f := newest(t, 3, Options{})
+	f.reply(f.split("default", "m"))
+	f.parts[2].bytes = PartitionBytesDefault
+	f.run(15 * time.Second)
+	f.wantError(f.merge("m"), kv.Limit, "split again")
+	f.parts[2].bytes = 0
+	f.run(time.Second)
+	f.nodes[3].alive = false
+	f.wantError(f.merge("m"), kv.Aborted, "nodes [3] were not ready")
+	f.wantError(f.merge("m"), kv.Aborted, "node 3 is not responding")
+
+	f.elect()
+	f.m.Frozen(3, FreezeReport{Partition: 2, Into: 4})
+	f.m.Frozen(3, FreezeReport{Partition: 2, Into: 5}) // a later leader may have begun this merge
+	if len(f.orders) != 1 || *f.orders[0].order.Freeze != (FreezeOrder{Partition: 2, Into: 4, Thaw: true}) {
+		t.Errorf("late reports of freezes caused the orders %+v", f.orders)
+	}
+}
