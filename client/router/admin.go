@@ -195,7 +195,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		}
 		if ctx.Err() != nil || !r.pause(ctx, failures) {
 			if maybeDone && q.Split != nil {
-				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
+				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
 			return nil, r.contextError(ctx, err)
 		}

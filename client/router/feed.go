@@ -109,6 +109,11 @@ func (f *Feed) Next() ([]kv.Changed, *kv.Error) {
 			}
 		case mark.UnixMillis() >= f.told.UnixMillis()+feedMarkEvery.Milliseconds():
 			f.told = mark
+			f.router.mu.Lock()
+			if f.merged.Join(&f.router.session.Map) {
+				clear(f.busy)
+			}
+			f.router.mu.Unlock()
 			return nil, nil
 		default:
 			if err := f.wait(nil); err != nil {

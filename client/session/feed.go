@@ -95,6 +95,26 @@ func (f *Feed) Answered(p *FeedPlace, sent *kv.Scan, a *kv.Response) {
 	p.page = min(max(feedPageGrowth*size, feedWaitBytesMin), f.bytes)
 }
 
+// Join replaces neighboring spans that m places in one partition by a single span, and reports whether
+// there were any. The feed of a queue would otherwise keep polling for every partition that it has seen.
+// Spans without buffered changes have none above the feed's mark, so the lower mark repeats nothing.
+func (f *Feed) Join(m *Map) bool {
+	var kept []*FeedPlace
+	for _, p := range f.places {
+		if n := len(kept) - 1; n >= 0 && len(kept[n].changes)+len(p.changes) == 0 && bytes.Equal(kept[n].Span.End, p.Span.Start) {
+			both := kv.Span{Start: kept[n].Span.Start, End: p.Span.End}
+			if at, ok := m.Find(both.Start, false); ok && at.Descriptor.Span.ContainsSpan(both) {
+				kept[n] = &FeedPlace{Span: both, mark: min(kept[n].mark, p.mark), page: f.bytes}
+				continue
+			}
+		}
+		kept = append(kept, p)
+	}
+	joined := len(kept) < len(f.places)
+	f.places = kept
+	return joined
+}
+
 // Mark returns the feed's resolved timestamp, which is the lowest of all its spans.
 func (f *Feed) Mark() kv.Timestamp {
 	lowest := f.places[0].mark

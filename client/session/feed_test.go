@@ -75,6 +75,7 @@ func TestFeedMerges(t *testing.T) {
 		after := 10 + kv.Timestamp(w.rng.Uint64N(uint64(w.now)-9))
 		f := session.NewFeed([]kv.Span{{Start: kv.Key("a"), End: kv.Key("k")}, {Start: kv.Key("k"), End: kv.Key("z")}}, after, false)
 		var got []kv.Changed
+		s := session.New(rand.New(rand.NewPCG(seed, 2)))
 		var late []asked
 		for round := 0; round < 200 || f.Mark() < w.now; round++ {
 			if w.rng.IntN(3) == 0 && round < 200 {
@@ -83,6 +84,11 @@ func TestFeedMerges(t *testing.T) {
 			for all := f.Next(); all != nil; all = f.Next() {
 				got = append(got, all...)
 			}
+			if round == 100 && seed%2 == 0 { // the partitions below "q" merge
+				w.bounds = []byte("q")
+				s.Map.LearnDescriptor(&kv.Descriptor{Partition: 9, Span: kv.Span{Start: kv.Key("a"), End: kv.Key("q")}})
+			}
+			f.Join(&s.Map)
 			places, upTo := f.Behind()
 			if len(places) == 0 {
 				places = f.Waiting()
@@ -106,6 +112,9 @@ func TestFeedMerges(t *testing.T) {
 		}
 		for all := f.Next(); all != nil; all = f.Next() {
 			got = append(got, all...)
+		}
+		if f.Join(&s.Map); len(f.Places()) != len(w.bounds)+1 {
+			t.Fatalf("seed %d: %d spans for the bounds %q", seed, len(f.Places()), w.bounds)
 		}
 		want := slices.DeleteFunc(slices.Clone(w.commits), func(c kv.Changed) bool { return c.Version <= after || c.Key[0] == 'z' })
 		if a, b := fmt.Sprint(got), fmt.Sprint(want); a != b {

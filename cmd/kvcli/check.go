@@ -50,6 +50,7 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 	}
 	l := c.list()
 	seen := map[kv.PartitionID]bool{kv.SystemPartition: true} // the core has no versions to compare
+	vanished := map[kv.PartitionID]bool{}
 	var differs, missing error
 	for {
 		due := slices.DeleteFunc(t.Partitions, func(p kv.PartitionInfo) bool { return seen[p.Descriptor.Partition] })
@@ -60,6 +61,10 @@ func (c *invocation) check(ctx context.Context, cmd *cobra.Command, s store.Stor
 			id, wanted := p.Descriptor.Partition, replicasWanted(t, p.Descriptor.Keyspace)
 			seen[id] = true
 			a, err := compare(ctx, s, id, wanted, touch)
+			if kv.KindOf(err) == kv.NotFound && !vanished[id] { // if it was merged, the next round lists its successor
+				vanished[id], seen[id] = true, false
+				continue
+			}
 			if err != nil {
 				return errors.Join(l.Close(), fmt.Errorf("partition %d: %w", id, err))
 			}

@@ -59,6 +59,7 @@ var examples = map[string][]string{
 	"check":         {"kvcli check"},
 	"move-replica":  {"kvcli move-replica 2 1 4   # partition 2, from node 1 to node 4"},
 	"split":         {"kvcli split user/m", "kvcli --keyspace words split h p"},
+	"merge":         {"kvcli merge user/m", "kvcli --keyspace words merge h p"},
 	"drain":         {"kvcli drain 3", "kvcli drain 3 --undo"},
 	"decommission":  {"kvcli decommission db4:7411", "kvcli decommission 4 --undo", "kvcli decommission 2 --lost --yes"},
 	"user add":      {"kvcli user add app"},

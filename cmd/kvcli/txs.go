@@ -151,6 +151,9 @@ func (c *invocation) queryLeaders(ctx context.Context, s store.Store, t *kv.Topo
 			ctx, cancel := c.within(ctx)
 			defer cancel()
 			a, err := s.Transactions(ctx, p)
+			if kv.KindOf(err) == kv.NotFound { // it was merged or dropped meanwhile
+				a, err = &kv.TransactionsAnswer{Partition: p}, nil
+			}
 			all[i] = leaderAnswer{a, cause(ctx, err)}
 		})
 	}

@@ -3,10 +3,12 @@ package backup
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -53,12 +55,12 @@ func (t *taker) resume(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		return nil, kv.Errorf(kv.Exists, "%s contains an unfinished backup that was started with other flags: use the same flags, or specify a new directory", dir)
 	}
 	t.notef("resuming the backup at %v", m.Timestamp)
-	return m, t.recoverBounds(m)
+	return m, t.recoverBounds(ctx, m)
 }
 
 // recoverBounds derives the bounds of a plan from its partition IDs. A partition keeps its start
-// key when it splits, and disappears only with its keyspace.
-func (t *taker) recoverBounds(m *manifest) error {
+// key when it splits, but disappears when it merges.
+func (t *taker) recoverBounds(ctx context.Context, m *manifest) error {
 	starts := map[kv.PartitionID][]byte{}
 	for _, p := range t.topology.Partitions {
 		starts[p.Descriptor.Partition] = stripKeyspace(p.Descriptor.Span.Start)
@@ -71,14 +73,33 @@ func (t *taker) recoverBounds(m *manifest) error {
 			t.skipDropped(m, k)
 			continue
 		}
-		for _, id := range k.Partitions {
-			if len(starts[id]) == 0 {
-				return kv.Errorf(kv.Exists, "%s contains an unfinished backup of partition %d, which does not exist: specify a new directory", m.dir, id)
+		if slices.ContainsFunc(k.Partitions, func(id kv.PartitionID) bool { return len(starts[id]) == 0 }) {
+			if err := t.replan(ctx, m, k); err != nil {
+				return err
 			}
+		}
+		for _, id := range k.Partitions {
 			k.Bounds = append(k.Bounds, starts[id])
 		}
 	}
 	return nil
+}
+
+// replan gives a keyspace the current partitions. It deletes the files of the old ranges first, so that
+// no run can take them for those of the new ones.
+func (t *taker) replan(ctx context.Context, m *manifest, k *keyspace) error {
+	t.notef("copying keyspace %q again: some of its partitions have merged", k.Name)
+	entries, err := m.dir.List(ctx)
+	for _, e := range entries {
+		if err == nil && ownName.MatchString(e.Name) && strings.HasPrefix(e.Name, fmt.Sprintf("%08x-", uint32(k.ID))) {
+			err = m.dir.Remove(ctx, e.Name)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	k.Partitions = describe(k.definition(), t.topology).Partitions
+	return m.dir.Replace(ctx, planName, m.public().encode())
 }
 
 // plan chooses the keyspaces to copy and the timestamp to copy them at.

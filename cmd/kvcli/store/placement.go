@@ -52,3 +52,9 @@ func (c *Client) Events(ctx context.Context, q kv.EventsQuery) ([]kv.Event, erro
 	all, err := c.client.Admin().Events(ctx, q)
 	return all, translate(nil, err)
 }
+
+// Merge merges the partition that begins at key with the one before it, and returns the result.
+func (c *Client) Merge(ctx context.Context, key []byte) (kv.PartitionInfo, error) {
+	p, err := c.client.Admin().Merge(ctx, key)
+	return p, translate(nil, err)
+}
