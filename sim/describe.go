@@ -53,6 +53,10 @@ func describe(m *node.Message) string {
 		return "report"
 	case m.Order != nil && m.Order.ChangeReplicas != nil:
 		return fmt.Sprintf("order %+v", *m.Order.ChangeReplicas)
+	case m.Order != nil && m.Order.Freeze != nil:
+		return fmt.Sprintf("order freeze %+v", *m.Order.Freeze)
+	case m.Frozen != nil:
+		return fmt.Sprintf("frozen %+v", *m.Frozen)
 	case m.Order != nil:
 		return "order"
 	case m.OrderDone != nil:

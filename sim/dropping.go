@@ -18,6 +18,7 @@ import (
 type dropping struct {
 	w       *World
 	force   float64 // share of the drops that are forced
+	merges  bool    // drops meet merges instead of splits
 	kept    []kv.Keyspace
 	doomed  []*doomed
 	writes  []*crossWrite
@@ -58,9 +59,15 @@ func dropScenarios() []*Scenario {
 		c.Script.Act = func(w *World) { w.startDropping(force) }
 		return c
 	}
+	merges := scenario("merge-drops", "drops during and after merges", 0)
+	merges.Script.Act = func(w *World) {
+		w.startDropping(0.4)
+		w.spaces.dropping.merges = true
+	}
 	return []*Scenario{
 		scenario("drops", "keyspaces that are dropped under transactions which also write to others", 0),
 		scenario("drops-forced", "drops, of which most are forced, and parallel commits whose coordinators crash", 0.8),
+		merges,
 	}
 }
 
@@ -128,10 +135,14 @@ func (x *dropping) drop(d *doomed) {
 	w.admin(&kv.AdminRequest{Status: &kv.StatusQuery{}}, final, func(a answer) {
 		forced := w.chance(x.force)
 		d.undrained = forced || a.admin.Status.Version < kv.VersionSeals
-		if w.chance(0.5) {
+		wait := 10 * ms
+		if x.merges {
+			wait <<= 2 + w.rng.IntN(7)
+			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, MergeAt: []byte("b")}})
+		} else if w.chance(0.5) {
 			w.askCore(&kv.AdminRequest{Split: &kv.Split{Keyspace: d.Name, Key: []byte("c")}})
 		}
-		w.after(w.upTo(10*ms), func() {
+		w.after(w.upTo(wait), func() {
 			asked := w.now
 			if forced { // a second administrator does not wait for the seals
 				w.after(w.between(2*ms, 20*ms), func() { w.askCore(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Force: d.Name}}) })

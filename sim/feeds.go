@@ -73,6 +73,9 @@ func (f *feeder) goOn() {
 	if f.asked > 0 {
 		return
 	}
+	if w.spaces.merging != nil {
+		f.merged.Join(&f.c.s.Map)
+	}
 	behind, upTo := f.merged.Behind()
 	for _, p := range behind {
 		f.asked++

@@ -76,7 +76,7 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 	}
 	raw := node.AppendMessage(nil, m)
 	n.w.trace.bytes(raw)
-	if n.w.traps.loss.drops(from, to, m) {
+	if n.w.traps.loss.drops(from, to, m) || n.w.spaces.merging.loses(to, m) {
 		return
 	}
 	if m.Raft != nil {

@@ -48,7 +48,7 @@ func (w *World) misplaced() string {
 	held := map[kv.NodeID]int{}
 	for _, x := range t.Partitions {
 		d := x.Descriptor
-		if n := len(d.Replicas); x.Leader == 0 || n != min(3, len(w.machines)) && d.Partition != kv.SystemPartition {
+		if n := len(d.Replicas); x.Leader == 0 || n != min(replicasOf(w.cfg), len(w.machines)) && d.Partition != kv.SystemPartition {
 			return fmt.Sprintf("partition %d has the leader %d and the replicas %v", d.Partition, x.Leader, d.Replicas)
 		}
 		for _, r := range d.Replicas {
@@ -75,7 +75,7 @@ func (m *machine) holds(d *kv.Descriptor, id kv.ReplicaID) bool {
 	}
 	term, _, _ := p.lease(d.Partition)
 	st, ok, _ := p.applier.engine.ReplicaState(d.Partition)
-	return ok && term > 0 && st.Replica == id && st.Applied > 0 && st.Descriptor.Generation == d.Generation && bytes.Equal(st.Descriptor.Span.End, d.Span.End)
+	return ok && term > 0 && st.Replica == id && st.Applied > 0 && st.MergingInto == 0 && st.Descriptor.Generation == d.Generation && bytes.Equal(st.Descriptor.Span.End, d.Span.End)
 }
 
 // coveredOnce checks that the partitions cover each keyspace without gaps or overlaps.

@@ -125,6 +125,7 @@ func (w *World) live() {
 	w.settleExpiring()
 	w.settleDrops()
 	w.upgraded()
+	w.spaces.merging.settle()
 	w.placed()
 	w.drained()
 	w.resolved()

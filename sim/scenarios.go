@@ -135,6 +135,7 @@ func scenarios() []*Scenario {
 		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},
 	}
 	all = append(all, splitScenarios()...)
+	all = append(all, mergeScenarios()...)
 	all = append(all, dropScenarios()...)
 	all = append(all, interleavedScenarios()...)
 	all = append(all, comparisonScenarios()...)

@@ -3,6 +3,7 @@ package sim
 import (
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -106,6 +107,8 @@ var smoke = []struct {
 	{"time-jumps-alone", []uint64{1}, 30 * time.Second, 0},
 	{"time-slow", []uint64{1}, 20 * time.Second, 0},
 	{"additions", []uint64{1}, 2 * time.Second, 0},
+	{"merge-traps", []uint64{1}, 8 * time.Second, 0},
+	{"merge-lost", []uint64{1}, 4 * time.Second, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds
@@ -139,6 +142,9 @@ func runSmoke(t *testing.T, row int) {
 		}
 		if c.Scenario.Process.Split != 0 && first.Counts["split"] == 0 {
 			t.Errorf("%s, seed %d: nothing was split", x.scenario, seed)
+		}
+		if strings.HasPrefix(x.scenario, "merge-") && first.Counts["merge"] == 0 {
+			t.Errorf("%s, seed %d: nothing was merged", x.scenario, seed)
 		}
 		if second := mustRun(t, c); second.Digest != first.Digest || second.Events != first.Events || second.Ops != first.Ops {
 			t.Errorf("%s, seed %d: the digests of two runs are %016x and %016x", x.scenario, seed, first.Digest, second.Digest)
@@ -174,7 +180,7 @@ func mustPass(t *testing.T, c Config) *Result {
 
 func TestScriptedScenarios(t *testing.T) {
 	skipIfShort(t)
-	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "members", "five-replicas"} {
+	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "members", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
 			t.Errorf("%s: %s", name, v)
 		}

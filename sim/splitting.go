@@ -113,7 +113,7 @@ func (w *World) splitAt(k kv.Keyspace, key []byte) {
 
 // noteBorn makes a new partition a target for faults when it elects its first leader after a split.
 func (w *World) noteBorn(id kv.PartitionID) {
-	if w.splits() && w.phase.endOf != 0 && id > w.traps.partitions[0] && !slices.Contains(w.traps.partitions, id) {
+	if w.splits() && w.phase.endOf != 0 && ofWorkload(w, id) && !slices.Contains(w.traps.partitions, id) {
 		w.traps.partitions = append(w.traps.partitions, id)
 		w.hist.counts["split"]++
 	}

@@ -32,6 +32,7 @@ type keyspaces struct {
 	revised      []*revisedSpace
 	gateways     [gateways]gateway
 	dropping     *dropping // nil unless the scenario drops keyspaces
+	merging      *merging
 }
 
 // phase tracks the progress of the run.
