@@ -177,6 +177,9 @@ conformance: ## compare all client interfaces with one model, on fresh seeds for
 mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-jobs=N runs N seeds at once
 	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
 
+bench-queue: ## pass a queue through 200 partitions, and count those that are left once it is idle
+	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/elastic
+
 elastic: ## upgrade a loaded cluster, grow it to five nodes and 64 partitions, lose one node and decommission another; prints throughput and p99 per phase
 	KVD_ELASTIC=long $(GO) test -timeout 20m -count=1 -v -run '^TestLife$$' ./test/elastic
 

@@ -66,7 +66,8 @@ func newSoak(t *testing.T, c *cluster.Cluster, seed uint64, load work) *soak {
 }
 
 // TestSoak runs transactions over several partitions while nodes are killed and paused and the network
-// between them is cut: their histories must be strictly serializable, and all outcomes true.
+// between them is cut, and partitions merge and split: their histories must be strictly serializable, and
+// all outcomes true.
 func TestSoak(t *testing.T) {
 	d, seed := soakTime(t), soakSeed(t)
 	if d == 0 {
@@ -76,7 +77,9 @@ func TestSoak(t *testing.T) {
 	load := StartTransactions(t, c, seed)
 	s := newSoak(t, c, seed, load)
 	load.Await(some)
+	stop := reshape(t, c)
 	s.run(d, processFaults, networkFaults)
+	stop()
 	load.Verify()
 	t.Log("faults: " + strings.TrimPrefix(fmt.Sprint(s.counts), "map"))
 }

@@ -192,3 +192,19 @@ func (r *run) administer() {
 		r.interruptCLI(r.peers(), args...)
 	}
 }
+
+// boundaries lie among the workload's keys. A round has at most one step for each.
+var boundaries = []string{"put/2", "pair/3", "put/5", "pair/7"}
+
+// addBoundaries splits the partitions that the round will merge.
+func (r *run) addBoundaries() {
+	r.awaitCLI(r.peers(), append([]string{"split", "--keyspace", keyspace}, boundaries...)...)
+}
+
+// beginMerge starts a merge that the step's mistake overtakes. It may fail. It draws no random number,
+// so the seeds keep their actions.
+func (r *run) beginMerge(step int) {
+	r.note("merge at %s", boundaries[step])
+	r.spawnCLI("merges", r.peers(), "merge", "--keyspace", keyspace, "--timeout=5s", boundaries[step])
+	time.Sleep(20 * time.Millisecond << ((r.seed + uint64(step)) % 5))
+}

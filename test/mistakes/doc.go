@@ -2,8 +2,8 @@
 // wrong cluster.
 //
 // A seed chooses kvd start or kvd etcd, one, three or five nodes, and rounds of actions. The actions
-// run on real processes, beside a workload and kvcli backup --follow. After each round, the operator
-// undoes the mistakes as the manual says. These are findings:
+// run on real processes, beside a workload, merges and kvcli backup --follow. After each round, the
+// operator undoes the mistakes as the manual says. These are findings:
 //
 //   - An acknowledged write is missing, a transaction is partly applied, or replicas differ.
 //   - A write of kvd's client or of kvcli reaches another cluster.

@@ -100,8 +100,10 @@ func (r *run) play() {
 			r.ran = append(r.ran, m.own)
 		}
 		r.reseed(i, 0)
+		r.addBoundaries()
 		for step := range 2 + r.rng.IntN(3) {
 			r.reseed(i, 2+step)
+			r.beginMerge(step)
 			r.drawAction().do(r)
 			r.putWithCLI()
 			r.linger()
