@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"sort"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -78,10 +79,9 @@ type Support struct {
 const allLoops = -1
 
 func (s *Support) pair(n kv.NodeID) *pair {
-	for _, p := range s.pairs {
-		if p.node == n {
-			return p
-		}
+	i := sort.Search(len(s.pairs), func(i int) bool { return s.pairs[i].node >= n })
+	if i < len(s.pairs) && s.pairs[i].node == n {
+		return s.pairs[i]
 	}
 	return nil
 }
