@@ -1,6 +1,10 @@
 package core
 
-import "github.com/kvd-db/kvd/kv"
+import (
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
 
 // RequestID identifies a pending admin request. The node assigns it.
 type RequestID uint64
@@ -39,6 +43,9 @@ type Grant struct {
 	First kv.Timestamp
 	Count uint32
 	Loop  int
+	// Pause is the time that the loop should leave between its batches. It is 0 unless the oracle
+	// is busy.
+	Pause time.Duration
 }
 
 // Order is an instruction from the core to a node. Orders are idempotent, and are repeated until

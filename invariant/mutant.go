@@ -216,6 +216,7 @@ const (
 	NewestAnyway    Mutant = "NewestAnyway"    // the client combines responses whose validity intervals do not overlap
 	NewestGoesOn    Mutant = "NewestGoesOn"    // a snapshot continues reading at the upper end of its first read's validity interval
 	BoundIgnored    Mutant = "BoundIgnored"    // the timestamp requested with the first read does not bound the snapshot
+	BoundPrefetched Mutant = "BoundPrefetched" // the node keeps a timestamp of one grant for a later client
 	BoundObserved   Mutant = "BoundObserved"   // the node returns its observed timestamp instead of a fresh one
 )
 

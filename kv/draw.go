@@ -13,3 +13,29 @@ func DrawRequest() *Request {
 func (q *Request) IsDraw() bool {
 	return q.Partition == SystemPartition && q.Scan != nil && q.Scan.Span.IsEmpty()
 }
+
+// IsLargeCluster reports whether a cluster has enough nodes to saturate its timestamp oracle. Such a
+// cluster trades latency for a lower load on the oracle (rules B6 and D13).
+func IsLargeCluster(registry []NodeInfo) bool {
+	missing := 16
+	for i := 0; i < len(registry) && missing > 0; i++ {
+		if !registry[i].Replaced {
+			missing--
+		}
+	}
+	return missing == 0
+}
+
+// VersionPacing is the first version in which a busy oracle asks nodes to pause between batches.
+const VersionPacing = 10
+
+// BatchedDrawRequest is like DrawRequest, but any node serves it, from its next batch of timestamp
+// requests. Nodes of release 0.3.0 treat it as a DrawRequest.
+func BatchedDrawRequest() *Request {
+	q := DrawRequest()
+	q.Scan.Reverse = true
+	return q
+}
+
+// IsBatchedDraw reports whether q was made by BatchedDrawRequest. IsDraw is then true as well.
+func (q *Request) IsBatchedDraw() bool { return q.IsDraw() && q.Scan.Reverse }

@@ -2,9 +2,8 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// clientDraws serves clients that request a timestamp from the core's leader (rule D13). The
-// requests of one event-loop iteration share a timestamp, which is allocated only after all of them
-// have arrived (rule B1).
+// clientDraws serves clients' timestamp requests (rule D13). The requests of one batch share a
+// timestamp, which is allocated only after all of them have arrived (rule B1).
 type clientDraws struct {
 	loop     *loop
 	requests *requests
@@ -13,11 +12,11 @@ type clientDraws struct {
 	asked    uint64 // number of admitted requests for which a timestamp has been requested
 }
 
-// admit queues a request. A node that does not lead the core redirects the client to the leader,
-// because fetching the timestamp itself would take a second round trip.
+// admit queues a request. If it is meant for the core's leader, another node redirects it, because
+// the client would otherwise keep paying for a second round trip.
 func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
-	case leader != c.loop.id.Node:
+	case leader != c.loop.id.Node && !req.IsBatchedDraw():
 		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d", leader)
 		e.Leader, e.Partition = leader, kv.SystemPartition
 		c.requests.reply(id, nil, e)

@@ -29,6 +29,7 @@ type coreReplica struct {
 	// earlyReports holds the reports from the same period. The next complete ones follow only after
 	// completeInterval, and the core cannot plan without them.
 	earlyReports []earlyReport
+	pacer        grantPacer
 }
 
 type earlyReport struct {
@@ -45,6 +46,7 @@ type earlyDraw struct {
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	c.machine.Lead(term)
 	c.form()
+	c.locator.announceElection()
 	early := c.early
 	c.early = nil
 	for _, e := range early {
@@ -120,6 +122,9 @@ func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
 func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
+	if to != c.loop.id.Node && kv.IsLargeCluster(c.locator.nodes) && c.loop.id.Version() >= kv.VersionPacing {
+		g.Pause = c.pacer.next(c.loop.now)
+	}
 	s := Send{To: to, Message: Message{Grant: &g}}
 	if !c.loop.cfg.QuorumReads {
 		guard, ok := c.loop.replicas[kv.SystemPartition].group.Guard()

@@ -176,11 +176,23 @@ func (o *coreLocator) redirect(to kv.NodeID) {
 	o.loop.send(to, Message{CoreHint: h})
 }
 
+// announceElection tells the nodes of a large cluster that this node now leads the core. Most of
+// them have no replica of it, and their search would wait a second for each dead voter (L78).
+func (o *coreLocator) announceElection() {
+	if !kv.IsLargeCluster(o.nodes) {
+		return
+	}
+	for _, n := range searchOrder(o.nodes, o.loop.id.Node) {
+		o.redirect(n)
+	}
+}
+
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
+	announced := h.Leader == from && kv.IsLargeCluster(o.nodes)
 	if l, trusted := o.byReplica(); trusted && l == from && h.Leader != from {
 		o.presumed, o.distrustedTerm = from, o.coreTerm()
 	}
-	if _, trusted := o.byReplica(); trusted || o.presumed != from {
+	if _, trusted := o.byReplica(); trusted || o.presumed != from && !announced {
 		return
 	}
 	o.answered, o.contact = false, o.loop.now

@@ -57,6 +57,9 @@ func (m *Message) Since() kv.Version {
 	if m.Progress != nil {
 		return kv.VersionIdentities
 	}
+	if m.Grant != nil && m.Grant.Pause != 0 {
+		return kv.VersionPacing
+	}
 	if m.Health != nil {
 		return kv.VersionHealth
 	}

@@ -16,6 +16,7 @@ import (
 // shows the rule.
 var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DrawRide:         drawsDoNotRide,
+	invariant.BoundPrefetched:  batchedDrawsAreFresh,
 	invariant.BoundObserved:    clientDrawsAreFresh,
 	invariant.DrawSeqRestarts:  grantOfAnEarlierLife,
 	invariant.ServeEarly:       servesWhatEarlierLeadersCommitted,

@@ -138,6 +138,9 @@ const (
 // TickEvery returns the interval at which the host should currently call Tick. The interval is
 // longer while no work depends on ticks, because wakeups are most of the cost of an idle node.
 func (n *Node) TickEvery() time.Duration {
+	if n.draws.paused() {
+		return pacingTick
+	}
 	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() {
 		return tickEvery
 	}

@@ -24,6 +24,7 @@ type draws struct {
 	requests     []drawRequest // batches in flight, oldest first
 	seq          uint64        // last batch number; starts from the incarnation and is per loop
 	idleAt       kv.Instant    // when the last batch was sent
+	pause        time.Duration // time to leave between batches, from the latest grant (B6)
 	// retryTimeout is how long a batch may go without a response before all batches are resent. It
 	// is twice the latest round-trip time. 0 means drawTimeout.
 	retryTimeout kv.Instant
@@ -72,6 +73,9 @@ func (d *draws) requestCurrentTime() {
 
 func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
 
+// paused reports whether timestamp requests are waiting for the end of a pause between batches.
+func (d *draws) paused() bool { return len(d.waiting) > 0 && d.loop.now < d.idleAt.Add(d.pause) }
+
 // forget drops a replica's pending timestamp requests when its leadership ends.
 func (d *draws) forget(r *replica) { d.drop(func(w draw) bool { return w.rep == r }) }
 
@@ -92,7 +96,7 @@ func (d *draws) send() {
 		d.waiting = slices.DeleteFunc(d.waiting, func(w draw) bool { return w.clients != 0 })
 		d.waiting = append(d.waiting, draw{clients: token})
 	}
-	for len(d.waiting) > 0 && len(d.requests) < drawRequestsMax {
+	for len(d.waiting) > 0 && len(d.requests) < drawRequestsMax && !d.paused() {
 		to := d.locator.leader()
 		if to == 0 {
 			return
@@ -121,7 +125,7 @@ func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 	}
 	for i := range d.requests {
 		if d.requests[i].seq == g.Seq {
-			d.requests[i].grant = g
+			d.requests[i].grant, d.pause = g, g.Pause
 			took := d.loop.now - d.requests[i].at
 			d.took.add(d.loop.now, took)
 			d.retryTimeout = min(max(2*took, drawTimeout), drawTimeoutMax)

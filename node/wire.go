@@ -49,6 +49,7 @@ const (
 	wireChecksum       byte = 29 // this and the following kinds: since version 10
 	wireProgress       byte = 30
 	wireFrozen         byte = 35
+	wirePacedGrant     byte = 36 // a Grant with a pause
 )
 
 const (
@@ -70,7 +71,7 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.Draw != nil:
 		return words(append(b, wireDraw), m.Draw.Seq, uint64(m.Draw.Count), uint64(m.Draw.Loop))
 	case m.Grant != nil:
-		return words(append(b, wireGrant), m.Grant.Seq, uint64(m.Grant.First), uint64(m.Grant.Count), uint64(m.Grant.Loop))
+		return appendGrant(b, m.Grant)
 	case m.Report != nil:
 		return appendReport(append(b, wireReport), m.Report)
 	case m.Order != nil:
@@ -220,8 +221,8 @@ func DecodeMessage(b []byte) (Message, error) {
 		m.Ack.Loop, m.Ack.Loops = loopOf(d)
 	case wireDraw:
 		m.Draw = &core.Draw{Seq: word(d), Count: uint32(d.Uvarint(1<<32 - 1)), Loop: loopNumber(d)}
-	case wireGrant:
-		m.Grant = &core.Grant{Seq: word(d), First: kv.Timestamp(word(d)), Count: uint32(d.Uvarint(1<<32 - 1)), Loop: loopNumber(d)}
+	case wireGrant, wirePacedGrant:
+		m.Grant = decodeGrant(d, kind)
 	case wireReport:
 		m.Report = decodeReport(d)
 	case wireOrder:

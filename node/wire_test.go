@@ -27,6 +27,7 @@ func samples() []Message {
 		{Ack: &replication.HeartbeatAck{Incarnation: 3, Epoch: 3<<32 | 1, Sent: 77, Loop: 2, Loops: 3}},
 		{Raft: &replication.Frame{Partition: 7, Tag: 9, Commit: 10, Message: app}, Observed: 11},
 		{Draw: &core.Draw{Seq: 1, Count: 64, Loop: 63}},
+		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Pause: grantPauseMax}},
 		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Loop: 63}},
 		{Report: &core.Report{
 			Loop: 1, Loops: 2, Complete: true, Draining: true, DiskFull: true, Bytes: 5, Replicas: 1, Held: []core.ReplicaRef{{Partition: 7, Replica: 1}}, Damaged: []core.ReplicaRef{{Partition: 8, Replica: 2}},
@@ -122,6 +123,7 @@ func TestWireRefuses(t *testing.T) {
 		"an answer of loop 3 of 3": {Ack: &replication.HeartbeatAck{Loop: 3, Loops: 3}},
 		"an answer of no loop":     {Ack: &replication.HeartbeatAck{}},
 		"a report of loop 1 of 1":  {Report: &core.Report{Loop: 1, Loops: 1}},
+		"a pause of an hour":       {Grant: &core.Grant{Pause: time.Hour}},
 		"a draw of loop 64":        {Draw: &core.Draw{Loop: 64}},
 		"an answer of 65 loops":    {Ack: &replication.HeartbeatAck{Loops: 65}},
 		"a request of loop 64":     {RemoteRequest: &RemoteRequest{Loop: 64, Find: 7}},

@@ -1,0 +1,68 @@
+package node
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Shows B6.
+func TestPacerHoldsTheRate(t *testing.T) {
+	for _, loops := range []time.Duration{5, 100, 350} {
+		var p grantPacer
+		var now kv.Instant
+		rate := 0
+		for now < kv.Instant(2*time.Second) {
+			now = now.Add(max(p.next(now), 400*time.Microsecond) / loops)
+			if now > kv.Instant(time.Second) {
+				rate++
+			}
+		}
+		if want := min(int(loops)*2500, grantRate); rate < want*95/100 || rate > want*105/100 || (p.pause == 0) != (want < grantRate) {
+			t.Errorf("%d loops send %d batches per second with pauses of %v, want %d", loops, rate, p.pause, want)
+		}
+		if pause := p.next(now.Add(time.Minute)); pause != 0 {
+			t.Errorf("an idle oracle asks for a pause of %v", pause)
+		}
+	}
+}
+
+// Shows B6 and D13.
+func TestBatchedDraws(t *testing.T) { batchedDrawsAreFresh(t) }
+
+func batchedDrawsAreFresh(t testing.TB) {
+	f := newFollowed(t)
+	oracle := f.nodes[0].core.locator.leader()
+	i := int(oracle) % len(f.nodes) // the next node
+	n := f.nodes[i]
+	f.lose = func(m *Message) bool { return m.Grant != nil }
+	ask := func(id RequestID) {
+		n.Request(f.now, id, kv.BatchedDrawRequest())
+		f.turn(i)
+	}
+	grant := func(ids ...RequestID) {
+		if len(n.draws.requests) != 1 {
+			t.Fatalf("%d batches are in flight for the requests %v, want 1", len(n.draws.requests), ids)
+		}
+		ts := n.Observed() + 1000
+		n.draws.granted(oracle, &core.Grant{Seq: n.draws.requests[0].seq, First: ts, Count: 10, Pause: grantPauseMax})
+		f.turn(i)
+		for _, id := range ids {
+			if r := f.replies[id]; r.Response == nil || r.Response.Timestamp < ts || r.Response.Timestamp >= ts+10 {
+				t.Fatalf("request %d got %+v, want a timestamp of the grant at %v", id, r, ts)
+			}
+		}
+	}
+	ask(71)
+	grant(71)
+	ask(72)
+	ask(73)
+	if len(n.draws.requests) != 0 || n.TickEvery() != pacingTick {
+		t.Fatalf("during a pause, %d batches are in flight and ticks are %v apart", len(n.draws.requests), n.TickEvery())
+	}
+	f.now = f.now.Add(grantPauseMax)
+	f.turn(i)
+	grant(72, 73)
+}
