@@ -400,7 +400,7 @@ func (n *node) execute(q *kv.Request) (*kv.Response, *kv.Error) {
 	case !q.IsDraw():
 	case slices.Contains(w.first, n.id):
 		return nil, kv.Errorf(kv.WrongPartition, "no replica")
-	case n.id != w.core:
+	case n.id != w.core && !q.IsBatchedDraw():
 		return nil, &kv.Error{Kind: kv.NotLeader, Leader: w.core}
 	default:
 		return &kv.Response{Timestamp: w.draw()}, nil

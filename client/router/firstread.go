@@ -19,23 +19,21 @@ const (
 	oracleBackoff = 10 * time.Second
 )
 
-// drawRequest is the shared timestamp request. It must not be modified.
-var drawRequest = kv.DrawRequest()
+// These timestamp requests are shared, and must not be modified.
+var drawRequest, batchedDrawRequest = kv.DrawRequest(), kv.BatchedDrawRequest()
 
 // timestampCalls pools the calls for timestamp requests. It is separate from the pool Router.calls
 // because these calls never use their retriers.
 var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 
-// oracleFinder chooses the node for timestamp requests, and avoids the one at which a request last
+// oracleFinder chooses the nodes for timestamp requests, and avoids those at which a request has
 // failed. It is guarded by Router.mu.
 type oracleFinder struct {
-	router      *Router
-	paused      kv.NodeID
-	pausedUntil time.Time
+	router       *Router
+	avoidedUntil map[kv.NodeID]time.Time
 }
 
-// timestampRequest is a request for a timestamp that is sent to the core's leader in parallel with
-// a read. It is never retried.
+// timestampRequest is a request for a timestamp that is sent in parallel with a read.
 type timestampRequest struct {
 	router *Router
 	call   *ClientCall
@@ -48,41 +46,104 @@ type timestampRequest struct {
 // before ReadFirst returns, so it is below the timestamp of every commit that begins afterwards. If
 // held is empty, the caller must read again at a timestamp obtained by a partition's leader.
 func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ []Found, held session.Held, latest kv.Timestamp, _ *kv.Error) {
-	oracle, ok := r.oracle.node()
-	if !ok {
+	to, request := r.oracle.choose(keys[0])
+	if request == nil {
 		return nil, session.Never, 0, nil
 	}
-	if oracle == 0 {
-		r.oracle.failed(oracle, keys[0], errNoResponse)
+	if to == 0 {
+		r.oracle.failed(to, keys[0], errNoResponse)
 		return nil, session.Never, 0, nil
 	}
-	d := &timestampRequest{router: r, call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
+	d := r.newTimestampRequest(to, request)
 	defer timestampCalls.Put(d.call)
-	d.call.started = started{action: session.Action{Kind: session.Send, Node: oracle, Request: drawRequest}}
-	d.call.end.at = d.sent.Add(kv.RequestTimeoutDefault)
 	found, held, err := r.readNewest(ctx, keys, meter, d)
 	if err != nil || held.Empty() {
 		d.abandon()
 		return nil, session.Never, 0, err
 	}
 	drawn, err := d.await(ctx, meter)
-	if err == nil {
-		return found, held, held.Latest(drawn), nil
+	switch {
+	case err == nil || ctx.Err() != nil:
+	case request == batchedDrawRequest:
+		drawn, err = r.oracle.bypass(ctx, to, keys[0], meter)
+	default:
+		r.oracle.failed(to, keys[0], err)
 	}
-	if ctx.Err() == nil {
-		r.oracle.failed(oracle, keys[0], err)
+	if err != nil {
+		return nil, session.Never, 0, nil
 	}
-	return nil, session.Never, 0, nil
+	return found, held, held.Latest(drawn), nil
 }
 
-// node returns the presumed leader of the core, or 0 if none is known. ok is false if timestamp
-// requests to that node are paused, or if the router runs inside a node.
-func (o *oracleFinder) node() (_ kv.NodeID, ok bool) {
+// newTimestampRequest returns an unsent request. The caller must return its call to timestampCalls.
+func (r *Router) newTimestampRequest(to kv.NodeID, q *kv.Request) *timestampRequest {
+	d := &timestampRequest{router: r, call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
+	d.call.started = started{action: session.Action{Kind: session.Send, Node: to, Request: q}}
+	d.call.end.at = d.sent.Add(kv.RequestTimeoutDefault)
+	return d
+}
+
+// choose returns the timestamp request for a first read of key, and its node, which is 0 if it is
+// unknown. The request is nil if all candidates are avoided, or if the router runs inside a node.
+func (o *oracleFinder) choose(key kv.Key) (kv.NodeID, *kv.Request) {
 	r := o.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n := r.session.Map.CoreLeader()
-	return n, r.config.Local == nil && (n != o.paused || time.Now().After(o.pausedUntil))
+	switch n, core := r.session.Map.TimestampNode(key), r.session.Map.CoreLeader(); {
+	case r.config.Local != nil:
+	case n != 0 && !o.avoids(n):
+		return n, batchedDrawRequest
+	case o.avoids(core):
+	case n != 0:
+		// If the core has moved, a rejection would leave the read to the avoided node.
+		return core, batchedDrawRequest
+	default:
+		return core, drawRequest
+	}
+	return 0, nil
+}
+
+// bypass asks the presumed leader of the core after a batched request has failed at node. Reading
+// again would not help if that node leads the key and is cut off from the oracle.
+func (o *oracleFinder) bypass(ctx context.Context, node kv.NodeID, key kv.Key, meter *Meter) (kv.Timestamp, *kv.Error) {
+	r := o.router
+	r.mu.Lock()
+	core := r.session.Map.CoreLeader()
+	avoided := o.avoids(core)
+	r.mu.Unlock()
+	if avoided {
+		return 0, errNoResponse
+	}
+	if core == 0 || core == node {
+		o.failed(core, key, errNoResponse)
+		return 0, errNoResponse
+	}
+	d := r.newTimestampRequest(core, batchedDrawRequest)
+	defer timestampCalls.Put(d.call)
+	d.submitAlone(ctx)
+	drawn, err := d.await(ctx, meter)
+	if err == nil {
+		// Only now is the node known to be at fault. If an outage of the oracle counted against the
+		// nodes, all clients would turn to its successor.
+		r.mu.Lock()
+		o.avoid(node)
+		r.mu.Unlock()
+	} else if ctx.Err() == nil {
+		o.failed(core, key, err)
+	}
+	return drawn, err
+}
+
+func (o *oracleFinder) avoids(n kv.NodeID) bool {
+	until, ok := o.avoidedUntil[n]
+	return ok && time.Now().Before(until)
+}
+
+func (o *oracleFinder) avoid(n kv.NodeID) {
+	if o.avoidedUntil == nil {
+		o.avoidedUntil = map[kv.NodeID]time.Time{}
+	}
+	o.avoidedUntil[n] = time.Now().Add(oracleBackoff)
 }
 
 // failed handles a failed timestamp request. It follows the error's leader hint if there
@@ -97,7 +158,7 @@ func (o *oracleFinder) failed(node kv.NodeID, key kv.Key, why *kv.Error) {
 		r.mu.Unlock()
 		return
 	}
-	o.paused, o.pausedUntil = node, time.Now().Add(oracleBackoff)
+	o.avoid(node)
 	keyspace := r.session.Map.KeyspaceName(key)
 	r.mu.Unlock()
 	r.refresher.start(refreshKey{keyspace: keyspace})
@@ -115,7 +176,7 @@ func (d *timestampRequest) submitAlone(ctx context.Context) {
 	}
 	s := &d.call.started
 	if d.link, s.refused = d.router.linkTo(ctx, s.action); s.refused == nil {
-		s.refused = d.link.submit(d.call, drawRequest, d.sent, 0)
+		s.refused = d.link.submit(d.call, s.action.Request, d.sent, 0)
 	}
 }
 
