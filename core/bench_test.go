@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -134,6 +135,15 @@ func (c *largeCluster) second() {
 	}
 }
 
+// cpuTime returns the CPU time of this process, in nanoseconds.
+func cpuTime(b *testing.B) int64 {
+	var r syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &r); err != nil {
+		b.Fatal(err)
+	}
+	return r.Utime.Nano() + r.Stime.Nano()
+}
+
 // BenchmarkScale has the costs of docs/scale.md, at 100,000 partitions. All but the plan are on the loop that grants timestamps.
 func BenchmarkScale(b *testing.B) {
 	for _, nodes := range []int{100, 1000} {
@@ -143,9 +153,11 @@ func BenchmarkScale(b *testing.B) {
 		c := newLargeCluster(b, nodes)
 		run := func(name string, do func()) {
 			b.Run(fmt.Sprintf("nodes=%d/%s", nodes, name), func(b *testing.B) {
+				began := cpuTime(b)
 				for b.Loop() {
 					do()
 				}
+				b.ReportMetric(float64(cpuTime(b)-began)/float64(b.N), "cpu-ns/op")
 			})
 		}
 		run("second", c.second)

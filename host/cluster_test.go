@@ -19,7 +19,7 @@ import (
 
 // cluster is some hosts in one process, on real ports and disks.
 type cluster struct {
-	t     *testing.T
+	t     testing.TB
 	dir   string
 	hosts []*Host // nil: not running
 	loops []int   // of each at its next start
@@ -46,7 +46,7 @@ func newCluster(t *testing.T, n int) *cluster {
 }
 
 // newClusterOf starts nodes with so many loops.
-func newClusterOf(t *testing.T, loops ...int) *cluster {
+func newClusterOf(t testing.TB, loops ...int) *cluster {
 	t.Helper()
 	c := &cluster{t: t, dir: t.TempDir(), hosts: make([]*Host, len(loops)), loops: loops}
 	for i := range c.hosts {
@@ -101,7 +101,7 @@ func (c *cluster) stop(i int) {
 }
 
 // eventually tries until it works; the test fails if it does not within a minute.
-func eventually[T any](t *testing.T, what string, try func() (T, error)) T {
+func eventually[T any](t testing.TB, what string, try func() (T, error)) T {
 	t.Helper()
 	var last error
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
