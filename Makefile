@@ -156,6 +156,12 @@ sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION
 scenarios: build ## run seed SEED of every scenario of the simulator
 	names=$$($(BIN)/kvd sim --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --scenario
 
+sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and print the figures of docs/scale.md; ARGS="-run LargeFailures"
+	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./sim -large $(SEED) $(ARGS)
+
+test-large: ## test timestamp requests on sixteen real nodes, under faults and with release 0.3.0
+	$(TEST) -count=1 -timeout 20m -v -run '^TestLargeCluster$$' ./test/transactions -large $(ARGS)
+
 interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that runs other work in the middle of the engine's reads and commits
 	$(GO) build -tags invariants -o $(BIN)/kvd-invariants ./cmd/kvd
 	for s in "" -snapshots -moving -collected -large -splitting; do $(BIN)/kvd-invariants sim --scenario interleaved$$s --seed $(SEED) --seeds $(SEEDS) || exit 1; done

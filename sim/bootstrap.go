@@ -35,6 +35,9 @@ func (w *World) form() {
 			m.start()
 		}
 	}
+	if w.cfg.joined {
+		joinAll(w)
+	}
 	ready := false
 	w.create(w.keyspacesToMake(), func() { w.learn(func() { ready = true }) })
 	for w.phase.broken == nil && !ready && w.step(bootMax) {

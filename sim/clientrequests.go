@@ -161,6 +161,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 		l = p.loops[i]
 	}
 	c.at, c.id = l, id
+	l.cpu.request(c.req)
 	w.trace.note(22, uint64(p.m.id), uint64(id))
 	if w.trace.lines {
 		w.trace.line("node %d request %d %s", p.m.id, id, describeRequest(c.req, c.admin))

@@ -398,10 +398,12 @@ func (w *World) judgeTransactions() []check.Finding {
 	findings := check.Lists(w.hist.lists)
 	w.hist.counts["list transactions"] = len(w.hist.lists)
 	findings = append(findings, check.Bank(h, w.accounts(), int64(bankOpening*w.cfg.Load.Keys))...)
+	// These checks make a pass for each partition, and only concern reads of several keys.
+	several := &check.History{Ops: slices.DeleteFunc(slices.Clone(h.Ops), func(o *check.Op) bool { return len(o.Reads) < 2 })}
 	for _, r := range w.rings() {
-		findings = append(findings, check.Ring(h, r)...)
+		findings = append(findings, check.Ring(several, r)...)
 	}
-	findings = append(findings, check.Twins(h, w.pairs())...)
+	findings = append(findings, check.Twins(several, w.pairs())...)
 	findings = append(findings, check.Predicates(h)...)
 	return append(findings, check.Sideband(h)...)
 }

@@ -14,6 +14,7 @@ type eventLoop struct {
 	index   int
 	node    *node.Node
 	inbox   [][]input     // by source
+	open    []source      // the sources that have inputs, in ascending order
 	waiting int           // inputs in the inbox
 	due     bool          // a turn is scheduled
 	stalled ns            // this loop is stalled until this time
@@ -21,6 +22,8 @@ type eventLoop struct {
 	frozen  *node.Effects // effects of the last turn, deferred by a pause
 	ticked  ns            // time of the last tick
 	usage   usage
+	cpu     cpu
+	alarmed bool // a wakeup before the next tick is scheduled
 }
 
 // at returns the loop that owns a partition.
@@ -67,6 +70,10 @@ func (l *eventLoop) post(from source, in input) {
 	for int(from) >= len(l.inbox) {
 		l.inbox = append(l.inbox, nil)
 	}
+	if len(l.inbox[from]) == 0 {
+		at, _ := slices.BinarySearch(l.open, from)
+		l.open = slices.Insert(l.open, at, from)
+	}
 	l.inbox[from] = append(l.inbox[from], in)
 	l.waiting++
 	l.wake()
@@ -81,6 +88,10 @@ func (l *eventLoop) wake() {
 	}
 	l.due = true
 	w := l.p.w
+	if w.now < l.cpu.until { // a busy loop does not sleep between turns
+		w.after(l.cpu.until-w.now, l.turn)
+		return
+	}
 	w.after(max(w.between(turnDelayMin, turnDelayMax), l.stillUntil()-w.now), l.turn)
 }
 
@@ -98,7 +109,11 @@ func (l *eventLoop) turn() {
 	l.thaw()
 	now := p.m.clock.now() // read after all inputs have arrived
 	taken := uint64(0)
-	for n := 1 + p.w.rng.IntN(inputsPerTurn); n > 0 && l.waiting > 0; n-- {
+	n := 1 + p.w.rng.IntN(inputsPerTurn)
+	if p.w.cfg.charged {
+		n = l.waiting // as the host does
+	}
+	for ; n > 0 && l.waiting > 0; n-- {
 		l.take()(now)
 		taken++
 		if p.dead {
@@ -110,6 +125,10 @@ func (l *eventLoop) turn() {
 	fx := l.node.Flush(now)
 	p.w.elected(l)
 	l.compatible()
+	l.setAlarm()
+	if p.w.cfg.charged {
+		l.cpu.charge(p.w.now, taken, fx)
+	}
 	if p.pauses.freeze > 0 {
 		d := p.pauses.freeze
 		p.pauses.freeze = 0
@@ -118,12 +137,29 @@ func (l *eventLoop) turn() {
 		p.w.after(d, l.thaw)
 		return
 	}
-	l.effects(fx)
+	if p.w.cfg.charged {
+		l.frozen = fx
+		p.w.after(l.cpu.until-p.w.now, l.thaw)
+	} else {
+		l.effects(fx)
+	}
 	l.wake()
 }
 
-// thaw executes the effects that a pause has deferred. They must precede the next turn, even if the
-// end of the faults shortens the pause.
+// setAlarm schedules a turn if the node wants one before its next tick, as the host's ticker does.
+func (l *eventLoop) setAlarm() {
+	if every := ns(l.node.TickEvery()); every < tickInterval && !l.alarmed {
+		l.alarmed = true
+		l.p.w.hist.counts["paced batch"]++
+		l.p.w.after(every, func() {
+			l.alarmed = false
+			l.post(fromLoops, func(kv.Instant) {})
+		})
+	}
+}
+
+// thaw executes the effects that a pause or a CPU charge has deferred. They must precede the next
+// turn, even if the end of the faults shortens the pause.
 func (l *eventLoop) thaw() {
 	if fx := l.frozen; fx != nil {
 		l.frozen = nil
@@ -134,35 +170,20 @@ func (l *eventLoop) thaw() {
 // take dequeues the oldest input of a random source, or any input of fromAnywhere.
 func (l *eventLoop) take() input {
 	rng := l.p.w.rng
-	open := 0
-	for _, q := range l.inbox {
-		if len(q) > 0 {
-			open++
-		}
+	pick := rng.IntN(len(l.open))
+	from := l.open[pick]
+	q := l.inbox[from]
+	if from == fromAnywhere {
+		at := rng.IntN(len(q))
+		q[0], q[at] = q[at], q[0]
 	}
-	pick := rng.IntN(open)
-	for i, q := range l.inbox {
-		if len(q) == 0 {
-			continue
-		}
-		if pick > 0 {
-			pick--
-			continue
-		}
-		at := 0
-		if source(i) == fromAnywhere {
-			at = rng.IntN(len(q))
-			q[0], q[at] = q[at], q[0]
-		}
-		in := q[0]
-		q[0] = nil
-		if l.inbox[i] = q[1:]; len(q) == 1 {
-			l.inbox[i] = nil
-		}
-		l.waiting--
-		return in
+	in := q[0]
+	q[0] = nil
+	if l.inbox[from] = q[1:]; len(q) == 1 {
+		l.inbox[from], l.open = q[:0], slices.Delete(l.open, pick, pick+1)
 	}
-	panic("the inbox is empty")
+	l.waiting--
+	return in
 }
 
 // stall stops the loop for d, while the rest of the process continues.
@@ -227,6 +248,9 @@ func (l *eventLoop) effects(fx *node.Effects) {
 		x := &fx.Sends[i]
 		if x.Guard != nil && !x.Guard.Holds(p.m.clock.now()) || x.Message.Draw != nil && p.w.now < p.pauses.drawsLost {
 			continue
+		}
+		if x.Message.Grant != nil && p.w.cfg.direct {
+			x.Message.Grant.Pause = 0
 		}
 		if x.To != p.m.stranger {
 			p.w.net.send(p.m.id, x.To, &x.Message)

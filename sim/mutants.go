@@ -218,6 +218,7 @@ func newestMutants() []MutantCase {
 		{Mutant: invariant.NewestAnyway, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.NewestGoesOn, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.BoundIgnored, Scenarios: newest, Seeds: 10},
+		{Mutant: invariant.BoundPrefetched, Scenarios: []string{"batched"}, Seeds: 2},
 		{Mutant: invariant.BoundObserved, Scenarios: newest, Seeds: 10},
 		{Mutant: invariant.NewestCollected, Scenarios: []string{"collected"}, Seeds: 2, Harmless: "a node observes a new timestamp every second, so no response's validity ends below the GC threshold; the stories of package partition show the bug"},
 	}

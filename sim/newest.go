@@ -22,6 +22,8 @@ type newestRead struct {
 	keys []kv.Key // the first len(op.Reads) have been read
 	held session.Held
 	then func(*check.Op)
+
+	fixed bool // the snapshot is never lazy
 }
 
 // drawsNothing decides whether a read fetches the newest versions without allocating a timestamp.
@@ -48,7 +50,7 @@ func (r *newestRead) next() {
 		left = left[:1+w.rng.IntN(len(left)-1)]
 	}
 	ask := r.ask
-	if len(r.op.Reads) == 0 && w.chance(fixedShare) {
+	if len(r.op.Reads) == 0 && (r.fixed || w.chance(fixedShare)) {
 		ask = r.askFirst
 	}
 	ask(left, func(found []check.Seen, held session.Held) {
@@ -92,7 +94,7 @@ func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, session.Hel
 			then(found, held)
 		}
 	}
-	r.c.draw(func(ts kv.Timestamp) {
+	r.c.drawFor(keys[0], func(ts kv.Timestamp) {
 		drawn = ts
 		step()
 	})
@@ -102,14 +104,31 @@ func (r *newestRead) askFirst(keys []kv.Key, then func([]check.Seen, session.Hel
 	})
 }
 
-// draw requests a timestamp from the core's leader, without retries. The result is 0 on failure.
-func (c *client) draw(then func(kv.Timestamp)) {
+// drawFor requests the timestamp for a first read of key. The result is 0 on failure.
+func (c *client) drawFor(key kv.Key, then func(kv.Timestamp)) {
+	to := c.s.Map.TimestampNode(key)
+	if to == 0 || c.w.cfg.direct {
+		c.draw(c.s.Map.CoreLeader(), kv.DrawRequest(), then)
+		return
+	}
+	c.draw(to, kv.BatchedDrawRequest(), func(ts kv.Timestamp) {
+		if ts == 0 {
+			c.w.hist.counts["batched timestamp failed"]++
+			c.draw(c.s.Map.CoreLeader(), kv.BatchedDrawRequest(), then)
+			return
+		}
+		c.w.hist.counts["batched timestamp"]++
+		then(ts)
+	})
+}
+
+// draw sends a timestamp request once, to a random node if to is 0. The result is 0 on failure.
+func (c *client) draw(to kv.NodeID, q *kv.Request, then func(kv.Timestamp)) {
 	w := c.w
 	var granted kv.Timestamp
 	for _, other := range w.clients {
 		granted = max(granted, other.s.Observed())
 	}
-	to := c.s.Map.CoreLeader()
 	if to == 0 {
 		to = c.anyNode()
 	}
@@ -122,10 +141,12 @@ func (c *client) draw(then func(kv.Timestamp)) {
 			then(ts)
 		}
 	}
-	sent = w.send(to, kv.DrawRequest(), nil, func(x answer) {
+	sent = w.send(to, q, nil, func(x answer) {
 		c.observe(x.heard)
 		if x.err != nil {
-			c.s.Map.LearnCoreLeader(x.err.Leader)
+			if !q.IsBatchedDraw() {
+				c.s.Map.LearnCoreLeader(x.err.Leader)
+			}
 			end(0)
 			return
 		}

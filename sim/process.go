@@ -117,13 +117,14 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 	if p.w.trace.lines {
 		p.w.trace.line("recv %d>%d %s", from, p.m.id, describe(&m))
 	}
-	deliver := func(n *node.Node, now kv.Instant) { n.Receive(now, from, m) }
-	if i := m.Loop(len(p.loops)); i != node.EveryLoop {
-		l := p.loops[i]
-		l.post(p.from(from, lane), func(now kv.Instant) { deliver(l.node, now) })
-		return
+	loops := p.loops
+	if i := m.Loop(len(loops)); i != node.EveryLoop {
+		loops = loops[i : i+1]
 	}
-	p.every(p.from(from, lane), deliver)
+	for _, l := range loops {
+		l.cpu.message(&m)
+		l.post(p.from(from, lane), func(now kv.Instant) { l.node.Receive(now, from, m) })
+	}
 }
 
 // kill ends the process between two events. Messages that it has sent stay in flight.

@@ -157,7 +157,7 @@ func (q *quiet) getMany(keys []kv.Key) kv.Timestamp {
 // firstRead is like getMany, but also allocates the timestamp that fixes a snapshot.
 func (q *quiet) firstRead(keys []kv.Key) kv.Timestamp {
 	var drawn kv.Timestamp
-	q.draw(func(ts kv.Timestamp) {
+	q.draw(q.s.Map.CoreLeader(), kv.DrawRequest(), func(ts kv.Timestamp) {
 		if drawn = ts; ts == 0 {
 			q.t.Fatal("the core's leader gave no timestamp")
 		}

@@ -33,6 +33,7 @@ func (w *World) keyspacesToMake() []*kv.CreateKeyspace {
 	for i := 1; i < w.cfg.Partitions; i++ {
 		splits = append(splits, []byte(fmt.Sprintf("p%d", i)))
 	}
+	slices.SortFunc(splits, slices.Compare) // p10 precedes p2
 	all := []*kv.CreateKeyspace{{Name: rangeName, Scheme: kv.SchemeRange, SplitAt: splits}}
 	if n := w.cfg.HashPartitions; n > 0 {
 		all = append(all, &kv.CreateKeyspace{Name: hashName, Scheme: kv.SchemeHash, Partitions: n})

@@ -55,6 +55,9 @@ type Shape struct {
 	Duration time.Duration // default length of the fault phase
 
 	witnesses bool   // nodes witness each other's logs
+	charged   bool   // event loops are charged CPU time (cpu.go)
+	joined    bool   // all machines join before the keyspaces are created
+	direct    bool   // timestamps are routed as in a small cluster, for comparison
 	seed      uint64 // set by Run
 
 	largeNode kv.NodeID // reports more CPUs than the others; 0 for none

@@ -129,7 +129,7 @@ func scenarios() []*Scenario {
 		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
 		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
 		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), zones(), members(), fiveReplicas(),
-		witnessed(), unsuspected(), unmounted(),
+		witnessed(), unsuspected(), unmounted(), batched(),
 		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
 		{Name: "frame", About: "a response of an old term is sent after a new promise was given", Script: Script{Play: playFrame}},
 		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},

@@ -191,16 +191,18 @@ func (w *World) leader(id kv.PartitionID) (best *process, term kv.Term) {
 }
 
 // More than stormEvents events plus stormRate per simulated second indicate a message storm, in
-// which a run would never end. Normal runs reach at most a third of that.
+// which a run would never end. Normal runs reach at most a third of that. Heartbeats grow with
+// the pairs of nodes, so the limit is multiplied for every stormPairs of them.
 const (
 	stormEvents = 2 << 20
 	stormRate   = 50_000
+	stormPairs  = 500
 )
 
 // run executes events until the time end or the first violation.
 func (w *World) run(end ns) {
 	for w.phase.broken == nil && w.step(end) {
-		if w.ran%(1<<20) == 0 && w.ran > stormEvents+stormRate*uint64(w.now/s) {
+		if w.ran%(1<<20) == 0 && w.ran > (stormEvents+stormRate*uint64(w.now/s))*uint64(1+w.cfg.Nodes*w.cfg.Nodes/stormPairs) {
 			w.violate("no storms", "", "%d events in %v: the nodes appear to be in an endless message loop", w.ran, time.Duration(w.now))
 		}
 	}
