@@ -31,10 +31,13 @@ func batched() *Scenario {
 	c.LoopsMax, c.Duration = 2, 4*time.Second
 	c.Links.Cut, c.Links.Slow, c.Process.Pause = time.Second, time.Second, 2*time.Second
 	c.Script.Act = func(w *World) {
-		newTraffic(w).offer(2500, 80*ms)
+		t := newTraffic(w)
+		t.offer(2500, 80*ms)
 		if p, _ := w.leader(kv.SystemPartition); p != nil {
 			p.m.crash(s)
 		}
+		t.offer(2500, 5*ms)
+		t.await()
 	}
 	return c
 }
