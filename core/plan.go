@@ -19,6 +19,9 @@ const splitsMax = 32
 // otherwise attract leaders.
 const reportsMissed = time.Second
 
+// settleTime outlasts the cooldown of a leader, for which the next replica move may be waiting.
+const settleTime = leaderCooldown + kv.Instant(10*time.Second)
+
 // plans hands snapshots of the cluster to the planner, and starts the operators that it returns.
 type plans struct {
 	env        *leaderEnv
@@ -29,11 +32,12 @@ type plans struct {
 	operators  *operators
 	splits     *splits
 
-	nextAt kv.Instant // when the next round of periodic work is due
-	due    bool       // TakePlan should return a task
-	task   *PlanTask  // the task in progress, or nil
-	rounds int        // number of tasks handed out
-	shrink shrinkGuard
+	nextAt    kv.Instant // when the next round of periodic work is due
+	due       bool       // TakePlan should return a task
+	task      *PlanTask  // the task in progress, or nil
+	rounds    int        // number of tasks handed out
+	shrink    shrinkGuard
+	settlesAt kv.Instant // see placement.View.Settled
 }
 
 // PlanTask is one run of the planner, to be executed off the event loop. It holds snapshots whose
@@ -97,6 +101,7 @@ func (pl *plans) limits() placement.View {
 		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
 		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
 		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
+		Settled: pl.env.now >= pl.settlesAt,
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0
@@ -257,6 +262,9 @@ func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]
 
 func (pl *plans) startStep(x *placement.Operator) {
 	o := &operator{partition: x.Partition, cause: x.Cause, reason: x.Reason, planned: true}
+	if x.Kind == placement.ReplaceReplica || x.Kind == placement.Split {
+		pl.settlesAt = pl.env.now + settleTime
+	}
 	switch x.Kind {
 	case placement.AddReplica, placement.ReplaceReplica:
 		o.add, o.remove = x.Node, x.Old

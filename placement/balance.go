@@ -23,6 +23,8 @@ const (
 	// Two nodes count as balanced unless they differ by more than 1/20 of the replicas or leaders,
 	// or by more than 1/10 of the bytes.
 	numberTolerance, bytesTolerance = 20, 10
+	// settledTolerance multiplies these between overloaded nodes once the cluster has settled.
+	settledTolerance = 3
 	// sampleMax is the number of a node's replicas or leaders that are considered for one move. The
 	// next plan considers different ones.
 	sampleMax = 64
@@ -74,7 +76,7 @@ func (p *planner) balanceReplicas() {
 func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*partition, *Node) {
 	asked, stride := 0, 1+2*len(lightestFirst)/pairs
 	for i, from := range slices.Backward(lightestFirst) {
-		if from.Replicas-to.Replicas <= max(1, from.Replicas/numberTolerance) && from.Bytes-to.Bytes <= from.Bytes/bytesTolerance {
+		if p.even(from, to) {
 			continue
 		}
 		if !sameDomain(from, to) && asked >= pairs/2 && (i+p.view.Round)%stride != 0 {
@@ -89,6 +91,15 @@ func (p *planner) bestSource(lightestFirst []*Node, to *Node, pairs int) (*parti
 		to.refused[from] = true
 	}
 	return nil, nil
+}
+
+// even reports whether two nodes' replicas and bytes are close enough.
+func (p *planner) even(from, to *Node) bool {
+	times := 1
+	if p.view.Settled && from.Load.Lasting && to.Load.Lasting {
+		times = settledTolerance
+	}
+	return from.Replicas-to.Replicas <= times*max(1, from.Replicas/numberTolerance) && from.Bytes-to.Bytes <= int64(times)*from.Bytes/bytesTolerance
 }
 
 // bestReplica returns the replica whose move balances two nodes most, relative to its size, or nil

@@ -11,8 +11,9 @@ import (
 
 const (
 	// A node sheds leaders if its level exceeds the mean by leaderExcess percent. Copies and splits
-	// cost more, and need replicaExcess percent.
-	leaderExcess, replicaExcess = 8, 15
+	// cost more. They begin at settledExcess percent and continue down to replicaExcess, so that noise
+	// does not restart them.
+	leaderExcess, replicaExcess, settledExcess = 8, 15, 30
 	// A partition is not split for its work if its leader needs less than 1/splitShare of the mean
 	// level. This bounds the number of splits by the number of nodes.
 	splitShare = 4
@@ -23,6 +24,13 @@ const (
 )
 
 func (p *planner) exceeds(level, excess int64) bool { return 100*level > (100+excess)*p.load.mean }
+
+func (p *planner) copyExcess() int64 {
+	if p.view.Settled {
+		return settledExcess
+	}
+	return replicaExcess
+}
 
 // burdened returns the overloaded nodes that exceed the mean level by excess percent, highest first.
 func (p *planner) burdened(excess int64) (all []*Node) {
@@ -108,7 +116,7 @@ func (part *partition) mayReplace(from, to *Node) bool {
 // chooses the most relief per byte. A leader's replica takes the leadership along.
 func (p *planner) shedReplicas() {
 	targets := p.underused()
-	for _, from := range p.burdened(replicaExcess) {
+	for _, from := range p.burdened(p.copyExcess()) {
 		if !from.Load.Lasting || from.helped || from.shedding || !p.mayMove() {
 			continue
 		}
@@ -143,7 +151,7 @@ func (p *planner) shedReplicas() {
 // wait for the moves. Its leader declines if the work is on one key.
 func (p *planner) splitByWork() {
 	targets := p.underused()
-	for _, from := range p.burdened(replicaExcess) {
+	for _, from := range p.burdened(p.copyExcess()) {
 		for _, part := range p.busiest(from.leads, from) {
 			work := part.workOn(from)
 			waits := (from.helped || from.shedding) && !p.exceeds(from.levelOf(work), replicaExcess)

@@ -23,6 +23,7 @@ type loaded struct {
 	strained map[kv.NodeID]int // round until which the node is strained
 	replica  float64           // work of a replica, if the leader's additional work is 1
 	batching float64           // utilization is the load to this power
+	settles  int               // round from which the view is settled
 	done     map[OperatorKind]int
 }
 
@@ -98,6 +99,7 @@ func (c *loaded) run(seconds int) {
 	for range seconds {
 		c.report()
 		c.Count()
+		c.Settled = c.Round >= c.settles
 		for _, o := range Plan(&c.View) {
 			i := o.Partition - 2
 			if c.Partitions[i].Busy || o.Reason == "" {
@@ -106,6 +108,9 @@ func (c *loaded) run(seconds int) {
 			c.Partitions[i].Busy, c.Running = true, append(c.Running, o)
 			if o.Kind != MoveLeader {
 				c.parts[i].dueAt = c.Round + 2 + c.rng.IntN(4)
+			}
+			if o.Kind == ReplaceReplica || o.Kind == Split {
+				c.settles = c.Round + 70
 			}
 		}
 		c.Running = slices.DeleteFunc(c.Running, c.finish)
@@ -277,5 +282,23 @@ func TestOverloadPacesCopies(t *testing.T) {
 	c.add(6, func(i int) int { return i % 3 })
 	if c.run(1); len(c.Running) == 0 || len(c.Running) > 4 {
 		t.Errorf("after the join, these run at once: %v", c.Running)
+	}
+}
+
+// The imbalance of 20% is between the threshold that starts the copying and the one that ends it.
+func TestSettledClusterToleratesMore(t *testing.T) {
+	c := newCluster(t, 6, 1, 60)
+	c.Count()
+	for i := range c.Nodes {
+		c.Nodes[i].Load = NodeLoad{CPU: 950, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
+	}
+	c.Nodes[0].Load.Capacity = 800
+	for i := range c.Partitions {
+		c.Partitions[i].Load = PartitionLoad{LeaderWork: 1, ReplicaWork: 1000}
+	}
+	for _, c.Settled = range []bool{false, true} {
+		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) == c.Settled {
+			t.Errorf("with Settled=%v, the plan is %v", c.Settled, plan)
+		}
 	}
 }

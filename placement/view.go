@@ -24,6 +24,7 @@ type View struct {
 	LoadMovesMax    int   // limit on leader moves for load
 	SplitsMax       int   // limit on splits
 	PartitionBytes  int64 // size above which a partition is split; 0 or less also disables splits by load
+	Settled         bool  // no replica move or split has started lately, so the next one needs a larger imbalance
 }
 
 // Count sets the Replicas, Leaders and Bytes of each node from the view's partitions.
