@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -215,6 +216,18 @@ func TestBlockedLogger(t *testing.T) {
 	line := make([]byte, 4096)
 	if n, err := r.Read(line); !bytes.Contains(line, []byte("module=kvd")) {
 		t.Errorf("the logger received %q: %v", line[:n], err)
+	}
+}
+
+func TestProfilesAreOnlyOnTheAdminPort(t *testing.T) {
+	t.Parallel()
+	admin := cluster.FreeAddresses(t, 1)[0]
+	open(t, t.TempDir()+"?admin_listen="+admin)
+	r, err := http.Get("http://" + admin + "/debug/pprof/heap")
+	must(t, err)
+	defer r.Body.Close()
+	if _, pattern := http.DefaultServeMux.Handler(r.Request); r.StatusCode != http.StatusOK || pattern != "" {
+		t.Errorf("the admin port responds with %s, and the default mux has %q", r.Status, pattern)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	_ "net/http/pprof" // for the admin port
 	"os"
 	"os/signal"
 	"sync"
