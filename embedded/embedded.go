@@ -21,7 +21,7 @@ import (
 //	/data?listen=a:7411&join=a:7411,b:7411,c:7411&certs=/certs   one node of a cluster, in this process
 //	kvd://a:7411,b:7411,c:7411                          a cluster that runs elsewhere
 //
-// A directory starts with a slash or a dot, and is created if necessary. Open starts a node on it, and
+// A directory starts with /, ./ or ../, and is created if necessary. Open starts a node on it, and
 // waits until the cluster accepts requests or ctx is done. The node outlives ctx. It logs to the
 // logger of [client.WithLogger]; without one, its warnings and errors go to [slog.Default].
 //

@@ -245,6 +245,7 @@ var invalidTargets = []string{
 	"", "db1", "data/secret", "./d?token=secret", "./d?secret", "./d?%secret", "./d?memory=1MiB", "./d?memory=secret", "./d?insecure=secret",
 	"./d?join=127.0.0.1:0", "./d?certs=c", "./d?listen=", "./d?listen=7411", "./d?keyspace=a&keyspace=b", "./d?listen=:0", "./d?admin_listen=:0",
 	"./d?listen=127.0.0.1:0&join=,", "./d?listen=127.0.0.1:0&certs=missing",
+	".0.0.1:0", ".svc", "./127.0.0.1:0", "./d,127.0.0.1:0", "./kvd://127.0.0.1:0/shop", "./d&listen=127.0.0.1:0", "./d keyspace=a", "./d\n", "./d ?keyspace=a",
 }
 
 func TestInvalidTargets(t *testing.T) {
@@ -256,6 +257,18 @@ func TestInvalidTargets(t *testing.T) {
 	}
 	if left, err := os.ReadDir("."); len(left) > 0 || err != nil {
 		t.Errorf("invalid targets created %v: %v", left, err)
+	}
+}
+
+// TestPaths only parses, because these paths are outside the test's directory.
+func TestPaths(t *testing.T) {
+	for target, valid := range map[string]bool{
+		".": true, "..?keyspace=a": true, "../.d": true, "//d": true, "/d/a=b": true, "/d/a:1/": true, "/d?listen=a:1": true,
+		"//a:1": false, "//a:1/shop": false, "/a:1": false, "/d/kvd:/a:1/shop": false,
+	} {
+		if _, err := parseTarget(target); valid != (err == nil) || isRemote(target) {
+			t.Errorf("%q: %v", target, err)
+		}
 	}
 }
 

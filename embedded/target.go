@@ -3,6 +3,7 @@ package embedded
 import (
 	"net/url"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -28,21 +29,29 @@ type config struct {
 	certs    string
 }
 
-// isDirectory requires an explicit path, so that an address without its port is an error and not a
-// new, empty store.
-func isDirectory(target string) bool {
-	return strings.HasPrefix(target, "/") || strings.HasPrefix(target, ".")
-}
+// A mistyped target must be an error, and not a new, empty store.
+var (
+	explicitPath = regexp.MustCompile(`^(/|\.\.?(/|$))`)
+	// partOfURL matches what remains of a URL without its scheme, or after a path was put before it.
+	partOfURL = regexp.MustCompile(`^//[^/]*:|kvd:/`)
+	// doubtfulPath matches a port, options without their question mark, and trailing white space.
+	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality)=|\s$`)
+)
 
-func isRemote(target string) bool { return !isDirectory(target) && strings.Contains(target, ":") }
+func isRemote(target string) bool {
+	return strings.Contains(target, ":") && target[0] != '/' && target[0] != '.'
+}
 
 // parseTarget parses "DIRECTORY?OPTIONS". Its errors repeat no part of the target, which may hold a
 // secret by mistake.
 func parseTarget(target string) (*config, error) {
-	if !isDirectory(target) {
+	dir, query, _ := strings.Cut(target, "?")
+	if !explicitPath.MatchString(dir) || partOfURL.MatchString(dir) {
 		return nil, kv.Errorf(kv.Invalid, "target: a directory must start with / or ./, and an address must have the form HOST:PORT")
 	}
-	dir, query, _ := strings.Cut(target, "?")
+	if doubtfulPath.MatchString(dir) {
+		return nil, kv.Errorf(kv.Invalid, "target: the directory contains an option, or ends with a port or white space; put options after a question mark, and add a slash if the ending is intended")
+	}
 	values, err := url.ParseQuery(query)
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "target: the options must have the form NAME=VALUE&NAME=VALUE, with the escapes of a URL")
