@@ -78,6 +78,7 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 		return nil, typed(err)
 	}
 	s.hooks.configure(&config)
+	nodeonly.EmbedRouter(&config, s.node)
 	c := newShared(config, &s, nil).adopting(t.keyspace)
 	if err := c.router.Connect(ctx, t.keyspace); err != nil && err.Kind != kv.NotFound {
 		c.close()

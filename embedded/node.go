@@ -49,6 +49,7 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	}
 	n := &node{config: c, log: startLog(log), ready: make(chan struct{}), done: make(chan struct{})}
 	c.host.Log = n.log.logger()
+	nodeonly.EmbedHost(&c.host)
 	if n.Node, err = assembly.Open(assembly.Options{Host: c.host}); err != nil {
 		n.log.close()
 		return nil, err
@@ -59,7 +60,7 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	case <-n.ready:
 		return &nodeonly.Embedded{
 			Address: n.Host.ListenAddress(), Cluster: n.Host.ClusterID(), Keyspace: c.keyspace, Certs: c.certs,
-			Connect: host.InProcess(n.Host), Life: n.life, Close: n.close,
+			Connect: nodeonly.InProcess(n.Host), Life: n.life, Close: n.close,
 		}, nil
 	case <-n.done:
 		return nil, n.err
@@ -82,7 +83,7 @@ func (n *node) close() error {
 // fail ends the client's calls, and takes the node out of its cluster.
 func (n *node) fail(err error) {
 	n.end(kv.Errorf(kv.Closed, "the embedded node has stopped: %s", kv.AsError(err).Message))
-	host.Halt(n.Host)
+	nodeonly.Halt(n.Host)
 	n.config.host.Log.Error("the embedded node has stopped", "error", err)
 }
 
@@ -105,7 +106,7 @@ func (n *node) supervise() {
 			n.err = cmp.Or(n.failure(), err)
 			return
 		case <-late:
-			host.Halt(n.Host)
+			nodeonly.Halt(n.Host)
 			n.err = cmp.Or[error](n.failure(), kv.Errorf(kv.Timeout,
 				"the node did not stop within %v, and %s stays locked until it does; check the disk", stopTimeout, n.config.host.Data))
 			return
@@ -129,7 +130,7 @@ func (n *node) run() error {
 	if err := n.Start(n.life, nil); err != nil {
 		return err
 	}
-	if host.InProcess(n.Host) != nil { // no other node or client exists
+	if nodeonly.InProcess(n.Host) != nil { // no other node or client exists
 		err := n.awaitCluster()
 		if err == nil {
 			<-n.life.Done()

@@ -56,7 +56,7 @@ func parseTarget(target string) (*config, error) {
 	if err != nil {
 		return nil, kv.Errorf(kv.Invalid, "target: the options must have the form NAME=VALUE&NAME=VALUE, with the escapes of a URL")
 	}
-	c := &config{keyspace: client.KeyspaceDefault, host: host.Options{Embedded: true}}
+	c := &config{keyspace: client.KeyspaceDefault}
 	o := &c.host
 	if o.Data, err = filepath.Abs(dir); err != nil { // the program may change its working directory
 		return nil, kv.Errorf(kv.Invalid, "target: cannot find the working directory: %v; use an absolute path", err)

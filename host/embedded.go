@@ -8,11 +8,18 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
 
+func init() {
+	nodeonly.EmbedHost = func(o any) { o.(*Options).embedded = true }
+	nodeonly.InProcess = func(h any) func(context.Context, string) (net.Conn, error) { return inProcess(h.(*Host)) }
+	nodeonly.Halt = func(h any) { halt(h.(*Host)) }
+}
+
 // portless reports whether the node is reached only from inside its process.
-func (o *Options) portless() bool { return o.Embedded && o.Listen == "" }
+func (o *Options) portless() bool { return o.embedded && o.Listen == "" }
 
 // listenInProcess gives a node without a port its listener. Other nodes could not reach such a node,
 // so it must be the only one of its cluster.
@@ -29,9 +36,9 @@ func (h *Host) listenInProcess() error {
 	return nil
 }
 
-// InProcess returns the function that connects to an embedded node without a port. It returns nil
+// inProcess returns the function that connects to an embedded node without a port. It returns nil
 // for any other node.
-func InProcess(h *Host) func(ctx context.Context, address string) (net.Conn, error) {
+func inProcess(h *Host) func(ctx context.Context, address string) (net.Conn, error) {
 	if l, ok := h.net.listener.(*pairListener); ok {
 		return l.connect
 	}
@@ -107,10 +114,10 @@ func (l *pairListener) Close() error {
 	return nil
 }
 
-// Halt ends a node's event loops, and with them its heartbeats and responses, and closes its ports.
+// halt ends a node's event loops, and with them its heartbeats and responses, and closes its ports.
 // It takes the place of exiting the process. It never waits for the disk, and may be called while
 // Start or Close is blocked. Close must still be called.
-func Halt(h *Host) {
+func halt(h *Host) {
 	h.draining.Store(true)
 	if r := h.running.Load(); r != nil {
 		for _, l := range r.loops {
@@ -129,7 +136,7 @@ func Halt(h *Host) {
 func (h *Host) abandoned() bool {
 	select {
 	case <-h.failed:
-		return h.options.Embedded
+		return h.options.embedded
 	default:
 		return false
 	}

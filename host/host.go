@@ -119,7 +119,7 @@ func Open(o Options) (*Host, error) {
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
 		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
-		alone: o.Embedded && len(o.Join) == 0,
+		alone: o.embedded && len(o.Join) == 0,
 	}
 	return h, nil
 }
@@ -229,7 +229,7 @@ func (h *Host) Start(ctx context.Context) error {
 		defer started()
 		r.awaitCore(tasksCtx)
 	})
-	if !h.options.Embedded {
+	if !h.options.embedded {
 		h.group.Go(func() { returnMemory(tasksCtx) })
 	}
 	supervisor.Go(func() { h.supervise(tasksCtx, r) })
@@ -245,8 +245,7 @@ func (h *Host) fail(err error) {
 }
 
 // Failed returns a channel that is closed after a fatal error, such as a failed sync. The process
-// must then exit immediately, without touching the disk, or call Halt if the node is embedded. Failure
-// returns the error.
+// must then exit immediately, without touching the disk. Failure returns the error.
 func (h *Host) Failed() <-chan struct{} { return h.failed }
 
 // Failure returns the fatal error. It is valid only after the Failed channel is closed.

@@ -82,10 +82,10 @@ type Options struct {
 	EtcdMember bool
 	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
 	Replicas int
-	// Embedded is set if the node shares its process with an application. The node then never runs the
-	// garbage collector, and outlasts a failure (see Halt). If Listen is empty, it has no port and no
-	// peers (see InProcess).
-	Embedded bool
+	// embedded is set if the node shares its process with an application. The node then never runs the
+	// garbage collector, and outlasts a failure (see halt). If Listen is empty, it has no port and no
+	// peers (see inProcess).
+	embedded bool
 }
 
 // AdminCall sends an admin request to the node at an address. That node forwards requests that it
@@ -227,7 +227,7 @@ func (o *Options) Validate() error {
 }
 
 func (o *Options) validateAddresses() error {
-	if o.Listen == "" && !o.Embedded {
+	if o.Listen == "" && !o.embedded {
 		return kv.Errorf(kv.Invalid, "no address to listen on; specify one with --listen, for example 127.0.0.1:7411")
 	}
 	addresses := []struct{ name, address string }{{"listen", o.Listen}, {"advertise", o.Network.Advertise}, {"admin-listen", o.Network.AdminListen}}

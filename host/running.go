@@ -226,7 +226,7 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 			requests: requestTable{metrics: &h.metrics.requests}, index: id.Loop, support: kv.Instant(s.Support), usage: newUsage(), pacing: h.pacing,
 		})
 		r.loops[id.Loop].inbox.engine = r.engine
-		r.loops[id.Loop].usage.embedded = h.options.Embedded
+		r.loops[id.Loop].usage.embedded = h.options.embedded
 	}
 	if !id.Fresh {
 		r.votesFrom = r.clock.Now() + kv.Instant(s.Support)

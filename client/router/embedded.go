@@ -4,13 +4,16 @@ import (
 	"context"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
+
+func init() { nodeonly.EmbedRouter = func(c any, n *nodeonly.Embedded) { c.(*Config).embedded = n } }
 
 // direct returns the function that opens direct connections: tcp, unless the router belongs to an
 // embedded node without a port.
 func (r *Router) direct(tcp certs.Connect) certs.Connect {
-	if n := r.config.Embedded; n != nil && n.Connect != nil {
+	if n := r.config.embedded; n != nil && n.Connect != nil {
 		return n.Connect
 	}
 	return tcp
@@ -19,7 +22,7 @@ func (r *Router) direct(tcp certs.Connect) certs.Connect {
 // endWithNode makes all calls fail with the reason for which the embedded node stops, instead of
 // retrying until their deadlines.
 func (r *Router) endWithNode() {
-	if n := r.config.Embedded; n != nil {
+	if n := r.config.embedded; n != nil {
 		context.AfterFunc(n.Life, func() {
 			r.pin.replaced.Store(kv.AsError(context.Cause(n.Life)))
 			r.shutDown()

@@ -83,8 +83,8 @@ type Config struct {
 	// cluster responds. It must not block. The router then fails all calls, and must still be closed.
 	// Without OnReplaced, the router waits for its cluster to return.
 	OnReplaced func(cluster uint64)
-	// Embedded is set only for the clients of package embedded.
-	Embedded *nodeonly.Embedded
+	// embedded is set only for the clients of package embedded.
+	embedded *nodeonly.Embedded
 }
 
 // RPC describes one attempt of a request.

@@ -10,6 +10,19 @@ import (
 // []client.Option, and start receives its logger or nil. Package client sets it.
 var OpenEmbedded func(ctx context.Context, options any, start func(*slog.Logger) (*Embedded, error)) (any, error)
 
+// EmbedRouter ties a *router.Config to the node that its client owns, if any. Package router sets it.
+var EmbedRouter func(config any, node *Embedded)
+
+// Package host sets these functions.
+var (
+	// EmbedHost marks a *host.Options as those of an embedded node.
+	EmbedHost func(options any)
+	// InProcess returns Embedded.Connect for a *host.Host.
+	InProcess func(host any) func(context.Context, string) (net.Conn, error)
+	// Halt silences a *host.Host in place of exiting the process. It never waits for the disk.
+	Halt func(host any)
+)
+
 // Embedded is a node that runs in the process of its client.
 type Embedded struct {
 	Address  string

@@ -1,5 +1,6 @@
 // Package nodeonly declares what the Go client and its router offer only to a node, which runs its
-// gRPC and HTTP APIs on them. The names are here so that they are not part of the public API.
+// gRPC and HTTP APIs on them, and what package embedded needs from them and from the host. The names are
+// here so that they are not part of the public API.
 package nodeonly
 
 import (
