@@ -26,7 +26,7 @@ func TestSeedsFindMutants(t *testing.T) {
 
 // seedThatFinds plants a bug in this process and in a new cluster, and returns the first seed
 // without TLS that has a conclusive finding.
-func seedThatFinds(t *testing.T, m invariant.Mutant, python bool) uint64 {
+func seedThatFinds(t *testing.T, m invariant.Mutant, python []string) uint64 {
 	const seedsMax = 200
 	t.Setenv("PLANTED_BUG", string(m))
 	invariant.Plant(m)
