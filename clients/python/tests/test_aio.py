@@ -6,6 +6,7 @@ import gc
 import inspect
 import itertools
 import os
+import select
 import threading
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Generator, Iterator
 from typing import Any, ParamSpec
@@ -17,6 +18,7 @@ import kvd
 from kvd import aio
 from kvd._request import Request
 from kvd._transport import Response
+from kvd.aio._socket import Socket
 
 P = ParamSpec("P")
 HOUR = 3600  # a TTL whose expiry cannot hide a leak
@@ -249,6 +251,26 @@ async def test_many_tasks(node: Cluster, monkeypatch: pytest.MonkeyPatch) -> Non
         assert set(await reads) == {None}
         await asyncio.gather(*(db.transact(increment, "hot") for _ in range(40)))
         assert await db.get("hot") == b"40"
+
+
+@asynchronous
+async def test_fast_node_does_not_starve_the_loop(
+    node: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client never has to wait for data, as in a long watch that it is slow to decode."""
+
+    def block(sock: Socket, writing: bool) -> None:
+        select.select([sock.raw], [sock.raw] if writing else [], [], PATIENCE)
+
+    async with connect(node) as db:
+        await db.put("stream", os.urandom(1 << 20))
+        monkeypatch.setattr(Socket, "_wait", block)
+        starting, turns = asyncio.create_task(db.watch("stream", initial=True)), 0
+        while not starting.done():
+            await asyncio.sleep(0)
+            turns += 1
+        await starting.result().close()
+        assert turns >= 16  # one for each 64 KiB
 
 
 @asynchronous

@@ -102,6 +102,7 @@ class _Input(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:
+        Wakeup().wait(0)  # a node that sends faster than this task decodes must not stall the loop
         return self._socket.retry(self._socket.raw.recv_into, buffer)
 
     def close(self) -> None:
