@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"time"
 
@@ -104,7 +105,16 @@ func (t *Tx) addExpiring(ctx context.Context, key []byte, s writeSettings, delta
 			return 0, t.failed(err)
 		}
 		s.life = s.life.after(before)
-		found = found && (!before.Over || s.life.kept.Over)
+		restarts := found && before.Over && !s.life.kept.Over
+		found = found && !restarts
+		if want := s.expect.expect; restarts && want.Kind == kv.ExpectBetween { // the leader would check the expired value
+			if want.Min > 0 || want.Max < 0 {
+				unmet := kv.Errorf(kv.Expectation, "key %q has expired and counts as 0, which is out of bounds; nothing was written", key)
+				unmet.Key = slices.Clone(key)
+				return 0, typed(unmet)
+			}
+			s.expect = Expect{}
+		}
 	}
 	value, bad := addTo(key, p.Value, found, delta)
 	if bad != nil {

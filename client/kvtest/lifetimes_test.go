@@ -71,3 +71,26 @@ func oneCommitGivesOneExpiry(t testing.TB) {
 		}
 	}
 }
+
+// A counter that starts over counts as 0 for its bounds too, even before the expired key is deleted.
+func TestBoundsOfAnExpiredCounter(t *testing.T) {
+	t.Parallel()
+	c, ctx, key := kvtest.NewServer(t).Client(), t.Context(), []byte("stock")
+	add := func(delta int64, want client.Expect) (int64, error) {
+		sum, _, err := c.Add(ctx, key, delta, client.If(want), client.KeepTTL(), client.WithTTL(time.Hour))
+		return sum, err
+	}
+	_, err := c.Put(ctx, key, []byte("5"), client.WithTTL(time.Second))
+	for err == nil {
+		var sum int64
+		if sum, err = add(0, client.AtLeast(5)); err == nil && sum != 5 {
+			t.Fatalf("the counter was at least 5, but adding 0 gave %d", sum)
+		}
+	}
+	if kv.KindOf(err) != kv.Expectation {
+		t.Fatal(err)
+	}
+	if sum, err := add(1, client.AtMost(0)); sum != 1 || err != nil {
+		t.Errorf("the first addition after the expiry gave %d, %v", sum, err)
+	}
+}
