@@ -110,3 +110,14 @@ func TestReturnToThreeKeepsTheWorkingVoters(t *testing.T) {
 		})
 	}
 }
+
+func TestNewLeaderClaimsNoToleranceForSilentNodes(t *testing.T) {
+	f := newest(t, 5, Options{DeadAfter: time.Hour})
+	f.must(f.createFive("k"))
+	f.run(20 * time.Second)
+	f.nodes[4].alive, f.nodes[5].alive = false, false
+	f.run(10 * time.Second)
+	f.elect()
+	f.until(10*time.Second, "the tolerances", func() bool { return f.m.status().Tolerances() != nil })
+	f.wantTolerance("k", 5, 0, "")
+}

@@ -14,8 +14,8 @@ func (s *survey) addSpare(d *kv.Descriptor, sound int) {
 	}
 }
 
-// tolerances returns the failures that each keyspace survives, and adds a problem for each that lacks
-// the nodes for its replicas. partitionStatus must have been called for all partitions.
+// tolerances returns the failures that each keyspace survives, if known, and adds a problem for each that
+// lacks the nodes for its replicas. partitionStatus must have been called for all partitions.
 func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 	s.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.dropped() {
@@ -28,6 +28,12 @@ func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 		all = append(all, t)
 		return true
 	})
+	for _, n := range s.all {
+		// A new leader counts every node as live at first, even one that has been down for long.
+		if n.Replicas > 0 && s.live(n.Node) && !s.members.node(n.Node).known() {
+			return nil
+		}
+	}
 	return all
 }
 
