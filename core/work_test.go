@@ -36,7 +36,8 @@ func TestAverageWorkSurvivesMovesAndSplits(t *testing.T) {
 	}
 }
 
-func TestLeaderFollowsItsReplica(t *testing.T) {
+// shedding starts to move the leader's replica of partition 2 for its load, and returns the target.
+func shedding(t *testing.T) (*fakeCluster, kv.NodeID) {
 	f := newest(t, 4, Options{LeaderMovesMax: -1, ReplicaMovesMax: -1})
 	d, _ := f.m.state.partition(2)
 	free := kv.NodeID(1 + 2 + 3 + 4)
@@ -44,6 +45,23 @@ func TestLeaderFollowsItsReplica(t *testing.T) {
 		free -= r.Node
 	}
 	f.m.lead.plans.startStep(&placement.Operator{Kind: placement.ReplaceReplica, Cause: placement.ForLoad, Partition: 2, Old: f.parts[2].leader, Node: free})
+	return f, free
+}
+
+func TestLeaderDoesNotFollowToADrainedNode(t *testing.T) {
+	f, free := shedding(t)
+	f.must(f.setDuty(free, kv.DutyDrained))
+	f.until(20*time.Second, "the move", func() bool {
+		o := f.m.lead.partitions.peek(2).operator
+		if o != nil && o.moveTo == free {
+			t.Fatal("the leader moves to a drained node")
+		}
+		return o == nil
+	})
+}
+
+func TestLeaderFollowsItsReplica(t *testing.T) {
+	f, free := shedding(t)
 	f.until(20*time.Second, "the new replica leads", func() bool {
 		return f.parts[2].leader == free && f.m.lead.partitions.peek(2).place.load(f.now).Rests
 	})
