@@ -138,10 +138,10 @@ func (mg *merges) align(x *merge) {
 		return
 	}
 	add, remove := onlyIn(fixed, moved), onlyIn(moved, fixed)
-	switch f := mg.partitions.peek(moved.Partition).failure; {
+	switch f, t := mg.partitions.peek(moved.Partition).failure, targetsOf(mg.state); {
 	case f.why != "" && f.at > x.startedAt:
 		mg.fail(x, f.why)
-	case !mg.complete(moved) || !mg.complete(fixed):
+	case !t.complete(moved) || !t.complete(fixed):
 		mg.fail(x, "the replicas were changed meanwhile")
 	case len(add) > 0:
 		o := &operator{partition: moved.Partition, cause: placement.ForBalance, planned: true, reason: fmt.Sprintf("it is about to merge with partition %d", fixed.Partition)}

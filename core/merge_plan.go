@@ -43,8 +43,9 @@ func (mg *merges) plan() {
 	var lower *kv.Descriptor
 	from, left := &kv.Descriptor{Span: kv.Span{Start: mg.cursor}}, mergeSearchMax
 	mg.cursor = nil
+	t := targetsOf(mg.state) // once, because it visits all keyspaces and nodes
 	mg.state.bySpan.AscendGreaterOrEqual(from, func(d *kv.Descriptor) bool {
-		if lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit && mg.idle(lower, d) && mg.idle(d, lower) {
+		if lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit && mg.idle(lower, d, t) && mg.idle(d, lower, t) {
 			mg.start(lower, d, fmt.Sprintf("both were idle for %v, and together hold %d bytes, less than %d", mg.env.opts.MergeAfter, mg.liveBytes(lower, d), limit), nil)
 		}
 		if lower, left = d, left-1; left == 0 || len(mg.running) >= mergesMax {
@@ -60,13 +61,13 @@ func (mg *merges) liveBytes(a, b *kv.Descriptor) int64 {
 }
 
 // idle reports whether d may merge with its neighbor without a request.
-func (mg *merges) idle(d, neighbor *kv.Descriptor) bool {
+func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 	ps := mg.partitions.peek(d.Partition)
 	if h := ps.split.merge; time.Duration(mg.env.listened-h.busyAt) < mg.env.opts.MergeAfter || mg.env.now < h.retryAt {
 		return false
 	}
 	pinned := mg.env.now < ps.pinnedUntil && len(onlyIn(d, neighbor)) > 0
-	return !pinned && mg.ready(d) && mg.unhealthy(d) == ""
+	return !pinned && mg.ready(d, t) && mg.unhealthy(d) == ""
 }
 
 // unhealthy explains why a partition cannot merge until something is repaired, or returns "".
@@ -101,13 +102,13 @@ func (mg *merges) changing(d *kv.Descriptor) bool {
 }
 
 // complete reports whether a partition has exactly the replicas that it should have.
-func (mg *merges) complete(d *kv.Descriptor) bool {
-	return !hasLearner(d) && len(d.Replicas) == mg.state.wantedVoters(d)
+func (t voterTargets) complete(d *kv.Descriptor) bool {
+	return !hasLearner(d) && len(d.Replicas) == t.of(d)
 }
 
 // ready reports whether all other changes of a partition have ended.
-func (mg *merges) ready(d *kv.Descriptor) bool {
-	return !mg.changing(d) && mg.complete(d) && len(mg.partitions.peek(d.Partition).orders) == 0 &&
+func (mg *merges) ready(d *kv.Descriptor, t voterTargets) bool {
+	return !mg.changing(d) && t.complete(d) && len(mg.partitions.peek(d.Partition).orders) == 0 &&
 		mg.state.merges[d.Partition] == nil && mg.of(d.Partition) == nil
 }
 
@@ -158,7 +159,7 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 		mg.refuse(w, why)
 	case limit > 0 && mg.liveBytes(lower, d) > limit:
 		mg.admin.reply(w, nil, kv.LimitError("the size of the merged partition in bytes", limit, mg.liveBytes(lower, d), "it would split again at once; delete keys first, or raise --partition-size"))
-	case !mg.env.ticked || !mg.ready(lower) || !mg.ready(d):
+	case !mg.env.ticked || !mg.ready(lower, targetsOf(mg.state)) || !mg.ready(d, targetsOf(mg.state)):
 		w.delay = "the merge has not started, because a partition has no leader or is being changed; see kvcli operators, and try again"
 	default:
 		w.delay = "the merge has started; check whether it has completed"
