@@ -326,7 +326,9 @@ func (f *fakeCluster) make(id kv.NodeID, n *fakeNode, ref ReplicaRef) {
 func (f *fakeCluster) checkDrop(id kv.NodeID, ref ReplicaRef) {
 	d, known := f.m.Descriptor(ref.Partition)
 	if p := f.parts[ref.Partition]; !known && p != nil {
-		if _, ok := f.m.state.keyspace(p.desc.Keyspace); ok {
+		// A replica that moved away for a merge may be dropped before the members are converted.
+		moved := f.m.Retired(ref.Partition) && p.desc.NodeOf(ref.Replica) == 0 && ref.Replica < p.desc.NextReplica
+		if _, ok := f.m.state.keyspace(p.desc.Keyspace); ok && !moved {
 			f.t.Fatalf("node %d was told to drop partition %d, which a split has made", id, ref.Partition)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -66,8 +67,10 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 	if h := ps.split.merge; time.Duration(mg.env.listened-h.busyAt) < mg.env.opts.MergeAfter || mg.env.now < h.retryAt {
 		return false
 	}
-	pinned := mg.env.now < ps.pinnedUntil && len(onlyIn(d, neighbor)) > 0
-	return !pinned && mg.ready(d, t) && mg.unhealthy(d) == ""
+	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
+	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return mg.members.node(r.Node).overload.now })
+	stays := (paced || mg.env.now < ps.pinnedUntil) && len(onlyIn(d, neighbor)) > 0
+	return !stays && mg.ready(d, t) && mg.unhealthy(d) == ""
 }
 
 // unhealthy explains why a partition cannot merge until something is repaired, or returns "".

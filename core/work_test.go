@@ -80,3 +80,28 @@ func TestSpreadLeadersAreRelieved(t *testing.T) {
 		t.Errorf("node 2 has a utilization of %d, and %d leaders moved after the first minute", b.cpu(2), b.moves-moves)
 	}
 }
+
+func TestMergesOfFiveReplicasArePacedUnderOverload(t *testing.T) {
+	f := newest(t, 8, Options{MergeAfter: time.Minute})
+	f.must(f.setReplicas("default", 5))
+	f.swell(17)
+	f.elect()
+	most := 0
+	f.until(5*time.Minute, "the merges", func() bool {
+		for n := range f.nodes {
+			f.m.LoadReport(n, &LoadReport{CPU: 1000})
+		}
+		copies := 0
+		for _, o := range f.m.lead.operators.running {
+			if f.m.lead.splits.merges.of(o.partition) != nil {
+				copies++
+			}
+		}
+		most = max(most, copies)
+		return len(f.defaultPartitions()) == 1
+	})
+	if most != 1 {
+		t.Errorf("merges copied %d replicas at once, want 1", most)
+	}
+	f.wantTolerance("default", 5, 2, "")
+}
