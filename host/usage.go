@@ -35,8 +35,10 @@ type throttling struct {
 }
 
 // frequent reports whether over a tenth of the periods were throttled, both since the last call and
-// in the last few seconds. A single burst, such as a garbage collection, does not count.
-func (t *throttling) frequent() bool {
+// in the last few seconds. A single burst, such as a garbage collection, does not count. Neither does
+// a quota that other processes exhaust: used is the fraction of its CPUs that this process has used
+// since the last call, and must explain at least half of the throttled periods.
+func (t *throttling) frequent(used float64) bool {
 	if t.read == nil {
 		return false
 	}
@@ -46,7 +48,8 @@ func (t *throttling) frequent() bool {
 		latest = float64(throttled-t.throttled) / float64(periods-t.periods)
 	}
 	t.periods, t.throttled, t.share = periods, throttled, t.share+(latest-t.share)/16
-	return min(latest, t.share) > 0.1
+	share := min(latest, t.share)
+	return share > 0.1 && 2*used >= share
 }
 
 func newUsage() usage {
@@ -78,7 +81,7 @@ func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 	process := time.Duration(float64(cpu-u.cpu) / cpus)
 	first := u.at == 0
 	share = int(1000 * max(process, u.awake) / span)
-	if u.throttling.frequent() {
+	if u.throttling.frequent(float64(process) / float64(span)) {
 		share = 1000
 	}
 	u.at, u.cpu, u.awake, u.capacity = now, cpu, 0, int(1000*cpus)

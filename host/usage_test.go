@@ -43,12 +43,13 @@ func TestOnlySustainedThrottlingCounts(t *testing.T) {
 	x := throttling{read: func() (int64, int64) { return periods, throttled }}
 	for i, step := range []struct {
 		calls, ofFive int64
+		used          float64
 		want          bool
-	}{{1, 0, false}, {1, 5, false}, {20, 0, false}, {20, 1, true}, {1, 0, false}} {
+	}{{1, 0, 0, false}, {1, 5, 1, false}, {20, 0, 0, false}, {20, 1, 0.2, true}, {1, 0, 0.2, false}, {20, 5, 0.1, false}, {1, 5, 1, true}} {
 		var got bool
 		for range step.calls {
 			periods, throttled = periods+5, throttled+step.ofFive
-			got = x.frequent()
+			got = x.frequent(step.used)
 		}
 		if got != step.want {
 			t.Errorf("step %d: frequent is %v", i, got)
