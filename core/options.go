@@ -67,8 +67,8 @@ type Options struct {
 	// default is the same as for RepairsMax, but rises to as much as 32 in a cluster with many
 	// partitions. A negative value disables leader balancing.
 	LeaderMovesMax int
-	// Spread balances leaders by count only, instead of gathering them on nodes with low timestamp
-	// latency.
+	// Spread balances leaders by count, instead of gathering them on nodes with low timestamp latency.
+	// Overloaded nodes still shed leaders.
 	Spread bool
 	// LoadMovesMax limits the leader moves for load, both concurrently and per PlanEvery. The
 	// default is the same as for RepairsMax.
