@@ -25,6 +25,7 @@ func (p *planner) mayEvacuateTo(n *Node) bool {
 	return !p.saturated(n, ForLeaving) && (!n.Load.Lasting || n.incoming == 0)
 }
 
+// maySplitByWork requires many requests, because a node that others starve of CPU is overloaded too.
 func (p *planner) maySplitByWork(part *partition) bool {
-	return part.Split.ByLoad && p.splits(part) && p.used.splits <= len(p.nodes)/nodesPerSplit
+	return part.Split.ByLoad && part.Load.Requests >= hotRequests && p.splits(part) && p.used.splits <= len(p.nodes)/nodesPerSplit
 }
