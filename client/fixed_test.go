@@ -144,3 +144,43 @@ func TestLazySnapshotsSendNoDraw(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// An oracle that responds late, or sheds a request, must not be avoided like a dead one.
+func TestBusyOracleIsNotAvoided(t *testing.T) {
+	for name, c := range map[string]struct {
+		late  bool
+		first fault
+	}{"late": {true, none}, "shed": {false, unavailable}, "shed late": {true, unavailable}} {
+		t.Run(name, func(t *testing.T) {
+			w, _ := fixedWorld(t)
+			reader := w.open(t).In("two")
+			var draws atomic.Int64
+			gaveUp := make(chan struct{})
+			w.do(func() {
+				if c.late {
+					w.delayDraw = func() { <-gaveUp }
+				}
+				w.fault = func(_ *node, q *kv.Request) fault {
+					if q.IsDraw() && draws.Add(1) == 1 {
+						return c.first
+					}
+					return none
+				}
+			})
+			read := func() {
+				if err := snapshotEntries["View"](t.Context(), reader, func(r client.Reader) { text(t, r, "a") }); err != nil {
+					t.Error(err)
+				}
+			}
+			read()
+			close(gaveUp)
+			for reads := 0; draws.Load() < 2; reads++ {
+				if reads == 200 {
+					t.Fatal("the client no longer asks the oracle")
+				}
+				time.Sleep(10 * time.Millisecond)
+				read()
+			}
+		})
+	}
+}

@@ -10,15 +10,6 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-const (
-	// timestampWaitMax is how long a first read waits for its timestamp after the keys have been
-	// read. It exceeds the round trip between any two regions. Giving up only costs a second read.
-	timestampWaitMax = 500 * time.Millisecond
-	// oracleBackoff is how long the router sends no timestamp requests to a node after one has
-	// failed. The node may run an older release, or be unreachable from this client.
-	oracleBackoff = 10 * time.Second
-)
-
 // These timestamp requests are shared, and must not be modified.
 var drawRequest, batchedDrawRequest = kv.DrawRequest(), kv.BatchedDrawRequest()
 
@@ -29,8 +20,8 @@ var timestampCalls = sync.Pool{New: func() any { return newClientCall() }}
 // oracleFinder chooses the nodes for timestamp requests, and avoids those at which a request has
 // failed. It is guarded by Router.mu.
 type oracleFinder struct {
-	router       *Router
-	avoidedUntil map[kv.NodeID]time.Time
+	router  *Router
+	sources map[kv.NodeID]*timestampSource // only nodes that have failed or been slow
 }
 
 // timestampRequest is a request for a timestamp that is sent in parallel with a read.
@@ -39,6 +30,10 @@ type timestampRequest struct {
 	call   *ClientCall
 	link   *link // nil until it has been submitted
 	sent   time.Time
+
+	overdue bool // await has returned with the request still in flight
+	kept    bool // a timestampSource waits for the response, so the call cannot be reused
+	shed    bool // see isBusyOracle
 }
 
 // ReadFirst is like ReadNewest, for the first read of a snapshot. It also returns an upper bound
@@ -51,11 +46,11 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 		return nil, session.Never, 0, nil
 	}
 	if to == 0 {
-		r.oracle.failed(to, keys[0], errNoResponse)
+		r.oracle.failed(to, nil, keys[0], errNoResponse)
 		return nil, session.Never, 0, nil
 	}
 	d := r.newTimestampRequest(to, request)
-	defer timestampCalls.Put(d.call)
+	defer d.release()
 	found, held, err := r.readNewest(ctx, keys, meter, d)
 	if err != nil || held.Empty() {
 		d.abandon()
@@ -64,10 +59,10 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 	drawn, err := d.await(ctx, meter)
 	switch {
 	case err == nil || ctx.Err() != nil:
-	case request == batchedDrawRequest:
-		drawn, err = r.oracle.bypass(ctx, to, keys[0], meter)
+	case d.batched():
+		drawn, err = r.oracle.bypass(ctx, d, keys[0], meter)
 	default:
-		r.oracle.failed(to, keys[0], err)
+		r.oracle.failed(to, d, keys[0], err)
 	}
 	if err != nil {
 		return nil, session.Never, 0, nil
@@ -75,7 +70,7 @@ func (r *Router) ReadFirst(ctx context.Context, keys []kv.Key, meter *Meter) (_ 
 	return found, held, held.Latest(drawn), nil
 }
 
-// newTimestampRequest returns an unsent request. The caller must return its call to timestampCalls.
+// newTimestampRequest returns an unsent request. The caller must release it.
 func (r *Router) newTimestampRequest(to kv.NodeID, q *kv.Request) *timestampRequest {
 	d := &timestampRequest{router: r, call: timestampCalls.Get().(*ClientCall), sent: time.Now()}
 	d.call.started = started{action: session.Action{Kind: session.Send, Node: to, Request: q}}
@@ -103,10 +98,10 @@ func (o *oracleFinder) choose(key kv.Key) (kv.NodeID, *kv.Request) {
 	return 0, nil
 }
 
-// bypass asks the presumed leader of the core after a batched request has failed at node. Reading
-// again would not help if that node leads the key and is cut off from the oracle.
-func (o *oracleFinder) bypass(ctx context.Context, node kv.NodeID, key kv.Key, meter *Meter) (kv.Timestamp, *kv.Error) {
-	r := o.router
+// bypass asks the presumed leader of the core after the batched request first has failed. Reading
+// again would not help if its node leads the key and is cut off from the oracle.
+func (o *oracleFinder) bypass(ctx context.Context, first *timestampRequest, key kv.Key, meter *Meter) (kv.Timestamp, *kv.Error) {
+	r, node := o.router, first.call.started.action.Node
 	r.mu.Lock()
 	core := r.session.Map.CoreLeader()
 	avoided := o.avoids(core)
@@ -115,41 +110,44 @@ func (o *oracleFinder) bypass(ctx context.Context, node kv.NodeID, key kv.Key, m
 		return 0, errNoResponse
 	}
 	if core == 0 || core == node {
-		o.failed(core, key, errNoResponse)
+		o.failed(core, first, key, errNoResponse)
 		return 0, errNoResponse
 	}
 	d := r.newTimestampRequest(core, batchedDrawRequest)
-	defer timestampCalls.Put(d.call)
+	defer d.release()
 	d.submitAlone(ctx)
 	drawn, err := d.await(ctx, meter)
 	if err == nil {
 		// Only now is the node known to be at fault. If an outage of the oracle counted against the
 		// nodes, all clients would turn to its successor.
 		r.mu.Lock()
-		o.avoid(node)
+		o.source(node).avoid(time.Now(), first)
 		r.mu.Unlock()
 	} else if ctx.Err() == nil {
-		o.failed(core, key, err)
+		o.failed(core, d, key, err)
 	}
 	return drawn, err
 }
 
 func (o *oracleFinder) avoids(n kv.NodeID) bool {
-	until, ok := o.avoidedUntil[n]
-	return ok && time.Now().Before(until)
+	s := o.sources[n]
+	return s != nil && s.avoided(time.Now())
 }
 
-func (o *oracleFinder) avoid(n kv.NodeID) {
-	if o.avoidedUntil == nil {
-		o.avoidedUntil = map[kv.NodeID]time.Time{}
+func (o *oracleFinder) source(n kv.NodeID) *timestampSource {
+	if o.sources == nil {
+		o.sources = map[kv.NodeID]*timestampSource{}
 	}
-	o.avoidedUntil[n] = time.Now().Add(oracleBackoff)
+	if o.sources[n] == nil {
+		o.sources[n] = &timestampSource{}
+	}
+	return o.sources[n]
 }
 
-// failed handles a failed timestamp request. It follows the error's leader hint if there
-// is one. Otherwise it pauses timestamp requests to the node and refreshes the map in the
-// background to find the core's leader.
-func (o *oracleFinder) failed(node kv.NodeID, key kv.Key, why *kv.Error) {
+// failed handles the failure of d, which is nil if no request was sent. It follows the error's leader
+// hint if there is one. Otherwise it avoids the node, unless that is only busy, and refreshes the map
+// in the background to find the core's leader.
+func (o *oracleFinder) failed(node kv.NodeID, d *timestampRequest, key kv.Key, why *kv.Error) {
 	r := o.router
 	r.mu.Lock()
 	_, known := r.session.Map.Node(why.Leader)
@@ -158,7 +156,9 @@ func (o *oracleFinder) failed(node kv.NodeID, key kv.Key, why *kv.Error) {
 		r.mu.Unlock()
 		return
 	}
-	o.avoid(node)
+	if d == nil || !d.shed {
+		o.source(node).avoid(time.Now(), d)
+	}
 	keyspace := r.session.Map.KeyspaceName(key)
 	r.mu.Unlock()
 	r.refresher.start(refreshKey{keyspace: keyspace})
@@ -187,15 +187,54 @@ func (d *timestampRequest) abandon() {
 	}
 }
 
+func (d *timestampRequest) batched() bool { return d.call.started.action.Request == batchedDrawRequest }
+
+// release ends the request and recycles its call. A kept request is left to the link's watchdog.
+func (d *timestampRequest) release() {
+	if d.kept {
+		return
+	}
+	if d.overdue {
+		d.abandon()
+	}
+	d.call.at = queuePosition{}
+	timestampCalls.Put(d.call)
+}
+
+// receive waits for the response, and adapts the node's timeout. It sets d.overdue if it gives up.
+func (d *timestampRequest) receive(ctx context.Context) delivery {
+	r, c, began := d.router, d.call, time.Now()
+	node := c.started.action.Node
+	defer c.end.stopTimer()
+	for left := timestampWaitMin; left > 0 && ctx.Err() == nil; {
+		c.end.startTimer(left)
+		select {
+		case x := <-c.delivered:
+			if waited := time.Since(began); x.how == responded && timestampWaitFactor*waited > timestampWaitMin {
+				r.mu.Lock()
+				r.oracle.source(node).slow(time.Now(), waited)
+				r.mu.Unlock()
+			}
+			return x
+		case <-c.end.expired:
+			r.mu.Lock()
+			left = r.oracle.source(node).timeout(time.Now()) - time.Since(began)
+			r.mu.Unlock()
+		case <-ctx.Done():
+		}
+	}
+	d.overdue = true
+	return delivery{how: lost}
+}
+
 // await waits for the timestamp, and reports the request to the meter and the hooks.
 func (d *timestampRequest) await(ctx context.Context, meter *Meter) (kv.Timestamp, *kv.Error) {
 	c := d.call
 	if c.started.refused != nil {
 		return 0, c.started.refused
 	}
-	c.end.startTimer(timestampWaitMax)
-	x, _ := c.await(ctx, d.link)
-	c.end.stopTimer()
+	x := d.receive(ctx)
+	d.shed = isBusyOracle(x, d.batched())
 	err := errNoResponse
 	switch x.how {
 	case responded:
@@ -208,6 +247,6 @@ func (d *timestampRequest) await(ctx context.Context, meter *Meter) (kv.Timestam
 		c.report(ctx, c.started.action, d.link.address, d.sent, len(x.body), err)
 	}
 	drawn := c.reply.Response.Timestamp
-	c.router, c.Meter, c.reply, c.at = nil, nil, wire.Reply{}, queuePosition{}
+	c.router, c.Meter, c.reply = nil, nil, wire.Reply{}
 	return drawn, err
 }
