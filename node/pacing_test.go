@@ -66,3 +66,21 @@ func batchedDrawsAreFresh(t testing.TB) {
 	f.turn(i)
 	grant(72, 73)
 }
+
+// The requests of clients that have long given up must not pile up while the oracle is unreachable.
+func TestBatchedDrawsStayBounded(t *testing.T) {
+	f := newFollowed(t)
+	i := int(f.nodes[0].core.locator.leader()) % len(f.nodes)
+	n := f.nodes[i]
+	f.lose = func(m *Message) bool { return m.Grant != nil }
+	before := n.draws.gauges()[0].Now
+	for id := range RequestID(50) {
+		n.Request(f.now, 100+id, kv.BatchedDrawRequest())
+		f.turn(i)
+		n.draws.retry()
+		f.turn(i)
+	}
+	if added := n.draws.gauges()[0].Now - before; added != 1 {
+		t.Errorf("%d timestamp requests are pending for clients, want 1", added)
+	}
+}

@@ -173,6 +173,8 @@ func (d *draws) retry() {
 	}
 	d.waiting = append(all, d.waiting...)
 	d.requests = nil
+	// The newest draw for clients covers those of the older ones.
+	d.drop(func(w draw) bool { return w.clients != 0 && w.clients != d.clients.asked })
 }
 
 func (d *draws) tick() {
@@ -194,8 +196,9 @@ func (d *draws) gauges() []Gauge {
 		under += len(a.draws)
 	}
 	return []Gauge{
-		// The two extra draws are for requestCurrentTime and for a closed timestamp round.
-		{"pending timestamp requests", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2), 2},
+		// The two extra draws are for requestCurrentTime and for a closed timestamp round. Each batch,
+		// sent or not, may also have one for clients.
+		{"pending timestamp requests", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2 + drawRequestsMax + 1), 2},
 		{"timestamp batches in flight", int64(len(d.requests)), drawRequestsMax, 1},
 	}
 }
