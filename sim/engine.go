@@ -49,8 +49,12 @@ func (t *applier) apply(batch []*node.Apply) {
 		parts = byLoop(p, batch, (*node.Apply).Partition)
 	}
 	errs, left := make([]error, len(parts)), len(parts)
+	start := p.threads.start
+	if p.w.cfg.charged { // the disks of these scenarios never fill up, so awaitSpace needs no coroutine
+		start = p.threads.run
+	}
 	for i, part := range parts {
-		p.threads.start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace) }, func() {
+		start(0, applyThread, func() { errs[i] = node.RunApplies(t.engine, part, t.awaitSpace) }, func() {
 			if left--; left == 0 {
 				t.applied(batch, cmp.Or(errs...))
 			}

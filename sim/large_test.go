@@ -17,6 +17,13 @@ func runLarge(t *testing.T, c *Scenario, seed uint64, script func(*traffic)) {
 		t.Skip("takes minutes: run `make sim-scale`")
 	}
 	c.Script.Act = func(w *World) {
+		began := time.Now()
+		var progress func()
+		progress = func() {
+			t.Logf("at %.1f s: %d events, after %v", float64(w.now)/1e9, w.ran, time.Since(began).Round(time.Second))
+			w.after(2*s, progress)
+		}
+		progress()
 		x := newTraffic(w)
 		script(x)
 		if x.failed > 0 {

@@ -47,19 +47,18 @@ func (w *World) withinLimits(p *process) {
 	}
 }
 
-// worldLoad returns gauges for the queues outside a node: its incoming links and its inboxes.
+// worldLoad returns gauges for the queues outside a node: its fullest incoming link and its inboxes.
 func (w *World) worldLoad(p *process) []node.Gauge {
 	f := p.flow.WithDefaults()
 	groups := int64(len(w.traps.partitions) + 1)
 	messages := groups*2*int64(f.InflightMessagesMax) + controlMax
 	bytes := groups*2*int64(f.InflightBytesMax+f.MessageBytesMax) + controlMax<<10
-	var g []node.Gauge
+	var most linkLoad
 	for _, o := range w.machines {
-		if o != p.m {
-			l := w.net.link(o.id, p.m.id)
-			g = append(g, node.Gauge{Name: "messages on a link", Now: l.load.messages, Max: messages}, node.Gauge{Name: "bytes on a link", Now: l.load.bytes, Max: bytes})
-		}
+		l := w.net.link(o.id, p.m.id).load
+		most = linkLoad{max(most.messages, l.messages), max(most.bytes, l.bytes)}
 	}
+	g := []node.Gauge{{Name: "messages on a link", Now: most.messages, Max: messages}, {Name: "bytes on a link", Now: most.bytes, Max: bytes}}
 	inputs := int64(len(w.machines))*messages + 3*int64(len(p.requests.open))
 	for _, l := range p.loops {
 		g = append(g, node.Gauge{Name: "inputs before a loop", Now: int64(l.waiting), Max: inputs})

@@ -92,7 +92,12 @@ func (l *eventLoop) wake() {
 		w.after(l.cpu.until-w.now, l.turn)
 		return
 	}
-	w.after(max(w.between(turnDelayMin, turnDelayMax), l.stillUntil()-w.now), l.turn)
+	delayMax := turnDelayMax
+	if w.cfg.charged && w.phase.stopped {
+		// The final checks measure no latency, and a turn for each heartbeat would dominate their cost.
+		delayMax = tickInterval
+	}
+	w.after(max(w.between(turnDelayMin, delayMax), l.stillUntil()-w.now), l.turn)
 }
 
 // turn passes a random number of queued inputs to the node, and executes the resulting effects.

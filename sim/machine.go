@@ -134,7 +134,11 @@ func (p *process) open(fresh bool) (node.Boot, error) {
 	if p.log.log, boot.Log, err = openLog(opts); err != nil {
 		return boot, err
 	}
-	e, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cacheBytes, MemTableBytes: memTable, BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true, Interleave: p.threads.at})
+	cache := int64(cacheBytes)
+	if p.w.cfg.charged {
+		cache *= 8 // memtables use up the small cache, so that each read decodes its blocks again
+	}
+	e, err := mvcc.Open(mvcc.Options{Dir: stateDir, FS: p.m.engineDisk.faults.Filesystem(p.m.engineFS), CacheBytes: cache, MemTableBytes: memTable, BlockBytes: p.w.cfg.Disk.BlockBytes, Deterministic: true, Interleave: p.threads.at})
 	if err != nil {
 		return boot, err
 	}

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"sync"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
@@ -99,8 +101,10 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 	if p == nil || p.dead {
 		return
 	}
-	m, err := node.DecodeMessage(raw)
-	if err != nil {
+	in := newInbound()
+	m := &in.message
+	var err error
+	if *m, err = node.DecodeMessage(raw); err != nil {
 		p.w.violate("codec", "", "node %d cannot decode a message of node %d: %v", p.m.id, from, err)
 		return
 	}
@@ -108,23 +112,52 @@ func (p *process) receive(from kv.NodeID, raw []byte) {
 		p.witness.progressed(from, m.Progress)
 		return
 	}
-	p.w.hist.reached.message(p, &m)
+	p.w.hist.reached.message(p, m)
 	lane := 1
 	if m.Urgent() {
 		lane = 0
 	}
 	p.w.trace.note(3, uint64(from), uint64(p.m.id))
 	if p.w.trace.lines {
-		p.w.trace.line("recv %d>%d %s", from, p.m.id, describe(&m))
+		p.w.trace.line("recv %d>%d %s", from, p.m.id, describe(m))
 	}
 	loops := p.loops
 	if i := m.Loop(len(loops)); i != node.EveryLoop {
 		loops = loops[i : i+1]
 	}
-	for _, l := range loops {
-		l.cpu.message(&m)
-		l.post(p.from(from, lane), func(now kv.Instant) { l.node.Receive(now, from, m) })
+	in.from = from
+	for i, l := range loops {
+		if i > 0 {
+			in = newInbound()
+			in.from, in.message = from, *m
+		}
+		in.to = l.node
+		l.cpu.message(m)
+		l.post(p.from(from, lane), in.deliver)
 	}
+}
+
+// inbound is a message in a loop's inbox. It is pooled because a cluster of 250 nodes exchanges over
+// a million messages per second.
+type inbound struct {
+	from    kv.NodeID
+	to      *node.Node
+	message node.Message
+	deliver input
+}
+
+var inbounds sync.Pool
+
+func newInbound() *inbound {
+	if in, ok := inbounds.Get().(*inbound); ok {
+		return in
+	}
+	in := &inbound{}
+	in.deliver = func(now kv.Instant) {
+		in.to.Receive(now, in.from, in.message)
+		inbounds.Put(in)
+	}
+	return in
 }
 
 // kill ends the process between two events. Messages that it has sent stay in flight.

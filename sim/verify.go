@@ -357,6 +357,9 @@ func (w *World) awaitLeaders() {
 		})
 	}
 	for end := w.now + quiesceMax; w.phase.broken == nil && !led() && w.step(end); {
+		if w.cfg.charged { // led visits every node for every partition
+			w.run(w.now + tickInterval)
+		}
 	}
 }
 
@@ -398,7 +401,9 @@ func (p *process) read(id kv.PartitionID, touched []string, l *check.Ledger) err
 	span := st.Descriptor.Span
 	keys := map[string]bool{}
 	for _, k := range touched {
-		keys[k] = span.Contains(kv.Key(k))
+		if span.Contains(kv.Key(k)) {
+			keys[k] = true
+		}
 	}
 	for left := span; !left.IsEmpty() && left.Start != nil; {
 		rows, resume, _, err := r.Scan(mvcc.ScanArgs{Span: left, Timestamp: mvcc.MaxTimestamp})
@@ -410,10 +415,7 @@ func (p *process) read(id kv.PartitionID, touched []string, l *check.Ledger) err
 		}
 		left.Start = resume
 	}
-	for k, here := range keys { // keys are independent, so iteration order does not matter
-		if !here {
-			continue
-		}
+	for k := range keys { // keys are independent, so iteration order does not matter
 		if err := versions(r, kv.Key(k), l); err != nil {
 			return err
 		}
