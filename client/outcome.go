@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/kv/codec"
@@ -200,7 +201,7 @@ func (c *Client) ask(ctx context.Context, of commitRef) (Outcome, Timestamp, *kv
 
 // keyspaceOfCommit returns the keyspace that decides a commit. A later keyspace of the same name has no
 // record of the commit, and would report it as aborted. The commit's partition tells them apart: its ID
-// is never reused, and stays in its keyspace through all splits.
+// is never reused, and stays in its keyspace until it merges.
 func (c *Client) keyspaceOfCommit(ctx context.Context, of commitRef) (kv.Keyspace, *kv.Error) {
 	ks, err := c.router.Keyspace(ctx, of.keyspace)
 	if err != nil || c.router.KeyspaceOf(of.partition) == ks.ID {
@@ -215,6 +216,10 @@ func (c *Client) keyspaceOfCommit(ctx context.Context, of commitRef) (kv.Keyspac
 	// A partition with a higher ID than the key's comes from a recent split, for which the query waits.
 	now, err := c.router.Locate(ctx, ks.FullKey(of.key))
 	if err == nil && of.partition < now.Descriptor.Partition && c.router.KeyspaceOf(of.partition) != ks.ID {
+		// The map may have learned of a merge since ks was read.
+		if first := router.Keyspaces(c.router)[ks.Name].FirstPartition; first != 0 && first <= of.partition {
+			return ks, nil
+		}
 		err = kv.Errorf(kv.NotFound, "keyspace %q has been dropped since commit %s, so the outcome is lost: check the keys that the commit wrote in other keyspaces", of.keyspace, of.id)
 	}
 	return ks, err

@@ -163,6 +163,10 @@ func (c *decideMerge) apply(s *state) result {
 	if s.automatic[r.lower] {
 		putAutomatic(s, c.Merged)
 	}
+	if k, _ := s.keyspace(lower.Keyspace); k.FirstPartition == 0 {
+		k.FirstPartition = slices.Min(s.idsOf(k.Keyspace))
+		s.putKeyspace(k)
+	}
 	s.deletePartition(lower)
 	s.deletePartition(upper)
 	s.putPartition(r.merged)

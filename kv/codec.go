@@ -134,7 +134,8 @@ func (d *Descriptor) Validate() error {
 //	[format 1][id][name][scheme byte][partitions][retention in nanoseconds]
 //
 // If Recreated is set, the scheme byte has the bit schemeRecreated, and the timestamp follows it.
-// If Replicas is ReplicasRaised, it has the bit schemeRaised.
+// If Replicas is ReplicasRaised, it has the bit schemeRaised. If FirstPartition is set, it has the bit
+// schemeMerged, and that ID precedes the number of partitions.
 func AppendKeyspace(b []byte, k Keyspace) []byte {
 	b = append(b, keyspaceFormat)
 	b = binary.AppendUvarint(b, uint64(k.ID))
@@ -142,16 +143,22 @@ func AppendKeyspace(b []byte, k Keyspace) []byte {
 	if k.Replicas == ReplicasRaised {
 		k.Scheme |= schemeRaised
 	}
+	if k.FirstPartition != 0 {
+		k.Scheme |= schemeMerged
+	}
 	if k.Recreated == 0 {
 		b = append(b, byte(k.Scheme))
 	} else {
 		b = binary.BigEndian.AppendUint64(append(b, byte(k.Scheme|schemeRecreated)), uint64(k.Recreated))
 	}
+	if k.FirstPartition != 0 {
+		b = binary.AppendUvarint(b, uint64(k.FirstPartition))
+	}
 	b = binary.AppendUvarint(b, uint64(k.Partitions))
 	return AppendRetention(b, k.Retention)
 }
 
-const schemeRecreated, schemeRaised = 0x80, 0x40
+const schemeRecreated, schemeRaised, schemeMerged = 0x80, 0x40, 0x20
 
 // AppendRetention appends a retention, which must not be negative, in nanoseconds.
 func AppendRetention(b []byte, d time.Duration) []byte { return binary.AppendUvarint(b, uint64(d)) }
@@ -340,6 +347,11 @@ func (d *Decoder) Keyspace() Keyspace {
 	if k.Scheme&schemeRecreated != 0 {
 		if k.Scheme, k.Recreated = k.Scheme&^schemeRecreated, Timestamp(d.Uint64()); k.Recreated == 0 {
 			d.Fail("the timestamp of the creation is 0")
+		}
+	}
+	if k.Scheme&schemeMerged != 0 {
+		if k.Scheme, k.FirstPartition = k.Scheme&^schemeMerged, PartitionID(d.Uvarint(maxUint64)); k.FirstPartition == 0 {
+			d.Fail("the first partition is 0")
 		}
 	}
 	k.Partitions = int(d.Uvarint(1 << 31))

@@ -111,6 +111,7 @@ func FuzzDecodeDescriptor(f *testing.F) {
 func FuzzDecodeKeyspace(f *testing.F) {
 	f.Add(AppendKeyspace(nil, Keyspace{ID: 3, Name: "orders", Scheme: SchemeHash, Partitions: 300}))
 	f.Add(AppendKeyspace(nil, Keyspace{ID: 3, Name: "orders", Scheme: SchemeRevisioned, Partitions: 1}))
+	f.Add(AppendKeyspace(nil, Keyspace{ID: 3, Name: "orders", Scheme: SchemeRange, Partitions: 1, Recreated: 5, FirstPartition: 7}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		k, err := DecodeKeyspace(b)
 		if err == nil && !bytes.Equal(AppendKeyspace(nil, k), b) {

@@ -57,6 +57,9 @@ type Keyspace struct {
 	Recreated Timestamp
 	// Replicas is ReplicasRaised if an administrator has requested that, and otherwise 0.
 	Replicas int
+	// FirstPartition is the lowest partition ID that the keyspace has ever had, or 0 until its first
+	// merge. The partitions of earlier keyspaces with the same name have lower IDs.
+	FirstPartition PartitionID `json:",omitempty"`
 }
 
 // CheckReadAt returns a NotFound error if the name may have belonged to another keyspace at the given

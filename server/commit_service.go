@@ -236,7 +236,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 }
 
 // checkName rejects a name that was allocated in another keyspace, such as an earlier one of the
-// same name, whose commits ks would report as aborted. A partition lasts as long as its keyspace.
+// same name, whose commits ks would report as aborted.
 func (svc *kvService) checkName(ctx context.Context, ks kv.Keyspace, name *kvpb.CommitName) *kv.Error {
 	r, p := svc.server.router, kv.PartitionID(name.GetPartition())
 	if p == 0 || r.KeyspaceOf(p) == ks.ID {
@@ -245,6 +245,11 @@ func (svc *kvService) checkName(ctx context.Context, ks kv.Keyspace, name *kvpb.
 	t, err := r.Admin(ctx, "", &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: ks.Name}})
 	if err != nil {
 		return err
+	}
+	for _, k := range t.Topology.Keyspaces {
+		if k.ID == ks.ID && k.FirstPartition != 0 && k.FirstPartition <= p { // p may have merged
+			return nil
+		}
 	}
 	// Partition IDs only grow, and the core may not have recorded the newest split yet.
 	for _, x := range t.Topology.Partitions {

@@ -41,8 +41,14 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 		if o, err := other.OutcomeOf(ctx, lost.Token); o != client.Committed {
 			t.Errorf("after a split: %v, %v", o, err)
 		}
+		succeed(t, errorOf(c.Admin().Merge(ctx, []byte("b"))))
+		if o, err := nodes.Client().OutcomeOf(ctx, lost.Token); o != client.Committed {
+			t.Errorf("after a merge: %v, %v", o, err)
+		}
 		recreate(t, c)
 		wantError(t, "the outcome after a drop", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
+		splitAndMerge(t, c)
+		wantError(t, "the outcome after a drop and a merge", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
 	}
 }
 

@@ -3224,6 +3224,7 @@ type Keyspace struct {
 	NamedScheme    Scheme                 `protobuf:"varint,6,opt,name=named_scheme,json=namedScheme,proto3,enum=kvd.v1.Scheme" json:"named_scheme,omitempty"` // the same as scheme; older releases do not set it
 	Recreated      uint64                 `protobuf:"varint,7,opt,name=recreated,proto3" json:"recreated,omitempty"`                                           // the timestamp of the creation if a dropped keyspace had the same name, otherwise 0
 	Replicas       int64                  `protobuf:"varint,8,opt,name=replicas,proto3" json:"replicas,omitempty"`                                             // 5 if that was requested, otherwise 0
+	FirstPartition uint64                 `protobuf:"varint,9,opt,name=first_partition,json=firstPartition,proto3" json:"first_partition,omitempty"`           // the lowest partition ID that the keyspace has ever had; 0 until its first merge
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3310,6 +3311,13 @@ func (x *Keyspace) GetRecreated() uint64 {
 func (x *Keyspace) GetReplicas() int64 {
 	if x != nil {
 		return x.Replicas
+	}
+	return 0
+}
+
+func (x *Keyspace) GetFirstPartition() uint64 {
+	if x != nil {
+		return x.FirstPartition
 	}
 	return 0
 }
@@ -7652,7 +7660,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\bby_nanos\x18\x02 \x01(\x03R\abyNanos\"/\n" +
 	"\tTimeRange\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\x04R\x04from\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\x04R\x02to\"\xfc\x01\n" +
+	"\x02to\x18\x02 \x01(\x04R\x02to\"\xa5\x02\n" +
 	"\bKeyspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -7663,7 +7671,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0fretention_nanos\x18\x05 \x01(\x03R\x0eretentionNanos\x121\n" +
 	"\fnamed_scheme\x18\x06 \x01(\x0e2\x0e.kvd.v1.SchemeR\vnamedScheme\x12\x1c\n" +
 	"\trecreated\x18\a \x01(\x04R\trecreated\x12\x1a\n" +
-	"\breplicas\x18\b \x01(\x03R\breplicas\"\xfc\x01\n" +
+	"\breplicas\x18\b \x01(\x03R\breplicas\x12'\n" +
+	"\x0ffirst_partition\x18\t \x01(\x04R\x0efirstPartition\"\xfc\x01\n" +
 	"\rPartitionInfo\x120\n" +
 	"\tpartition\x18\x01 \x01(\v2\x12.kvd.v1.DescriptorR\tpartition\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\x04R\x06leader\x12\x12\n" +

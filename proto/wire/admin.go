@@ -49,6 +49,7 @@ func keyspaceMessages(all []kv.Keyspace) (ms []*kvpb.Keyspace) {
 		ms = append(ms, &kvpb.Keyspace{
 			Id: uint32(k.ID), Name: k.Name, Scheme: uint32(k.Scheme), Partitions: uint32(k.Partitions),
 			RetentionNanos: int64(k.Retention), NamedScheme: kvpb.Scheme(k.Scheme), Recreated: uint64(k.Recreated), Replicas: int64(k.Replicas),
+			FirstPartition: uint64(k.FirstPartition),
 		})
 	}
 	return ms
@@ -59,6 +60,7 @@ func keyspacesOf(ms []*kvpb.Keyspace) (all []kv.Keyspace) {
 		all = append(all, kv.Keyspace{
 			ID: kv.KeyspaceID(k.GetId()), Name: k.GetName(), Scheme: kv.Scheme(k.GetScheme()), Partitions: int(k.GetPartitions()),
 			Retention: time.Duration(k.GetRetentionNanos()), Recreated: kv.Timestamp(k.GetRecreated()), Replicas: int(k.GetReplicas()),
+			FirstPartition: kv.PartitionID(k.GetFirstPartition()),
 		})
 	}
 	return all
