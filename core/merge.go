@@ -113,15 +113,14 @@ func (mg *merges) tick() {
 	}
 }
 
-// finish aborts an earlier leader's undecided merge, and forgets a merge that is complete. A damaged
-// replica is reported as existing, although its predecessors may hold the only copy of the data.
+// finish aborts an earlier leader's undecided merge, and forgets a merge that is complete.
 func (mg *merges) finish(id kv.PartitionID) {
 	ps := mg.partitions.peek(id)
 	switch {
 	case mg.of(id) != nil:
 	case mg.state.merges[id].term == 0:
 		mg.env.propose(&decideMerge{Merged: id})
-	case len(ps.damaged) == 0 && !slices.ContainsFunc(ps.orders, func(o *order) bool { return o.order.Convert != nil }):
+	case !slices.ContainsFunc(ps.orders, func(o *order) bool { return o.order.Convert != nil }):
 		mg.env.propose(&forgetMerge{mergeTarget{id}})
 	}
 }

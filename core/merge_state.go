@@ -52,11 +52,12 @@ func (r *mergeRecord) order() *ConvertOrder {
 }
 
 // awaitsConversion reports whether a node may still need its replica of a merged partition (rule X17).
-func awaitsConversion(s *state, p kv.PartitionID, n kv.NodeID) bool {
+// A node that has crashed after its conversion does not, and cannot truncate its log until the drop.
+func awaitsConversion(s *state, reported *partitionTable, p kv.PartitionID, n kv.NodeID) bool {
 	for id, r := range s.merges { // at most one committed merge names p, so the order has no effect
 		if d, committed := s.partition(id); committed && (r.lower == p || r.upper == p) {
 			x, member := d.ReplicaOn(n)
-			return member && r.converts(x)
+			return member && r.converts(x) && !slices.Contains(reported.peek(id).exist, x.ID)
 		}
 	}
 	return false

@@ -146,3 +146,43 @@ func TestMergesRefused(t *testing.T) {
 		t.Errorf("late reports of freezes caused the orders %+v", f.orders)
 	}
 }
+
+// unconverted commits the merge of partitions 2 and 3 into partition 4, which node 3 does not convert.
+func unconverted(t *testing.T) *fakeCluster {
+	f := newest(t, 3, Options{})
+	f.reply(f.split("default", "m"))
+	f.merge("m")
+	f.until(time.Minute, "the freezes", func() bool {
+		x := f.m.lead.splits.merges.of(2)
+		return x != nil && x.phase == mergeDeciding
+	})
+	f.nodes[3].alive = false
+	f.run(time.Second)
+	return f
+}
+
+// dropsLower reports whether a node that reports partition 2 is ordered to drop it.
+func (f *fakeCluster) dropsLower(n kv.NodeID) bool {
+	r, _ := f.parts[4].desc.ReplicaOn(n)
+	f.orders = nil
+	f.m.Report(n, &Report{Held: []ReplicaRef{{2, r.ID}}})
+	return slices.ContainsFunc(f.orders, func(o fakeOrder) bool { return o.order.Drop != nil })
+}
+
+func TestConvertedNodeReleasesItsOldLogs(t *testing.T) {
+	f := unconverted(t)
+	if converted, other := f.dropsLower(1), f.dropsLower(3); !converted || other {
+		t.Errorf("the converted node drops its old replica: %v; the other node: %v", converted, other)
+	}
+}
+
+func TestDamagedConversionKeepsItsDataAfterARestart(t *testing.T) {
+	f := unconverted(t)
+	r, _ := f.parts[4].desc.ReplicaOn(3)
+	damaged := []ReplicaRef{{4, r.ID}}
+	f.m.Report(3, &Report{Complete: true, Held: damaged, Damaged: damaged})
+	f.m.Report(3, &Report{Complete: true}) // the restart has forgotten the damaged replica
+	if f.run(time.Second); f.dropsLower(3) {
+		t.Error("the node must drop the data that it has not converted")
+	}
+}

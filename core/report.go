@@ -132,7 +132,9 @@ func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 	for _, h := range r.Held {
 		switch rp.classifyReplica(from, h) {
 		case replicaMember:
-			if !slices.Contains(rp.partitions.peek(h.Partition).exist, h.Replica) {
+			// The predecessors of a damaged replica may still hold the only copy of its data (rule X17).
+			unconverted := rp.state.merges[h.Partition].converts(kv.Replica{ID: h.Replica}) && slices.Contains(r.Damaged, h)
+			if !unconverted && !slices.Contains(rp.partitions.peek(h.Partition).exist, h.Replica) {
 				rp.orders.markExists(rp.partitions.edit(h.Partition), h.Replica)
 			}
 		case replicaOrphan:
@@ -162,7 +164,7 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	switch {
 	case rp.state.cluster == nil || h.Partition >= rp.state.ids.Partition || rp.state.splits.reserved[h.Partition]:
 		return replicaUnknown
-	case !ok && awaitsConversion(rp.state, h.Partition, from):
+	case !ok && awaitsConversion(rp.state, rp.partitions, h.Partition, from):
 		return replicaUnknown
 	case !ok:
 		return replicaOrphan
