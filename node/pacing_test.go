@@ -29,7 +29,7 @@ func TestPacerHoldsTheRate(t *testing.T) {
 	}
 }
 
-// Shows B6 and D13.
+// Shows B6, D13.
 func TestBatchedDraws(t *testing.T) { batchedDrawsAreFresh(t) }
 
 func batchedDrawsAreFresh(t testing.TB) {

@@ -118,6 +118,7 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 	values := map[string]string{
 		"at": old, "before": old, "stale-by": "5m", "limit": "1", "from": "b", "to": "b", "after": "a", "prefix": "b", "delimiter": ":",
 		"ttl": "1h", "lease": "1", "out": "file", "to-dir": "dir", "expect-value": "9", "expect-version": old,
+		"if-at-least": "9", "if-at-most": "0",
 	}
 	varying := regexp.MustCompile(`[0-9a-f]{15,}|tx ....|\d{4}-[-\d:.T]+Z|"(left_ms|seconds)":[\d.]+`)
 	observe := func(script string) string {
@@ -136,8 +137,8 @@ func TestEveryDataFlagHasAnEffect(t *testing.T) {
 			line := path + " " + sampleArguments[path]
 			plain := observe(fmt.Sprintf(form, line))
 			cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
-				// These permit or select what happens anyway. Only a conflict would reveal --peek.
-				if f.Name == "jsonl" || f.Name == "max-stale" || f.Name == "peek" && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
+				// These permit or select what happens anyway. Only a conflict would reveal --peek or --for-update.
+				if f.Name == "jsonl" || f.Name == "max-stale" || (f.Name == "peek" || f.Name == "for-update") && form != "%s" || strings.Contains(plain, "cannot run in a transaction") {
 					return
 				}
 				script := fmt.Sprintf(form, line+" --"+f.Name+" "+values[f.Name])
