@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/txn"
 )
 
@@ -118,4 +119,20 @@ type remoteRequests struct {
 	byToken map[uint64]remoteRequest // in-flight calls of this term; never iterated
 	asked   txn.FIFO[pendingCall]    // timeout queue; may include completed calls
 	retries txn.FIFO[retry]          // scheduled retries, in time order
+}
+
+func (ds *distributed) calledKey(token uint64) kv.Key {
+	var participants []mvcc.Participant
+	call := ds.remote.byToken[token]
+	switch by := call.by.(type) {
+	case *record:
+		participants = by.participants
+	case *recovery:
+		participants = by.participants
+	case stagePart:
+		participants = distributedOf(by.c).participants
+	default:
+		return nil
+	}
+	return participants[call.i].Span.Start
 }

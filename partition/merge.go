@@ -1,9 +1,6 @@
 package partition
 
-import (
-	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/mvcc"
-)
+import "github.com/kvd-db/kvd/kv"
 
 // Freeze blocks all keys for a merge, until Reopen. The node calls it after Shut has succeeded for the
 // whole span, and when a frozen replica begins to lead (rules X12, X13).
@@ -19,20 +16,4 @@ func (p *Partition) CalledKey(token uint64) kv.Key {
 		return nil
 	}
 	return p.lead.distributed.calledKey(token)
-}
-
-func (ds *distributed) calledKey(token uint64) kv.Key {
-	var participants []mvcc.Participant
-	call := ds.remote.byToken[token]
-	switch by := call.by.(type) {
-	case *record:
-		participants = by.participants
-	case *recovery:
-		participants = by.participants
-	case stagePart:
-		participants = distributedOf(by.c).participants
-	default:
-		return nil
-	}
-	return participants[call.i].Span.Start
 }
