@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/server"
 )
 
 // etcdEvents logs events in etcd's words, for which start scripts wait. It has no port, but lives as
@@ -74,7 +75,7 @@ func (e *etcdEvents) logPeers(ctx context.Context, n listenerNode) bool {
 		if address == "" {
 			return n.host.Admin(ctx, q)
 		}
-		return e.config.host.Admin(ctx, address, q)
+		return server.AskAdminWith(e.config.host.Network.Dialer())(ctx, address, q)
 	}
 	self := n.host.Info().ID
 	listsSelf := func(address string) bool {
