@@ -63,7 +63,7 @@ func TestNobodyThere(t *testing.T) {
 	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "", "get", "k"), exitUsage, "--target", "KVD_TARGET"); err != nil {
 		t.Error(err)
 	}
-	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "nonsense", "get", "k"), exitUsage, "nonsense"); err != nil {
+	if err := judge(cluster.Run(t, nil, b.KVCLI, "--target", "nonsense", "get", "k"), exitUsage, "target", "address 1 is not HOST:PORT"); err != nil {
 		t.Error(err)
 	}
 }
