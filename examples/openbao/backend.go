@@ -27,8 +27,8 @@ const (
 
 	// callTimeout bounds the calls for which OpenBao passes no context. It outlasts several elections.
 	callTimeout = 30 * time.Second
-	// listTimeout replaces the client's default of 10 s, which a listing can exceed on a busy cluster: it
-	// waits for the writers in its range, and yields to short requests.
+	// listTimeout replaces the client's default of 10 s per page. On a node without spare CPU, each page
+	// first yields to short requests for a second, and then queues behind the pages of other scans.
 	listTimeout = 90 * time.Second
 )
 
