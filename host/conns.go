@@ -194,7 +194,7 @@ func (c *connections) opened(port string, l *mux.Listener) {
 	c.ports[port] = l
 }
 
-var connectionsDesc = prometheus.NewDesc("kvd_connections", "Open connections to this node, by port, protocol (calls means gRPC or HTTP) and use of TLS.", []string{"port", "kind", "tls"}, nil)
+var connectionsDesc = prometheus.NewDesc("kvd_connections", "Open connections to this node, by port, kind (calls means gRPC or HTTP) and use of TLS.", []string{"port", "kind", "tls"}, nil)
 
 // Describe implements prometheus.Collector.
 func (c *connections) Describe(out chan<- *prometheus.Desc) { out <- connectionsDesc }

@@ -73,7 +73,7 @@ func (m *metrics) observeRoundTrip(peer kv.NodeID, d time.Duration) {
 
 func newMetrics() *metrics {
 	m := &metrics{registry: prometheus.NewRegistry(), refused: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, protocol and reason.",
+		Name: "kvd_connections_refused_total", Help: "Connections refused or closed, by port, kind and reason.",
 	}, []string{"port", "kind", "reason"})}
 	m.connections.ports = map[string]*mux.Listener{}
 	m.roundTrip = prometheus.NewHistogramVec(prometheus.HistogramOpts{
