@@ -170,7 +170,9 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		if err == nil {
 			return a, nil
 		}
-		next = address
+		if next = address; address != "" && err.Kind == kv.Unavailable {
+			r.learnAddress(ctx, address)
+		}
 		if p := q.Partition(); p != 0 && address == "" && err.Kind == kv.WrongPartition {
 			if next, err = r.replicaAddress(ctx, p, failures, err); err.Kind == kv.NotFound {
 				return nil, err

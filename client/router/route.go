@@ -69,6 +69,20 @@ func (r *Router) advertised(address string) bool {
 	return slices.ContainsFunc(r.session.Map.Nodes(), func(n kv.NodeInfo) bool { return n.Address == address && !n.Replaced })
 }
 
+// learnAddress refreshes the map if it lacks an address that a caller has named, and reports whether it
+// has the address now. A node may have joined or moved, and tunnels lead only to addresses in the map.
+func (r *Router) learnAddress(ctx context.Context, address string) bool {
+	if r.config.Local != nil || slices.Contains(r.config.Seeds, address) || r.advertised(address) {
+		return false
+	}
+	f, _ := r.refresher.start(refreshKey{})
+	select {
+	case <-f.done:
+	case <-ctx.Done():
+	}
+	return r.advertised(address)
+}
+
 // expected reports whether a direct connection should work whenever the node is running.
 func (rt *route) expected() bool { return (rt.seed || rt.reached.Load()) && !rt.misdirected.Load() }
 
@@ -260,6 +274,9 @@ func Forwarded(r *Router) bool { return len(r.entrances()) > 0 }
 func Probe(ctx context.Context, r *Router, address string) (relayed bool, _ *kv.Error) {
 	rt := r.routeTo(address)
 	g, err := reach(ctx, rt, rt.greet)
+	if err != nil && r.learnAddress(ctx, address) {
+		g, err = reach(ctx, rt, rt.greet)
+	}
 	if err != nil {
 		return false, rt.explain(notConnected(address, err))
 	}

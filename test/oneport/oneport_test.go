@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -314,4 +315,26 @@ func TestMappedPort(t *testing.T) {
 	c.Restart(t)
 	c.MustCLI(t, "--timeout", "1m", "put", "k", "v")
 	wantRelayed(t, c, 0)
+}
+
+// TestAddressNewerThanTheMap: idle clients get the address from the cluster's status, and not from
+// their partition map.
+func TestAddressNewerThanTheMap(t *testing.T) {
+	t.Parallel()
+	c := cluster.NewIsolated(t, 1)
+	n := c.Nodes[0]
+	n.Flags = []string{"--join="}
+	c.Restart(t)
+	asking, probing := c.Client(t), c.Client(t)
+	n.Kill(t)
+	n.Address = cluster.FreeAddresses(t, 1)[0]
+	c.Restart(t)
+	ctx, cancel := context.WithTimeout(t.Context(), cluster.Patience)
+	defer cancel()
+	if relayed, err := router.Probe(ctx, probing.Admin().Router(), n.Address); !relayed || err != nil {
+		t.Errorf("relayed %v, %v", relayed, err)
+	}
+	if s, err := asking.Admin().Router().Admin(ctx, n.Address, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}); err != nil || s.Node.Info.ID != n.ID {
+		t.Errorf("the status is %+v, %v", s, err)
+	}
 }
