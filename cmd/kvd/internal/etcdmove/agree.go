@@ -73,6 +73,9 @@ func choose(own offer, offers []offer) (offer, error) {
 		if o.Acknowledged > newest.Applied {
 			return newest, kv.Errorf(kv.Denied, "etcd's databases may lack acknowledged writes, as after a crash: the log of member %q reaches entry %d, but the newest database only entry %d; %s", o.Name, o.Acknowledged, newest.Applied, stopCleanly)
 		}
+		if o.untouched() && newest.untouched() && !o.sameSnapshot(&newest) {
+			return newest, kv.Errorf(kv.Corruption, "etcd's members disagree: %q and %q were restored from different snapshots, of revisions %d and %d; restore the same file on every member", o.Name, newest.Name, o.Revision, newest.Revision)
+		}
 		if o.Revision > newest.Revision || o.Applied == newest.Applied && o.Revision != newest.Revision {
 			return newest, kv.Errorf(kv.Corruption, "etcd's members disagree: %q has revision %d at log entry %d, but %q has revision %d at entry %d; start etcd again, compare them with etcdctl endpoint hashkv, and replace the member that is wrong", o.Name, o.Revision, o.Applied, newest.Name, newest.Revision, newest.Applied)
 		}

@@ -31,6 +31,9 @@ type offer struct {
 	Revision              kv.Revision
 	Members               []uint64 // the cluster's members
 	Term                  uint64   // the last Raft term in the log; 0 from releases below version 10
+	// Digest identifies the keys and users of a member that was restored from a snapshot. It is empty
+	// for other members, and from releases below version 10.
+	Digest string `json:",omitempty"`
 }
 
 // member is the data of a stopped etcd member.
@@ -89,6 +92,11 @@ func readMember(ctx context.Context, o *Options) (_ *member, err error) {
 	}
 	if err := cmp.Or(m.checkV2(o), m.locate(&log)); err != nil {
 		return nil, err
+	}
+	if m.untouched() {
+		if m.Digest, err = m.digest(ctx); err != nil {
+			return nil, err
+		}
 	}
 	return m, nil
 }

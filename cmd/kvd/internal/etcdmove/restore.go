@@ -1,8 +1,11 @@
 package etcdmove
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"encoding/json"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -21,7 +24,7 @@ func (m *Move) Restored(encoded [][]byte) int {
 	own, same := m.member.offer, map[uint64]bool{}
 	for _, b := range encoded {
 		var o offer
-		if json.Unmarshal(b, &o) == nil && o.untouched() && o.Cluster == own.Cluster && o.Revision == own.Revision && slices.Contains(own.Members, o.Member) {
+		if json.Unmarshal(b, &o) == nil && o.untouched() && o.Cluster == own.Cluster && o.sameSnapshot(&own) && slices.Contains(own.Members, o.Member) {
 			same[o.Member] = true
 		}
 	}
@@ -40,6 +43,28 @@ func (m *Move) AgreeToRestore() error {
 // does, etcd cannot have elected a leader since.
 func (o *offer) untouched() bool {
 	return o.Term == restoredTerm && o.Acknowledged <= o.Applied
+}
+
+// sameSnapshot reports whether two restored members have the same data. Their cluster ID does not show
+// that, because etcdutl derives it from its flags.
+func (o *offer) sameSnapshot(other *offer) bool {
+	return o.Revision == other.Revision && (o.Digest == other.Digest || o.Digest == "" || other.Digest == "")
+}
+
+// digest hashes the history of the keys, and the users and roles. It omits the leases' remaining
+// times, so that snapshots from different members of an idle cluster agree.
+func (m *member) digest(ctx context.Context) (string, error) {
+	h := sha256.New()
+	_ = json.NewEncoder(h).Encode(m.auth) // this type cannot fail to marshal
+	for c, err := range m.file.Changes() {
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return "", err
+		}
+		fmt.Fprintln(h, c.ModRevision, c.CreateRevision, c.Version, c.Lease, len(c.Key), len(c.Value))
+		h.Write(c.Key)
+		h.Write(c.Value)
+	}
+	return fmt.Sprintf("%x", h.Sum(nil)), nil
 }
 
 // Started tells the Move its node's ID, and must precede Finish. Node 1 imports a snapshot, because it

@@ -1,0 +1,28 @@
+package dropin
+
+import (
+	"os"
+	"strings"
+	"testing"
+)
+
+// TestRunbookRestoreDifferentSnapshots runs only on kvd, because etcd serves different data from each
+// member. The snapshots have the same revision.
+func TestRunbookRestoreDifferentSnapshots(t *testing.T) {
+	o := &operator{t: t, program: programAt(t, "kvd/etcd"), aliases: map[string]string{}}
+	all := o.machines(2)
+	for _, m := range all {
+		old := o.found(1)[0]
+		o.restore(m, o.save(old))
+		o.lose(old)
+	}
+	for _, m := range all {
+		o.launch(m)
+	}
+	for _, m := range all {
+		o.awaitExit(m)
+		if text, err := os.ReadFile(m.log); !strings.Contains(string(text), "restored from different snapshots") {
+			t.Errorf("%s does not name the cause (%v)", m.name, err)
+		}
+	}
+}
