@@ -112,7 +112,9 @@ func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 		i := slices.IndexFunc(founders, func(n kv.NodeInfo) bool {
 			return answered && n.Nonce == nonce || n.Address == address
 		})
-		if i < 0 && b.majority.Load() != nil && len(founders) > len(b.join)/2 {
+		// A founder that has accepted such a list sends it back to node 1, which must wait for all the
+		// others. Otherwise two overlapping majorities could both serve (rule O11).
+		if i < 0 && b.majority.Load() != nil && len(founders) > len(b.join)/2 && founders[0].Address != b.address {
 			continue
 		}
 		if i < 0 {

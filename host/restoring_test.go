@@ -70,3 +70,38 @@ func TestRestoredMajority(t *testing.T) {
 		t.Errorf("a second restore of a founder: %v", err)
 	}
 }
+
+// TestOverlappingMajorities lets a and c each found a cluster that needs d. Node 1 imports the
+// snapshot as soon as it is a member, so only one of the two may become a member (rule O11).
+func TestOverlappingMajorities(t *testing.T) {
+	v, all := newVillage(t), []string{"a:1", "b:1", "c:1", "d:1", "e:1"}
+	nodes := map[rune]*bootstrapper{}
+	for _, address := range all {
+		b := v.restore(address, "x")
+		b.join, nodes[rune(address[0])] = all, b
+	}
+	// run makes only the nodes in reachable respond, and takes a step at each node in order.
+	run := func(reachable, order string) {
+		clear(v.nodes)
+		for _, name := range reachable {
+			v.nodes[nodes[name].address] = nodes[name]
+		}
+		for _, name := range order {
+			if err := nodes[name].step(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	run("cde", "edc")
+	v.deaf["d:1"] = true
+	run("abd", "baa")
+	v.deaf["d:1"] = false
+	run("cde", "c")
+	if !nodes['b'].dir.Current().IsMember() || !nodes['c'].dir.Current().IsMember() {
+		t.Fatal("b has not accepted the list of a, or c has not founded its cluster")
+	}
+	run("abd", "aaa")
+	if s := nodes['a'].dir.Current(); s.IsMember() {
+		t.Errorf("a is node %d of a second cluster, although d has not accepted its list", s.Node)
+	}
+}
