@@ -18,12 +18,19 @@ const (
 // no bytes contain all keys.
 //
 // Unless progress is nil, it is called after each commit with the count so far and the part of the range
-// that remains. To resume after an error or a crash, pass that part, or r again. After ErrAmbiguous, one
-// more batch may have been deleted than was reported.
+// that remains. If the first commit is not reached or fails, it is called once with 0 and r. To resume
+// after an error or a crash, pass the last reported part, or r again. After ErrAmbiguous, one more batch
+// may have been deleted than was reported.
 //
 // The call fails with ErrNoKeyspace if the keyspace is dropped, even if its name is reused.
-func (c *Client) DeleteInBatches(ctx context.Context, r Range, progress func(deleted int64, rest Range)) (deleted int64, _ error) {
+func (c *Client) DeleteInBatches(ctx context.Context, r Range, progress func(deleted int64, rest Range)) (deleted int64, failure error) {
 	c = c.bind(ctx)
+	defer func() {
+		// Otherwise the caller would resume with the zero Range, which contains all keys.
+		if failure != nil && deleted == 0 && progress != nil {
+			progress(0, r.clone())
+		}
+	}()
 	id, err := c.KeyspaceID(ctx)
 	if err != nil {
 		return 0, err

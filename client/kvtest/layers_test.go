@@ -159,6 +159,11 @@ func testDeleteInBatches(t *testing.T, c *client.Client) {
 	if !errors.Is(err, context.Canceled) || first == 0 {
 		t.Fatalf("the interrupted call deleted %d keys: %v", first, err)
 	}
+	var untouched client.Range
+	_, err = c.DeleteInBatches(interrupted, all, func(_ int64, r client.Range) { untouched = r })
+	if !errors.Is(err, context.Canceled) || string(untouched.Start) != "k/" || string(untouched.End) != "k0" {
+		t.Errorf("a call that failed at once reported the rest %q: %v", untouched, err)
+	}
 	second, err := c.DeleteInBatches(ctx, rest, func(_ int64, r client.Range) { clear(r.End); clear(rest.End) })
 	if left := collect(t, c.Scan(ctx, client.Prefix([]byte("k")))); err != nil || first+second != 150 || len(left) != 2 {
 		t.Fatalf("deleted %d and %d keys, and left %d: %v", first, second, len(left), err)
