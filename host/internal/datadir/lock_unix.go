@@ -34,3 +34,10 @@ func lockDirectory(path string) (*os.File, error) {
 	}
 	return f, nil
 }
+
+// unlockDirectory releases the lock. Closing the file would not suffice, because a child process
+// shares the lock from its fork until it executes its program.
+func unlockDirectory(f *os.File) {
+	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // fails only if the file is already closed
+	_ = f.Close()
+}

@@ -230,7 +230,7 @@ func (d *Dir) Fresh() bool { return d.fresh }
 func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 
 // Close releases the lock.
-func (d *Dir) Close() { _ = d.lock.Close() }
+func (d *Dir) Close() { unlockDirectory(d.lock) }
 
 // WriteDurably atomically replaces a file: after a crash, it has either its old or its new content.
 func WriteDurably(path string, content []byte) error {

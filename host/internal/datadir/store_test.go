@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -146,6 +147,11 @@ func TestDirectoryInUse(t *testing.T) {
 	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "in use by process") {
 		t.Errorf("opened twice: %v", err)
 	}
+	inherited, err := syscall.Dup(int(d.lock.Fd())) // as in a child process that is starting
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer syscall.Close(inherited)
 	d.Close()
 	d, err = Open(Options{Path: dir})
 	if err != nil {
