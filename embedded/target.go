@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/target"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -38,14 +39,14 @@ var (
 	doubtfulPath = regexp.MustCompile(`:\d+$|(keyspace|memory|listen|join|advertise|certs|insecure|locality)=|\s$`)
 )
 
-func isRemote(target string) bool {
-	return strings.Contains(target, ":") && target[0] != '/' && target[0] != '.'
+func isRemote(s string) bool {
+	return strings.Contains(s, ":") && s[0] != '/' && s[0] != '.'
 }
 
 // parseTarget parses "DIRECTORY?OPTIONS". Its errors repeat no part of the target, which may hold a
 // secret by mistake.
-func parseTarget(target string) (*config, error) {
-	dir, query, _ := strings.Cut(target, "?")
+func parseTarget(s string) (*config, error) {
+	dir, query, _ := strings.Cut(s, "?")
 	if !explicitPath.MatchString(dir) || partOfURL.MatchString(dir) {
 		return nil, kv.Errorf(kv.Invalid, "target: a directory must start with / or ./, and an address must have the form HOST:PORT")
 	}
@@ -74,6 +75,11 @@ func parseTarget(target string) (*config, error) {
 			return nil, kv.Errorf(kv.Invalid, "target: the option %s needs exactly one value", name)
 		}
 		*options[name] = given[0]
+	}
+	// The errors of the host quote addresses and paths.
+	addresses := strings.Join([]string{o.Listen, join, o.Network.Advertise, o.Network.AdminListen}, ",")
+	if strings.Contains(addresses, "@") || target.HasToken(addresses) || target.HasToken(c.certs) {
+		return nil, kv.Errorf(kv.Invalid, "target: it must not contain a user, password or token; nodes authenticate with certs=DIR")
 	}
 	if o.Listen == "" && join+o.Network.Advertise+c.certs != "" {
 		return nil, kv.Errorf(kv.Invalid, "target: the options join, advertise and certs need a port; add listen=HOST:PORT")

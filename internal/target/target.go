@@ -28,6 +28,9 @@ type Target struct {
 // token matches the tokens that kvd issues.
 var token = regexp.MustCompile(`kvd_[0-9a-f]{64}`)
 
+// HasToken reports whether s contains a token that kvd has issued.
+func HasToken(s string) bool { return token.MatchString(s) }
+
 func invalid(format string, args ...any) *kv.Error {
 	return kv.Errorf(kv.Invalid, "invalid target: "+format, args...)
 }
@@ -42,7 +45,7 @@ func Parse(s string) (t Target, _ *kv.Error) {
 		return t, invalid("the URL scheme must be kvd://")
 	case !isURL && hosts != s:
 		return t, invalid("a target with a keyspace or options must begin with kvd://")
-	case strings.Contains(rest, "@") || token.MatchString(hosts) || token.MatchString(query):
+	case strings.Contains(rest, "@") || HasToken(hosts) || HasToken(query):
 		return t, invalid("it must not contain a user, password or token: write the token to a file, and add token_file=FILE")
 	case strings.ContainsAny(rest, "=&"):
 		return t, invalid("options must follow a question mark, as in kvd://HOST:PORT?certs=DIR")

@@ -93,7 +93,7 @@ var floors = []struct {
 	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                 // optional: only cmd/kvd/etcd.go imports it
 	{6, "cmd/kvd/internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{6, "internal/assembly", []string{"client/router", "expiry", "host", "host/mux", "server"}, false},
-	{7, "embedded", []string{"certs", "client", "host", "internal/assembly", "internal/nodeonly", "internal/units", "kv"}, false},
+	{7, "embedded", []string{"certs", "client", "host", "internal/assembly", "internal/nodeonly", "internal/target", "internal/units", "kv"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},
 	{7, "client/kvtest", []string{"access", "certs", "certs/certstest", "client", "client/router", "host", "internal/assembly", "kv", "server"}, false},
 	{7, "internal/orders", []string{"kv", "client"}, false},
