@@ -36,6 +36,7 @@ type node struct {
 	ready chan struct{} // closed once the cluster accepts requests
 	done  chan struct{} // closed once the node has stopped or been given up
 	err   error         // why it has stopped, unless by request; valid after done
+	stuck bool          // it was given up, and still locks the directory; valid after done
 }
 
 // start starts a node, and waits until its cluster accepts requests.
@@ -65,10 +66,13 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 	case <-n.done:
 		return nil, n.err
 	case <-ctx.Done():
-		_ = n.close() // it reports only the interruption
+		err := n.close() // unless the node is stuck, this is only the interruption
 		kind := kv.Canceled
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			kind = kv.Timeout
+		}
+		if n.stuck {
+			return nil, kv.Errorf(kind, "the context ended during the start: %s", kv.AsError(err).Message)
 		}
 		return nil, kv.Errorf(kind, "the node on %s was not ready when the context ended; allow more time, and start the other nodes of its cluster, if any", c.host.Data)
 	}
@@ -107,8 +111,9 @@ func (n *node) supervise() {
 			return
 		case <-late:
 			nodeonly.Halt(n.Host)
+			n.stuck = true
 			n.err = cmp.Or[error](n.failure(), kv.Errorf(kv.Timeout,
-				"the node did not stop within %v, and %s stays locked until it does; check the disk", stopTimeout, n.config.host.Data))
+				"the node did not stop within %v, and %s stays locked until it does; check the disk and its free space", stopTimeout, n.config.host.Data))
 			return
 		}
 	}

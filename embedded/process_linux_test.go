@@ -197,3 +197,40 @@ func TestCloseReturnsWhileTheDiskHangs(t *testing.T) {
 		return nil
 	})
 }
+
+func TestOpenReportsAHangingDisk(t *testing.T) {
+	dir := t.TempDir()
+	must(t, open(t, dir).Close())
+	options, err := filepath.Glob(dir + "/state/OPTIONS-*")
+	if len(options) != 1 {
+		t.Fatalf("the engine's options are in %v: %v", options, err)
+	}
+	must(t, os.Remove(options[0]))
+	must(t, unix.Mkfifo(options[0], 0o600))
+	ctx, cancel := context.WithCancel(patient(t))
+	writer := make(chan *os.File, 1)
+	go func() {
+		defer cancel()
+		w, _ := os.OpenFile(options[0], os.O_WRONLY, 0) // returns once the engine is about to read
+		writer <- w
+	}()
+	usual := stopTimeout
+	stopTimeout = time.Millisecond
+	_, err = Open(ctx, dir, quiet)
+	if stopTimeout = usual; !errors.Is(err, context.Canceled) {
+		t.Fatalf("Open: %v", err)
+	}
+	if !strings.Contains(err.Error(), "stays locked") {
+		t.Errorf("Open does not name the cause: %v", err)
+	}
+	must(t, os.Remove(options[0]))
+	must(t, os.WriteFile(options[0], nil, 0o600))
+	must(t, (<-writer).Close())
+	eventually(t, func() error {
+		db, err := Open(patient(t), dir, quiet)
+		if err != nil {
+			return err
+		}
+		return db.Close()
+	})
+}
