@@ -49,6 +49,15 @@ def test_damaged() -> None:
             assert_no_secret(error)
 
 
+def test_port_does_not_wrap_around(cluster: Cluster) -> None:
+    host, port = cluster.nodes[0].address.split(":")
+    with (
+        kvd.Client(f"{host}:{int(port) + 65536}", timeout=0.2) as db,
+        pytest.raises(kvd.UnavailableError),
+    ):
+        db.get("k")
+
+
 def test_connecting(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with Cluster(tmp_path, 1, secure=True) as cluster:
         certs, token = quote(str(tmp_path / "admin")), tmp_path / "token"

@@ -39,6 +39,7 @@ _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an un
 IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
 _DOUBTS_MAX = 4096
+_PORT_MAX = 65535
 _IDLE_AFTER = 0.5  # the longest pause between two attempts
 _SEED_WAIT = 1.0  # how long a frozen seed may delay the first request
 _GONE_AFTER = 3.0  # the silence after which a node no longer prevents the adoption of a cluster
@@ -107,6 +108,8 @@ class Connection(http.client.HTTPConnection):
         self._verified: int | None = None  # the cluster of the transport at the last check
 
     def connect(self) -> None:
+        if self.port > _PORT_MAX:  # the resolver would wrap it around to another port
+            raise UnavailableError(f"{self.address}: the port must be at most {_PORT_MAX}")
         try:
             via = self._transport
             self.sock = via.runtime.connect(self.host, self.port, self.timeout, via._tls)
