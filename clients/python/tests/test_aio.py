@@ -175,6 +175,53 @@ async def test_cancelled_candidate_never_leads(
         assert await leadership.resign()
 
 
+@asynchronous
+async def test_cancelled_candidate_withdraws_after_a_lost_response(
+    node: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def overtaken(request: Request, **options: Any) -> Response:
+        if request.method == "POST":
+            withdrawn.wait()
+        response = send(request, **options)
+        if request.method == "POST":
+            raise kvd.UnavailableError("the response was lost")
+        withdrawn.set()
+        return response
+
+    async with connect(node) as db, db.group("u").join("a", ttl=HOUR) as member:
+        tasks = len(asyncio.all_tasks())
+        transport = db._inner._origin
+        send, withdrawn = transport.send, transport.runtime.event()
+        monkeypatch.setattr(transport, "send", overtaken)
+        assert await Cancelled(member.elect(), 0, "early").run()
+        await until(lambda: len(asyncio.all_tasks()) <= tasks)
+        assert await member.group.leader() is None
+
+
+@pytest.mark.parametrize("depth", [0, 3])
+@asynchronous
+async def test_close_right_after_a_cancellation(
+    node: Cluster, depth: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kvd.aio._runtime._CLOSE_WAIT", PATIENCE)
+
+    async def work(depth: int) -> None:
+        if depth:  # before Python 3.12, each level delays the cancellation by a turn of the loop
+            await asyncio.wait_for(work(depth - 1), HOUR)
+            return
+        async with db.lock("outer", ttl=HOUR), db.lock("inner", ttl=HOUR), db.lease(HOUR):
+            holding.set()
+            await asyncio.sleep(HOUR)
+
+    async with connect(node) as db:
+        holding, task = asyncio.Event(), asyncio.create_task(work(depth))
+        await holding.wait()
+        task.cancel()
+    await asyncio.wait([task])
+    with kvd.Client(node.target, certs=node.directory / "admin", timeout=PATIENCE) as observer:
+        assert observer._transport.call("GET", "/v1/_leases")["leases"] == []
+
+
 async def increment(tx: aio.Transaction, key: str) -> None:
     tx.put(key, str(int(await tx.get_for_update(key) or 0) + 1))
 

@@ -115,7 +115,11 @@ class Lease:
 
 
 def grant(transport: Transport, ttl: Duration) -> Lease:
-    return transport.runtime.shield(lambda: Lease(transport, ttl), Lease.revoke)
+    def undo(lease: Lease | None) -> None:
+        if lease is not None:
+            lease.revoke()
+
+    return transport.runtime.shield(lambda: Lease(transport, ttl), undo)
 
 
 @contextlib.contextmanager

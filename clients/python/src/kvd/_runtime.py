@@ -67,10 +67,13 @@ class Runtime:
     def shield(
         self,
         function: Callable[[], T],
-        undo: Callable[[T], object] | None = None,
+        undo: Callable[[T | None], object] | None = None,
         owner: object = None,
     ) -> T:
-        """Run a function to its end. If the caller is cancelled, undo gets the result instead."""
+        """Run a function to its end. If the caller is cancelled, undo gets the result instead.
+
+        If the function fails, undo gets None, because a request may have taken effect anyway.
+        """
         return function()
 
     def clean_up(self, function: Callable[[], object], owner: object = None) -> None:

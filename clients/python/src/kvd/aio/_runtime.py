@@ -12,7 +12,7 @@ from typing import Any, TypeVar, cast
 
 from .._errors import KvdError
 from .._runtime import Runtime, Tls
-from .._transport import IDLE_CONNECTIONS_MAX
+from .._transport import IDLE_CONNECTIONS_MAX, now
 from .._watch import Watch
 from ._bridge import Wakeup, run, suspend
 from ._socket import Socket
@@ -21,6 +21,7 @@ T = TypeVar("T")
 
 _CLEAN_UP_WAIT = 1.0  # how long an unresponsive cluster may delay a cancellation
 _CLOSE_WAIT = 10.0  # by then, a lease with the default TTL has expired anyway
+_CANCEL_TURNS = 16  # a cancellation takes one turn of the loop for each task that it passes through
 
 
 class _Event:
@@ -109,15 +110,19 @@ class Tasks(Runtime):
     def shield(
         self,
         function: Callable[[], T],
-        undo: Callable[[T], object] | None = None,
+        undo: Callable[[T | None], object] | None = None,
         owner: object = None,
     ) -> T:
-        job = self._start_shielded(function, owner)
+        if undo is None:
+            job = self._start_shielded(function, owner)
+        else:  # only its undo has to wait for an acquisition
+            job = self.start("kvd-acquire", function)
+            job.task.add_done_callback(ignore_error)
         try:
             job.join()
         except asyncio.CancelledError:
             if undo is not None:
-                self._start_shielded(lambda: undo(suspend(job.task)), owner)
+                self._start_shielded(lambda: undo(_result_of(job)), owner)
             raise
         if job.task.cancelled():
             raise KvdError("the client is closed")
@@ -135,9 +140,14 @@ class Tasks(Runtime):
         await asyncio.shield(self.start("kvd-close", lambda: self._close(disconnect)).task)
 
     def _close(self, disconnect: Callable[[], None]) -> None:
+        deadline = now() + _CLOSE_WAIT
         try:
-            if self._shielded:
-                suspend(asyncio.wait(list(self._shielded), timeout=_CLOSE_WAIT))
+            while True:  # a cancelled task starts its cleanups one after another
+                for _ in range(_CANCEL_TURNS):
+                    suspend(asyncio.sleep(0))
+                if not self._shielded or now() >= deadline:
+                    break
+                suspend(asyncio.wait(list(self._shielded), timeout=deadline - now()))
         finally:
             disconnect()
             others = [task for task in self._tasks if task.get_name() != "kvd-close"]
@@ -147,6 +157,12 @@ class Tasks(Runtime):
                 watch.close()
         if others:
             suspend(asyncio.wait(others))
+
+
+def _result_of(job: _Job) -> Any:
+    with contextlib.suppress(KvdError):
+        return suspend(job.task)
+    return None
 
 
 def ignore_error(task: asyncio.Task[Any]) -> None:
