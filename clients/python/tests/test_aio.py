@@ -18,6 +18,7 @@ import kvd
 from kvd import aio
 from kvd._request import Request
 from kvd._transport import Response
+from kvd.aio._bridge import run, suspend
 from kvd.aio._socket import Socket
 
 P = ParamSpec("P")
@@ -220,6 +221,22 @@ async def test_close_right_after_a_cancellation(
     await asyncio.wait([task])
     with kvd.Client(node.target, certs=node.directory / "admin", timeout=PATIENCE) as observer:
         assert observer._transport.call("GET", "/v1/_leases")["leases"] == []
+
+
+@asynchronous
+async def test_call_that_starts_inside_another() -> None:
+    """An eager task takes its first step on the stack of its creator."""
+
+    def inner() -> list[str]:
+        return [suspend(asyncio.sleep(0, "inner")) for _ in range(2)]
+
+    def outer() -> list[str]:
+        call.send(None)
+        return [suspend(asyncio.sleep(0, "outer"))]
+
+    call, creator = run(inner), run(outer)
+    creator.send(None)
+    assert list(await asyncio.gather(call, creator)) == [["inner", "inner"], ["outer"]]
 
 
 async def increment(tx: aio.Transaction, key: str) -> None:

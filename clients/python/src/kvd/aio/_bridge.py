@@ -26,7 +26,10 @@ async def run(function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) ->
     step = stack.switch(*args, **kwargs)
     while not stack.dead:
         try:
-            result = await step
+            try:
+                result = await step
+            finally:  # an eager task starts on its creator's stack, and continues on the loop's
+                stack.parent = greenlet.getcurrent()
         except GeneratorExit:  # the task was destroyed, so nothing can be awaited any more
             while not stack.dead:
                 stack.throw()
