@@ -81,13 +81,23 @@ type leaderProbe struct {
 	revised   bool // the partition belongs to a revisioned keyspace
 }
 
-// moved reports whether another node now leads the partition.
+// moved reports whether another node now leads the partition, or a merge has replaced it.
 func (p *leaderProbe) moved() bool {
 	if at := p.router.leaderAddress(p.partition); at == "" || at == p.silent {
 		p.queryLeader()
 	}
 	at := p.router.leaderAddress(p.partition)
-	return at != "" && at != p.silent
+	return at != "" && at != p.silent || p.vanished()
+}
+
+// vanished reports whether the map has lost the partition. A revisioned partition never merges, and
+// its pending writes could not be retried.
+func (p *leaderProbe) vanished() bool {
+	r := p.router
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, known := r.session.Map.Partition(p.partition)
+	return !known && !p.revised
 }
 
 // queryLeader queries another replica for the current leader and updates the map.
@@ -115,6 +125,15 @@ func (p *leaderProbe) queryLeader() {
 		p.learnLeader(q, node, max(a.Term, term))
 	case err.Kind == kv.NotLeader && err.Leader != 0:
 		p.learnLeader(q, err.Leader, err.Term)
+	case err.Kind == kv.WrongPartition && !p.revised: // the partition may have merged
+		r.mu.Lock()
+		keyspace := r.session.Map.KeyspaceName(d.Span.Start)
+		r.mu.Unlock()
+		f, _ := r.refresher.start(refreshKey{keyspace: keyspace})
+		select {
+		case <-f.done:
+		case <-ctx.Done():
+		}
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -93,6 +94,40 @@ func TestProbeIsOnTime(t *testing.T) {
 		defer l.watchdog.timer.Stop()
 		if got := l.watchdog.due.Sub(l.watchdog.received); got != probeAfter {
 			t.Errorf("the next check is after %s of silence, want %s", got, probeAfter)
+		}
+	})
+}
+
+// TestMergeWhileLeaderStandsStill checks that a read at a stalled node follows the merge of its
+// partition, and does not wait for its attempt to time out.
+func TestMergeWhileLeaderStandsStill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, r := newLone(t)
+		merged := time.Now().Add(probeAfter / 2)
+		l.topology = func() (*kv.Topology, *kv.Error) {
+			all, _ := led()
+			all.Keyspaces[0].Scheme = kv.SchemeRange
+			if p := &all.Partitions[0]; time.Now().After(merged) {
+				p.Descriptor.Partition, p.Leader = 4, 1
+			}
+			return all, nil
+		}
+		l.answer = func(q *kv.Request) (*kv.Response, *kv.Error) {
+			switch {
+			case q.Partition == 4:
+				return &kv.Response{Term: 4}, nil
+			case time.Now().After(merged):
+				return nil, &kv.Error{Kind: kv.WrongPartition}
+			}
+			return nil, &kv.Error{Kind: kv.NotLeader, Leader: 2, Term: 3}
+		}
+		standStill(r, true)
+		ctx, cancel := context.WithTimeout(context.Background(), 2*probeAfter)
+		defer cancel()
+		c := r.NewCall()
+		c.Op = session.Op{Key: key, Request: kv.Request{Read: &kv.Read{Keys: []kv.Key{key}}}}
+		if _, err := c.Do(ctx); err != nil {
+			t.Error(err)
 		}
 	})
 }
