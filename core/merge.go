@@ -15,6 +15,9 @@ const (
 	// freezeMax is how long a merge may block requests before it is aborted. It allows one second for
 	// the drain, and two for a commit and an engine flush on every replica.
 	freezeMax = kv.Instant(3 * time.Second)
+	// freezeSlowMax replaces freezeMax if most of the replicas have slow disks. The drain, the commit and
+	// the flush take about twenty syncs.
+	freezeSlowMax = kv.Instant(20 * time.Second)
 	// freezeRetry is short, because one partition may already be frozen while the other's order is lost.
 	freezeRetry = kv.Instant(250 * time.Millisecond)
 )
@@ -47,7 +50,8 @@ type merge struct {
 	failure   string          // why the merge is being aborted
 	startedAt kv.Instant
 	orderAt   kv.Instant // when to send the freeze orders again
-	until     kv.Instant // deadline of the freeze
+	frozenAt  kv.Instant // when the first freeze orders were sent
+	limit     kv.Instant // how long the freeze may take
 }
 
 type mergeSide struct {
@@ -186,8 +190,8 @@ func (mg *merges) freeze(x *merge) {
 	for _, s := range x.sides {
 		switch leader := mg.partitions.peek(s.partition).leader; {
 		case len(s.awaited) == 0:
-		case mg.env.now >= x.until:
-			mg.abort(x, fmt.Sprintf("the replicas of partition %d on nodes %v were not ready within %v", s.partition, s.awaited, time.Duration(freezeMax)))
+		case mg.env.now >= x.frozenAt+x.limit:
+			mg.abort(x, fmt.Sprintf("the replicas of partition %d on nodes %v were not ready within %v", s.partition, s.awaited, time.Duration(x.limit)))
 		case leader != 0:
 			mg.env.sink.Order(leader, Order{Freeze: &FreezeOrder{Partition: s.partition, Generation: s.generation, Into: x.id}})
 		}
@@ -257,7 +261,10 @@ func (mg *merges) commandApplied(c command, res result) {
 }
 
 func (mg *merges) reserved(x *merge) {
-	x.id, x.phase, x.until = mg.state.ids.Partition-1, mergeFreezing, mg.env.now+freezeMax
+	x.id, x.phase, x.frozenAt, x.limit = mg.state.ids.Partition-1, mergeFreezing, mg.env.now, freezeMax
+	if d := mg.state.merges[x.id].merged; mg.slowDisks(d) > len(d.Replicas)/2 {
+		x.limit = freezeSlowMax
+	}
 	for i := range x.sides {
 		s := &x.sides[i]
 		d := mg.state.byID[s.partition]

@@ -70,7 +70,18 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
 	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return mg.members.node(r.Node).overload.now })
 	stays := (paced || mg.env.now < ps.pinnedUntil) && len(onlyIn(d, neighbor)) > 0
-	return !stays && mg.ready(d, t) && mg.unhealthy(d) == ""
+	return !stays && mg.ready(d, t) && mg.unhealthy(d) == "" && mg.slowDisks(d) == 0
+}
+
+// slowDisks counts the replicas whose nodes report a slow disk. A merge blocks requests until the
+// slowest one has flushed, which can take longer than their timeout.
+func (mg *merges) slowDisks(d *kv.Descriptor) (n int) {
+	for _, r := range d.Replicas {
+		if mg.members.node(r.Node).slow() {
+			n++
+		}
+	}
+	return n
 }
 
 // unhealthy explains why a partition cannot merge until something is repaired, or returns "".

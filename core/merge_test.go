@@ -14,7 +14,7 @@ import (
 func (f *fakeCluster) freeze(o *FreezeOrder) {
 	if p := f.parts[o.Partition]; p != nil && !o.Thaw && p.desc.Generation == o.Generation {
 		for _, r := range p.desc.Replicas {
-			if f.sound(o.Partition, r) {
+			if f.sound(o.Partition, r) && !f.nodes[r.Node].unflushed {
 				f.m.Frozen(r.Node, FreezeReport{Partition: o.Partition, Into: o.Into, Term: 9})
 			}
 		}
@@ -96,6 +96,7 @@ func TestPartitionsThatStayApart(t *testing.T) {
 		"off":     func(f *fakeCluster) { f.m.lead.env.opts.MergeAfter = -1 },
 		"large":   func(f *fakeCluster) { f.parts[2].bytes = PartitionBytesDefault / mergeShare },
 		"down":    func(f *fakeCluster) { f.nodes[3].alive = false },
+		"slow":    func(f *fakeCluster) { f.nodes[3].slow = true },
 		"busy": func(f *fakeCluster) {
 			f.m.LoadReport(f.parts[2].leader, &LoadReport{Partitions: []PartitionLoad{{Partition: 2, Requests: idleRequests + 1}}})
 		},
@@ -184,5 +185,40 @@ func TestDamagedConversionKeepsItsDataAfterARestart(t *testing.T) {
 	f.m.Report(3, &Report{Complete: true}) // the restart has forgotten the damaged replica
 	if f.run(time.Second); f.dropsLower(3) {
 		t.Error("the node must drop the data that it has not converted")
+	}
+}
+
+// freezing starts the merge of partitions 2 and 3 into partition 4, with slow disks on the given nodes.
+// Node 3 has not confirmed its freezes, and does so only through confirmFreezes.
+func freezing(t *testing.T, slow ...kv.NodeID) (*fakeCluster, RequestID) {
+	f := newest(t, 3, Options{})
+	f.reply(f.split("default", "m"))
+	for _, n := range slow {
+		f.nodes[n].slow = true
+	}
+	f.nodes[3].unflushed = true
+	f.run(time.Second)
+	id := f.merge("m")
+	f.run(time.Second)
+	return f, id
+}
+
+func (f *fakeCluster) confirmFreezes(n kv.NodeID) {
+	for _, p := range []kv.PartitionID{2, 3} {
+		f.m.Frozen(n, FreezeReport{Partition: p, Into: 4, Term: 9})
+	}
+}
+
+// TestFreezeWaitsForSlowDisks checks that a requested merge waits longer if most disks are slow, but
+// does not let a single slow disk block requests.
+func TestFreezeWaitsForSlowDisks(t *testing.T) {
+	for _, slow := range [][]kv.NodeID{{3}, {1, 2, 3}} {
+		f, _ := freezing(t, slow...)
+		f.run(8 * time.Second)
+		f.confirmFreezes(3)
+		f.commit()
+		if merged := len(f.defaultPartitions()) == 1; merged != (len(slow) == 3) {
+			t.Errorf("with slow disks on the nodes %v, merged is %v", slow, merged)
+		}
 	}
 }

@@ -39,6 +39,13 @@ type frozenReplica struct {
 // freezeReportInterval is short, because a lost report or thaw order keeps requests waiting.
 const freezeReportInterval = kv.Instant(200 * time.Millisecond)
 
+// The time limit of a drain grows with the latency of the disks (rule L86). A transaction needs
+// drainRounds commits in a row: its locks, its record, the resolution and the record's deletion.
+const (
+	drainRounds   = 4
+	drainSlackMax = 8 * time.Second
+)
+
 // freeze handles an order to freeze or thaw a partition. The core repeats both.
 func (m *merges) freeze(from kv.NodeID, o *core.FreezeOrder) {
 	if o.Thaw {
@@ -46,7 +53,7 @@ func (m *merges) freeze(from kv.NodeID, o *core.FreezeOrder) {
 			_ = r.group.ProposeConf(replication.Freeze(r.group.Descriptor(), 0))
 		}
 	} else if x := m.splits.admit(from, &core.SplitOrder{Partition: o.Partition, Generation: o.Generation, New: o.Into}); x != nil {
-		x.freezes = true
+		x.freezes, x.slack = true, kv.Instant(min(drainRounds*m.loop.groups.Slack(), drainSlackMax).Round(100*time.Millisecond))
 		m.splits.drain(x, x.rep.group.Descriptor().Span.Start)
 	}
 }

@@ -38,6 +38,7 @@ type split struct {
 	sample   keySample   // used in the sampling phase
 	proposed kv.LogIndex // upper bound on the split entry's index; 0 if not known yet
 	freezes  bool        // all keys are drained, and the entry freezes them for the merge with the ID New
+	slack    kv.Instant  // extra time for the drain of a merge, if disks are slow
 }
 
 type splitPhase uint8
@@ -76,7 +77,7 @@ func (x *split) drainLimit() kv.Instant {
 	if x.ByLoad {
 		return 3 * drainMax
 	}
-	return drainMax
+	return drainMax + x.slack
 }
 
 // admit registers a split, or returns nil if this loop cannot follow the order now.
