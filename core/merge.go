@@ -215,6 +215,13 @@ func (mg *merges) confirm(from kv.NodeID, r FreezeReport) {
 	if x == nil || x.id != r.Into || x.phase != mergeFreezing {
 		return
 	}
+	// The merged partition would have the damaged replicas of both halves, and could lack a majority.
+	for _, s := range x.sides {
+		if len(mg.partitions.peek(s.partition).damaged) > 0 {
+			mg.abort(x, fmt.Sprintf("partition %d has a replica that is damaged", s.partition))
+			return
+		}
+	}
 	x.term = max(x.term, r.Term)
 	for i := range x.sides {
 		if s := &x.sides[i]; s.partition == r.Partition {

@@ -209,6 +209,23 @@ func (f *fakeCluster) confirmFreezes(n kv.NodeID) {
 	}
 }
 
+// TestDamageDuringAFreeze checks that halves which each keep a majority do not become a partition
+// with two damaged replicas.
+func TestDamageDuringAFreeze(t *testing.T) {
+	f, id := freezing(t)
+	for n, p := range map[kv.NodeID]kv.PartitionID{1: 2, 2: 3} {
+		r, _ := f.parts[p].desc.ReplicaOn(n)
+		f.nodes[n].damaged[ReplicaRef{p, r.ID}] = true
+		f.report(n)
+	}
+	f.confirmFreezes(3)
+	f.commit()
+	if n := len(f.defaultPartitions()); n != 2 {
+		t.Fatalf("the keyspace has %d partitions", n)
+	}
+	f.wantError(id, kv.Aborted, "damaged")
+}
+
 // TestFreezeWaitsForSlowDisks checks that a requested merge waits longer if most disks are slow, but
 // does not let a single slow disk block requests.
 func TestFreezeWaitsForSlowDisks(t *testing.T) {
