@@ -20,6 +20,9 @@ const (
 	freezeSlowMax = kv.Instant(20 * time.Second)
 	// freezeRetry is short, because one partition may already be frozen while the other's order is lost.
 	freezeRetry = kv.Instant(250 * time.Millisecond)
+	// thawPause is how long a partition counts as frozen after the last sign of an abandoned merge. It
+	// allows for the report of its new generation.
+	thawPause = kv.Instant(time.Second)
 )
 
 // merges drives the merges of partitions (docs/design/merges.md). merge_plan.go chooses them.
@@ -75,6 +78,7 @@ type mergeHistory struct {
 	running  bool       // the planner leaves the partition alone, so that it cannot undo the alignment
 	busyAt   kv.Instant // when the partition was last busy or split, on the clock leaderEnv.listened
 	retryAt  kv.Instant // end of the backoff for automatic merges
+	thawedAt kv.Instant // when the freeze of an abandoned merge is presumed to have ended
 	failures int
 }
 
@@ -100,6 +104,9 @@ func (mg *merges) of(p kv.PartitionID) *merge {
 }
 
 func (mg *merges) tick() {
+	for _, id := range sortedKeys(mg.state.merges) {
+		mg.finish(id)
+	}
 	mg.requests = slices.DeleteFunc(mg.requests, func(w *pendingRequest) bool { return mg.admin.waiting[w.id] != w })
 	for _, w := range mg.requests {
 		mg.driveRequest(w)
@@ -112,9 +119,6 @@ func (mg *merges) tick() {
 			mg.freeze(x)
 		}
 	}
-	for _, id := range sortedKeys(mg.state.merges) {
-		mg.finish(id)
-	}
 }
 
 // finish aborts an earlier leader's undecided merge, and forgets a merge that is complete.
@@ -123,9 +127,19 @@ func (mg *merges) finish(id kv.PartitionID) {
 	switch {
 	case mg.of(id) != nil:
 	case mg.state.merges[id].term == 0:
+		mg.awaitThaw(mg.state.merges[id].lower)
+		mg.awaitThaw(mg.state.merges[id].upper)
 		mg.env.propose(&decideMerge{Merged: id})
 	case !slices.ContainsFunc(ps.orders, func(o *order) bool { return o.order.Convert != nil }):
 		mg.env.propose(&forgetMerge{mergeTarget{id}})
+	}
+}
+
+// awaitThaw delays the next merge of a partition that may be frozen for an abandoned one. The thaw
+// raises its generation, so its leader would ignore the next freeze order while the other half waits.
+func (mg *merges) awaitThaw(p kv.PartitionID) {
+	if mg.state.byID[p] != nil {
+		mg.partitions.edit(p).split.merge.thawedAt = mg.env.now + thawPause
 	}
 }
 
@@ -204,6 +218,11 @@ func (m *Machine) Frozen(from kv.NodeID, r FreezeReport) {
 	case m.lead == nil:
 	case m.state.byID[r.Partition] != nil && m.Retired(r.Into): // a commit would have deleted the partition
 		m.sink.Order(from, Order{Freeze: &FreezeOrder{Partition: r.Partition, Into: r.Into, Thaw: true}})
+		mg := &m.lead.splits.merges
+		mg.awaitThaw(r.Partition)
+		if x := mg.of(r.Partition); x != nil {
+			mg.abort(x, fmt.Sprintf("partition %d is still frozen for an abandoned merge", r.Partition))
+		}
 	case r.Term != 0:
 		m.lead.splits.merges.confirm(from, r)
 	}
@@ -302,6 +321,9 @@ func (mg *merges) fail(x *merge, why string) {
 			h := &mg.partitions.edit(s.partition).split.merge
 			h.running, h.retryAt = false, mg.env.now.Add(mg.env.opts.OperatorPause<<min(h.failures, doublingsMax))
 			h.failures++
+		}
+		if x.id != 0 {
+			mg.awaitThaw(s.partition)
 		}
 	}
 	text := fmt.Sprintf("partitions %d and %d are merged: %s; abandoned: %s", x.sides[0].partition, x.sides[1].partition, x.reason, why)

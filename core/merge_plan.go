@@ -112,7 +112,7 @@ func (mg *merges) unhealthy(d *kv.Descriptor) string {
 // changing reports whether a partition's leader or descriptor is about to change.
 func (mg *merges) changing(d *kv.Descriptor) bool {
 	ps := mg.partitions.peek(d.Partition)
-	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation
+	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation || mg.env.now < ps.split.merge.thawedAt
 }
 
 // complete reports whether a partition has exactly the replicas that it should have.

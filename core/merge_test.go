@@ -239,3 +239,21 @@ func TestFreezeWaitsForSlowDisks(t *testing.T) {
 		}
 	}
 }
+
+// TestMergeWaitsForAThaw checks that no merge is reserved while a half is frozen for an abandoned one.
+// The thaw would change its generation, so only the other half would freeze, until the deadline.
+func TestMergeWaitsForAThaw(t *testing.T) {
+	f, _ := freezing(t)
+	f.elect()
+	id := f.merge("m")
+	for range 20 {
+		f.run(200 * time.Millisecond)
+		f.m.Frozen(1, FreezeReport{Partition: 2, Into: 4, Term: 9})
+	}
+	if f.m.state.ids.Partition != 5 {
+		t.Fatal("the next merge was reserved before the thaw")
+	}
+	f.until(time.Minute, "the next reservation", func() bool { return f.m.state.merges[5] != nil })
+	f.m.Frozen(1, FreezeReport{Partition: 3, Into: 4}) // its leader was still draining until now
+	f.wantError(id, kv.Aborted, "partition 3 is still frozen")
+}
