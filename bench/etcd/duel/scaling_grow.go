@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -212,6 +213,7 @@ func (g *growRun) growAndShrink(ctx context.Context) error {
 	}
 	g.Leaving = len(g.Commits)
 	if err := g.shrink(ctx); err != nil {
+		g.printState(ctx)
 		return fmt.Errorf("removing the added nodes: %w", err)
 	}
 	g.Left = len(g.Commits)
@@ -281,4 +283,16 @@ func (g *growRun) shrink(ctx context.Context) error {
 	return g.until(ctx, func(int) bool {
 		return !slices.ContainsFunc(g.kvd.cluster.processes[nodes:], func(p *process) bool { return p.child.Running() })
 	})
+}
+
+// printState shows what a stalled removal is waiting for, because the cluster is deleted afterwards.
+func (g *growRun) printState(ctx context.Context) {
+	const eventsMax = 40
+	for _, e := range g.Events[max(len(g.Events)-eventsMax, 0):] {
+		fmt.Fprintf(g.out, "    %d s: %s, %s\n", e.At, e.Kind, e.Text)
+	}
+	admin := g.kvd.client.Admin()
+	operators, operatorsErr := admin.Operators(ctx)
+	nodes, nodesErr := admin.Nodes(ctx)
+	fmt.Fprintf(g.out, "  operators: %+v\n  nodes: %+v\n  errors: %v\n", operators, nodes, errors.Join(operatorsErr, nodesErr))
 }
