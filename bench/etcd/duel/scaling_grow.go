@@ -92,7 +92,7 @@ type growRun struct {
 	failures atomic.Int64
 }
 
-// measureGrowth runs the part "grow". A CPU second achieves less on a busy machine, because CPUs share
+// measureGrowth runs the part "grow". A CPU second can achieve less on a busy machine, if CPUs share
 // cores and caches. Until the join, equally loaded clusters therefore take the place of the additional
 // nodes. Another cluster runs alone beforehand, to show the size of that effect.
 func measureGrowth(ctx context.Context, s settings, out io.Writer) (*growResult, error) {
