@@ -1,6 +1,7 @@
 package router
 
 import (
+	"bytes"
 	"context"
 	"math/rand/v2"
 	"time"
@@ -50,7 +51,7 @@ func (l *link) probeLeaders() {
 			continue
 		}
 		l.probing[p] = true
-		probe := &leaderProbe{router: l.router, silent: l.address, partition: p, revised: c.Op.Request.Revised != nil}
+		probe := &leaderProbe{router: l.router, silent: l.address, partition: p, key: bytes.Clone(c.Op.Inside()), revised: c.Op.Request.Revised != nil}
 		l.router.running.Go(func() {
 			moved := probe.moved()
 			l.mu.Lock()
@@ -78,7 +79,8 @@ type leaderProbe struct {
 	router    *Router
 	silent    string // address of the unresponsive node
 	partition kv.PartitionID
-	revised   bool // the partition belongs to a revisioned keyspace
+	key       kv.Key // a key in the partition's keyspace
+	revised   bool   // the partition belongs to a revisioned keyspace
 }
 
 // moved reports whether another node now leads the partition, or a merge has replaced it.
@@ -87,17 +89,17 @@ func (p *leaderProbe) moved() bool {
 		p.queryLeader()
 	}
 	at := p.router.leaderAddress(p.partition)
-	return at != "" && at != p.silent || p.vanished()
+	return at != "" && at != p.silent || p.merged()
 }
 
-// vanished reports whether the map has lost the partition. A revisioned partition never merges, and
-// its pending writes could not be retried.
-func (p *leaderProbe) vanished() bool {
+// merged reports whether the map has lost the partition, but not its keyspace. After a drop, only the
+// pending response can tell whether a write was executed, so the attempt must keep waiting for it.
+func (p *leaderProbe) merged() bool {
 	r := p.router
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_, known := r.session.Map.Partition(p.partition)
-	return !known && !p.revised
+	return !known && !p.revised && r.session.Map.KeyspaceName(p.key) != ""
 }
 
 // queryLeader queries another replica for the current leader and updates the map.

@@ -131,3 +131,33 @@ func TestMergeWhileLeaderStandsStill(t *testing.T) {
 		}
 	})
 }
+
+// TestDropWhileLeaderIsSlow checks that a commit waits for its slow node although another replica
+// reveals that the keyspace was dropped. The node's rejection keeps the outcome from being ambiguous.
+func TestDropWhileLeaderIsSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, r := newLone(t)
+		dropped := time.Now().Add(probeAfter / 2)
+		l.topology = func() (*kv.Topology, *kv.Error) {
+			all, _ := led()
+			if all.Keyspaces[0].Scheme = kv.SchemeRange; time.Now().After(dropped) {
+				all.Keyspaces, all.Partitions = nil, nil
+			}
+			return all, nil
+		}
+		l.answer = func(*kv.Request) (*kv.Response, *kv.Error) {
+			if time.Now().After(dropped) {
+				return nil, &kv.Error{Kind: kv.WrongPartition}
+			}
+			return nil, &kv.Error{Kind: kv.NotLeader, Leader: 2, Term: 3}
+		}
+		standStill(r, true)
+		ctx, cancel := context.WithTimeout(context.Background(), 4*probeAfter)
+		defer cancel()
+		c := r.NewCall()
+		c.Op = session.Op{Key: key, Request: kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Key: key, Kind: kv.WritePut}}}}}
+		if _, err := c.Do(ctx); ctx.Err() == nil {
+			t.Errorf("the commit did not wait for its response: %v", err)
+		}
+	})
+}
