@@ -23,6 +23,7 @@ const (
 	CheckBefore        Mutant = "CheckBefore" // the lease is checked before a read instead of after it; harmless by rule L17
 	NoCheckQuorum      Mutant = "NoCheckQuorum"
 	NoWakeOnEpoch      Mutant = "NoWakeOnEpoch"
+	NoWakeOnResume     Mutant = "NoWakeOnResume"
 	NoIncRelease       Mutant = "NoIncRelease"
 	HeldDropped        Mutant = "HeldDropped"   // a leader that is no longer a voter does not release its followers (rules L23, L82)
 	TransferBlind      Mutant = "TransferBlind" // leadership is transferred however far the target's log lags

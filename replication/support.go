@@ -164,14 +164,19 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	if q == nil || a.Epoch < q.epoch {
 		return
 	}
+	was := *q
 	if a.Epoch > q.epoch {
 		q.epoch, q.until = a.Epoch, 0
-		s.onChange(p, a.Loop) // a new epoch wakes the leaders (L27)
 	}
 	from := a.Sent
 	q.until = max(q.until, from.Add(s.params.SupportDuration-s.params.Margin()))
 	q.valid = now < q.until
 	s.next = min(s.next, q.until)
+	// Leaders may have gone to sleep without this supporter (L27). If its promises were only late,
+	// they resume within the same epoch.
+	if q.epoch > was.epoch || q.valid && !was.valid {
+		s.onChange(p, a.Loop)
+	}
 }
 
 // promise returns the slot for the promise of the loop that sent a, or nil if a is invalid or

@@ -60,6 +60,7 @@ func livenessMutants() []MutantCase {
 		{Mutant: invariant.ToTheSilent, Scenarios: []string{"live-silent"}, Seeds: 3},
 		{Mutant: invariant.NoCheckQuorum, Scenarios: []string{"live-unheard"}, Seeds: 3},
 		{Mutant: invariant.NoWakeOnEpoch, Scenarios: []string{"live-idle"}, Seeds: 3},
+		{Mutant: invariant.NoWakeOnResume, Scenarios: []string{"shrinking"}, Seeds: 6},
 		{Mutant: invariant.NoIncRelease, Scenarios: []string{"live-back"}, Seeds: 5},
 		{Mutant: invariant.AckOfOtherLoop, Scenarios: []string{"looptraps"}, Seeds: 5},
 		{Mutant: invariant.RenewWhileStalled, Scenarios: []string{"live-loop"}, Seeds: 3},

@@ -128,7 +128,7 @@ func scenarios() []*Scenario {
 		trapped("epochy", "support expires and resumes while the replica receives no Raft messages", Trap{"epoch", 3 * time.Second}),
 		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
 		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
-		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), zones(), members(), fiveReplicas(),
+		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), shrinking(), zones(), members(), fiveReplicas(),
 		witnessed(), unsuspected(), unmounted(), batched(),
 		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
 		{Name: "frame", About: "a response of an old term is sent after a new promise was given", Script: Script{Play: playFrame}},

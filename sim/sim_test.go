@@ -79,6 +79,7 @@ var smoke = []struct {
 	{"unproved", []uint64{1}, 0, 0},
 	{"lagging", []uint64{1}, 0, 0},
 	{"shedding", []uint64{1}, 0, 0},
+	{"shrinking", []uint64{1}, 0, 0},
 	{"gathering", []uint64{1}, 0, 0},
 	{"feeds", []uint64{1, 2}, 5 * time.Second, 0},
 	{"feeds-parallel", []uint64{1}, 5 * time.Second, 0},
