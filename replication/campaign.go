@@ -25,6 +25,10 @@ type election struct {
 	voting   bool         // a vote is in progress, so the next campaign waits longer for slow disks (L86)
 	deferred int          // campaigns skipped for healthier voters since the last known leader (L84)
 	early    earlyPreVote // latest pre-vote request that arrived while this replica was bound (L32)
+
+	// transfer is a MsgTimeoutNow that Raft has ignored, because a configuration change was not
+	// applied yet (L37).
+	transfer *raftpb.Message
 }
 
 type earlyPreVote struct {
@@ -91,6 +95,14 @@ func (e *election) awaitVote(now kv.Instant) {
 func (e *election) keepPreVote(from kv.NodeID, f Frame) {
 	s := e.group.set
 	e.early = earlyPreVote{from, f, s.env.Now().Add(s.params.CampaignRetry)}
+}
+
+// afterApply retries a transfer that was waiting for the applier. Raft ignores it in a later term.
+func (e *election) afterApply() {
+	if m, g := e.transfer, e.group; m != nil && !g.state.gone {
+		e.transfer = nil
+		g.receive(g.nodeOf(kv.ReplicaID(m.GetFrom())), Frame{Partition: g.id, Message: m})
+	}
 }
 
 // afterLapse plans a campaign after the promise of support to the leader's node has expired. The

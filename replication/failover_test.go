@@ -156,3 +156,27 @@ func stopNode(t testing.TB, m *machine) {
 		}
 	}
 }
+
+// TestTransferAwaitsTheApplier checks that a successor takes over as soon as it has applied a
+// configuration change, before which Raft does not let it campaign (L37).
+func TestTransferAwaitsTheApplier(t *testing.T) { transferAwaitsTheApplier(t) }
+
+func transferAwaitsTheApplier(t testing.TB) {
+	w, leader, successor, _ := beforeFailover(t)
+	g := leader.set.Group(1)
+	successor.full = true // stops its applier
+	leader.changes(Freeze(g.Descriptor(), 0))
+	w.run(50 * time.Millisecond)
+	if err := g.Transfer(successor.set.Group(1).Replica()); err != nil {
+		t.Fatal(err)
+	}
+	w.run(150 * time.Millisecond)
+	if w.leader(1) != leader {
+		t.Fatal("the successor took over before it had applied the change")
+	}
+	successor.full = false
+	w.run(50 * time.Millisecond)
+	if w.leader(1) != successor {
+		t.Error("the successor did not take over after it had applied the change")
+	}
+}

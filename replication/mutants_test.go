@@ -18,6 +18,7 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 
+		invariant.TransferForgotten:    transferAwaitsTheApplier,
 		invariant.ContradictionIgnored: leaderLacksACommittedEntry,
 	})
 }

@@ -333,5 +333,6 @@ func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses)
 	for _, m := range done {
 		_ = g.rn.Step(m)
 	}
+	g.elect.afterApply()
 	g.markDirty()
 }
