@@ -30,6 +30,7 @@ type coreReports struct {
 	term       kv.Term   // the core's term at that time, if known
 	at         kv.Instant
 	complete   kv.Instant
+	accepted   bool       // that leader has responded to a complete report
 	unreported []*replica // replicas that changed since the last report
 	bytes      int64      // total size of all replicas at the last complete report
 	findings   findings
@@ -54,8 +55,9 @@ func (p *coreReports) tick() {
 	if to == 0 || p.loop.now < p.at+reportSoonest {
 		return
 	}
-	if term := p.locator.coreTerm(); to != p.to || term != p.term || p.loop.now >= p.complete+max(completeInterval, completePerHeld*kv.Instant(len(p.loop.groups.Groups()))) {
-		p.to, p.term, p.complete = to, term, p.loop.now
+	term := p.locator.coreTerm()
+	if same := to == p.to && term == p.term; !same || p.completeDue() {
+		p.to, p.term, p.complete, p.accepted = to, term, p.loop.now, p.accepted && same
 		p.send(to, true)
 		return
 	}
@@ -63,6 +65,19 @@ func (p *coreReports) tick() {
 		p.send(to, false)
 	}
 }
+
+// completeDue reports whether the same leader should get another complete report. The core drops the
+// reports that precede its initialization, and cannot remove a member until it has accepted one.
+func (p *coreReports) completeDue() bool {
+	interval := completeInterval
+	if !p.accepted {
+		interval = reportInterval
+	}
+	return p.loop.now >= p.complete+max(interval, completePerHeld*kv.Instant(len(p.loop.groups.Groups())))
+}
+
+// responded records a Retain message, with which the core responds to each complete report.
+func (p *coreReports) responded(from kv.NodeID) { p.accepted = p.accepted || from == p.to }
 
 func (p *coreReports) send(to kv.NodeID, complete bool) {
 	rep := &core.Report{Loop: p.loop.id.Loop, Loops: p.loop.id.Loops, Complete: complete, Draining: p.health.draining, DiskFull: p.health.full(), Replicas: len(p.loop.groups.Groups()), Bytes: p.bytes, Damaged: p.damage.refs()}

@@ -121,6 +121,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.closed.sender.missed(from, m.ClosedGap)
 	case m.Retain != nil:
 		n.maintenance.garbage.retention.update(m.Retain)
+		n.core.reports.responded(from)
 	case m.Ability != nil:
 		n.core.replica.machine.Ability(from, *m.Ability)
 	case m.Advance != nil:
