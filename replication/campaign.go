@@ -98,8 +98,9 @@ func (e *election) keepPreVote(from kv.NodeID, f Frame) {
 }
 
 // afterApply retries a transfer that was waiting for the applier. Raft ignores it in a later term.
+// A node that has begun to shut down since must not become the leader (L91).
 func (e *election) afterApply() {
-	if m, g := e.transfer, e.group; m != nil && !g.state.gone {
+	if m, g := e.transfer, e.group; m != nil && !g.state.gone && !g.set.health.stopping {
 		e.transfer = nil
 		g.receive(g.nodeOf(kv.ReplicaID(m.GetFrom())), Frame{Partition: g.id, Message: m})
 	}

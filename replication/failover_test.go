@@ -157,14 +157,12 @@ func stopNode(t testing.TB, m *machine) {
 	}
 }
 
-// TestTransferAwaitsTheApplier checks that a successor takes over as soon as it has applied a
-// configuration change, before which Raft does not let it campaign (L37).
-func TestTransferAwaitsTheApplier(t *testing.T) { transferAwaitsTheApplier(t) }
-
-func transferAwaitsTheApplier(t testing.TB) {
+// transferBeforeApply starts a transfer to a successor whose applier has stopped before a
+// configuration change. Raft does not let it campaign until it has applied that change.
+func transferBeforeApply(t testing.TB) (w *world, successor *machine) {
 	w, leader, successor, _ := beforeFailover(t)
 	g := leader.set.Group(1)
-	successor.full = true // stops its applier
+	successor.full = true
 	leader.changes(Freeze(g.Descriptor(), 0))
 	w.run(50 * time.Millisecond)
 	if err := g.Transfer(successor.set.Group(1).Replica()); err != nil {
@@ -174,9 +172,28 @@ func transferAwaitsTheApplier(t testing.TB) {
 	if w.leader(1) != leader {
 		t.Fatal("the successor took over before it had applied the change")
 	}
+	return w, successor
+}
+
+// TestTransferAwaitsTheApplier checks that a successor takes over as soon as it may campaign (L37).
+func TestTransferAwaitsTheApplier(t *testing.T) { transferAwaitsTheApplier(t) }
+
+func transferAwaitsTheApplier(t testing.TB) {
+	w, successor := transferBeforeApply(t)
 	successor.full = false
 	w.run(50 * time.Millisecond)
 	if w.leader(1) != successor {
 		t.Error("the successor did not take over after it had applied the change")
+	}
+}
+
+// TestStopEndsAWaitingTransfer checks that a node does not take over once it is ready to stop (L91).
+func TestStopEndsAWaitingTransfer(t *testing.T) {
+	w, successor := transferBeforeApply(t)
+	stopNode(t, successor)
+	successor.full = false
+	w.run(50 * time.Millisecond)
+	if w.leader(1) == successor {
+		t.Error("the node leads after it was ready to stop")
 	}
 }
