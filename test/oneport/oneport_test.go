@@ -159,6 +159,11 @@ func TestStrainedRelay(t *testing.T) {
 	db := c.Client(t)
 	for i, n := range c.Nodes[1:] {
 		c.MustCLI(t, "--timeout", "1m", "keyspace", "create", "large")
+		// This read moves the client on to the new keyspace. A commit to the dropped one is rightly
+		// ambiguous if its rejection is late, which depends on the machine's load.
+		for p, err := range db.In("large").Scan(ctx, client.Range{}) {
+			t.Fatalf("the new keyspace has %q, %v", p.Key, err)
+		}
 		value := strings.Repeat(fmt.Sprint(i), 1<<20)
 		_, err := db.In("large").Update(ctx, func(_ context.Context, tx *client.Tx) error {
 			for k := range 6 {
