@@ -15,7 +15,7 @@ import (
 // operations to check.
 func TestCrossingsDoTheirWork(t *testing.T) {
 	cfg := Find("crossing")
-	cfg.Duration = 40 * time.Second
+	cfg.Duration = 60 * time.Second
 	w := newWorld(cfg, Config{Seed: 4})
 	defer seedEntropy(4)()
 	w.live()
