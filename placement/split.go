@@ -49,7 +49,9 @@ func (p *planner) splitByLoad() {
 			continue
 		}
 		for _, to := range part.voters {
-			if part.mayLead(to) && to.Load.CPU < cpuRoom {
+			// The estimated utilization of a node that has given its leaders away is near zero, even if
+			// its other replicas saturate it. splitByWork judges such nodes by their levels.
+			if part.mayLead(to) && to.Load.CPU < cpuRoom && !(p.weighed() && to.Load.Strained) {
 				p.emit(part, Operator{Kind: Split, Cause: ForLoad, Node: from.Node, Reason: fmt.Sprintf(
 					"it serves %d requests per second; node %d is at %d%% CPU, and node %d at %d%%", part.Load.Requests, from.Node, from.Load.CPU/10, to.Node, to.Load.CPU/10)})
 				break
