@@ -30,7 +30,6 @@ const (
 // growResult describes a cluster that grows and shrinks under load. Times are indexes of Commits.
 type growResult struct {
 	Commits               []float64 // in each second
-	Alone                 float64   // throughput of three nodes on an otherwise idle machine
 	Joined, Leaving, Left int
 	Failures              int64
 	Events                []growEvent
@@ -76,111 +75,56 @@ func (r *growResult) steadyMoves() (moves float64) {
 	return moves
 }
 
-// growRun is a cluster of the part "grow", with its load.
+// growRun is the part "grow" in progress.
 type growRun struct {
 	growResult
 	cluster limited
 	kvd     *kvdSide
-	load    entrant
 	out     io.Writer
 	began   time.Time
 	seen    uint64 // number of the last event
-
-	stopLoad, close func() // each may be called repeatedly
 
 	commits  [growBefore + growWithin + growSteady + 2*shrinkMax]atomic.Int64 // by second
 	failures atomic.Int64
 }
 
-// measureGrowth runs the part "grow". A CPU second can achieve less on a busy machine, if CPUs share
-// cores and caches. Until the join, equally loaded clusters therefore take the place of the additional
-// nodes. Another cluster runs alone beforehand, to show the size of that effect.
 func measureGrowth(ctx context.Context, s settings, out io.Writer) (*growResult, error) {
-	alone, err := measureAlone(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	runs := make([]*growRun, scalingNodes/nodes)
-	for i := range runs {
-		if runs[i], err = startGrowRun(ctx, s); err != nil {
-			return nil, err
-		}
-		defer runs[i].close()
-	}
-	g, others := runs[0], runs[1:]
-	g.out, g.Alone = out, alone
-	for _, other := range others {
-		other.startLoad(ctx)
-	}
-	running := g.startLoad(ctx)
-	if err := g.until(running, func(now int) bool { return now >= growBefore }); err != nil {
-		return nil, err
-	}
-	g.Joined = len(g.Commits)
-	for _, other := range others {
-		if other.close(); other.failures.Load() > 0 {
-			return nil, fmt.Errorf("%d requests failed in a cluster of constant size", other.failures.Load())
-		}
-	}
-	if err := g.growAndShrink(running); err != nil {
-		return nil, err
-	}
-	g.stopLoad()
-	g.Failures = g.failures.Load()
-	return &g.growResult, g.cluster.unlimited(ctx, g.load.check)
-}
-
-// measureAlone returns the throughput of three nodes on an otherwise idle machine.
-func measureAlone(ctx context.Context, s settings) (float64, error) {
-	g, err := startGrowRun(ctx, s)
-	if err != nil {
-		return 0, err
-	}
-	defer g.close()
-	if err := g.until(g.startLoad(ctx), func(now int) bool { return now >= growBefore }); err != nil {
-		return 0, err
-	}
-	return g.rate(growBefore, growWindow), nil
-}
-
-// startGrowRun starts three nodes and loads the accounts. The caller must call close.
-func startGrowRun(ctx context.Context, s settings) (*growRun, error) {
 	c, err := startLimited(ctx, s, "kvd", nodes)
 	if err != nil {
 		return nil, err
 	}
-	g := &growRun{cluster: c, kvd: c.side.(*kvdSide), out: io.Discard, stopLoad: func() {}}
-	g.close = sync.OnceFunc(func() { g.stopLoad(); c.close() })
+	defer c.close()
+	g := &growRun{cluster: c, kvd: c.side.(*kvdSide), out: out}
+	var load entrant
 	if err := c.unlimited(ctx, func(ctx context.Context) error {
 		const accounts = growRanges * scalingKeys
 		err := g.kvd.client.Admin().CreateKeyspace(ctx, scalingSpace, client.ByRange(evenSplits(growRanges*s.hot, accounts)...))
 		if err == nil {
-			g.load, err = disjointTransfers(ctx, c.target(scalingSpace), accounts, s.workers)
+			load, err = disjointTransfers(ctx, c.target(scalingSpace), accounts, s.workers)
 		}
 		return err
 	}); err != nil {
-		g.close()
 		return nil, err
 	}
-	return g, nil
-}
-
-// startLoad starts the workers. The returned context ends if one of them reads a wrong balance.
-func (g *growRun) startLoad(ctx context.Context) context.Context {
 	g.began = time.Now()
 	running, stop := context.WithCancelCause(ctx)
 	var workers sync.WaitGroup
-	for n := range g.load.workers {
+	for n := range load.workers {
 		workers.Go(func() {
-			for next := g.load.worker(0, n); running.Err() == nil; {
+			for next := load.worker(0, n); running.Err() == nil; {
 				if err := g.transfer(ctx, next); kv.KindOf(err) == kv.Corruption {
 					stop(err)
 				}
 			}
 		})
 	}
-	g.stopLoad = func() { stop(nil); workers.Wait() }
-	return running
+	err = g.phases(running)
+	stop(nil)
+	if workers.Wait(); err != nil {
+		return nil, err
+	}
+	g.Failures = g.failures.Load()
+	return &g.growResult, c.unlimited(ctx, load.check)
 }
 
 func (g *growRun) now() int { return int(time.Since(g.began) / time.Second) }
@@ -201,7 +145,11 @@ func (g *growRun) transfer(ctx context.Context, next transaction) error {
 	return err
 }
 
-func (g *growRun) growAndShrink(ctx context.Context) error {
+func (g *growRun) phases(ctx context.Context) error {
+	if err := g.until(ctx, func(now int) bool { return now >= growBefore }); err != nil {
+		return err
+	}
+	g.Joined = len(g.Commits)
 	if err := g.join(ctx); err != nil {
 		return err
 	}

@@ -69,7 +69,6 @@ func (all scalingResults) summary() table {
 	grown("Skewed transfers per second on 3 nodes", (*growResult).before)
 	grown("The same, five minutes after 6 nodes join", (*growResult).after)
 	grown("Skewed transfers, 9 nodes against 3", (*growResult).gain)
-	grown("The same, against 3 nodes on an otherwise idle machine", func(r *growResult) float64 { return ratio(r.after(), r.Alone) })
 	grown("Seconds from the join until settled", func(r *growResult) float64 { return float64(r.settled() - r.Joined) })
 	grown("Replica moves in the next five minutes", (*growResult).steadyMoves)
 	grown("Seconds to remove 6 nodes", func(r *growResult) float64 { return float64(r.Left - r.Leaving) })
