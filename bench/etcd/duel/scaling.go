@@ -154,9 +154,14 @@ func (c limited) unlimited(ctx context.Context, call func(context.Context) error
 		}
 		return err
 	}
+	return errors.Join(set(0), c.bounded(ctx, call), set(c.settings.quota))
+}
+
+// bounded runs a call that loads or checks data, with a timeout.
+func (limited) bounded(ctx context.Context, call func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*settleMax) // such a call takes seconds
 	defer cancel()
-	return errors.Join(set(0), call(ctx), set(c.settings.quota))
+	return call(ctx)
 }
 
 // cpus returns the mean number of CPUs that a server uses during the next window.
@@ -200,14 +205,20 @@ func (r *scalingResult) measureSizes(ctx context.Context, s settings, side strin
 		if w.native && side != "kvd" {
 			continue
 		}
+		// Placement takes a lifted quota for added capacity, and its moves would disturb the next
+		// workload. Only the last workload has too much data to load and check within the quota.
+		handleData := limited.bounded
+		if w.native {
+			handleData = limited.unlimited
+		}
 		step(func(ctx context.Context, i int) error {
-			return clusters[i].unlimited(ctx, func(ctx context.Context) (err error) {
+			return handleData(clusters[i], ctx, func(ctx context.Context) (err error) {
 				loads[i], err = w.prepare(ctx, clusters[i].side, sizes[i])
 				return err
 			})
 		})
 		step(func(ctx context.Context, i int) error { return results[i].measure(ctx, clusters[i], loads[i]) })
-		step(func(ctx context.Context, i int) error { return clusters[i].unlimited(ctx, loads[i].check) })
+		step(func(ctx context.Context, i int) error { return handleData(clusters[i], ctx, loads[i].check) })
 		if err != nil {
 			return fmt.Errorf("%s: %w", w.name, err)
 		}
