@@ -302,3 +302,23 @@ func TestSettledClusterToleratesMore(t *testing.T) {
 		}
 	}
 }
+
+// After a node has given leaders away, its estimated utilization can be zero although it is saturated.
+func TestSaturatedVoterJustifiesNoSplit(t *testing.T) {
+	c := newCluster(t, 3, 1, 3)
+	c.Count()
+	c.PartitionBytes, c.SplitsMax = 1<<30, 8
+	for i := range c.Nodes {
+		c.Nodes[i].Load = NodeLoad{CPU: 1000, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
+	}
+	for i := range c.Partitions {
+		c.Partitions[i].Load = PartitionLoad{Requests: 500, LeaderWork: 1000, ReplicaWork: 1000, Rests: true}
+		c.Partitions[i].Split.ByLoad = true
+	}
+	for _, saturated := range []bool{false, true} {
+		c.Nodes[2].Load = NodeLoad{Capacity: 1000, Overloaded: saturated, Strained: saturated}
+		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) == saturated {
+			t.Errorf("with saturated=%v, the plan is %v", saturated, plan)
+		}
+	}
+}
