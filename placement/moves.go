@@ -36,14 +36,15 @@ func evacuation(from *Node, to kv.NodeID) Operator {
 	return Operator{Kind: ReplaceReplica, Cause: ForLeaving, Old: from.Node, Node: to, Reason: fmt.Sprintf("node %d is leaving", from.Node)}
 }
 
-// leaving returns a leaving node that holds a voter of the partition, or nil if there is none.
-func (part *partition) leaving() *Node {
+// leaving returns a leaving node that holds a voter of the partition, or nil if there is none. The
+// leader's node comes last, because its replica can move only once another voter has taken over.
+func (part *partition) leaving() (found *Node) {
 	for _, n := range part.voters {
-		if n.Leaving {
-			return n
+		if n.Leaving && (found == nil || found == part.leader) {
+			found = n
 		}
 	}
-	return nil
+	return found
 }
 
 // mayMove reports whether the limit allows another replica move for balance.
