@@ -24,6 +24,9 @@ const (
 	scalingBuckets = 18 // divides evenly among 3, 6 and 9 nodes
 	scalingSpace   = "scaling"
 	idleWindow     = 4 * time.Second
+	// sizesShare is the part of -quota that a node gets in a cluster of fixed size. The smallest and the
+	// largest cluster together then leave the client as much as the largest does with the whole quota.
+	sizesShare = float64(scalingNodes) / (nodes + scalingNodes)
 )
 
 // scalingRows names the parts of -scaling, each of which saves one file per round.
@@ -50,7 +53,7 @@ func (s *settings) scalingFlags(f *flag.FlagSet) {
 		"-rows selects among "+strings.Join(scalingRows, ",")+", and -keep also prints the cluster's events")
 	f.IntVar(&s.hot, "hot", 6, "with -scaling: the initial number of partitions in the tenth of the keys that has all the load")
 	f.IntVar(&s.workers, "workers", 144, "with -scaling: the number of workers while the cluster grows and shrinks")
-	f.Float64Var(&s.quota, "quota", 0.15, "with -scaling: the CPUs that each node may use")
+	f.Float64Var(&s.quota, "quota", 0.15, "with -scaling: the CPUs that each node may use, or three quarters of that in the clusters of fixed size")
 }
 
 // runScaling implements -scaling. It measures the rounds that are not saved yet, and reports on all.
@@ -104,8 +107,8 @@ func measureScaling(ctx context.Context, s settings, row, about string, out io.W
 	case "etcd":
 		err = r.measureSizes(ctx, s, row, out, 3, 5)
 	default:
-		if err = r.measureSizes(ctx, s, row, out, 3, 6); err == nil {
-			err = r.measureSizes(ctx, s, row, out, scalingNodes)
+		if err = r.measureSizes(ctx, s, row, out, nodes, scalingNodes); err == nil {
+			err = r.measureSizes(ctx, s, row, out, 6)
 		}
 	}
 	if err != nil {
@@ -170,10 +173,11 @@ func (c limited) cpus(ctx context.Context, window time.Duration) (float64, error
 	return used.Seconds() / window.Seconds() / float64(len(c.processes().processes)), err
 }
 
-// measureSizes measures clusters side by side. That saves time, and keeps the machine as busy for the
-// small clusters as for the large one. They take each step together, so that no cluster runs without
-// its quota while another is measured.
+// measureSizes measures clusters side by side. The speed of a shared CPU can halve from one minute to
+// the next, which then leaves their ratio unchanged. They take each step together, so that no cluster
+// runs without its quota while another is measured.
 func (r *scalingResult) measureSizes(ctx context.Context, s settings, side string, out io.Writer, sizes ...int) error {
+	s.quota *= sizesShare
 	var clusters []limited
 	for _, size := range sizes {
 		c, err := startLimited(ctx, s, side, size)

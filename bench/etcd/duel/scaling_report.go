@@ -88,11 +88,11 @@ func (all scalingResults) sizes() table {
 		}
 		t.rows = append(t.rows, row)
 	}
-	add("Idle node, % of its quota", transfersName, func(x sizeResult) float64 { return 100 * x.Idle / all[0].Quota })
+	add("Idle node, % of its quota", transfersName, func(x sizeResult) float64 { return 100 * x.Idle / (sizesShare * all[0].Quota) })
 	for _, w := range scalingWorkloads {
 		add("**"+w.name+"** per second", w.name, sizeRate)
 		add("CPU of all nodes for each, µs", w.name, func(x sizeResult) float64 { return ratio(1e6*x.Busy*float64(x.Nodes), x.Rate) })
-		add("Quota used, %", w.name, func(x sizeResult) float64 { return math.Round(100 * x.Busy / all[0].Quota) })
+		add("Quota used, %", w.name, func(x sizeResult) float64 { return math.Round(100 * x.Busy / (sizesShare * all[0].Quota)) })
 	}
 	return t
 }
@@ -115,7 +115,7 @@ func (all scalingResults) publish(s settings, out io.Writer) error {
 			}
 		}
 		if err := cmp.Or(
-			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %v CPUs per node.", about, s.quota)),
+			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %.2g CPUs per node, and %v for skewed transfers.", about, sizesShare*s.quota, s.quota)),
 			writeTable(s.markdown, "sizes", all.sizes(), fmt.Sprintf("Failed requests in all rounds: %d.", failures)),
 		); err != nil {
 			return err
@@ -204,6 +204,6 @@ func (all scalingResults) picture() string {
 		}
 		p.WriteString("\"/>\n")
 	}
-	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %v CPUs.", all[0].Quota))
+	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs (left) or %v (right).", sizesShare*all[0].Quota, all[0].Quota))
 	return p.String() + "</svg>\n"
 }
