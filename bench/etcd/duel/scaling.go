@@ -24,9 +24,6 @@ const (
 	scalingBuckets = 18 // divides evenly among 3, 6 and 9 nodes
 	scalingSpace   = "scaling"
 	idleWindow     = 4 * time.Second
-	// sizesShare is the part of -quota that a node gets in a cluster of fixed size. The smallest and the
-	// largest cluster together then leave the client as much as the largest does with the whole quota.
-	sizesShare = float64(scalingNodes) / (nodes + scalingNodes)
 )
 
 // scalingRows names the parts of -scaling, each of which saves one file per round.
@@ -53,7 +50,7 @@ func (s *settings) scalingFlags(f *flag.FlagSet) {
 		"-rows selects among "+strings.Join(scalingRows, ",")+", and -keep also prints the cluster's events")
 	f.IntVar(&s.hot, "hot", 6, "with -scaling: the initial number of partitions in the tenth of the keys that has all the load")
 	f.IntVar(&s.workers, "workers", 144, "with -scaling: the number of workers while the cluster grows and shrinks")
-	f.Float64Var(&s.quota, "quota", 0.15, "with -scaling: the CPUs that each node may use, or three quarters of that in the clusters of fixed size")
+	f.Float64Var(&s.quota, "quota", 0.1125, "with -scaling: the CPUs that each node may use; twelve nodes and their clients run at once")
 }
 
 // runScaling implements -scaling. It measures the rounds that are not saved yet, and reports on all.
@@ -177,7 +174,6 @@ func (c limited) cpus(ctx context.Context, window time.Duration) (float64, error
 // the next, which then leaves their ratio unchanged. They take each step together, so that no cluster
 // runs without its quota while another is measured.
 func (r *scalingResult) measureSizes(ctx context.Context, s settings, side string, out io.Writer, sizes ...int) error {
-	s.quota *= sizesShare
 	var clusters []limited
 	for _, size := range sizes {
 		c, err := startLimited(ctx, s, side, size)

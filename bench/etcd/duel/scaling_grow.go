@@ -22,14 +22,14 @@ const (
 	growQuiet  = 75  // without a replica move or a split, to count as settled; outlasts a leader's cooldown
 	growSteady = 300 // in which the moves of a settled cluster are counted
 	growAfter  = 15  // on three nodes again
-	growWindow = 30  // of a measurement of throughput
+	growWindow = 120 // of the comparison; spans several of the engine's flushes, which slow a node for seconds
 	shrinkMax  = 600 // a cluster that needs longer is stuck
 	growRanges = 10  // the first has all the load
 )
 
 // growResult describes a cluster that grows and shrinks under load. Times are indexes of Commits.
 type growResult struct {
-	Commits               []float64 // in each second
+	Commits, Control      perSecond
 	Joined, Leaving, Left int
 	Failures              int64
 	Events                []growEvent
@@ -42,16 +42,20 @@ type growEvent struct {
 
 func (e growEvent) copies() bool { return e.Kind == "move-replica" || e.Kind == "add-replica" }
 
+// perSecond holds the number of commits in each second.
+type perSecond []float64
+
 // rate returns the mean throughput in the seconds that precede end.
-func (r *growResult) rate(end, seconds int) (mean float64) {
-	for _, n := range r.Commits[end-seconds : end] {
+func (p perSecond) rate(end, seconds int) (mean float64) {
+	for _, n := range p[end-seconds : end] {
 		mean += n / float64(seconds)
 	}
 	return mean
 }
 
-func (r *growResult) before() float64 { return r.rate(r.Joined, growWindow) }
-func (r *growResult) after() float64  { return r.rate(r.Joined+growWithin, growWindow) }
+func (r *growResult) before() float64 { return r.Commits.rate(r.Joined, growBefore/2) }
+func (r *growResult) after() float64  { return r.Commits.rate(r.Joined+growWithin, growWindow) }
+func (r *growResult) beside() float64 { return r.Control.rate(r.Joined+growWithin, growWindow) }
 
 // settled returns the start of the first quiet period after the join. A cluster that has none within
 // growWithin counts as settled then, so that its further moves count against it.
@@ -75,48 +79,60 @@ func (r *growResult) steadyMoves() (moves float64) {
 	return moves
 }
 
+// skewedCluster is a cluster with all of its load on the first tenth of a range keyspace.
+type skewedCluster struct {
+	limited
+	load    entrant
+	commits [growBefore + growWithin + growSteady + 2*shrinkMax]atomic.Int64 // by second
+}
+
+func (c *skewedCluster) prepare(ctx context.Context) error {
+	const accounts = growRanges * scalingKeys
+	err := c.side.(*kvdSide).client.Admin().CreateKeyspace(ctx, scalingSpace, client.ByRange(evenSplits(growRanges*c.settings.hot, accounts)...))
+	if err == nil {
+		c.load, err = disjointTransfers(ctx, c.target(scalingSpace), accounts, c.settings.workers)
+	}
+	return err
+}
+
 // growRun is the part "grow" in progress.
 type growRun struct {
 	growResult
-	cluster limited
-	kvd     *kvdSide
-	out     io.Writer
-	began   time.Time
-	seen    uint64 // number of the last event
-
-	commits  [growBefore + growWithin + growSteady + 2*shrinkMax]atomic.Int64 // by second
-	failures atomic.Int64
+	// The control keeps three nodes under the same load. The speed of a shared CPU changes too much
+	// to compare the grown cluster with its own past.
+	cluster, control skewedCluster
+	kvd              *kvdSide // of cluster
+	out              io.Writer
+	began            time.Time
+	seen             uint64 // number of the last event
+	failures         atomic.Int64
 }
 
-func measureGrowth(ctx context.Context, s settings, out io.Writer) (*growResult, error) {
-	c, err := startLimited(ctx, s, "kvd", nodes)
-	if err != nil {
-		return nil, err
-	}
-	defer c.close()
-	g := &growRun{cluster: c, kvd: c.side.(*kvdSide), out: out}
-	var load entrant
-	if err := c.unlimited(ctx, func(ctx context.Context) error {
-		const accounts = growRanges * scalingKeys
-		err := g.kvd.client.Admin().CreateKeyspace(ctx, scalingSpace, client.ByRange(evenSplits(growRanges*s.hot, accounts)...))
-		if err == nil {
-			load, err = disjointTransfers(ctx, c.target(scalingSpace), accounts, s.workers)
+func measureGrowth(ctx context.Context, s settings, out io.Writer) (_ *growResult, err error) {
+	g := &growRun{out: out}
+	both := []*skewedCluster{&g.cluster, &g.control}
+	for _, c := range both {
+		if c.limited, err = startLimited(ctx, s, "kvd", nodes); err != nil {
+			return nil, err
 		}
-		return err
-	}); err != nil {
+		defer c.close()
+	}
+	if err := inParallel(ctx, len(both), len(both), func(ctx context.Context, i int) error { return both[i].unlimited(ctx, both[i].prepare) }); err != nil {
 		return nil, err
 	}
-	g.began = time.Now()
+	g.kvd, g.began = g.cluster.side.(*kvdSide), time.Now()
 	running, stop := context.WithCancelCause(ctx)
 	var workers sync.WaitGroup
-	for n := range load.workers {
-		workers.Go(func() {
-			for next := load.worker(0, n); running.Err() == nil; {
-				if err := g.transfer(ctx, next); kv.KindOf(err) == kv.Corruption {
-					stop(err)
+	for _, c := range both {
+		for n := range c.load.workers {
+			workers.Go(func() {
+				for next := c.load.worker(0, n); running.Err() == nil; {
+					if err := g.transfer(ctx, c, next); kv.KindOf(err) == kv.Corruption {
+						stop(err)
+					}
 				}
-			}
-		})
+			})
+		}
 	}
 	err = g.phases(running)
 	stop(nil)
@@ -124,18 +140,21 @@ func measureGrowth(ctx context.Context, s settings, out io.Writer) (*growResult,
 		return nil, err
 	}
 	g.Failures = g.failures.Load()
-	return &g.growResult, c.unlimited(ctx, load.check)
+	for _, c := range both {
+		err = errors.Join(err, c.unlimited(ctx, c.load.check))
+	}
+	return &g.growResult, errors.Join(err, g.control.processes().checkAlive())
 }
 
 func (g *growRun) now() int { return int(time.Since(g.began) / time.Second) }
 
 // transfer runs and counts one transaction, which fails if it takes longer than drainMax.
-func (g *growRun) transfer(ctx context.Context, next transaction) error {
+func (g *growRun) transfer(ctx context.Context, c *skewedCluster, next transaction) error {
 	bounded, cancel := context.WithTimeout(ctx, drainMax)
 	defer cancel()
 	_, err := next(bounded)
 	if err == nil {
-		g.commits[min(g.now(), len(g.commits)-1)].Add(1)
+		c.commits[min(g.now(), len(c.commits)-1)].Add(1)
 		return nil
 	}
 	if ctx.Err() == nil && g.failures.Add(1) == 1 {
@@ -182,9 +201,11 @@ func (g *growRun) until(ctx context.Context, done func(now int) bool) error {
 				fmt.Fprintf(g.out, "    %d s: %s, %s\n", g.now(), e.Kind, text)
 			}
 		}
-		for i := len(g.Commits); i < min(g.now(), len(g.commits)); i++ {
-			if g.Commits = append(g.Commits, float64(g.commits[i].Load())); i%10 == 9 {
-				fmt.Fprintf(g.out, "  %d s: %.0f transfers per second\n", i+1, g.rate(i+1, 10))
+		for i := len(g.Commits); i < min(g.now(), len(g.cluster.commits)); i++ {
+			g.Commits = append(g.Commits, float64(g.cluster.commits[i].Load()))
+			g.Control = append(g.Control, float64(g.control.commits[i].Load()))
+			if i%10 == 9 {
+				fmt.Fprintf(g.out, "  %d s: %.0f transfers per second, and %.0f in the control\n", i+1, g.Commits.rate(i+1, 10), g.Control.rate(i+1, 10))
 			}
 		}
 	}

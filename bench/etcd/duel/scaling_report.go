@@ -41,7 +41,7 @@ func (all scalingResults) growths() (runs []*growResult) {
 	return runs
 }
 
-func (r *growResult) gain() float64 { return ratio(r.after(), r.before()) }
+func (r *growResult) gain() float64 { return ratio(r.after(), r.beside()) }
 
 func (all scalingResults) summary() table {
 	t := table{head: []string{"Figure", "Median", "Each round"}}
@@ -68,6 +68,7 @@ func (all scalingResults) summary() table {
 	}
 	grown("Skewed transfers per second on 3 nodes", (*growResult).before)
 	grown("The same, five minutes after 6 nodes join", (*growResult).after)
+	grown("The control of 3 nodes at that time", (*growResult).beside)
 	grown("Skewed transfers, 9 nodes against 3", (*growResult).gain)
 	grown("Seconds from the join until settled", func(r *growResult) float64 { return float64(r.settled() - r.Joined) })
 	grown("Replica moves in the next five minutes", (*growResult).steadyMoves)
@@ -88,11 +89,11 @@ func (all scalingResults) sizes() table {
 		}
 		t.rows = append(t.rows, row)
 	}
-	add("Idle node, % of its quota", transfersName, func(x sizeResult) float64 { return 100 * x.Idle / (sizesShare * all[0].Quota) })
+	add("Idle node, % of its quota", transfersName, func(x sizeResult) float64 { return 100 * x.Idle / all[0].Quota })
 	for _, w := range scalingWorkloads {
 		add("**"+w.name+"** per second", w.name, sizeRate)
 		add("CPU of all nodes for each, µs", w.name, func(x sizeResult) float64 { return ratio(1e6*x.Busy*float64(x.Nodes), x.Rate) })
-		add("Quota used, %", w.name, func(x sizeResult) float64 { return math.Round(100 * x.Busy / (sizesShare * all[0].Quota)) })
+		add("Quota used, %", w.name, func(x sizeResult) float64 { return math.Round(100 * x.Busy / all[0].Quota) })
 	}
 	return t
 }
@@ -115,7 +116,7 @@ func (all scalingResults) publish(s settings, out io.Writer) error {
 			}
 		}
 		if err := cmp.Or(
-			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %.2g CPUs per node, and %v for skewed transfers.", about, sizesShare*s.quota, s.quota)),
+			writeTable(s.markdown, "summary", all.summary(), fmt.Sprintf("%s; %.2g CPUs per node.", about, s.quota)),
 			writeTable(s.markdown, "sizes", all.sizes(), fmt.Sprintf("Failed requests in all rounds: %d.", failures)),
 		); err != nil {
 			return err
@@ -157,7 +158,7 @@ func (p *plot) panel(left, width float64, title string) {
 // picture draws the transfers of each cluster, and the round of "grow" with the median gain.
 func (all scalingResults) picture() string {
 	const smoothing = 5 // seconds per point
-	var bars, curve []float64
+	var bars, curve, control []float64
 	for _, c := range scalingClusters {
 		bars = append(bars, median(all.rounds(c.side, c.nodes, transfersName, sizeRate)))
 	}
@@ -166,10 +167,10 @@ func (all scalingResults) picture() string {
 		slices.SortFunc(runs, func(a, b *growResult) int { return cmp.Compare(a.gain(), b.gain()) })
 		run = runs[(len(runs)-1)/2]
 		for end := smoothing; end <= len(run.Commits); end += smoothing {
-			curve = append(curve, run.rate(end, smoothing))
+			curve, control = append(curve, run.Commits.rate(end, smoothing)), append(control, run.Control.rate(end, smoothing))
 		}
 	}
-	highest := slices.MaxFunc(slices.Concat(bars, curve, []float64{10}), cmp.Compare) // ignores NaN
+	highest := slices.MaxFunc(slices.Concat(bars, curve, control, []float64{10}), cmp.Compare) // ignores NaN
 	p := &plot{step: math.Pow(10, math.Floor(math.Log10(highest)))}
 	if highest < 3*p.step {
 		p.step /= 2
@@ -192,18 +193,22 @@ func (all scalingResults) picture() string {
 		for second := 0; second <= len(run.Commits); second += 60 {
 			p.text(x(second), plotBottom+17, "middle", fmt.Sprint(second/60))
 		}
-		p.text(640, plotBottom+32, "middle", "minutes")
+		p.text(640, plotBottom+32, "middle", "minutes; the gray line is a second kvd cluster that keeps 3 nodes")
 		for _, second := range []int{run.Joined, run.Leaving} {
 			p.box(x(second), plotTop-20, 1, plotBottom-plotTop+20, etcdColor)
 		}
 		p.text(x(run.Joined)+5, plotTop-9, "start", "6 nodes join")
 		p.text(x(run.Leaving)-5, plotTop-9, "end", "6 nodes leave")
-		fmt.Fprintf(p, `<polyline fill="none" stroke=%q stroke-width="2" stroke-linejoin="round" points="`, kvdColor)
-		for i, rate := range curve {
-			fmt.Fprintf(p, "%.0f,%.0f ", x(i*smoothing+smoothing/2), p.y(rate))
+		line := func(rates []float64, color string) {
+			fmt.Fprintf(p, `<polyline fill="none" stroke=%q stroke-width="2" stroke-linejoin="round" points="`, color)
+			for i, rate := range rates {
+				fmt.Fprintf(p, "%.0f,%.0f ", x(i*smoothing+smoothing/2), p.y(rate))
+			}
+			p.WriteString("\"/>\n")
 		}
-		p.WriteString("\"/>\n")
+		line(control, etcdColor)
+		line(curve, kvdColor)
 	}
-	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs (left) or %v (right).", sizesShare*all[0].Quota, all[0].Quota))
+	p.text(440, 324, "middle", fmt.Sprintf("All nodes shared one machine, and each was limited to %.2g CPUs.", all[0].Quota))
 	return p.String() + "</svg>\n"
 }

@@ -36,8 +36,8 @@ func TestSavedRoundsArePublished(t *testing.T) {
 	s := settings{rounds: 3, markdown: filepath.Join(dir, "page.md"), modes: modes{scaling: dir, quota: 0.1, rows: []string{"grow"}}}
 	files := map[string]string{"page.md": "<!-- begin summary --><!-- end summary --><!-- begin sizes --><!-- end sizes -->"}
 	for i, rate := range []float64{400, 200, 300} {
-		commits := append(slices.Repeat([]float64{120}, 60), slices.Repeat([]float64{1.2 * rate}, 400)...)
-		data, _ := json.Marshal(scalingResult{Quota: 0.1, Growth: &growResult{Commits: commits, Joined: 60, Leaving: 400, Left: 420}})
+		commits := append(slices.Repeat([]float64{150}, 60), slices.Repeat([]float64{1.2 * rate}, 400)...)
+		data, _ := json.Marshal(scalingResult{Quota: 0.1, Growth: &growResult{Commits: commits, Control: slices.Repeat([]float64{120}, 460), Joined: 60, Leaving: 400, Left: 420}})
 		files[fmt.Sprintf("grow-%d.json", i+1)] = string(data)
 	}
 	for name, text := range files {
