@@ -5,12 +5,15 @@ import (
 	"runtime/debug"
 	runtimemetrics "runtime/metrics"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/cgroup"
 )
 
 const (
 	memoryCheckEvery = 5 * time.Second
 	// quietAllocMax is how many bytes the process may allocate between two checks and still count
-	// as idle.
+	// as idle. It shrinks with a quota below one CPU, because such a node allocates less even when it
+	// is saturated.
 	quietAllocMax = 16 << 20
 	// quietChecksMin is how many consecutive checks must find the process idle. A pause between two
 	// bursts, or a suspension of the process, must not count: the next burst would take a page fault
@@ -28,8 +31,8 @@ type idleDetector struct {
 }
 
 // check reports whether memory should be returned now.
-func (d *idleDetector) check(allocated uint64) bool {
-	if d.quiet++; allocated-d.last >= quietAllocMax {
+func (d *idleDetector) check(allocated uint64, cpus float64) bool {
+	if d.quiet++; float64(allocated-d.last) >= quietAllocMax*min(cpus, 1) {
 		d.quiet = 0
 	}
 	d.last = allocated
@@ -45,6 +48,7 @@ func (d *idleDetector) check(allocated uint64) bool {
 // garbage from creating them would make up half of the process's memory.
 func returnMemory(ctx context.Context) {
 	sample := []runtimemetrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+	limits := cgroup.Self()
 	var idle idleDetector
 	tick := time.NewTicker(memoryCheckEvery)
 	defer tick.Stop()
@@ -55,7 +59,7 @@ func returnMemory(ctx context.Context) {
 		case <-tick.C:
 		}
 		runtimemetrics.Read(sample)
-		if idle.check(sample[0].Value.Uint64()) {
+		if idle.check(sample[0].Value.Uint64(), limits.CPUs()) {
 			debug.FreeOSMemory()
 		}
 	}
