@@ -20,6 +20,9 @@ type Background struct {
 	Share func(now kv.Instant) float64
 	// Ended is closed when the store closes. Any pause must then end.
 	Ended <-chan struct{}
+	// Large is set for a flush while a batch that exceeds a memtable is unflushed. The next such
+	// batch may be waiting for it.
+	Large bool
 }
 
 // These constants determine the minimum CPU shares, which matter only while the CPUs are contended.
@@ -191,7 +194,7 @@ func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 	}
 	switch category {
 	case categoryFlush:
-		return pacedFile{f, p.begin(Background{Flush: true, Share: p.flushShare, Ended: p.ended})}
+		return pacedFile{f, p.begin(Background{Flush: true, Share: p.flushShare, Ended: p.ended, Large: p.large.unflushed() > 0})}
 	case categoryCompaction, categoryBlobRewrite:
 		return pacedFile{f, p.begin(Background{Share: p.compactionShare, Ended: p.ended})}
 	}

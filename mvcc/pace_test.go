@@ -236,7 +236,7 @@ func TestFlushOfLargeBatchIsPaced(t *testing.T) {
 	e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable, Pace: func(w Background) func() {
 		return func() {
 			rests.Add(1)
-			for w.Flush && w.Share(kv.Instant(clock.Add(int64(shareCheckInterval)))) < 1 {
+			for w.Flush && w.Large && w.Share(kv.Instant(clock.Add(int64(shareCheckInterval)))) < 1 {
 				select {
 				case paced <- struct{}{}:
 				case <-time.After(time.Millisecond):

@@ -27,7 +27,7 @@ type Controller struct {
 
 // NewController returns the Controller of a node with the given number of CPUs.
 func NewController(cpus float64) *Controller {
-	return &Controller{start: time.Now(), yield: func() { runtime.Gosched(); Yield() }, policy: policy{cpus: max(cpus, 1), spare: 1}}
+	return &Controller{start: time.Now(), yield: func() { runtime.Gosched(); Yield() }, policy: policy{cpus: cpus, spare: 1}}
 }
 
 func (c *Controller) now() kv.Instant { return kv.Instant(time.Since(c.start)) }
@@ -53,6 +53,8 @@ type Pacer struct {
 	Meanwhile func()
 	// PauseMax, if set, shortens the pauses of a worker that also serves short requests.
 	PauseMax time.Duration
+	// Deferrable is set if no request waits for the work.
+	Deferrable bool
 
 	controller    *Controller
 	class         Class
@@ -90,7 +92,7 @@ func (p *Pacer) Spend(cost time.Duration) {
 	if p.worked += cost; p.worked < p.slice {
 		return
 	}
-	c, s := p.controller, sample{class: p.class, worked: p.worked}
+	c, s := p.controller, sample{class: p.class, worked: p.worked, deferrable: p.Deferrable}
 	if classes[p.class].bulk {
 		c.addBulk(p.worked)
 	}

@@ -56,6 +56,9 @@ const (
 	spareDown = 0.7
 	spareUp   = 1.2
 	spareMin  = 0.01 // the smallest share; a lower estimate would only recover more slowly
+	// deferredShare is the fraction of a quota below one CPU that a deferrable worker may use unless it
+	// is more urgent. A flush and a compaction together leave most of the quota to requests.
+	deferredShare = 0.15
 )
 
 // policy decides how long workers pause. It is deterministic, and reads no clock.
@@ -71,6 +74,7 @@ type sample struct {
 	now             kv.Instant // the end of the yield
 	worked, yielded time.Duration
 	urgency         float64 // the result of Pacer.Urgency, or 0
+	deferrable      bool
 }
 
 // account is the time until which the work so far has used up an allowance.
@@ -85,13 +89,19 @@ func (a *account) charge(s sample, cpus float64) time.Duration {
 
 // next returns a worker's pause and the length of its next slice. own is the worker's account.
 func (p *policy) next(s sample, own *account) (pause, slice time.Duration) {
+	if p.cpus < 1 && s.deferrable {
+		// One worker can exhaust such a quota while its yields find an idle CPU. The kernel then
+		// suspends the whole node, which delays every transaction that involves it.
+		return own.charge(s, max(s.urgency, deferredShare)*p.cpus), sliceMin
+	}
 	if s.yielded > yieldLate {
 		p.spare = max(p.spare*spareDown, spareMin)
 	} else if p.spare = min(p.spare*spareUp, 1); p.spare == 1 {
 		return 0, sliceMin
 	}
-	least := classes[s.class].share * p.cpus
-	pause = p.accounts[s.class].charge(s, max(least, p.spare*p.cpus))
+	cpus := max(p.cpus, 1) // the timeouts of clients and peers do not grow with a smaller quota
+	least := classes[s.class].share * cpus
+	pause = p.accounts[s.class].charge(s, max(least, p.spare*cpus))
 	if s.urgency > 0 {
 		pause = min(pause, own.charge(s, s.urgency))
 	}
