@@ -29,7 +29,7 @@ func paceEngine(c *pace.Controller) func(mvcc.Background) func() {
 			class = pace.Flush
 		}
 		p := c.Pacer(class, w.Ended)
-		p.Urgency, p.Deferrable = w.Share, !w.Large
+		p.Urgency, p.Deferrable = w.Share, w.Deferrable
 		return p.Pause
 	}
 }

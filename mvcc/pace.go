@@ -20,9 +20,9 @@ type Background struct {
 	Share func(now kv.Instant) float64
 	// Ended is closed when the store closes. Any pause must then end.
 	Ended <-chan struct{}
-	// Large is set for a flush while a batch that exceeds a memtable is unflushed. The next such
-	// batch may be waiting for it.
-	Large bool
+	// Deferrable reports whether only the store itself depends on the work at present. It is nil for
+	// Measure, behind which garbage collection and splits wait.
+	Deferrable func() bool
 }
 
 // These constants determine the minimum CPU shares, which matter only while the CPUs are contended.
@@ -94,6 +94,10 @@ func (p *pace) suspendPacing() (done func()) {
 	p.waiters.Add(1)
 	return func() { p.waiters.Add(-1) }
 }
+
+// deferrable reports whether no large batch is unflushed. The next one may be waiting for that flush,
+// and for those before it.
+func (p *pace) deferrable() bool { return p.large.unflushed() == 0 }
 
 func (p *pace) flushShare(now kv.Instant) float64 {
 	if p.urgent(now) {
@@ -194,9 +198,9 @@ func (p *pace) paced(f vfs.File, category vfs.DiskWriteCategory) vfs.File {
 	}
 	switch category {
 	case categoryFlush:
-		return pacedFile{f, p.begin(Background{Flush: true, Share: p.flushShare, Ended: p.ended, Large: p.large.unflushed() > 0})}
+		return pacedFile{f, p.begin(Background{Flush: true, Share: p.flushShare, Ended: p.ended, Deferrable: p.deferrable})}
 	case categoryCompaction, categoryBlobRewrite:
-		return pacedFile{f, p.begin(Background{Share: p.compactionShare, Ended: p.ended})}
+		return pacedFile{f, p.begin(Background{Share: p.compactionShare, Ended: p.ended, Deferrable: p.deferrable})}
 	}
 	return f
 }

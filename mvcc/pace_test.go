@@ -236,7 +236,7 @@ func TestFlushOfLargeBatchIsPaced(t *testing.T) {
 	e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable, Pace: func(w Background) func() {
 		return func() {
 			rests.Add(1)
-			for w.Flush && w.Large && w.Share(kv.Instant(clock.Add(int64(shareCheckInterval)))) < 1 {
+			for w.Flush && w.Share(kv.Instant(clock.Add(int64(shareCheckInterval)))) < 1 {
 				select {
 				case paced <- struct{}{}:
 				case <-time.After(time.Millisecond):
@@ -276,5 +276,24 @@ func TestFlushOfLargeBatchIsPaced(t *testing.T) {
 	}
 	if n, want := rests.Load(), int64(len(value)/pauseBytes); n < want {
 		t.Errorf("the flush of one large value paused %d times, want at least %d", n, want)
+	}
+}
+
+func TestAwaitedWorkIsNotDeferrable(t *testing.T) {
+	var work Background
+	var h health
+	p := newPace(&Options{Pace: func(w Background) func() { work = w; return nil }}, &h)
+	if p.measuring(); work.Deferrable != nil {
+		t.Error("a measurement is deferrable")
+	}
+	if p.paced(nil, categoryFlush); !work.Deferrable() {
+		t.Error("an ordinary flush is not deferrable")
+	}
+	if h.large.committed.Add(1); work.Deferrable() {
+		t.Error("a running flush stays deferrable with a large batch behind it")
+	}
+	h.large.flushBegan()
+	if h.large.flushSucceeded(); !work.Deferrable() {
+		t.Error("a flushed large batch still counts")
 	}
 }

@@ -53,8 +53,8 @@ type Pacer struct {
 	Meanwhile func()
 	// PauseMax, if set, shortens the pauses of a worker that also serves short requests.
 	PauseMax time.Duration
-	// Deferrable is set if no request waits for the work.
-	Deferrable bool
+	// Deferrable, if set, reports whether no request waits for the work.
+	Deferrable func() bool
 
 	controller    *Controller
 	class         Class
@@ -92,7 +92,7 @@ func (p *Pacer) Spend(cost time.Duration) {
 	if p.worked += cost; p.worked < p.slice {
 		return
 	}
-	c, s := p.controller, sample{class: p.class, worked: p.worked, deferrable: p.Deferrable}
+	c, s := p.controller, sample{class: p.class, worked: p.worked, deferrable: p.Deferrable != nil && p.Deferrable()}
 	if classes[p.class].bulk {
 		c.addBulk(p.worked)
 	}
