@@ -67,7 +67,7 @@ func (all scalingResults) summary() table {
 		add(text, xs)
 	}
 	grown("Skewed transfers per second on 3 nodes", (*growResult).before)
-	grown("The same, five minutes after 6 nodes join", (*growResult).after)
+	grown("The same, three to five minutes after 6 nodes join", (*growResult).after)
 	grown("The control of 3 nodes at that time", (*growResult).beside)
 	grown("Skewed transfers, 9 nodes against 3", (*growResult).gain)
 	grown("Seconds from the join until settled", func(r *growResult) float64 { return float64(r.settled() - r.Joined) })
