@@ -26,8 +26,6 @@ const (
 	relayAfter = 250 * time.Millisecond
 	// tunnelAttemptsMin applies even to a single seed, because a load balancer may pick a dead node.
 	tunnelAttemptsMin = 3
-	// outageAge outlasts the handshakes of a crowd of clients that reconnect after a failure.
-	outageAge = 3 * handshakeTimeout
 )
 
 var (
@@ -88,14 +86,6 @@ func (r *Router) learnAddress(ctx context.Context, address string) bool {
 // expected reports whether a direct connection should work whenever the node is running.
 func (rt *route) expected() bool { return (rt.seed || rt.reached.Load()) && !rt.misdirected.Load() }
 
-// patient reports whether a slow or failed connection says more about the node than about the path.
-// After an outage, all clients turn to nodes that they have never used, and tunnels would multiply
-// the handshakes that make those nodes slow.
-func (rt *route) patient() bool {
-	at := rt.router.outage.Load()
-	return rt.expected() || at != nil && time.Since(*at) < outageAge && !rt.misdirected.Load()
-}
-
 // reach opens a connection directly or through a tunnel. open runs once for each path that is tried.
 // If both fail, the error is that of the direct one.
 func reach[C io.Closer](ctx context.Context, rt *route, open func(ctx context.Context, connect certs.Connect, direct bool) (C, error)) (C, error) {
@@ -108,14 +98,11 @@ func reach[C io.Closer](ctx context.Context, rt *route, open func(ctx context.Co
 		accepted.Store(err == nil)
 		return conn, err
 	}, rt.tunnel}
-	overdue := func() bool { return !accepted.Load() || !rt.patient() } // a tunnel would add to the load of a slow node
+	overdue := func() bool { return !accepted.Load() || !rt.expected() } // a tunnel would add to the load of a slow node
 	conn, winner, errs := race(ctx, len(paths), relayAfter, overdue, func(ctx context.Context, i int) (C, error) { return open(ctx, paths[i], i == 0) })
 	if winner == 1 {
 		rt.startRelaying()
 		return conn, nil
-	}
-	if winner < 0 && ctx.Err() == nil && rt.reached.Load() {
-		rt.router.outage.Store(new(time.Now()))
 	}
 	return conn, errs[0]
 }
@@ -141,7 +128,7 @@ func (rt *route) relays() (seeds []string) {
 
 // tunnelIsDue applies tunnelPauses.
 func (rt *route) tunnelIsDue() bool {
-	if rt.relayed.Load() || !rt.patient() {
+	if rt.relayed.Load() || !rt.expected() {
 		return true
 	}
 	rt.mu.Lock()

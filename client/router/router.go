@@ -126,8 +126,7 @@ type Router struct {
 	running sync.WaitGroup // goroutines of links, refreshes and hold renewals
 	holds   openHolds
 	pin     pin
-	routes  sync.Map                  // a *route for each address
-	outage  atomic.Pointer[time.Time] // when an address that had worked last failed; nil if none has
+	routes  sync.Map // a *route for each address
 
 	across   acrossSender
 	newest   newestSwitch
