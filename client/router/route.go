@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/backoff"
@@ -126,9 +129,30 @@ func (rt *route) relays() (seeds []string) {
 	return seeds
 }
 
-// tunnelIsDue applies tunnelPauses.
+// inOutage reports whether a node that has responded directly is now hard to connect to, and no
+// connection is left. The seeds are then probably down or slow too, and the tunnels of many clients would
+// multiply their handshakes. A seed that works ends this state, because retries refresh the map.
+func (r *Router) inOutage() (failing bool) {
+	r.mu.Lock()
+	links := slices.Collect(maps.Values(r.links))
+	r.mu.Unlock()
+	for _, l := range links {
+		if l.open() || l.conn.GetState() == connectivity.Ready {
+			return false
+		}
+		failing = failing || l.route.reached.Load() && l.spared()
+	}
+	return failing
+}
+
+// tunnelIsDue applies tunnelPauses, and starts no relaying during an outage.
 func (rt *route) tunnelIsDue() bool {
-	if rt.relayed.Load() || !rt.expected() {
+	switch {
+	case rt.relayed.Load() || rt.misdirected.Load():
+		return true
+	case rt.router.inOutage():
+		return false
+	case !rt.expected():
 		return true
 	}
 	rt.mu.Lock()
@@ -156,6 +180,9 @@ func (rt *route) tunnel(ctx context.Context, address string) (net.Conn, error) {
 	dialer := relay.Dialer{Certs: r.config.Certs, Connect: connectTCP, Token: r.config.firstBatch(), Verify: r.pin.verify}
 	conn, winner, _ := race(ctx, max(len(seeds), tunnelAttemptsMin), connectMax, func() bool { return true }, func(ctx context.Context, i int) (net.Conn, error) {
 		seed := seeds[i%len(seeds)]
+		if i >= len(seeds) && r.advertised(seed) && r.routeTo(seed).expected() {
+			return nil, errNoTunnel // a node's own address is no load balancer
+		}
 		conn, err := dialer.Open(ctx, seed, relay.Request{Target: address})
 		if err == nil || ctx.Err() != nil {
 			return conn, err

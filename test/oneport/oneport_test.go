@@ -274,6 +274,34 @@ func TestRouteFollowsTheNetwork(t *testing.T) {
 	l.stop()
 }
 
+// TestRelayingStartsAfterAnOutage takes all connections from a client that has never relayed. Only its
+// seed becomes reachable again.
+func TestRelayingStartsAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	c := start(t, true)
+	for _, seed := range []string{c.Nodes[0].Address, cluster.FreeAddresses(t, 1)[0]} {
+		_, stop := c.Forward(t, seed, c.Nodes[0])
+		closers := []func(){stop}
+		for _, n := range c.Nodes {
+			if n.Address != seed {
+				_, stop := c.Forward(t, n.Address, n)
+				closers = append(closers, stop)
+			}
+		}
+		c.Entrance = seed
+		l := startLoad(t, c.Client(t))
+		l.awaitProgress(t, c)
+		for _, stop := range closers {
+			stop()
+		}
+		time.Sleep(time.Second) // for the retries to fail
+		_, stop = c.Forward(t, seed, c.Nodes[0])
+		l.awaitProgress(t, c)
+		l.stop()
+		stop()
+	}
+}
+
 // noTunnels returns an error if a node's metrics show that it relays.
 func noTunnels(c *cluster.Cluster, n *cluster.Node) (err error) {
 	var conn net.Conn
