@@ -82,6 +82,9 @@ func runScaling(ctx context.Context, s settings, about string, out io.Writer) er
 			if err != nil {
 				return fmt.Errorf("%s: %w", file, err)
 			}
+			if r.Growth != nil && len(r.Growth.Control) == 0 {
+				return fmt.Errorf("%s was measured without a control cluster: delete it, or use another directory", file)
+			}
 			if all = append(all, r); r.Quota != s.quota {
 				return fmt.Errorf("%s was measured with -quota %v: pass that, or use another directory", file, r.Quota)
 			}
