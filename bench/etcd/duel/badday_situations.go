@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"google.golang.org/grpc/connectivity"
 )
 
 // situation is a fault scenario of -bad-day.
@@ -340,6 +342,12 @@ func restartAll(ctx context.Context, r *faultRun) error {
 	}
 	for _, p := range all {
 		<-p.child.Ended()
+	}
+	for _, c := range crowd {
+		// etcd's client fails a write that it sends before it notices the closed connection, with any server.
+		if c, ok := c.(etcdLoadClient); ok {
+			c.client.ActiveConnection().WaitForStateChange(ctx, connectivity.Ready)
+		}
 	}
 	r.events.Print("all nodes were killed and start")
 	began := time.Now()
