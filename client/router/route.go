@@ -147,14 +147,14 @@ func (r *Router) inOutage() (failing bool) {
 
 // tunnelIsDue applies tunnelPauses, and starts no relaying during an outage.
 func (rt *route) tunnelIsDue() bool {
-	switch {
-	case rt.relayed.Load() || rt.misdirected.Load():
-		return true
-	case rt.router.inOutage():
-		return false
-	case !rt.expected():
+	if rt.relayed.Load() || rt.misdirected.Load() {
 		return true
 	}
+	return (!rt.expected() || rt.pauseIsOver()) && !rt.router.inOutage()
+}
+
+// pauseIsOver starts the first pause of an address that has worked, and reports whether none is running.
+func (rt *route) pauseIsOver() bool {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
 	if rt.pause == 0 && rt.reached.Load() {
