@@ -79,6 +79,7 @@ func samples() []Message {
 		{ClockReply: &core.ClockReply{Query: core.ClockQuery{Incarnation: 3, Sent: 5}, Wall: 1 << 40, Term: 2, Age: time.Second, Steady: 1 << 39, Trust: 1, Jump: -7, JumpAge: time.Minute}},
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
 		{Health: &replication.Health{Stopping: true}},
+		{Health: &replication.Health{Lagging: true}},
 		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{Order: &core.Order{Seal: &core.SealOrder{Partition: 7, Generation: 2}}},
 		{Order: &core.Order{Settle: &kv.Settlement{Partition: 7, Drained: []kv.KeyspaceID{3}, Undrained: []kv.KeyspaceID{4, 5}, Saved: []kv.LostWrite{{ID: kv.TxID{1}, Key: kv.Key("k")}}}}},

@@ -73,6 +73,8 @@ type lifecycle struct {
 	appliedTerm  kv.Term       // term of the entry at the applied index
 	replayTo     kv.LogIndex   // commit index at the time the replica was opened
 	lastSplit    kv.LogIndex   // index of the latest split entry committed since it was opened
+	marked       bool          // the group has a mark in the Set's backlog
+	keepsUntil   kv.Instant    // before this time, a lagging applier causes no further transfer
 	listed       bool          // the group is in the Set's list of groups to tick
 	stretch      time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
 	dirty        bool          // the group is in the Set's list of groups that may have a Ready

@@ -28,6 +28,8 @@ type Health struct {
 	// RoomKnown is set. The Set ignores it.
 	Room      int64
 	RoomKnown bool
+	// Lagging is set while the first event loop is far behind in applying committed entries (L9).
+	Lagging bool
 }
 
 // HealthEnv is an Env that can send health reports. With any other Env, the Set sends none.
@@ -121,6 +123,7 @@ func (s *Set) Health() Health {
 	return Health{
 		Disk: h.disk, Blocked: h.diskBlocked || h.loopStalled, Stopping: h.stopping,
 		Resting: h.outlier || s.env.Now() < h.restUntil || s.jitter.grace > 0,
+		Lagging: s.backlog.lags(s.env.Now()),
 	}
 }
 

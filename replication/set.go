@@ -26,6 +26,7 @@ type Set struct {
 	clock   clock
 	health  ownHealth
 	jitter  jitter
+	backlog backlog
 	logger  raft.Logger
 
 	leaderChanges leaderChanges
@@ -255,6 +256,7 @@ func (g *Group) apply(m *raftpb.Message) {
 		}
 	}
 	g.lead.delivered = kv.LogIndex(entries[len(entries)-1].GetIndex())
+	g.set.backlog.watch(g)
 	g.set.env.Apply(g, entries, confs, m.GetResponses())
 }
 

@@ -47,6 +47,8 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it needs a replica snapshot first; %s", node, g.id, remedy)
 	case lacks > int64(g.set.flow.InflightBytesMax): // the successor lacks more than may be in flight at once
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s", node, g.id, lacks>>20, remedy)
+	case g.healthOf(to).report.Lagging && !g.set.backlog.lags(g.set.env.Now()):
+		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is still applying earlier writes; try again later or choose another node", node, g.id)
 	}
 	return nil
 }
@@ -78,7 +80,7 @@ func (t *transfer) bestSuccessor() (best kv.ReplicaID) {
 // later ones combined.
 func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
 	h := t.group.healthOf(id)
-	for _, has := range [...]bool{h.report.Stopping, t.restarted(id), t.checkSuccessor(id) != nil, h.advantage == noAdvantage, h.report.Resting} {
+	for _, has := range [...]bool{h.report.Stopping, t.restarted(id), t.checkSuccessor(id) != nil, h.report.Lagging, h.advantage == noAdvantage, h.report.Resting} {
 		if n <<= 1; has {
 			n++
 		}

@@ -27,6 +27,7 @@ func (s *Set) Tick() {
 	if now-s.clock.tickAt >= kv.Instant(s.params.RaftTick) {
 		s.clock.tickAt = now
 		s.clock.ticks++
+		s.backlog.tick(now)
 		s.tickAwake()
 	}
 }
@@ -136,6 +137,7 @@ func (g *Group) tickLeader() {
 	case g.HandsOver():
 	case g.shouldYield():
 		g.lead.transfer.yield(g.whyYield())
+	case g.lead.transfer.passOnIfLagging(now):
 	case g.stuck():
 		waited := time.Duration(now - g.lead.pendingSince)
 		g.lead.pendingSince = now

@@ -74,7 +74,7 @@ func grayLeader(name, about string, elections int, gap time.Duration, act func(w
 
 func grayScenarios() []*Scenario {
 	return []*Scenario{
-		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(),
+		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(), grayBacklog(),
 		grayStage("gray-stalls", "every tenth sync takes 0.4, 0.8 or 2 s, on all nodes", 2, func(w *World, _ *machine) {
 			by := []ns{400 * ms, 800 * ms, 2 * s}[w.rng.IntN(3)]
 			for _, m := range w.machines {
@@ -239,11 +239,24 @@ func grayCrashes() *Scenario {
 	return c
 }
 
+// grayBacklog loses the leader while a follower has the whole log, but needs seconds to apply it (L9).
+func grayBacklog() *Scenario {
+	c := grayLeader("gray-backlog", "the leader crashes while a follower is far behind in applying the log", 3, 1500*time.Millisecond, func(w *World, m *machine) {
+		w.transfer(kv.SystemPartition, m.id)
+		follower := w.machines[(int(m.id)+w.rng.IntN(len(w.machines)-1))%len(w.machines)]
+		w.after(s/2, func() { follower.disk.applies = w.now + 7*s })
+		w.after(w.between(s, 3*s), func() { m.crash(3600 * s) })
+	})
+	c.configure(func(n *node.Config) { n.Core.LeaderMovesMax = -1 }) // only failovers count
+	return c
+}
+
 func grayMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.YieldToAnyone, Scenarios: []string{"gray-stalls"}, Seeds: 3},
 		{Mutant: invariant.StallsForgotten, Scenarios: []string{"gray-rare-stalls"}, Seeds: 3},
 		{Mutant: invariant.SlowLeads, Scenarios: []string{"gray-one-disk"}, Seeds: 2},
+		{Mutant: invariant.LaggardLeads, Scenarios: []string{"gray-backlog"}, Seeds: 3},
 		{Mutant: invariant.FollowersKept, Scenarios: []string{"gray-hung-deaf"}, Seeds: 3},
 		{Mutant: invariant.RestIgnored, Scenarios: []string{"gray-one-disk"}, Seeds: 3},
 		{Mutant: invariant.NoBackoff, Scenarios: []string{"gray-follows"}, Seeds: 2},

@@ -1,0 +1,74 @@
+package replication
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// A node that returns from an outage receives the log much faster than it applies it. It can then win
+// elections, but serves none of those partitions until its applier has caught up (L9).
+
+// applyLagMax is how long committed entries may wait before the applier counts as lagging. A shorter
+// wait would cost about as much as a failed transfer.
+const applyLagMax = time.Second
+
+// backlog detects that the applier, which all groups of the Set share, lags behind their logs.
+type backlog struct {
+	marks    []applyMark // at most one per group
+	overdue  bool        // a mark was older than applyLagMax at the latest tick
+	lagUntil kv.Instant
+}
+
+// applyMark is a group's commit index at some time, which it has not applied yet.
+type applyMark struct {
+	group  *Group
+	commit kv.LogIndex
+	at     kv.Instant
+}
+
+// watch is called when a group passes entries to the applier.
+func (b *backlog) watch(g *Group) {
+	if !g.state.marked {
+		g.state.marked = true
+		b.marks = append(b.marks, applyMark{g, g.Commit(), g.set.env.Now()})
+	}
+}
+
+func (b *backlog) tick(now kv.Instant) {
+	b.overdue = false
+	for i := range b.marks {
+		m := &b.marks[i]
+		g := m.group
+		switch {
+		case g.state.gone:
+			g.state.marked = false
+		case g.state.applied >= m.commit:
+			m.commit, m.at = g.Commit(), now
+			g.state.marked = g.state.applied < m.commit
+		case now >= m.at.Add(applyLagMax):
+			b.overdue = true
+			b.lagUntil = now.Add(2 * applyLagMax) // by then, the next mark shows whether the lag continues
+		}
+	}
+	b.marks = slices.DeleteFunc(b.marks, func(m applyMark) bool { return !m.group.state.marked })
+}
+
+func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
+
+// passOnIfLagging transfers a leadership that cannot begin to serve because the applier lags, and
+// reports whether it did. A replica does so at most once in restMin, because a health report covers only
+// the first event loop, and voters that all lag must not pass the leadership around forever.
+func (t *transfer) passOnIfLagging(now kv.Instant) bool {
+	g := t.group
+	if g.Serves() || !g.set.backlog.overdue || now < g.state.keepsUntil {
+		return false
+	}
+	to := t.bestSuccessor()
+	if to == 0 || t.checkSuccessor(to) != nil || g.healthOf(to).report.Lagging {
+		return false
+	}
+	g.state.keepsUntil, t.why = now.Add(restMin), "this node is still applying earlier writes"
+	return t.begin(to)
+}
