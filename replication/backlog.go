@@ -14,25 +14,33 @@ import (
 // wait would cost about as much as a failed transfer.
 const applyLagMax = time.Second
 
+// lagReportDelay is how long a lagging leader waits before it trusts the health reports of the other
+// voters. They may have begun to lag at the same time, and report only with their heartbeats.
+const lagReportDelay = 300 * time.Millisecond
+
 // backlog detects that the applier, which all groups of the Set share, lags behind their logs.
 type backlog struct {
 	marks    []applyMark // at most one per group
-	overdue  bool        // a mark was older than applyLagMax at the latest tick
+	overdue  bool        // a mark was older than applyLagMax plus lagReportDelay at the latest tick
 	lagUntil kv.Instant
 }
 
-// applyMark is a group's commit index at some time, which it has not applied yet.
+// applyMark is an index that a group could have applied at some time, but has not applied yet.
 type applyMark struct {
 	group  *Group
-	commit kv.LogIndex
+	index  kv.LogIndex
 	at     kv.Instant
 }
+
+// applicable returns the last index that the applier can have received. Committed entries wait for the
+// local sync first, and a slow sync is no lag of the applier.
+func (g *Group) applicable() kv.LogIndex { return min(g.Commit(), g.LastIndex()) }
 
 // watch is called when a group passes entries to the applier.
 func (b *backlog) watch(g *Group) {
 	if !g.state.marked {
 		g.state.marked = true
-		b.marks = append(b.marks, applyMark{g, g.Commit(), g.set.env.Now()})
+		b.marks = append(b.marks, applyMark{g, g.applicable(), g.set.env.Now()})
 	}
 }
 
@@ -44,11 +52,11 @@ func (b *backlog) tick(now kv.Instant) {
 		switch {
 		case g.state.gone:
 			g.state.marked = false
-		case g.state.applied >= m.commit:
-			m.commit, m.at = g.Commit(), now
-			g.state.marked = g.state.applied < m.commit
+		case g.state.applied >= m.index:
+			m.index, m.at = g.applicable(), now
+			g.state.marked = g.state.applied < m.index
 		case now >= m.at.Add(applyLagMax):
-			b.overdue = true
+			b.overdue = b.overdue || now >= m.at.Add(applyLagMax+lagReportDelay)
 			b.lagUntil = now.Add(2 * applyLagMax) // by then, the next mark shows whether the lag continues
 		}
 	}
@@ -65,8 +73,8 @@ func (t *transfer) passOnIfLagging(now kv.Instant) bool {
 	if g.Serves() || !g.set.backlog.overdue || now < g.state.keepsUntil {
 		return false
 	}
-	to := t.bestSuccessor()
-	if to == 0 || t.checkSuccessor(to) != nil || g.healthOf(to).report.Lagging {
+	to := t.promptSuccessor()
+	if to == 0 {
 		return false
 	}
 	g.state.keepsUntil, t.why = now.Add(restMin), "this node is still applying earlier writes"

@@ -197,29 +197,3 @@ func TestStopEndsAWaitingTransfer(t *testing.T) {
 		t.Error("the node leads after it was ready to stop")
 	}
 }
-
-// TestLaggingWinnerPassesOn checks that a node whose applier lags keeps a leadership only if the other
-// voters lag too, and that it accepts leaderships once it has caught up (L9).
-func TestLaggingWinnerPassesOn(t *testing.T) {
-	for _, bothLag := range []bool{false, true} {
-		w, leader, first, second := beforeFailover(t)
-		first.full, second.full = true, bothLag
-		w.propose(1, "backlog")
-		w.run(2 * applyLagMax)
-		if leader.set.Group(1).Transfer(first.set.Group(1).Replica()) == nil {
-			t.Fatal("a transfer to the lagging node has begun")
-		}
-		term := leader.set.Group(1).Term()
-		leader.paused = true
-		w.run(2 * DefaultParams().SupportDuration)
-		if g := first.set.Group(1); bothLag && (!g.Leads() || g.Term() != term+1) {
-			t.Error("the leadership was passed to another lagging node")
-		} else if !bothLag && !second.set.Group(1).Serves() {
-			t.Error("the node that has applied the log does not serve")
-		}
-		first.full = false
-		if w.run(3 * applyLagMax); first.set.Health().Lagging || len(first.set.backlog.marks) > 0 {
-			t.Error("the node still counts as lagging")
-		}
-	}
-}

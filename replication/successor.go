@@ -47,8 +47,6 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it needs a replica snapshot first; %s", node, g.id, remedy)
 	case lacks > int64(g.set.flow.InflightBytesMax): // the successor lacks more than may be in flight at once
 		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s", node, g.id, lacks>>20, remedy)
-	case g.healthOf(to).report.Lagging && !g.set.backlog.lags(g.set.env.Now()):
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is still applying earlier writes; try again later or choose another node", node, g.id)
 	}
 	return nil
 }
@@ -74,6 +72,14 @@ func (t *transfer) bestSuccessor() (best kv.ReplicaID) {
 		}
 	})
 	return best
+}
+
+// promptSuccessor returns the best successor if it could take over and serve at once, or else 0.
+func (t *transfer) promptSuccessor() kv.ReplicaID {
+	if to := t.bestSuccessor(); to != 0 && t.checkSuccessor(to) == nil && !t.group.healthOf(to).report.Lagging {
+		return to
+	}
+	return 0
 }
 
 // drawbacks scores a voter as a successor; lower is better. Each drawback in the list outweighs all
