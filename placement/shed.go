@@ -17,6 +17,9 @@ const (
 	// A partition is not split for its work if its leader needs less than 1/splitShare of the mean
 	// level. This bounds the number of splits by the number of nodes.
 	splitShare = 4
+	// A replica is not copied for its work if that is below 1/copyShare of its node's mean per replica.
+	// The relief would be smaller than the noise, and the balancer of counts would then undo the move.
+	copyShare = 4
 	// cpuBusy is the utilization above which the core begins to regard a node as overloaded.
 	cpuBusy = 750
 	// cpuNoise is the difference in measured utilization that overrules the estimates of work.
@@ -124,6 +127,9 @@ func (p *planner) shedReplicas() {
 		var target *Node
 		most := 0.0
 		for _, part := range p.busiest(from.holds, from) {
+			if copyShare*part.workOn(from)*int64(from.Replicas) < from.work {
+				break
+			}
 			if !part.changeable() || part.leader == from && part.Load.Rests {
 				continue
 			}

@@ -322,3 +322,22 @@ func TestSaturatedVoterJustifiesNoSplit(t *testing.T) {
 		}
 	}
 }
+
+// Under reads, followers carry little work. Copying them relieves less than the estimates vary, and
+// leaves uneven counts that the balancer then restores.
+func TestSlightWorkJustifiesNoCopy(t *testing.T) {
+	for follower, copies := range map[int64]bool{40: false, 1000: true} {
+		c := newCluster(t, 7, 1, 14)
+		c.Count()
+		for i := range c.Nodes {
+			c.Nodes[i].Load = NodeLoad{CPU: 950, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
+		}
+		c.Nodes[0].Load.Capacity = 500
+		for i := range c.Partitions {
+			c.Partitions[i].Load = PartitionLoad{LeaderWork: 1000, ReplicaWork: follower, Rests: true}
+		}
+		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == ReplaceReplica }) != copies {
+			t.Errorf("with a follower's work at %d, the plan is %v", follower, plan)
+		}
+	}
+}
