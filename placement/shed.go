@@ -17,6 +17,9 @@ const (
 	// A partition is not split for its work if its leader needs less than 1/splitShare of the mean
 	// level. This bounds the number of splits by the number of nodes.
 	splitShare = 4
+	// Overloaded voters justify a split only if the leader's work alone exceeds the mean level by
+	// loneExcess percent. Otherwise the smaller batches of two partitions would cost more than it gains.
+	loneExcess = 50
 	// A replica is not copied for its work if that is below 1/copyShare of its node's mean per replica.
 	// The relief would be smaller than the noise, and the balancer of counts would then undo the move.
 	copyShare = 4
@@ -167,10 +170,10 @@ func (p *planner) splitByWork() {
 			if !p.maySplitByWork(part) {
 				continue
 			}
-			// Room for a half is too much to ask, because further splits may follow. Overloaded
-			// voters alone justify no split, because two partitions batch less than one.
+			// Room for a half is too much to ask, because further splits may follow.
+			lone := p.exceeds(from.levelOf(part.Load.LeaderWork), loneExcess)
 			to := lightest(targets, from, part.Load.LeaderWork/8, func(n *Node) bool {
-				return slices.Contains(part.voters, n) && part.mayLead(n) && !n.Load.Overloaded || part.mayReplace(from, n)
+				return slices.Contains(part.voters, n) && part.mayLead(n) && (lone || !n.Load.Overloaded) || part.mayReplace(from, n)
 			})
 			if to != nil {
 				p.emit(part, Operator{Kind: Split, Cause: ForLoad, Node: from.Node, Reason: workReason(from, to, work)})

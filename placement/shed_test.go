@@ -190,6 +190,23 @@ func TestSkewedLoadSpreadsToNewNodes(t *testing.T) {
 	})
 }
 
+// No other node in the leader's zone can take the replica, so only the overloaded voters can help.
+func TestHugePartitionSplitsForOverloadedVoters(t *testing.T) {
+	c := newCluster(t, 3, 3, 3)
+	c.Count()
+	c.PartitionBytes, c.SplitsMax = 1<<30, 8
+	for i := range c.Nodes {
+		c.Nodes[i].Load = NodeLoad{Draw: 100 * time.Microsecond, CPU: 1000, Capacity: 1000, Overloaded: true, Lasting: true, Strained: true}
+	}
+	c.Partitions[0].Split.ByLoad = true
+	for follower, splits := range map[int64]bool{40: true, 500: false} {
+		c.Partitions[0].Load = PartitionLoad{Requests: 500, LeaderWork: 1000, ReplicaWork: follower}
+		if plan := Plan(&c.View); slices.ContainsFunc(plan, func(o Operator) bool { return o.Kind == Split }) != splits {
+			t.Errorf("with a follower's work at %d, the plan is %v", follower, plan)
+		}
+	}
+}
+
 // The balancers of counts and bytes would prefer equal nodes, and must not undo the moves.
 func TestWorkFollowsCapacity(t *testing.T) {
 	eachSeed(t, func(t *testing.T, seed uint64, zones int) {
