@@ -154,6 +154,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 	defer cancel()
 	maybeDone := false
 	next := address
+	var mismatched mismatches
 	for failures := 0; ; failures++ {
 		if err := Replaced(r); err != nil && !maybeDone {
 			return nil, err
@@ -170,6 +171,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 		if err == nil {
 			return a, nil
 		}
+		mismatched.note(err)
 		if next = address; address != "" && err.Kind == kv.Unavailable {
 			r.learnAddress(ctx, address)
 		}
@@ -199,7 +201,7 @@ func (r *Router) Admin(ctx context.Context, address string, q *kv.AdminRequest) 
 			if maybeDone && q.Split != nil {
 				return nil, &kv.Error{Kind: kv.Ambiguous, Late: ctx.Err() == context.DeadlineExceeded, Message: "the split or merge has not finished and may still be in progress: kvcli operators shows why it is waiting; it is safe to repeat the request"}
 			}
-			return nil, r.contextError(ctx, err)
+			return nil, r.contextError(ctx, mismatched.explain(err))
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package router
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/grpc/codes"
@@ -71,6 +72,18 @@ func (m *mismatches) note(e *kv.Error) {
 		m.foreign++
 		m.lastForeign = e
 	}
+}
+
+// explain adds an earlier mismatch to the last error of a call. The addresses are tried in random order,
+// so that error alone would often hide the cause.
+func (m *mismatches) explain(last *kv.Error) *kv.Error {
+	earlier := cmp.Or(m.last, m.lastForeign)
+	if earlier == nil || earlier.What == last.What {
+		return last
+	}
+	e := *last
+	e.Message += "; before that: " + earlier.Message
+	return &e
 }
 
 // final returns a permanent error if most nodes mismatched, or nil if the call should be retried.
