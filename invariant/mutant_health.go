@@ -6,6 +6,7 @@ const (
 	StallsForgotten  Mutant = "StallsForgotten"  // a leader compares its disk with its peers' current writes, not their recent worst
 	SlowLeads        Mutant = "SlowLeads"        // a leader transfers leadership only if its disk stalls, not if it is merely slow
 	LaggardLeads     Mutant = "LaggardLeads"     // a new leader keeps its leadership although it is far behind in applying the log
+	LagUnreported    Mutant = "LagUnreported"    // placement moves leaders to a node that is far behind in applying the log
 	FollowersKept    Mutant = "FollowersKept"    // an unhealthy leader steps down without releasing its followers
 	RestIgnored      Mutant = "RestIgnored"      // placement moves leaders to a node that recently gave some up for health reasons
 	NoBackoff        Mutant = "NoBackoff"        // a slow leader transfers leadership to nodes that have just given it up

@@ -81,7 +81,8 @@ func (p *coreReports) responded(from kv.NodeID) { p.accepted = p.accepted || fro
 
 func (p *coreReports) send(to kv.NodeID, complete bool) {
 	rep := &core.Report{Loop: p.loop.id.Loop, Loops: p.loop.id.Loops, Complete: complete, Draining: p.health.draining, DiskFull: p.health.full(), Replicas: len(p.loop.groups.Groups()), Bytes: p.bytes, Damaged: p.damage.refs()}
-	rep.DiskSlow, rep.Resting = p.loop.groups.DiskDegraded(), p.loop.groups.Health().Resting
+	health := p.loop.groups.Health()
+	rep.DiskSlow, rep.Resting = p.loop.groups.DiskDegraded(), health.Resting || health.Lagging
 	if complete {
 		p.bytes = 0
 		for _, g := range p.loop.groups.Groups() {

@@ -27,9 +27,9 @@ type backlog struct {
 
 // applyMark is an index that a group could have applied at some time, but has not applied yet.
 type applyMark struct {
-	group  *Group
-	index  kv.LogIndex
-	at     kv.Instant
+	group *Group
+	index kv.LogIndex
+	at    kv.Instant
 }
 
 // applicable returns the last index that the applier can have received. Committed entries wait for the

@@ -74,7 +74,7 @@ func grayLeader(name, about string, elections int, gap time.Duration, act func(w
 
 func grayScenarios() []*Scenario {
 	return []*Scenario{
-		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(), grayBacklog(),
+		grayMixed(), grayDisks(), grayElection(), grayOneDisk(), grayFollows(), grayFreezes(), grayCrashes(), grayBacklog(), grayLaggards(),
 		grayStage("gray-stalls", "every tenth sync takes 0.4, 0.8 or 2 s, on all nodes", 2, func(w *World, _ *machine) {
 			by := []ns{400 * ms, 800 * ms, 2 * s}[w.rng.IntN(3)]
 			for _, m := range w.machines {
@@ -251,12 +251,33 @@ func grayBacklog() *Scenario {
 	return c
 }
 
+// grayLaggards gives the balancer a reason to move leaders while all other voters lag (L9).
+func grayLaggards() *Scenario {
+	c := grayLeader("gray-laggards", "a drain ends while the nodes without leaders are far behind in applying the log", 1, time.Second, func(w *World, leader *machine) {
+		for _, m := range w.machines {
+			if m == leader {
+				continue
+			}
+			setDuty := func(d kv.Duty) {
+				w.admin(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: m.id, Duty: d}}, func(a answer) bool { return a.err == nil }, func(answer) {})
+			}
+			setDuty(kv.DutyDrained)
+			w.after(3*s, func() { w.spent, m.disk.applies = spending{}, w.now+12*s })
+			w.after(7*s, func() { setDuty(kv.DutyActive) })
+		}
+	})
+	c.Partitions, c.Duration = 4, 20*time.Second
+	c.configure(func(n *node.Config) { n.Core.Spread = true })
+	return c
+}
+
 func grayMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.YieldToAnyone, Scenarios: []string{"gray-stalls"}, Seeds: 3},
 		{Mutant: invariant.StallsForgotten, Scenarios: []string{"gray-rare-stalls"}, Seeds: 3},
 		{Mutant: invariant.SlowLeads, Scenarios: []string{"gray-one-disk"}, Seeds: 2},
 		{Mutant: invariant.LaggardLeads, Scenarios: []string{"gray-backlog"}, Seeds: 3},
+		{Mutant: invariant.LagUnreported, Scenarios: []string{"gray-laggards"}, Seeds: 3},
 		{Mutant: invariant.FollowersKept, Scenarios: []string{"gray-hung-deaf"}, Seeds: 3},
 		{Mutant: invariant.RestIgnored, Scenarios: []string{"gray-one-disk"}, Seeds: 3},
 		{Mutant: invariant.NoBackoff, Scenarios: []string{"gray-follows"}, Seeds: 2},
