@@ -38,7 +38,7 @@ def python(site: Path, *args: str) -> str:
 def test_no_dependencies(site: Path) -> None:
     printed = python(site, "-Sc", "import kvd; print(kvd.__file__); import kvd.aio")
     assert printed.startswith(str(site))
-    assert "install kvd[aio]" in printed
+    assert "pip install greenlet" in printed
 
 
 def test_fixtures(site: Path) -> None:

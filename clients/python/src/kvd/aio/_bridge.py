@@ -14,7 +14,7 @@ from typing import ParamSpec, TypeVar, cast
 try:
     import greenlet
 except ImportError as missing:
-    raise ImportError("kvd.aio needs the package greenlet: install kvd[aio]") from missing
+    raise ImportError("kvd.aio needs another package: pip install greenlet") from missing
 
 P = ParamSpec("P")
 T = TypeVar("T")
