@@ -16,7 +16,7 @@ import (
 func newOperators(c *invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "operators",
-		Short: "List the moves and splits in progress, with their reasons",
+		Short: "List the moves, splits and merges in progress, with their reasons",
 		Args:  exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return c.withStore(cmd, func(ctx context.Context, s store.Store) error {

@@ -12,7 +12,7 @@ import (
 )
 
 const splitLong = `split divides the partition that contains KEY in two, so that a new partition begins at KEY. It copies no
-data and does not interrupt clients. If a partition already begins at KEY, split does nothing.
+data and delays requests only briefly. If a partition already begins at KEY, it creates no new one.
 
 Partitions split automatically when they become large or busy. Split them manually to prepare for an
 expected load. Such a boundary stays until kvcli merge removes it.`
