@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -14,30 +15,50 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lockDirectory acquires the lock file of a data directory and writes the process ID to it. The
-// operating system releases the lock when the process exits, even after a crash.
-func lockDirectory(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640)
-	if err != nil {
-		return nil, kv.Errorf(kv.Invalid, "cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
-	}
-	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
-		owner, _ := io.ReadAll(io.LimitReader(f, 32))
-		_ = f.Close()
-		if !errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, kv.Errorf(kv.Internal, "cannot lock %s: %v; use a local file system", path, err)
+// lock keeps other nodes out of a data directory. The operating system releases it when the process
+// exits, even after a crash. The directory itself is locked because a user may delete the lock file
+// as stale. The file is the only lock in earlier releases, and where directories cannot be locked.
+type lock struct{ file, dir *os.File }
+
+// lockDirectory locks a data directory, and writes the process ID to its lock file.
+func lockDirectory(dir string) (_ lock, err error) {
+	var l lock
+	defer func() {
+		if err != nil {
+			l.release()
 		}
-		return nil, kv.Errorf(kv.Unavailable, "the data directory locked by %s is in use by process %s; stop that process, or choose another directory with --data", path, strings.TrimSpace(string(owner)))
+	}()
+	path := filepath.Join(dir, lockName)
+	if l.file, err = os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o640); err != nil {
+		return lock{}, kv.Errorf(kv.Invalid, "cannot open the lock file %s: %v; give this user write access, or choose another directory with --data", path, err)
 	}
-	if err := f.Truncate(0); err == nil {
-		_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	if err := tryLock(l.file); errors.Is(err, unix.EWOULDBLOCK) {
+		owner, _ := io.ReadAll(io.LimitReader(l.file, 32))
+		return lock{}, kv.Errorf(kv.Unavailable, "the data directory locked by %s is in use by process %s; stop that process, or choose another directory with --data", path, strings.TrimSpace(string(owner)))
+	} else if err != nil {
+		return lock{}, kv.Errorf(kv.Internal, "cannot lock %s: %v; use a local file system", path, err)
 	}
-	return f, nil
+	if l.dir, err = os.Open(dir); err != nil {
+		return lock{}, kv.Errorf(kv.Invalid, "cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
+	}
+	if errors.Is(tryLock(l.dir), unix.EWOULDBLOCK) {
+		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is in use by another process; stop that process, or choose another directory with --data", dir)
+	}
+	if err := l.file.Truncate(0); err == nil {
+		_, _ = l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	}
+	return l, nil
 }
 
-// unlockDirectory releases the lock. Closing the file would not suffice, because a child process
-// shares the lock from its fork until it executes its program.
-func unlockDirectory(f *os.File) {
-	_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // fails only if the file is already closed
-	_ = f.Close()
+func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
+
+// release unlocks the directory. Closing the files would not suffice, because a child process shares
+// their locks from its fork until it executes its program.
+func (l lock) release() {
+	for _, f := range []*os.File{l.dir, l.file} {
+		if f != nil {
+			_ = unix.Flock(int(f.Fd()), unix.LOCK_UN) // fails only if the file is already closed
+			_ = f.Close()
+		}
+	}
 }

@@ -56,7 +56,7 @@ type Dir struct {
 	Witness Witness
 
 	path  string
-	lock  *os.File
+	lock  lock
 	fresh bool // this process created the store
 
 	mu    sync.Mutex // guards store and serializes writes of its file
@@ -84,7 +84,7 @@ func Open(o Options) (*Dir, error) {
 	if err := durable.MkdirAll(path, 0o750); err != nil {
 		return nil, kv.Errorf(kv.Invalid, "cannot create the data directory %s: %v; choose another with --data", path, err)
 	}
-	lock, err := lockDirectory(filepath.Join(path, lockName))
+	lock, err := lockDirectory(path)
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +230,7 @@ func (d *Dir) Fresh() bool { return d.fresh }
 func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 
 // Close releases the lock.
-func (d *Dir) Close() { unlockDirectory(d.lock) }
+func (d *Dir) Close() { d.lock.release() }
 
 // WriteDurably atomically replaces a file: after a crash, it has either its old or its new content.
 func WriteDurably(path string, content []byte) error {

@@ -147,17 +147,25 @@ func TestDirectoryInUse(t *testing.T) {
 	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable || !strings.Contains(err.Error(), "in use by process") {
 		t.Errorf("opened twice: %v", err)
 	}
-	inherited, err := syscall.Dup(int(d.lock.Fd())) // as in a child process that is starting
-	if err != nil {
-		t.Fatal(err)
+	for _, f := range []*os.File{d.lock.file, d.lock.dir} {
+		inherited, err := syscall.Dup(int(f.Fd())) // as in a child process that is starting
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer syscall.Close(inherited)
 	}
-	defer syscall.Close(inherited)
 	d.Close()
 	d, err = Open(Options{Path: dir})
 	if err != nil {
 		t.Fatalf("after close: %v", err)
 	}
-	d.Close()
+	defer d.Close()
+	if err := os.Remove(d.File(lockName)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable {
+		t.Errorf("opened twice after the lock file was deleted: %v", err)
+	}
 }
 
 func write(t *testing.T, dir, name string, content []byte) {
