@@ -201,6 +201,22 @@ func TestDamagedDirectoryIsAnError(t *testing.T) {
 	}
 }
 
+func TestDeletedDirectoryStopsTheNode(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	db := open(t, dir)
+	eventually(t, func() error { return os.RemoveAll(dir) }) // the node may be creating a file
+	eventually(t, func() error {
+		if _, _, err := db.Add(patient(t), key, 1); !errors.Is(err, client.ErrClosed) { // too small to fill a log segment
+			return fmt.Errorf("a write returned %v", err)
+		}
+		return nil
+	})
+	if err := db.Close(); err == nil || !strings.Contains(err.Error(), dir) {
+		t.Errorf("Close: %v", err)
+	}
+}
+
 // TestBlockedLogger also leaves another client connected, which must not delay Close either.
 func TestBlockedLogger(t *testing.T) {
 	t.Parallel()

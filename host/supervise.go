@@ -45,6 +45,7 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	defer cancel()
 	for _, task := range []func(context.Context, *running){
 		h.reclaimSpace, h.watchRoom, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
+		h.watchDirectory,
 	} {
 		tasks.Go(func() { task(ctx, r) })
 	}
@@ -53,6 +54,18 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	select {
 	case <-ctx.Done():
 	case <-h.continuity.halt:
+	}
+}
+
+// watchDirectory stops the node if its data directory is taken away (rule S8). Otherwise it would
+// acknowledge writes until it next creates a file, which can take hours.
+func (h *Host) watchDirectory(ctx context.Context, r *running) {
+	const checkEvery = time.Second
+	for ; sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
+		if err := h.dir.CheckInPlace(); err != nil {
+			h.fail(err)
+			return
+		}
 	}
 }
 

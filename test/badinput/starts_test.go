@@ -103,6 +103,27 @@ func TestDirectories(t *testing.T) {
 	}
 }
 
+// TestDirectoryIsMoved also checks the remedy that the error names.
+func TestDirectoryIsMoved(t *testing.T) {
+	c := cluster.Start(t, 1)
+	c.WaitHealthy(t)
+	c.MustCLI(t, "put", "k", "v")
+	n := c.Nodes[0]
+	if err := os.Rename(n.Data, n.Data+".old"); err != nil {
+		t.Fatal(err)
+	}
+	if code := n.Wait(t); code == 0 || !strings.Contains(n.Log(), n.Data+" was deleted, moved or replaced") {
+		t.Fatalf("exit code %d:\n%s", code, n.LogTail())
+	}
+	if err := os.Rename(n.Data+".old", n.Data); err != nil {
+		t.Fatal(err)
+	}
+	n.Restart(t)
+	if got := c.MustCLI(t, "get", "k", "-o", "raw"); got != "v\n" {
+		t.Errorf("after the directory's return, the value is %q", got)
+	}
+}
+
 // TestOtherCluster: a node with the data of one cluster is told to join another one.
 func TestOtherCluster(t *testing.T) {
 	c, other := cluster.Start(t, 1), cluster.Start(t, 1)

@@ -229,6 +229,26 @@ func (d *Dir) Fresh() bool { return d.fresh }
 // File returns the path of an entry in the directory.
 func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 
+// CheckInPlace returns an error if the directory, its store file, its log or its state was deleted
+// or moved, or if the path now leads to another directory. Writes to open files would still succeed,
+// but a restart would not find them. Other errors are left to the reads and writes that meet them.
+func (d *Dir) CheckInPlace() error {
+	lost := func(path string) error {
+		return kv.Errorf(kv.Corruption, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+	}
+	if now, err := os.Stat(d.path); err == nil {
+		if locked, err := d.lock.dir.Stat(); err == nil && !os.SameFile(locked, now) {
+			return lost(d.path)
+		}
+	}
+	for _, path := range []string{d.path, d.File(StoreName), d.File(LogDirName), d.File(StateDirName)} {
+		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+			return lost(path)
+		}
+	}
+	return nil
+}
+
 // Close releases the lock.
 func (d *Dir) Close() { d.lock.release() }
 

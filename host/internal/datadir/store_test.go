@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"encoding/binary"
+	"errors"
 	"hash/crc32"
 	"os"
 	"path/filepath"
@@ -165,6 +166,33 @@ func TestDirectoryInUse(t *testing.T) {
 	}
 	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable {
 		t.Errorf("opened twice after the lock file was deleted: %v", err)
+	}
+}
+
+func TestCheckInPlace(t *testing.T) {
+	for _, name := range []string{"", StoreName, LogDirName, StateDirName} {
+		dir := filepath.Join(t.TempDir(), "data")
+		d, err := Open(Options{Path: dir})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer d.Close()
+		write(t, dir, LogDirName+"/file", nil)
+		write(t, dir, StateDirName+"/file", nil)
+		if err := errors.Join(os.Remove(d.File(lockName)), d.CheckInPlace(), os.Rename(d.File(name), dir+".old")); err != nil {
+			t.Fatal(err)
+		}
+		if err := d.CheckInPlace(); err == nil || !strings.Contains(err.Error(), d.File(name)+" was") {
+			t.Errorf("after %q was moved: %v", name, err)
+		}
+		if name == "" {
+			if err := os.CopyFS(dir, os.DirFS(dir+".old")); err != nil {
+				t.Fatal(err)
+			}
+			if d.CheckInPlace() == nil {
+				t.Error("a copy passes for the directory")
+			}
+		}
 	}
 }
 
