@@ -248,9 +248,10 @@ func TestProfilesAreOnlyOnTheAdminPort(t *testing.T) {
 }
 
 func TestWorkingDirectoryChanges(t *testing.T) {
-	dir := t.TempDir()
-	t.Chdir(dir)
-	db := open(t, "./a:b")
+	dir, link := t.TempDir(), t.TempDir()+"/current"
+	must(t, errors.Join(os.Mkdir(dir+"/42", 0o700), os.Symlink(dir+"/42", link)))
+	t.Chdir(link)
+	db := open(t, "../a:b")
 	t.Chdir(t.TempDir())
 	count(t, db, 1)
 	must(t, db.Close())

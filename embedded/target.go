@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/host"
@@ -59,7 +60,7 @@ func parseTarget(s string) (*config, error) {
 	}
 	c := &config{keyspace: client.KeyspaceDefault}
 	o := &c.host
-	if o.Data, err = filepath.Abs(dir); err != nil { // the program may change its working directory
+	if o.Data, err = absolute(dir); err != nil { // the program may change its working directory
 		return nil, kv.Errorf(kv.Invalid, "target: cannot find the working directory: %v; use an absolute path", err)
 	}
 	join, insecure, memory := "", "false", strconv.Itoa(memoryDefault)
@@ -101,6 +102,16 @@ func parseTarget(s string) (*config, error) {
 	}
 	divideMemory(o, bytes)
 	return c, nil
+}
+
+// absolute is like filepath.Abs, but ignores $PWD. That may be a symbolic link, and "../data" would
+// then name one store under a shell and another under a service manager.
+func absolute(dir string) (string, error) {
+	if filepath.IsAbs(dir) {
+		return filepath.Clean(dir), nil
+	}
+	wd, err := syscall.Getwd()
+	return filepath.Join(wd, dir), err
 }
 
 // divideMemory gives half of the memory to requests, and less than a quarter to the caches and the

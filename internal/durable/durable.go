@@ -35,12 +35,9 @@ func Rename(from, to string) error {
 
 // MkdirAll is like os.MkdirAll, but also syncs the parent of each directory that it creates.
 func MkdirAll(path string, perm fs.FileMode) error {
-	path, err := filepath.Abs(path)
-	if err != nil {
-		return err
-	}
-	parent := filepath.Dir(path)
-	err = os.Mkdir(path, perm)
+	path = filepath.Clean(path) // filepath.Abs would apply ".." to $PWD, which may be a symbolic link
+	parent := filepath.Join(path, "..")
+	err := os.Mkdir(path, perm)
 	if errors.Is(err, fs.ErrNotExist) && parent != path {
 		if err = MkdirAll(parent, perm); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -24,5 +25,19 @@ func TestMkdirAll(t *testing.T) {
 	}
 	if err := SyncDir(filepath.Join(base, "missing")); err == nil {
 		t.Error("a missing directory was synced")
+	}
+}
+
+func TestMkdirAllFromALinkedDirectory(t *testing.T) {
+	actual, link := t.TempDir(), filepath.Join(t.TempDir(), "current")
+	if err := errors.Join(os.Mkdir(actual+"/42", 0o700), os.Symlink(actual+"/42", link)); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(link)
+	for _, path := range []string{".", "..", "a/b/", "../data/log"} {
+		err := MkdirAll(path, 0o700)
+		if _, missing := os.Stat(path); err != nil || missing != nil {
+			t.Errorf("%s: %v, %v", path, err, missing)
+		}
 	}
 }
