@@ -63,7 +63,7 @@ func (l commandLine) check() (err error) {
 		return err
 	case c.app.session != nil && l.is(outsideOfTransactions):
 		return doubtf(c, "%s is not part of the open transaction (%s), and rollback does not undo it", l.path(), c.app.session.Name())
-	case c.globals.keyspace != "" && !l.has("keyspace") && l.is("backup, restore") && len(l.args) == 1:
+	case c.globals.namesKeyspace() && !l.has("keyspace") && l.is("backup, restore") && len(l.args) == 1:
 		return doubtf(c, "%s covers all keyspaces, unless its own line has --keyspace", l.path())
 	}
 	return nil

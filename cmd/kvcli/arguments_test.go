@@ -46,6 +46,7 @@ func TestDoubtfulCommands(t *testing.T) {
 		{"get k --at 4200-01-01T00:00:00Z", 1, "future"},
 		{"backup list", 2, "./list"},
 		{"backup x --encrypt-to=", 2, "key"},
+		{"restore x --target kvd://127.0.0.1:0/shop --strict-args", 2, "covers all keyspaces"},
 		{"lock l --", 2, "program to run"},
 		{"lock --strict-args -- true", 2, "no NAME"},
 		{"user revoke u token --strict-args", 2, "all-tokens"},

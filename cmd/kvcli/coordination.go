@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,7 +31,7 @@ etcd clients, which belong to a revisioned keyspace.`,
 func leaseText(id client.LeaseID) string { return strconv.FormatUint(uint64(id), 16) }
 
 func parseLease(s string) (client.LeaseID, error) {
-	id, err := strconv.ParseUint(s, 16, 64)
+	id, err := strconv.ParseUint(strings.TrimPrefix(s, "0x"), 16, 64)
 	if decimal, bad := strconv.ParseInt(s, 10, 64); err != nil && bad == nil && decimal > 0 { // as the APIs print it
 		return client.LeaseID(decimal), nil
 	}

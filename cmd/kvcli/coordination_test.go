@@ -20,6 +20,7 @@ func TestCoordination(t *testing.T) {
 		{"lease grant 60s -o raw", "2\n", exitOK},
 		{"lease grant 60", "", exitUsage},
 		{"lease revoke 1", `{"id":"1","revoked":true}`, exitOK},
+		{"lease revoke 0x1f", `{"id":"1f","revoked":true}`, exitOK},
 		{"lease revoke none", "", exitUsage},
 		{"lease keepalive 1", "", exitNotFound},
 		{"lease list -o csv", "id,ttl_ms,left_ms\n2,60000,60000\n", exitOK},

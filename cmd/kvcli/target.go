@@ -31,5 +31,11 @@ func (g globals) withTarget() *globals {
 	return &g
 }
 
+// namesKeyspace reports whether a flag, the command use or the target selects a keyspace.
+func (g globals) namesKeyspace() bool {
+	t, _ := target.Parse(g.target) // the attempt to connect reports an error
+	return g.keyspace != "" || t.Keyspace != ""
+}
+
 // shownTarget returns the target for the help and for errors.
 func (g globals) shownTarget() string { return target.Redact(g.target) }
