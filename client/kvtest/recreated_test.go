@@ -2,7 +2,9 @@ package kvtest_test
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"net/http"
 	"testing"
 	"time"
 
@@ -36,6 +38,12 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 		lost, ok := errors.AsType[*client.AmbiguousError](err)
 		if !ok {
 			t.Fatalf("the response was not lost: %v", err)
+		}
+		a, err := http.Post("http://"+nodes.Target()+"/v1/_outcome?idempotency_key="+lost.Token, "", nil)
+		succeed(t, err)
+		var mistaken struct{ Committed bool }
+		if err := errors.Join(json.NewDecoder(a.Body).Decode(&mistaken), a.Body.Close()); !mistaken.Committed {
+			t.Errorf("with the token as an idempotency key: %s, %v", a.Status, err)
 		}
 		succeed(t, errorOf(c.Admin().Split(ctx, []byte("b"))))
 		if o, err := other.OutcomeOf(ctx, lost.Token); o != client.Committed {

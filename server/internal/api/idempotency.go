@@ -279,14 +279,21 @@ func (h handlers) Outcome(ctx context.Context, m *apipb.OutcomeRequest) (*apipb.
 	if m.GetIdempotencyKey() == "" {
 		return nil, invalid("give the idempotency_key of the write, or the commit_token of its error")
 	}
-	ctx, r, err := h.recordOf(ctx, m.GetIdempotencyKey())
+	recordCtx, r, err := h.recordOf(ctx, m.GetIdempotencyKey())
 	if err != nil {
 		return nil, err
 	}
 	r.written = r.spellings // the write may be in flight with either spelling
-	p, err := r.settle(ctx)
-	if err != nil || len(p.Value) == 0 {
-		return &apipb.OutcomeResponse{}, err
+	p, err := r.settle(recordCtx)
+	if err != nil {
+		return nil, err
 	}
-	return &apipb.OutcomeResponse{Committed: true, Timestamp: uint64(p.Version)}, nil
+	at := p.Version
+	if len(p.Value) == 0 {
+		// A commit token that is passed as the key has no record, although its write may have committed.
+		if at, err = h.delegate.CommitOf(ctx, m.GetIdempotencyKey()); err != nil && !isFinal(err) {
+			return nil, err
+		}
+	}
+	return &apipb.OutcomeResponse{Committed: at != 0, Timestamp: uint64(at)}, nil
 }
