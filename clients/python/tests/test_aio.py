@@ -176,6 +176,70 @@ async def test_cancelled_candidate_never_leads(
         assert await leadership.resign()
 
 
+@pytest.mark.parametrize("earlier", ["cancelled", "timed", "resigning"])
+@asynchronous
+async def test_overlapping_elections_agree_with_the_cluster(node: Cluster, earlier: str) -> None:
+    async with connect(node) as db:
+        for turns in range(1, 20):
+            async with db.group(f"{earlier}{turns}").join("a", ttl=HOUR) as member:
+                tasks, old = len(asyncio.all_tasks()), await member.elect()
+                if earlier != "resigning":
+                    await old.resign()
+                first = asyncio.create_task(member.elect(wait=0))
+                for _ in range(turns):
+                    await asyncio.sleep(0)
+                if earlier == "resigning":
+                    await old.resign()
+                    leadership = await first
+                else:
+                    if earlier == "cancelled":
+                        first.cancel()
+                    leadership = await member.elect(wait=0)
+                    assert leadership.held
+                while len(asyncio.all_tasks()) > tasks:
+                    await asyncio.sleep(0.005)
+                assert leadership.held == (await member.group.leader() is not None)
+
+
+@asynchronous
+async def test_waiting_election_blocks_no_other_call(node: Cluster) -> None:
+    async with connect(node) as db, db.group("w").join("a") as a, db.group("w").join("b") as b:
+        old = await a.elect()
+        assert await old.resign()
+        other = await b.elect()
+        waiting = asyncio.create_task(a.elect())
+        await asyncio.sleep(0)
+        with pytest.raises(TimeoutError):
+            await a.elect(wait=0)
+        assert not await old.resign()
+        await other.resign()
+        assert (await waiting).held
+
+
+@asynchronous
+async def test_lock_is_not_held_during_its_release(
+    node: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def observed(request: Request, **options: Any) -> Response:
+        held.append(lock.held)
+        return send(request, **options)
+
+    held: list[bool] = []
+    async with connect(node) as db:
+        lock, send = await db.lock("released", ttl=HOUR), db._inner._origin.send
+        monkeypatch.setattr(db._inner._origin, "send", observed)
+        assert await lock.release()
+        assert set(held) == {False}
+
+
+@asynchronous
+async def test_warning_names_the_caller(node: Cluster) -> None:
+    async with connect(node) as db:
+        with pytest.warns(RuntimeWarning) as caught:
+            await db.put("warned", "1", if_value=None)
+        assert [warning.filename for warning in caught] == [__file__]
+
+
 @asynchronous
 async def test_cancelled_candidate_withdraws_after_a_lost_response(
     node: Cluster, monkeypatch: pytest.MonkeyPatch

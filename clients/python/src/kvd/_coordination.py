@@ -12,12 +12,14 @@ from typing import Protocol
 
 from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
 from ._request import Request, path
+from ._runtime import Event
 from ._transport import Response, Transport, now
 from ._types import Data, Duration, Json, Member, bytes_of, duration_text, to_bytes, to_seconds
 from ._watch import Stream, Watch, watch_state
 
 TTL_DEFAULT = 10.0  # outlasts the election of a new leader in the cluster
 _WAIT_MAX = 5.0  # a longer wait is split into requests, so that a frozen node is noticed
+_RECHECK = 0.1  # spaces the requests of a call that waits for another one
 
 
 class AnyLease(Protocol):
@@ -93,7 +95,7 @@ class Lease:
 
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lease is no longer alive, and return False if the timeout ends first."""
-        end = math.inf if timeout is None else now() + to_seconds(timeout)
+        end = _deadline(timeout)
         while self.alive and now() < end:
             self._ended.wait(min(self._left(), end - now()))
         return not self.alive
@@ -132,15 +134,18 @@ def _revoked_on_error(lease: Lease) -> Iterator[Lease]:
         raise
 
 
+def _deadline(wait: Duration | None) -> float:
+    return math.inf if wait is None else now() + to_seconds(wait)
+
+
 def _take_turn(
-    lease: Lease, queue: str, wait: Duration | None, withdraw: Callable[[], None] | None = None
+    lease: Lease, queue: str, end: float, withdraw: Callable[[], None] | None = None
 ) -> int:
-    """Wait in the queue of a lock or an election, and return the token, or 0 after the wait.
+    """Wait in the queue of a lock or an election, and return the token, or 0 after the time end.
 
     If the lease outlives a cancellation, pass withdraw. The request in flight may still join the
     queue, so withdraw is called once that has ended.
     """
-    end = math.inf if wait is None else now() + to_seconds(wait)
     while True:
         part = max(min(end - now(), _WAIT_MAX), 0)
         fields = {"lease": lease.id, "wait": duration_text(part), "keep_place": True}
@@ -192,6 +197,7 @@ class Lock:
         """A fencing token, larger than that of every earlier holder."""
         self._check_cluster = lease._check_cluster
         self._claim: Json = {"token": token, "lock": name, "lease": lease.id}
+        self._releasing = False
         self._lasted: bool | None = None  # set by the release
         lease._verify = self._verify
 
@@ -206,7 +212,7 @@ class Lock:
 
         If the lock is revoked or no longer permitted, this turns false at the next renewal.
         """
-        return self.lease.alive
+        return not self._releasing and self.lease.alive
 
     def release(self) -> bool:
         """Release the lock, and return whether the cluster confirms that it was held until now.
@@ -214,9 +220,10 @@ class Lock:
         In a forked child, this does nothing and returns False.
         """
         lease = self.lease
+        self._releasing = True  # the next holder may learn of the release before this process
         try:
             if self._lasted is None:
-                self._lasted = self.held and (lease._transport.closed or self._unlock())
+                self._lasted = lease.alive and (lease._transport.closed or self._unlock())
         finally:
             lease.revoke()
         return self._lasted
@@ -246,7 +253,7 @@ class Lock:
 
 def acquire(transport: Transport, name: str, ttl: Duration, wait: Duration | None) -> Lock | None:
     with _revoked_on_error(grant(transport, ttl)) as lease:
-        if token := _take_turn(lease, path("_locks", name), wait):
+        if token := _take_turn(lease, path("_locks", name), _deadline(wait)):
             return Lock(name, lease, token)
     transport.runtime.shield(lease.revoke)
     return None
@@ -304,6 +311,8 @@ class Membership:
         self.epoch = epoch
         """A number that increases each time the name joins."""
         self._leadership: Leadership | None = None
+        self._mutex = threading.Lock()
+        self._busy: Event | None = None  # set when the latest call of _exclusive has ended
 
     def update(self, data: Data) -> None:
         """Replace the data that the other processes see."""
@@ -313,16 +322,47 @@ class Membership:
         """Block until this member leads the group. Raise TimeoutError if the wait ends first."""
         if self.lease._inherited:
             raise LeaseLostError("the membership belongs to the parent process: join again")
+        end = _deadline(wait)
+        with self._exclusive(end):
+            return self._elect(end)
+
+    @contextlib.contextmanager
+    def _exclusive(self, end: float) -> Iterator[None]:
+        """Run one election or resignation at a time, because they share one candidacy.
+
+        Raise TimeoutError if, after end, an earlier election still waits for another leader.
+        """
+        done = self.lease._transport.runtime.event()
+        while True:
+            with self._mutex:
+                earlier = self._busy
+                if earlier is None or earlier.is_set():
+                    self._busy = done
+                    break
+            if not earlier.wait(max(min(end - now(), _WAIT_MAX), _RECHECK)) and now() >= end:
+                leader = self.group.leader()
+                stuck = now() >= end + self.lease._transport.timeout  # say, under a signal handler
+                if stuck or (leader is not None and leader.name != self.name):
+                    raise self._timeout()
+        try:
+            yield
+        finally:
+            done.set()
+
+    def _timeout(self) -> TimeoutError:
+        return TimeoutError(f"group {self.group.name!r} still has another leader")
+
+    def _elect(self, end: float) -> Leadership:
         runtime, queue = self.lease._transport.runtime, self.group._path("candidates", self.name)
         runtime.settle(self.lease)  # a late withdrawal would end the new leadership
         try:
-            token = _take_turn(self.lease, queue, wait, self._withdraw)
+            token = _take_turn(self.lease, queue, end, self._withdraw)
         except BaseException:
             runtime.clean_up(self._withdraw, self.lease)
             raise
         if not token:
             runtime.shield(lambda: self._call("DELETE", "candidates"), owner=self.lease)
-            raise TimeoutError(f"group {self.group.name!r} still has another leader")
+            raise self._timeout()
         if self._leadership is None or self._leadership.token != token:
             if self._leadership is not None:
                 self._leadership._over = True
@@ -396,7 +436,13 @@ class Leadership:
         held, self._over = self.held, True
         fields = {"lease": lease.id, "token": self.token}
         request = Request("DELETE", member.group._path("candidates", member.name), fields)
-        response = lease._transport.send(request)
+        with contextlib.ExitStack() as turn:
+            try:
+                turn.enter_context(member._exclusive(now()))
+            except TimeoutError:  # another member leads
+                return False
+            self._over = True  # an election may have confirmed this leadership meanwhile
+            response = lease._transport.send(request)
         return held and _was_held(lease, response)
 
 

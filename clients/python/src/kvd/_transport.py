@@ -64,6 +64,7 @@ def record_writes() -> Iterator[list[str]]:
     If a call is cancelled or interrupted, pass its last key to Client.outcome. Its earlier keys
     belong to attempts that failed, and without a key it has written nothing. Tasks that are
     created in the statement add their keys too, so give each call a statement of its own.
+    Changes to keyspaces, leases, locks and groups have no keys.
     """
     keys: list[str] = []
     previous = _recorders.set((*_recorders.get(), keys))

@@ -110,10 +110,20 @@ class Range:
 
 def warn(message: str) -> None:
     """Issue a warning for the line that called into the package."""
-    frame, level = sys._getframe(), 1
-    while frame.f_back and frame.f_globals.get("__package__") == __package__:
-        frame, level = frame.f_back, level + 1
-    warnings.warn(message, RuntimeWarning, stacklevel=level)
+    frame = sys._getframe()
+    # The asyncio client runs this code in a greenlet, whose parent has the rest of the stack.
+    greenlet = sys.modules.get("greenlet")
+    outer = greenlet and getattr(greenlet.getcurrent().parent, "gr_frame", None)
+    while frame.f_globals.get("__package__") in (__package__, f"{__package__}.aio"):
+        if frame.f_back:
+            frame = frame.f_back
+        elif outer:
+            frame, outer = outer, None
+        else:
+            break
+    names, file = frame.f_globals, frame.f_code.co_filename
+    module, seen = names.get("__name__", file), names.setdefault("__warningregistry__", {})
+    warnings.warn_explicit(message, RuntimeWarning, file, frame.f_lineno, module, seen)
 
 
 def to_range(keys: Data | Range) -> Range:
