@@ -64,6 +64,7 @@ type fakeEntry struct {
 type fakeNode struct {
 	alive, draining bool
 	slow, unflushed bool // its disk is slow; it confirms no freeze
+	resting         bool
 	held            map[ReplicaRef]bool
 	damaged         map[ReplicaRef]bool
 	dropped         map[ReplicaRef]bool
@@ -426,7 +427,7 @@ func (f *fakeCluster) electParts() {
 
 func (f *fakeCluster) report(id kv.NodeID) {
 	n := f.nodes[id]
-	r := &Report{Complete: true, Replicas: len(n.held), Bytes: int64(len(n.held)) << 20, Draining: n.draining, DiskSlow: n.slow}
+	r := &Report{Complete: true, Replicas: len(n.held), Bytes: int64(len(n.held)) << 20, Draining: n.draining, DiskSlow: n.slow, Resting: n.resting}
 	for ref := range n.held {
 		r.Held = append(r.Held, ref)
 	}

@@ -241,7 +241,8 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 		was := &t.view.Nodes[i]
 		if info, ok := pl.state.node(was.Node); ok { // skip a deleted node, which had no replicas
 			is := pl.members.view(info)
-			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full
+			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full ||
+				is.Resting && !was.Resting
 		}
 	}
 	return changed

@@ -172,6 +172,7 @@ func TestPlanIsOvertaken(t *testing.T) {
 		"another leader":   func(f *fakeCluster) { f.parts[2].leader, f.parts[2].term = f.parts[2].leader%2+1, 9 },
 		"the node is back": func(f *fakeCluster) { f.nodes[3].alive = true },
 		"target leaves":    func(f *fakeCluster) { f.setDuty(4, kv.DutyDrained) },
+		"target rests":     func(f *fakeCluster) { f.nodes[4].resting = true },
 		"a split":          func(f *fakeCluster) { f.split(DefaultKeyspace, "m") },
 		"dropped":          func(f *fakeCluster) { f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: DefaultKeyspace}}) },
 	} {

@@ -45,6 +45,7 @@ var regressions = []struct {
 	{"the copy of the core at a node that has just started is no proof that a keyspace was dropped", "split-crashes", 0, 0, 4, 7 * time.Second, plantedAs("LocalMapProvesDrop")},
 	{"a node whose replica of the core was removed behind its back finds the next leader", "live-removed", 0, 0, 5, 0, plantedAs("RemovedTrusted")},
 	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second, plantedAs("TimeRequestsPileUp")},
+	{"a plan moves no leader to a node that has begun to rest since its snapshot", "gray-one-disk", 0, 0, 1798832137, 0, movesLeadersTwiceAtMost},
 }
 
 // proof fails unless the case of a regression is still tested. It receives the seed's run.
@@ -72,6 +73,14 @@ func plantedAs(bug string) proof {
 		if !planted(t)[bug] {
 			t.Errorf("test/planted/bugs has no bug %s", bug)
 		}
+	}
+}
+
+// movesLeadersTwiceAtMost requires that leaders have left the slow node. The race itself is a case of
+// TestPlanIsOvertaken in package core, because a seed can drift away from it.
+func movesLeadersTwiceAtMost(t *testing.T, _ Config, r *Result) {
+	if n := r.Counts["most leader changes"]; n < 1 || n > 2 {
+		t.Errorf("a partition has had %d new leaders", n)
 	}
 }
 
