@@ -41,13 +41,21 @@ func lockDirectory(dir string) (_ lock, err error) {
 	if l.dir, err = os.Open(dir); err != nil {
 		return lock{}, kv.Errorf(kv.Invalid, "cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
 	}
-	if errors.Is(tryLock(l.dir), unix.EWOULDBLOCK) {
+	// Other programs lock directories too, such as a wrapper that starts the node with flock(1).
+	if errors.Is(tryLock(l.dir), unix.EWOULDBLOCK) && l.fileWasDeleted(dir) {
 		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is in use by another process; stop that process, or choose another directory with --data", dir)
 	}
 	if err := l.file.Truncate(0); err == nil {
 		_, _ = l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
 	return l, nil
+}
+
+// fileWasDeleted reports whether the directory has a store, but no process ID in its lock file.
+func (l lock) fileWasDeleted(dir string) bool {
+	_, noStore := os.Stat(filepath.Join(dir, StoreName))
+	info, err := l.file.Stat()
+	return noStore == nil && err == nil && info.Size() == 0
 }
 
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }

@@ -164,8 +164,28 @@ func TestDirectoryInUse(t *testing.T) {
 	if err := os.Remove(d.File(lockName)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable {
-		t.Errorf("opened twice after the lock file was deleted: %v", err)
+	for range 2 { // the first attempt creates the file again
+		if _, err := Open(Options{Path: dir}); kv.KindOf(err) != kv.Unavailable {
+			t.Errorf("opened twice after the lock file was deleted: %v", err)
+		}
+	}
+}
+
+func TestDirectoryLockedByAWrapper(t *testing.T) {
+	wrapper, err := os.Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer wrapper.Close()
+	if err := tryLock(wrapper); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		d, err := Open(Options{Path: wrapper.Name()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.Close()
 	}
 }
 
