@@ -61,8 +61,8 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 // acknowledge writes until it next creates a file, which can take hours.
 func (h *Host) watchDirectory(ctx context.Context, r *running) {
 	const checkEvery = time.Second
-	for ; sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
-		if err := h.dir.CheckInPlace(); err != nil {
+	for check := h.dir.PlaceCheck(); sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
+		if err := check(); err != nil {
 			h.fail(err)
 			return
 		}

@@ -325,8 +325,12 @@ func (p *process) stopAtSignal(first os.Signal) {
 // die logs the host's failure and exits without cleanup, because nothing may touch the disk after a
 // failed sync.
 func (p *process) die() error {
-	p.out.report(errorMessage(p.host.Failure()))
-	p.exit(exitError)
+	err, code := p.host.Failure(), exitError
+	if kv.KindOf(err) == kv.Denied { // a restart would fail too, or start on an empty directory
+		code = exitDenied
+	}
+	p.out.report(errorMessage(err))
+	p.exit(code)
 	return nil
 }
 

@@ -112,7 +112,7 @@ func TestDirectoryIsMoved(t *testing.T) {
 	if err := os.Rename(n.Data, n.Data+".old"); err != nil {
 		t.Fatal(err)
 	}
-	if code := n.Wait(t); code == 0 || !strings.Contains(n.Log(), n.Data+" was deleted, moved or replaced") {
+	if code := n.Wait(t); code != exitDenied || !strings.Contains(n.Log(), n.Data+" was deleted, moved or replaced") {
 		t.Fatalf("exit code %d:\n%s", code, n.LogTail())
 	}
 	if err := os.Rename(n.Data+".old", n.Data); err != nil {

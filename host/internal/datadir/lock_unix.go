@@ -38,15 +38,15 @@ func lockDirectory(dir string) (_ lock, err error) {
 	} else if err != nil {
 		return lock{}, kv.Errorf(kv.Internal, "cannot lock %s: %v; use a local file system", path, err)
 	}
-	if l.dir, err = os.Open(dir); err != nil {
+	if l.dir, err = os.Open(filepath.Dir(path)); err != nil {
 		return lock{}, kv.Errorf(kv.Invalid, "cannot open the data directory %s: %v; give this user read access, or choose another directory with --data", dir, err)
 	}
 	// Other programs lock directories too, such as a wrapper that starts the node with flock(1).
 	if errors.Is(tryLock(l.dir), unix.EWOULDBLOCK) && l.fileWasDeleted(dir) {
-		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is in use by another process; stop that process, or choose another directory with --data", dir)
+		return lock{}, kv.Errorf(kv.Unavailable, "the data directory %s is locked by another process, and its lock file was deleted; stop that process, or start once without the wrapper that locks it", dir)
 	}
-	if err := l.file.Truncate(0); err == nil {
-		_, _ = l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
+	if n, err := l.file.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0); err == nil {
+		_ = l.file.Truncate(int64(n)) // afterwards, so that the file is never empty
 	}
 	return l, nil
 }

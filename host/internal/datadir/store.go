@@ -229,24 +229,24 @@ func (d *Dir) Fresh() bool { return d.fresh }
 // File returns the path of an entry in the directory.
 func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 
-// CheckInPlace returns an error if the directory, its store file, its log or its state was deleted
-// or moved, or if the path now leads to another directory. Writes to open files would still succeed,
-// but a restart would not find them. Other errors are left to the reads and writes that meet them.
-func (d *Dir) CheckInPlace() error {
-	lost := func(path string) error {
-		return kv.Errorf(kv.Corruption, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+// PlaceCheck returns a function that fails once the directory, its log or its state has been deleted,
+// moved or replaced, or its store file is missing. Writes to open files would still succeed, but a
+// restart would not find them. Other errors are left to the reads and writes that meet them.
+func (d *Dir) PlaceCheck() func() error {
+	paths := []string{d.File(""), d.File(LogDirName), d.File(StateDirName), d.File(StoreName)}
+	before := map[string]fs.FileInfo{}
+	for _, path := range paths[:3] { // every update replaces the store file
+		before[path], _ = os.Stat(path)
 	}
-	if now, err := os.Stat(d.path); err == nil {
-		if locked, err := d.lock.dir.Stat(); err == nil && !os.SameFile(locked, now) {
-			return lost(d.path)
+	return func() error {
+		for _, path := range paths {
+			now, err := os.Stat(path)
+			if errors.Is(err, fs.ErrNotExist) || err == nil && before[path] != nil && !os.SameFile(before[path], now) {
+				return kv.Errorf(kv.Denied, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+			}
 		}
+		return nil
 	}
-	for _, path := range []string{d.path, d.File(StoreName), d.File(LogDirName), d.File(StateDirName)} {
-		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			return lost(path)
-		}
-	}
-	return nil
 }
 
 // Close releases the lock.

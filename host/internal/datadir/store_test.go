@@ -189,28 +189,30 @@ func TestDirectoryLockedByAWrapper(t *testing.T) {
 	}
 }
 
-func TestCheckInPlace(t *testing.T) {
+func TestPlaceCheck(t *testing.T) {
 	for _, name := range []string{"", StoreName, LogDirName, StateDirName} {
-		dir := filepath.Join(t.TempDir(), "data")
-		d, err := Open(Options{Path: dir})
+		base := t.TempDir()
+		d, err := Open(Options{Path: base + "/missing/../data"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer d.Close()
-		write(t, dir, LogDirName+"/file", nil)
-		write(t, dir, StateDirName+"/file", nil)
-		if err := errors.Join(os.Remove(d.File(lockName)), d.CheckInPlace(), os.Rename(d.File(name), dir+".old")); err != nil {
+		write(t, base, "data/log/file", nil)
+		write(t, base, "data/state/file", nil)
+		check := d.PlaceCheck()
+		updated := d.Update(func(s *Store) { s.Incarnation++ })
+		if err := errors.Join(updated, os.Remove(d.File(lockName)), check(), os.Rename(d.File(name), base+"/old")); err != nil {
 			t.Fatal(err)
 		}
-		if err := d.CheckInPlace(); err == nil || !strings.Contains(err.Error(), d.File(name)+" was") {
+		if err := check(); err == nil || !strings.Contains(err.Error(), d.File(name)+" was") {
 			t.Errorf("after %q was moved: %v", name, err)
 		}
-		if name == "" {
-			if err := os.CopyFS(dir, os.DirFS(dir+".old")); err != nil {
+		if name != StoreName {
+			if err := os.CopyFS(d.File(name), os.DirFS(base+"/old")); err != nil {
 				t.Fatal(err)
 			}
-			if d.CheckInPlace() == nil {
-				t.Error("a copy passes for the directory")
+			if check() == nil {
+				t.Errorf("a copy passes for %q", name)
 			}
 		}
 	}
