@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
+	"regexp"
 	"slices"
 	"sync"
 
@@ -30,6 +31,9 @@ type commitRef struct {
 
 const tokenVersion = 1
 
+// nameLike matches all keyspace names, including the internal ones.
+var nameLike = regexp.MustCompile(`^[\w.-]+$`)
+
 // token encodes the reference as a string.
 func (c commitRef) token() string {
 	b := append([]byte{tokenVersion}, c.id[:]...)
@@ -51,7 +55,8 @@ func parseToken(s string) (c commitRef, err *kv.Error) {
 	r := codec.NewReader(b[1+copy(c.id[:], b[1:]):])
 	c.term, c.asOf, c.partition = kv.Term(r.Uvarint()), Timestamp(r.Uvarint()), kv.PartitionID(r.Uvarint())
 	c.keyspace, c.key = string(r.Bytes()), r.Rest()
-	if r.Failed() {
+	// The API also tries unused idempotency keys as tokens, and random ones must not pass.
+	if r.Failed() || !nameLike.MatchString(c.keyspace) {
 		return commitRef{}, bad
 	}
 	return c, nil

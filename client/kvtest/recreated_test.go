@@ -39,12 +39,16 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 		if !ok {
 			t.Fatalf("the response was not lost: %v", err)
 		}
-		a, err := http.Post("http://"+nodes.Target()+"/v1/_outcome?idempotency_key="+lost.Token, "", nil)
-		succeed(t, err)
-		var mistaken struct{ Committed bool }
-		if err := errors.Join(json.NewDecoder(a.Body).Decode(&mistaken), a.Body.Close()); !mistaken.Committed {
-			t.Errorf("with the token as an idempotency key: %s, %v", a.Status, err)
+		askAsKey := func(want int) {
+			a, err := http.Post("http://"+nodes.Target()+"/v1/_outcome?idempotency_key="+lost.Token, "", nil)
+			succeed(t, err)
+			var outcome struct{ Committed bool }
+			succeed(t, errors.Join(json.NewDecoder(a.Body).Decode(&outcome), a.Body.Close()))
+			if a.StatusCode != want || outcome.Committed != (want == http.StatusOK) {
+				t.Errorf("with the token as an idempotency key: %s, %+v", a.Status, outcome)
+			}
 		}
+		askAsKey(http.StatusOK)
 		succeed(t, errorOf(c.Admin().Split(ctx, []byte("b"))))
 		if o, err := other.OutcomeOf(ctx, lost.Token); o != client.Committed {
 			t.Errorf("after a split: %v, %v", o, err)
@@ -55,6 +59,7 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 		}
 		recreate(t, c)
 		wantError(t, "the outcome after a drop", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
+		askAsKey(http.StatusNotFound)
 		splitAndMerge(t, c)
 		wantError(t, "the outcome after a drop and a merge", errorOf(c.OutcomeOf(ctx, lost.Token)), client.ErrNoKeyspace)
 	}

@@ -291,7 +291,7 @@ func (h handlers) Outcome(ctx context.Context, m *apipb.OutcomeRequest) (*apipb.
 	at := p.Version
 	if len(p.Value) == 0 {
 		// A commit token that is passed as the key has no record, although its write may have committed.
-		if at, err = h.delegate.CommitOf(ctx, m.GetIdempotencyKey()); err != nil && !isFinal(err) {
+		if at, err = h.delegate.CommitOf(ctx, m.GetIdempotencyKey()); err != nil && !errors.Is(err, client.ErrInvalid) {
 			return nil, err
 		}
 	}
