@@ -202,6 +202,14 @@ async def test_overlapping_elections_agree_with_the_cluster(node: Cluster, earli
 
 
 @asynchronous
+async def test_election_follows_a_resignation(node: Cluster) -> None:
+    async with connect(node) as db, db.group("f").join("a") as member:
+        old = await member.elect()
+        resigned, new = await asyncio.gather(old.resign(), member.elect())
+        assert (resigned, old.held, new.held) == (True, False, True)
+
+
+@asynchronous
 async def test_waiting_election_blocks_no_other_call(node: Cluster) -> None:
     async with connect(node) as db, db.group("w").join("a") as a, db.group("w").join("b") as b:
         old = await a.elect()

@@ -323,17 +323,22 @@ class Membership:
         if self.lease._inherited:
             raise LeaseLostError("the membership belongs to the parent process: join again")
         end = _deadline(wait)
-        with self._exclusive(end):
+        with self._exclusive(end, settle=True):
             return self._elect(end)
 
     @contextlib.contextmanager
-    def _exclusive(self, end: float) -> Iterator[None]:
+    def _exclusive(self, end: float, settle: bool = False) -> Iterator[None]:
         """Run one election or resignation at a time, because they share one candidacy.
 
         Raise TimeoutError if, after end, an earlier election still waits for another leader.
         """
-        done = self.lease._transport.runtime.event()
+        runtime = self.lease._transport.runtime
+        done = runtime.event()
         while True:
+            # A late withdrawal would end the new leadership. Wait for it before taking the turn,
+            # which a resignation among that work needs.
+            if settle:
+                runtime.settle(self.lease)
             with self._mutex:
                 earlier = self._busy
                 if earlier is None or earlier.is_set():
@@ -354,7 +359,6 @@ class Membership:
 
     def _elect(self, end: float) -> Leadership:
         runtime, queue = self.lease._transport.runtime, self.group._path("candidates", self.name)
-        runtime.settle(self.lease)  # a late withdrawal would end the new leadership
         try:
             token = _take_turn(self.lease, queue, end, self._withdraw)
         except BaseException:
