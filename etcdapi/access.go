@@ -313,7 +313,15 @@ func (s *watchStream) checkWatchers(r *access.Rights) *kv.Error {
 // ended, its code is Unavailable, after which etcd's client authenticates and resumes its watches.
 func (s *watchStream) revoked(err *kv.Error) error {
 	if err.What == kv.EtcdAuthRule {
-		return grpcstatus.Error(codes.Unavailable, err.Message)
+		return sessionEnded{grpcstatus.Error(codes.Unavailable, err.Message)}
 	}
 	return s.server.refusal(err)
 }
+
+// sessionEnded marks the error of a stream whose client will authenticate again.
+type sessionEnded struct{ error }
+
+// policySpread is how long such a stream withholds its error, so that the other nodes learn of the
+// change first. A node that has not would issue or refuse a token by the old password, and etcd's
+// client gives up a watch that it resumes with an invalid token.
+const policySpread = 500 * time.Millisecond

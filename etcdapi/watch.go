@@ -20,9 +20,22 @@ type watchService struct {
 	server *Server
 }
 
-// Watch implements pb.WatchServer. The handler's goroutine is the sender. A second goroutine
-// receives the requests until the stream ends.
+// Watch implements pb.WatchServer.
 func (s *watchService) Watch(g pb.Watch_WatchServer) error {
+	err := s.serve(g)
+	if ended, ok := errors.AsType[sessionEnded](err); ok {
+		select {
+		case <-time.After(policySpread):
+		case <-g.Context().Done():
+		}
+		return ended.error
+	}
+	return err
+}
+
+// serve runs a stream. The handler's goroutine is the sender. A second goroutine receives the
+// requests until the stream ends.
+func (s *watchService) serve(g pb.Watch_WatchServer) error {
 	release, err := s.server.hub.memory.admit(g.Context(), streamBytes)
 	if err != nil {
 		return err
