@@ -55,7 +55,7 @@ func parseToken(s string) (c commitRef, err *kv.Error) {
 	r := codec.NewReader(b[1+copy(c.id[:], b[1:]):])
 	c.term, c.asOf, c.partition = kv.Term(r.Uvarint()), Timestamp(r.Uvarint()), kv.PartitionID(r.Uvarint())
 	c.keyspace, c.key = string(r.Bytes()), r.Rest()
-	// The API also tries unused idempotency keys as tokens, and random ones must not pass.
+	// Check the name too, so that a random idempotency key is rarely mistaken for a token.
 	if r.Failed() || !nameLike.MatchString(c.keyspace) {
 		return commitRef{}, bad
 	}

@@ -322,6 +322,6 @@ func (s *watchStream) revoked(err *kv.Error) error {
 type sessionEnded struct{ error }
 
 // policySpread is how long such a stream withholds its error, so that the other nodes learn of the
-// change first. A node that has not would issue or refuse a token by the old password, and etcd's
-// client gives up a watch that it resumes with an invalid token.
+// change first. A node that still has the old password issues invalid tokens and refuses valid ones,
+// and etcd's client then gives up the watch.
 const policySpread = 500 * time.Millisecond

@@ -58,7 +58,7 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 }
 
 // watchDirectory stops the node if its data directory is taken away (rule S8). Otherwise it would
-// acknowledge writes until it next creates a file, which can take hours.
+// acknowledge writes until it next has to create a log segment or an engine file.
 func (h *Host) watchDirectory(ctx context.Context, r *running) {
 	const checkEvery = time.Second
 	for check := h.dir.PlaceCheck(); sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {

@@ -31,7 +31,7 @@ func (g globals) withTarget() *globals {
 	return &g
 }
 
-// namesKeyspace reports whether a flag, the command use or the target selects a keyspace.
+// namesKeyspace reports whether --keyspace, the "use" command or the target selects a keyspace.
 func (g globals) namesKeyspace() bool {
 	t, _ := target.Parse(g.target) // the attempt to connect reports an error
 	return g.keyspace != "" || t.Keyspace != ""

@@ -53,9 +53,9 @@ func lockDirectory(dir string) (_ lock, err error) {
 
 // fileWasDeleted reports whether the directory has a store, but no process ID in its lock file.
 func (l lock) fileWasDeleted(dir string) bool {
-	_, noStore := os.Stat(filepath.Join(dir, StoreName))
+	_, storeErr := os.Stat(filepath.Join(dir, StoreName))
 	info, err := l.file.Stat()
-	return noStore == nil && err == nil && info.Size() == 0
+	return storeErr == nil && err == nil && info.Size() == 0
 }
 
 func tryLock(f *os.File) error { return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) }
