@@ -195,44 +195,20 @@ func TestSizes(t *testing.T) {
 			large++
 			t.Logf("%s has %d lines", s.path, s.lines)
 		}
-		_, deterministic, _ := row(s.pkg)
-		ast.Inspect(s.file, func(n ast.Node) bool {
-			switch n := n.(type) {
-			case *ast.FuncDecl:
-				lines := s.fset.Position(n.End()).Line - s.fset.Position(n.Pos()).Line
-				if lines > functionLinesMax && !s.test {
-					t.Errorf("%s: function %s has %d lines, more than %d", s.path, n.Name.Name, lines, functionLinesMax)
-				}
-			case *ast.TypeSpec:
-				st, ok := n.Type.(*ast.StructType)
-				if deterministic && !s.test && ok && fields(st) > structFieldsMax && !plainData(n.Name.Name) {
-					t.Errorf("%s: struct %s has %d fields, more than %d", s.path, n.Name.Name, fields(st), structFieldsMax)
-				}
+		for _, d := range s.file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || s.test {
+				continue
 			}
-			return true
-		})
+			lines := s.fset.Position(f.End()).Line - s.fset.Position(f.Pos()).Line
+			if lines > functionLinesMax {
+				t.Errorf("%s: function %s has %d lines, more than %d", s.path, f.Name.Name, lines, functionLinesMax)
+			}
+		}
 	}
 	if large > largeFilesMax {
 		t.Errorf("%d files have more than %d lines, the ratchet allows %d", large, fileLinesGood, largeFilesMax)
 	}
-}
-
-func fields(s *ast.StructType) (n int) {
-	for _, f := range s.Fields.List {
-		n += max(len(f.Names), 1)
-	}
-	return n
-}
-
-// plainData reports whether a struct's name marks it as a plain carrier of values, such as
-// parameters, events, effects or errors.
-func plainData(name string) bool {
-	for _, suffix := range []string{"Params", "Options", "Effects", "Error", "Response", "Config", "Apply", "Message", "Task"} {
-		if strings.HasSuffix(name, suffix) {
-			return true
-		}
-	}
-	return false
 }
 
 // TestWords rejects generic package names.

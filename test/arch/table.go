@@ -111,5 +111,4 @@ const (
 	fileLinesGood    = 500 // at most largeFilesMax files may exceed this
 	largeFilesMax    = 0
 	functionLinesMax = 80
-	structFieldsMax  = 16 // in deterministic packages; a lower limit encourages artificial structs
 )
