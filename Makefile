@@ -171,6 +171,10 @@ GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':
 race: ## run the race detector on the packages that start goroutines; needs a C compiler
 	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
 
+FUZZTIME ?= 20s
+fuzz: ## run every fuzz function for FUZZTIME (default 20s); FUZZ=REGEXP selects some, and ARGS=-test.parallel=1 uses one CPU
+	GO='$(GO)' FUZZTIME='$(FUZZTIME)' test/fuzz.sh $(ARGS)
+
 soak: ## run transactions, then single writes, on real processes under SIGKILL, SIGSTOP and network cuts for KVD_SOAK (default 10m)
 	KVD_SOAK=$${KVD_SOAK:-10m} $(GO) test -timeout 0 -count=1 -v -run '^TestSoak' ./test/chaos
 
@@ -291,10 +295,10 @@ else
 endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
-NIGHTLY = scenarios sim interleavings churn soak soak-engine conformance mistakes \
+NIGHTLY = scenarios sim interleavings churn soak soak-engine conformance mistakes fuzz \
 	differential test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
-nightly: ## run etcd's suite, other users of etcd, the planted bugs, and every checker on fresh seeds; DURATION and SEEDS apply to each
+nightly: ## run etcd's suite, other users of etcd, the planted bugs, the fuzz functions, and every checker on fresh seeds; DURATION and SEEDS apply to each
 	KVD_SOAK=$(DURATION) $(MAKE) --keep-going $(NIGHTLY) SEED=$(SEED)
 
 clean:

@@ -11,7 +11,7 @@ permissions:
 jobs:
   nightly:
     runs-on: ubuntu-latest
-    timeout-minutes: 300
+    timeout-minutes: 340
     # ci.yml gives the reasons for this container and checkout.
     container:
       image: golang:1.26-bookworm
