@@ -21,6 +21,9 @@ const SecondRelease = "0368116c188b4dbe422bea1996f5d61f1f876489"
 // ThirdRelease is the commit of the third release, which speaks cluster version 9.
 const ThirdRelease = "608f5775e3cf262ca4e4570b9edb83674f0de7ac"
 
+// FourthRelease is the commit of the fourth release, which speaks cluster version 10.
+const FourthRelease = "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"
+
 const modulePath = "github.com/kvd-db/kvd"
 
 // BuildReleased builds the binaries of a released commit. It gets the source from ReleasedSource.

@@ -27,20 +27,23 @@ var retainAll = []string{"--retention", "87600h"}
 // TestBackupOfReleaseIsRestoredAndContinued restores a release's full backup and log. This tree's
 // follower then continues the log, and both the new end and the old points must be restorable.
 func TestBackupOfReleaseIsRestoredAndContinued(t *testing.T) {
-	t.Parallel()
-	c, etcd := newNode(t, third, retainAll...)
-	must(t, unpack(third.file("backup.tar.gz"), c.Dir))
+	eachReleaseFrom(t, third, restoreAndContinue)
+}
+
+func restoreAndContinue(t *testing.T, r release) {
+	c, etcd := newNode(t, r, retainAll...)
+	must(t, unpack(r.file("backup.tar.gz"), c.Dir))
 	dir := filepath.Join(c.Dir, destination)
 	restores := func(name, answers string, args ...string) {
 		t.Run(name, func(t *testing.T) {
-			fresh, etcd := newNode(t, third)
+			fresh, etcd := newNode(t, r)
 			fresh.Restart(t)
 			fresh.WaitHealthy(t)
 			fresh.MustCLI(t, append([]string{"restore", dir, "--revisions", "exact"}, args...)...)
 			checkAnswers(t, fresh, etcd, answers)
 		})
 	}
-	restores("as released", third.file("backup.txt"))
+	restores("as released", r.file("backup.txt"))
 	before := intervals(t, c)
 
 	c.Restart(t)
@@ -56,7 +59,7 @@ func TestBackupOfReleaseIsRestoredAndContinued(t *testing.T) {
 	newest := filepath.Join(t.TempDir(), "newest.txt")
 	saveAnswers(t, c, etcd, newest, backupQuestions...)
 	restores("at the new end", newest)
-	restores("at the old end", third.file("backup.txt"), "--at", before[0].To)
+	restores("at the old end", r.file("backup.txt"), "--at", before[0].To)
 }
 
 // backupQuestions omit versions, which a restore changes.
@@ -81,6 +84,9 @@ func TestWriteBackup(t *testing.T) {
 	defer os.RemoveAll(dir)
 	follower := follow(t, c, dir)
 	awaitRestorable(t, c)
+	if r.version >= fourth.version { // the log continues across a merge
+		c.MustCLI(t, "merge", "m")
+	}
 	change(t, c, etcd, 1)
 	awaitRestorable(t, c)
 	child.Stop(cluster.Patience, follower)

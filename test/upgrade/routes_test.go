@@ -18,13 +18,17 @@ import (
 // TestReleasedRoutesRemain compares the OpenAPI file with that of a release. Package test/httpapi
 // checks that the server follows the file.
 func TestReleasedRoutesRemain(t *testing.T) {
-	text, err := os.ReadFile(filepath.Join(cluster.ReleasedSource(t, third.commit), "proto/apipb/openapi.json"))
+	eachReleaseFrom(t, third, compareRoutes)
+}
+
+func compareRoutes(t *testing.T, r release) {
+	text, err := os.ReadFile(filepath.Join(cluster.ReleasedSource(t, r.commit), "proto/apipb/openapi.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	released := flatten(t, string(text))
 	for _, change := range breakingChanges(released, flatten(t, apipb.OpenAPI)) {
-		t.Errorf("breaks programs written for %s: %s", third.name(), change)
+		t.Errorf("breaks programs written for %s: %s", r.name(), change)
 	}
 	for _, planted := range [][2]string{
 		{`/counters/`, `/sums/`},

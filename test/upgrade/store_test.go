@@ -73,6 +73,9 @@ func openStore(t *testing.T, r release) {
 	if r.version >= second.version {
 		checkExpiry(t, c, etcd)
 	}
+	if r.version >= fourth.version {
+		checkVersion10(t, c)
+	}
 }
 
 // newNode prepares a cluster of one node, with an etcd port if the release can serve one.
@@ -88,7 +91,8 @@ func newNode(t *testing.T, r release, flags ...string) (*cluster.Cluster, *grpc.
 var volatile = regexp.MustCompile(`,"(left_ms|used)":[\w.]+`)
 
 // ask returns the questions with their answers. "etcd REVISION" reads the revisioned keyspace, and
-// "etcd-state" describes it. Every other question is a command of kvcli.
+// "etcd-state" describes it. "expires KEY" returns the expiry time of a key in the keyspace
+// "expiring". Every other question is a command of kvcli.
 func ask(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, questions []string) string {
 	t.Helper()
 	var b strings.Builder
@@ -96,6 +100,10 @@ func ask(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface, questi
 		fmt.Fprintf(&b, "$ %s\n", q)
 		if revision, ok := strings.CutPrefix(q, "etcd "); ok {
 			b.WriteString(readRevision(t, etcd, revision))
+		} else if key, ok := strings.CutPrefix(q, "expires "); ok {
+			at, expires, err := c.Client(t).In("expiring").ExpiresAt(t.Context(), []byte(key))
+			must(t, err)
+			fmt.Fprintln(&b, expires, at.UTC())
 		} else if q == "etcd-state" {
 			b.WriteString(describeEtcd(t, etcd))
 		} else {
@@ -146,9 +154,14 @@ func checkExpiry(t *testing.T, c *cluster.Cluster, etcd grpc.ClientConnInterface
 	if left := readRevision(t, etcd, "newest"); strings.Contains(left, "leased") || !strings.Contains(left, "k1=") {
 		t.Errorf("after the lease was revoked:\n%s", left)
 	}
+	awaitExpiry(t, c, "short")
+}
+
+// awaitExpiry waits until a key of the keyspace "expiring" is gone.
+func awaitExpiry(t *testing.T, c *cluster.Cluster, key string) {
 	expiring := c.Client(t).In("expiring")
-	c.Eventually(t, "the key with a short TTL expires", func() error {
-		p, err := expiring.Get(t.Context(), []byte("short"))
+	c.Eventually(t, "the key "+key+" expires", func() error {
+		p, err := expiring.Get(t.Context(), []byte(key))
 		if errors.Is(err, client.ErrNotFound) || err == nil && p.Version.UnixMillis() > time.Now().UnixMilli() {
 			return nil // a machine whose clock is behind that of the store cannot see it expire
 		}
@@ -182,7 +195,14 @@ func TestWriteStore(t *testing.T) {
 	if r.version >= third.version {
 		questions = append(questions, writeVersion9(t, c, etcd)...)
 	}
+	if r.version >= fourth.version {
+		questions = append(questions, writeMerged(t, c, "merged-before-restart")...)
+	}
 	questions = append(questions, writeKeys(t, c)...)
+	if r.version >= fourth.version {
+		questions = append(questions, writeMerged(t, c, "merged")...)
+		questions = append(questions, writeRenewals(t, c)...)
+	}
 	if r.version >= second.version { // and this is in the log alone
 		putRevisioned(t, etcd, &pb.PutRequest{Key: []byte("last"), Value: []byte("in the log")})
 		c.MustCLI(t, "split", "t")

@@ -21,12 +21,15 @@ import (
 // TestDirectoryTakenOverFromEtcdOpensWhole starts kvd etcd on a directory that a release took over
 // and then wrote to. etcd's older files must not be imported again, and may be deleted.
 func TestDirectoryTakenOverFromEtcdOpensWhole(t *testing.T) {
-	t.Parallel()
+	eachReleaseFrom(t, third, openTakenOver)
+}
+
+func openTakenOver(t *testing.T, r release) {
 	c, conn := newEtcdMember(t)
-	must(t, unpack(third.file("takeover.tar.gz"), c.Nodes[0].Data))
+	must(t, unpack(r.file("takeover.tar.gz"), c.Nodes[0].Data))
 	for range 2 {
 		c.Restart(t)
-		checkAnswers(t, c, signIn(t, c, conn), third.file("takeover.txt"))
+		checkAnswers(t, c, signIn(t, c, conn), r.file("takeover.txt"))
 		if _, err := pb.NewKVClient(conn).Range(t.Context(), &pb.RangeRequest{Key: []byte("k1")}); !errors.Is(err, rpctypes.ErrGRPCUserEmpty) {
 			t.Errorf("a read without a user: %v", err)
 		}
@@ -37,7 +40,7 @@ func TestDirectoryTakenOverFromEtcdOpensWhole(t *testing.T) {
 }
 
 // TestWriteTakeover has a release take over a directory of the etcd that is in PATH. The directory
-// for 608f577 is from etcd 3.4.16.
+// for 608f577 is from etcd 3.4.16, and that for b37721a from etcd 3.4.23.
 func TestWriteTakeover(t *testing.T) {
 	r := releaseToWrite(t, third)
 	c, conn := newEtcdMember(t)

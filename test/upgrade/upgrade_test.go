@@ -25,16 +25,20 @@ var (
 	first  = release{cluster.FirstRelease, 7}
 	second = release{cluster.SecondRelease, 8}
 	third  = release{cluster.ThirdRelease, 9}
+	fourth = release{cluster.FourthRelease, 10}
 
-	releases = []release{first, second, third}
+	releases = []release{first, second, third, fourth}
 )
 
 func (r release) name() string { return r.commit[:7] }
 
 // eachRelease runs a parallel subtest for every release.
-func eachRelease(t *testing.T, test func(*testing.T, release)) {
+func eachRelease(t *testing.T, test func(*testing.T, release)) { eachReleaseFrom(t, first, test) }
+
+// eachReleaseFrom runs a parallel subtest for oldest and for every later release.
+func eachReleaseFrom(t *testing.T, oldest release, test func(*testing.T, release)) {
 	t.Parallel()
-	for _, r := range releases {
+	for _, r := range releases[slices.Index(releases, oldest):] {
 		t.Run(r.name(), func(t *testing.T) {
 			t.Parallel()
 			test(t, r)
@@ -44,19 +48,21 @@ func eachRelease(t *testing.T, test func(*testing.T, release)) {
 
 // TestUpgradeOneByOne takes three nodes of a release to this program, back, and there again, while
 // clients of both work: nothing fails but what can be retried, and no history is wrong. The version rises
-// only when all nodes have come, and there is no way back then.
+// only when all nodes have come, and there is no way back then. A release that speaks the newest
+// version can always return.
 func TestUpgradeOneByOne(t *testing.T) {
 	eachRelease(t, func(t *testing.T, r release) { upgradeOneByOne(t, r, cluster.New(t, 3)) })
 }
 
 // TestUpgradeEtcdMembersOneByOne does the same with nodes that run as kvd etcd.
 func TestUpgradeEtcdMembersOneByOne(t *testing.T) {
-	t.Parallel()
-	c := cluster.New(t, 3)
-	for _, n := range c.Nodes {
-		n.AsEtcd = true
-	}
-	upgradeOneByOne(t, third, c)
+	eachReleaseFrom(t, third, func(t *testing.T, r release) {
+		c := cluster.New(t, 3)
+		for _, n := range c.Nodes {
+			n.AsEtcd = true
+		}
+		upgradeOneByOne(t, r, c)
+	})
 }
 
 func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
@@ -74,20 +80,25 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 		}
 	}
 
+	behind := r.version < kv.VersionNewest
 	run(c.Binaries.KVD, c.Nodes[:2]...)
 	for _, leader := range []*cluster.Node{c.Nodes[2], c.Nodes[0]} { // of the release, of this tree
 		lead(t, c, leader, "(system)", "etcd")
 		revisioned.progress()
-		keepsVersion(t, c, r.version)
-	}
-	c.Eventually(t, "status names the node that holds the version back", func() error {
-		s, err := c.Status(t)
-		if want := fmt.Sprintf("supports it: %d;", c.Nodes[2].ID); err == nil && !strings.Contains(s.Upgrade, want) {
-			lead(t, c, c.Nodes[0], "(system)") // a release knows of no later version
-			err = fmt.Errorf("it says %q", s.Upgrade)
+		if behind {
+			keepsVersion(t, c, r.version)
 		}
-		return err
-	})
+	}
+	if behind {
+		c.Eventually(t, "status names the node that holds the version back", func() error {
+			s, err := c.Status(t)
+			if want := fmt.Sprintf("supports it: %d;", c.Nodes[2].ID); err == nil && !strings.Contains(s.Upgrade, want) {
+				lead(t, c, c.Nodes[0], "(system)") // a release knows of no later version
+				err = fmt.Errorf("it says %q", s.Upgrade)
+			}
+			return err
+		})
+	}
 	run(released.KVD, c.Nodes[:2]...)
 	run(c.Binaries.KVD, c.Nodes...)
 	reachesVersion(t, c, kv.VersionNewest)
@@ -99,6 +110,11 @@ func upgradeOneByOne(t *testing.T, r release, c *cluster.Cluster) {
 	c.Check(t)
 
 	last := c.Nodes[0]
+	if !behind {
+		replace(t, c, last, released.KVD)
+		c.Check(t)
+		return
+	}
 	last.Stop(t)
 	last.KVD = released.KVD
 	last.Launch(t)

@@ -34,6 +34,7 @@ var releases = []release{
 	{commit: "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a", list: "docs/api-changes.txt"},
 	{commit: "0368116c188b4dbe422bea1996f5d61f1f876489"},
 	{commit: "608f5775e3cf262ca4e4570b9edb83674f0de7ac"},
+	{commit: "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"},
 }
 
 // expected matches the changes that every release may make.
