@@ -1,8 +1,10 @@
 package invariant
 
-// Mutants of the age order, claims and add locks (rules F7 and F9 to F15).
+// Mutants of the age order, claims and add locks (rules A7, F7 and F9 to F15).
 const (
 	YoungerPasses          Mutant = "YoungerPasses"          // a request passes an older waiter that it conflicts with
+	TieUnbroken            Mutant = "TieUnbroken"            // of two attempts with equal ages, neither wounds the other
+	TieQueuedByArrival     Mutant = "TieQueuedByArrival"     // attempts with equal ages wait in the order of their arrival
 	ClaimNeverYields       Mutant = "ClaimNeverYields"       // an older request waits for a younger claim
 	SpansUnclaimed         Mutant = "SpansUnclaimed"         // a protected read does not claim its ranges
 	AdditionsExclude       Mutant = "AdditionsExclude"       // additions take exclusive locks

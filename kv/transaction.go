@@ -4,7 +4,8 @@ import "bytes"
 
 // Age is the priority of a transaction in wound-wait deadlock prevention: an older transaction
 // aborts (wounds) a younger one that holds a lock it needs, and a younger one waits. An age is
-// unique, is fixed at the first attempt, and is kept across retries (rule A7).
+// fixed at the first attempt, and is kept across retries. Copies of one request may share it, so
+// leaders break ties by the Attempt (rule A7).
 //
 // It consists of 8 bytes of time, big-endian, and 8 random bytes, so a smaller age is older. The
 // zero Age compares as the youngest. A leader gives a commit without an age that of a new transaction.

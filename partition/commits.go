@@ -216,9 +216,8 @@ func (c *commit) awaited(waiter *intent) {
 	if c.phase == phasePreparing && slices.ContainsFunc(waiter.guard.Latches, adds) && c.blocked() {
 		return
 	}
-	id, age := waiter.owner.transaction(), waiter.guard.Age
-	if age.OlderThan(c.guard.Age) && c.phase == phasePreparing {
-		c.in.abort(c, c.in.wounded(c, id))
+	if waiter.guard.OlderThan(&c.guard) && c.phase == phasePreparing {
+		c.in.abort(c, c.in.wounded(c, waiter.owner.transaction()))
 	} else if c.phase >= phaseQueued {
 		c.coordination.handOn()
 	}

@@ -58,7 +58,11 @@ func (ds *distributed) admit(id RequestID, req *kv.Request) bool {
 	return true
 }
 
-func (ds *distributed) coordinate(c *commit) coordination { return ds.coordinator.begin(c) }
+func (ds *distributed) coordinate(c *commit) coordination {
+	o := ds.coordinator.begin(c)
+	c.guard.Attempt = &o.attempt
+	return o
+}
 
 func (ds *distributed) readLocked(r *read, id RequestID) (waits bool) {
 	return ds.lockedReads.readLocked(r, id)

@@ -248,11 +248,11 @@ func (p *prepared) awaited(waiter *intent) {
 			p.in.sink.Hasten(p.in.partition)
 		}
 	}
-	p.in.queryAnchor(p, pushKind(p, waiter.guard.Age))
+	p.in.queryAnchor(p, pushKind(p, &waiter.guard))
 }
 
-func pushKind(h *prepared, waiter kv.Age) kv.AskKind {
-	if waiter.OlderThan(h.Age) {
+func pushKind(h *prepared, waiter *txn.Guard) kv.AskKind {
+	if waiter.OlderThan(&h.guard) {
 		return kv.AskWound
 	}
 	return kv.AskQuery
@@ -312,7 +312,7 @@ func (p *prepared) retry(_ int) {
 		return
 	}
 	p.in.table.Waiters(&p.guard, func(oldest *txn.Guard) bool {
-		p.in.queryAnchor(p, pushKind(p, oldest.Age))
+		p.in.queryAnchor(p, pushKind(p, oldest))
 		return false
 	})
 }

@@ -143,7 +143,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	if q.Ahead && q.Age.IsZero() {
 		p.Age = ageAt(q.AsOf, q.ID)
 	}
-	p.guard.Age, p.alone = p.Age, pa.aloneCommit(q)
+	p.guard.Age, p.guard.Attempt, p.alone = p.Age, &p.Attempt, pa.aloneCommit(q)
 	p.takeAddLocks()
 	switch {
 	case pa.admitted > 0 && pa.admitted+p.declared.bytes > pa.opts.CommitBytesMax:

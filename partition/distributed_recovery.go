@@ -181,7 +181,7 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.Restored
 			p.anchorQuery.at = p.arrived.at
 			// p.oldest remains 0, because the read timestamp is unknown and may be arbitrarily old.
 			p.owner = p
-			p.guard.Owner = &p.intent
+			p.guard.Owner, p.guard.Age, p.guard.Attempt = &p.intent, p.Age, &p.Attempt
 			pa.add(p)
 		}
 		x := txn.Latch{Span: kv.Span{Start: k.Key}, Mode: txn.Exclusive}

@@ -54,6 +54,7 @@ func (in *intents) passes(x *intent) bool {
 		}
 		other := g.Owner.(*intent).owner
 		if k, ok := other.(*claim); ok {
+			// A claim also yields to its own age, which is that of every copy of its commit.
 			if !g.Age.OlderThan(x.guard.Age) {
 				k.end()
 				continue

@@ -25,6 +25,7 @@ func TestContention(t *testing.T) {
 		{"live-additions", 0, []string{"folds"}},
 		{"live-wide", 0, []string{"folds"}},
 		{"live-claims", 0, []string{"transaction again"}},
+		{"live-ties", 0, []string{"commit conflict"}},
 		{"live-scans", 0, []string{"protected reads"}},
 	} {
 		t.Run(x.scenario, func(t *testing.T) {

@@ -22,8 +22,11 @@ func progressScenarios() []*Scenario {
 	claims := contended("live-claims", "read-modify-writes that claim hot keys in any order", time.Second, Share{"claimer", 16})
 	claims.Duration = 2 * time.Second
 
+	ties := contended("live-ties", "commits of equal age that lock hot keys in any order", time.Second, Share{"tied", 6})
+	ties.Duration = 2 * time.Second
+
 	return []*Scenario{
-		turns, additions, scans, claims,
+		turns, additions, scans, claims, ties,
 		contended("live-wide", "a commit that overwrites all hot keys while others keep adding to them", 100*time.Millisecond, Share{"hot", 23}, Share{"wide", 1}),
 	}
 }
@@ -118,6 +121,36 @@ func claimHotKeys(c *client, then func()) {
 	}}, then)
 }
 
+// commitTied writes hot keys with the age that all clients share, as copies of one request do (rule
+// A7). It may lose a conflict, but must end within Limits.Wait. The keys beside the hot ones let it wait
+// for a reservation as well as for a lock.
+func commitTied(c *client, then func()) {
+	w := c.w
+	x := change{age: kv.Age{1}}
+	for _, p := range w.rng.Perm(w.cfg.Partitions)[:1+w.rng.IntN(w.cfg.Partitions)] {
+		for _, i := range w.rng.Perm(3)[:1+w.rng.IntN(2)] {
+			x.writes = append(x.writes, kv.Write{Kind: kv.WritePut, Key: w.key(p, "hot", i), Value: w.value()})
+		}
+	}
+	limit, over := ns(w.cfg.Limits.Wait), false
+	w.after(limit, func() {
+		if !over {
+			w.violate("transactions progress", "", "without any fault, a commit among others of its age has waited for %d ms", limit/ms)
+		}
+	})
+	commit := func(kv.Timestamp) {
+		c.commit(x, func(*check.Op) {
+			over = true
+			then()
+		})
+	}
+	if w.rng.IntN(4) == 0 {
+		c.claim(x.writes[0].Key, nil, x.age, commit)
+		return
+	}
+	commit(0)
+}
+
 // insertBesideHotKeys puts or deletes a key in the spans of slowScan. Its commit has no age.
 func insertBesideHotKeys(c *client, then func()) {
 	key := c.w.key(c.somePartition(), "hot", 1+c.someKey())
@@ -142,6 +175,8 @@ func progressMutants() []MutantCase {
 	return []MutantCase{
 		{Mutant: invariant.YoungerPasses, Scenarios: []string{"live-wide"}, Seeds: 3},
 		{Mutant: invariant.ClaimNeverYields, Scenarios: []string{"live-claims"}, Seeds: 3},
+		{Mutant: invariant.TieUnbroken, Scenarios: []string{"live-ties"}, Seeds: 3},
+		{Mutant: invariant.TieQueuedByArrival, Scenarios: []string{"live-ties"}, Seeds: 3},
 		{Mutant: invariant.SpansUnclaimed, Scenarios: []string{"live-scans"}, Seeds: 3},
 		{Mutant: invariant.AdditionsExclude, Scenarios: []string{"live-additions"}, Seeds: 3},
 	}

@@ -77,6 +77,7 @@ var workloads = map[string]workload{
 	"hot":       addToHotKeys,
 	"wide":      overwriteHotKeys,
 	"claimer":   claimHotKeys,
+	"tied":      commitTied,
 	"insert":    insertBesideHotKeys,
 	"slow-scan": slowScan,
 

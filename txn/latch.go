@@ -174,6 +174,9 @@ type Guard struct {
 	Owner   any
 	Latches []Latch // each key at most once, in key order
 	Age     kv.Age  // orders the guards that wait; zero is the youngest
+	// Attempt orders guards of equal age. It is nil if the guard's locks, if any, never wait for
+	// another partition. Like Age, it must not change once NextGranted has returned the guard.
+	Attempt *kv.Attempt
 
 	state    state
 	reserves bool     // the latches are listed as reservations

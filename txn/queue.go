@@ -1,20 +1,6 @@
 package txn
 
-import (
-	"cmp"
-	"slices"
-)
-
-// byAge orders guards from the oldest to the youngest, and those of equal age by arrival (rule F7).
-func byAge(a, b *Guard) int {
-	switch {
-	case a.Age.OlderThan(b.Age):
-		return -1
-	case b.Age.OlderThan(a.Age):
-		return 1
-	}
-	return cmp.Compare(a.arrival, b.arrival)
-}
+import "slices"
 
 // reservations lists the latches of guards that have had to wait, ordered by byAge. A reservation
 // keeps younger guards from passing, also on keys that are free.

@@ -26,7 +26,7 @@ func TestAPI(t *testing.T) {
 		"Contention": contention, "Watches": watches, "Leases": leases, "Locks": locks, "Groups": groups, "Grants": grants, "Revocation": revocation,
 		"LeaseOwners": leaseOwners, "UnknownCallers": unknownCallers, "Quota": quota, "GRPC": overGRPC,
 		"BlankArguments": blankArguments, "KeySpellings": keySpellings, "MalformedKeepsKey": malformedKeepsKey, "KeyspaceIDs": keyspaceIDs, "Releases": releases,
-		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens,
+		"RetryOverHTTP": retryOverHTTP, "RetryOverGRPC": retryOverGRPC, "RetryTokens": retryTokens, "EqualAges": equalAges,
 		"BoundsAndClaims": boundsAndClaims, "Catalog": catalog, "PrintedForms": printedForms,
 		"Placeholders": placeholders, "WeakETags": weakETags, "Readiness": readiness, "BothProtocols": bothProtocols,
 	}

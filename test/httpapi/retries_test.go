@@ -10,6 +10,8 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
@@ -108,4 +110,51 @@ func retryTokens(admin caller) {
 	}
 	s.equal(s.must("POST", "shop/commit", once(token)).text, s.must("POST", "shop/commit", once("")).text)
 	s.equal(s.must("GET", "shop/keys/retry/own", "").text, 1)
+}
+
+// equalAges sends commits with one retry token to all nodes at once. Their writes form cycles over
+// three partitions, so each can hold a lock that another needs. A deadlock would end in a timeout.
+func equalAges(s caller) {
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "tied", client.ByRange([]byte("b"), []byte("c"))))
+	for i, p := range result[[]kv.PartitionInfo](s)(s.admin.In("tied").Admin().Partitions(s.ctx)) {
+		s.cluster.Eventually(s, "a leader on each node", func() error {
+			return s.admin.Admin().MoveLeader(s.ctx, p.Descriptor.Partition, kv.NodeID(1+i))
+		})
+	}
+	// Leaders give up on a waiting commit after 20 seconds, which would hide a deadlock.
+	const path = "tied/commit?timeout=18s"
+	applied := map[string]bool{}
+	for round := range 16 {
+		read := s.must("POST", "tied/read", `{"keys":[{"key":"a"}],"for_update":true}`)
+		copies := round%4 == 0 // of one request; otherwise only the token is shared
+		var replies []func() reply
+		for i := range 12 {
+			pair, headers := []string{"ab", "ba", "bc", "cb", "ca", "ac"}[round%3*2+i%2], []string(nil)
+			if copies {
+				pair, headers = "ab", []string{"Idempotency-Key", fmt.Sprint("tied-", round)}
+			}
+			body := fmt.Sprintf(`{%s"retry_token":%q,"writes":[{"key":%q,"value":""},{"key":%q,"value":""},{"key":"%[3]s/n","add":"1"}]}`,
+				read.state(), read.get("retry_token"), pair[:1], pair[1:])
+			replies = append(replies, s.later("POST", path, body, headers...))
+		}
+		outcomes := map[string]bool{}
+		for _, wait := range replies {
+			r := wait()
+			if outcomes[r.get("timestamp")] = true; r.StatusCode == http.StatusOK {
+				applied[r.get("timestamp")] = true
+			} else {
+				s.ok(r.is(http.StatusConflict))
+			}
+		}
+		if copies {
+			s.equal(len(outcomes), 1)
+		}
+	}
+	var sum int64
+	for _, key := range []string{"a/n", "b/n", "c/n"} {
+		n, _, err := s.admin.In("tied").Add(s.ctx, []byte(key), 0)
+		s.ok(err)
+		sum += n
+	}
+	s.equal([]any{sum, sum > 0}, []any{len(applied), true})
 }
