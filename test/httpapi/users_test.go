@@ -114,7 +114,34 @@ func unknownCallers(admin caller) {
 func quota(s caller) {
 	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "small", client.ByRange()))
 	s.must("PUT", "small/keys/a", strings.Repeat("v", 64<<10))
+	add := func(key string) reply { return s.send("POST", "small/counters/n", "", "Idempotency-Key", "quota-"+key) }
+	applied := add("applied")
+	s.ok(applied.is(http.StatusOK))
+
 	s.ok(s.admin.Admin().SetQuota(s.ctx, "small", 32<<10))
 	s.cluster.Eventually(s, "the quota", func() error { return s.send("PUT", "small/keys/b", "1").is(http.StatusInsufficientStorage) })
+	s.equal(add("applied").text, applied.text)
+	s.ok(add("refused").is(http.StatusInsufficientStorage))
+	s.ok(add("abandoned").is(http.StatusInsufficientStorage))
+	s.equal(s.must("POST", "_outcome?idempotency_key=quota-abandoned", "").get("committed"), false)
 	s.must("DELETE", "small/keys/a", "", "Idempotency-Key", "quota")
+
+	// The refusal has left its key unused, and the request is then applied only once.
+	s.ok(s.admin.Admin().SetQuota(s.ctx, "small", 0))
+	for range s.nodes {
+		s.cluster.Eventually(s, "the refused write", func() error { return add("refused").is(http.StatusOK) })
+	}
+	s.cluster.Eventually(s, "the abandoned write", func() error { return add("abandoned").is(http.StatusConflict) })
+	s.equal(s.must("GET", "small/keys/n", "").text, 2)
+}
+
+// droppedKeepsKey writes through a node that still remembers a dropped keyspace.
+func droppedKeepsKey(s caller) {
+	s = s.only(s.nodes[0])
+	s.ok(s.admin.Admin().CreateKeyspace(s.ctx, "brief", client.ByRange()))
+	s.must("PUT", "brief/keys/a", "", "Idempotency-Key", "brief-1")
+	s.ok(s.admin.Admin().DropKeyspace(s.ctx, "brief"))
+	s.fails("404 not_found", "PUT", "brief/keys/a", "", "Idempotency-Key", "brief-2")
+	s.cluster.Eventually(s, "the name", func() error { return s.admin.Admin().CreateKeyspace(s.ctx, "brief", client.ByRange()) })
+	s.must("PUT", "brief/keys/a", "", "Idempotency-Key", "brief-2")
 }

@@ -176,7 +176,7 @@ func (t *transaction) runOnce(ctx context.Context) (client.Timestamp, error) {
 		return at, nil
 	case errors.Is(failure, client.ErrAmbiguous):
 		return 0, kv.AsError(failure) // without the token, whose anchor may be the record
-	case !isFinal(failure) || t.neverSucceeds(failure):
+	case !isFinal(failure) || awaitsOperator(failure) || t.neverSucceeds(failure):
 		return t.refuse(ctx, failure)
 	}
 	p, err := r.settle(ctx)
@@ -259,6 +259,14 @@ func (t *transaction) neverSucceeds(failure error) bool {
 		return !slices.ContainsFunc(m.Writes, func(w *apipb.Write) bool { return w.GetDeleteRange() != nil })
 	}
 	return false
+}
+
+// awaitsOperator reports whether a request lacks space or its keyspace. The caller may repeat it once
+// that is remedied, so the idempotency key stays unused. Seals would also let a user whose quota is
+// full keep adding records, which no quota counts.
+func awaitsOperator(failure error) bool {
+	kind := kv.KindOf(failure)
+	return kind == kv.DiskFull || kind == kv.NotFound
 }
 
 // isFinal reports whether an error tells the caller not to repeat the same request.
