@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -63,6 +64,9 @@ func Open(ctx context.Context, target string, opts ...Option) (*Client, error) {
 	dialer, err := s.dialer()
 	if err != nil {
 		return nil, typed(err)
+	}
+	if t.warning != "" && dialer == nil {
+		cmp.Or(s.log, slog.Default()).Warn(t.warning)
 	}
 	config := router.Config{Seeds: t.seeds, Certs: dialer, Log: s.log, Locality: s.locality, FarFrom: s.farFrom}
 	switch {

@@ -15,6 +15,7 @@ const KeyspaceDefault = "default"
 type parsedTarget struct {
 	seeds    []string
 	keyspace string
+	warning  string // applies unless an option turns TLS on
 	settings
 }
 
@@ -26,6 +27,9 @@ func parseTarget(s string) (parsedTarget, *kv.Error) {
 	p := parsedTarget{seeds: t.Addresses, keyspace: cmp.Or(t.Keyspace, KeyspaceDefault)}
 	if t.SystemTLS {
 		p.tls = &tls.Config{MinVersion: tls.VersionTLS13}
+	}
+	if t.EmptyTLS {
+		p.warning = target.EmptyTLSWarning
 	}
 	if t.Certs != "" {
 		p.certs = &t.Certs

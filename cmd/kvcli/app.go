@@ -104,6 +104,9 @@ func (a *app) open(ctx context.Context, g *globals) (store.Store, error) {
 		if err := g.login.check(); err != nil {
 			return nil, err
 		}
+		if err := a.checkEncryption(g); err != nil {
+			return nil, err
+		}
 		a.close()
 		s, err := a.connect(ctx, g.target, store.Options{ClusterID: g.clusterID, Certs: g.certs, User: g.login.user, Token: g.login.token, TokenFile: g.login.file, Log: a.logger(g), Traced: a.traced || a.mode != modeOnce})
 		if kv.KindOf(err) == kv.Unavailable && g.target == kv.AddressDefault {

@@ -20,10 +20,14 @@ type Target struct {
 	Addresses []string
 	Keyspace  string
 	SystemTLS bool // verify the nodes with the system's root certificates
+	EmptyTLS  bool // tls has no value, which means off but may come from an unset variable
 	Certs     string
 	TokenFile string
 	Cluster   uint64
 }
+
+// EmptyTLSWarning is the warning for a connection that Target.EmptyTLS leaves without TLS.
+const EmptyTLSWarning = "the target's option tls is empty, so the connection is not encrypted: write tls=system or tls=off"
 
 // token matches the tokens that kvd issues.
 var token = regexp.MustCompile(`kvd_[0-9a-f]{64}`)
@@ -88,6 +92,7 @@ func (t Target) withOptions(query string) (Target, *kv.Error) {
 		}
 	}
 	tls := options.Get("tls")
+	t.EmptyTLS = tls == "" && options.Has("tls")
 	t.SystemTLS, t.Certs, t.TokenFile = tls == "system", options.Get("certs"), options.Get("token_file")
 	switch {
 	case tls != "" && t.Certs != "":
