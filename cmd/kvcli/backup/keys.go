@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -39,7 +40,7 @@ func parseKeys(recipients, identities []string) (k keyring, _ error) {
 	for _, text := range recipients {
 		parsed, err := age.ParseRecipients(strings.NewReader(text))
 		if err != nil {
-			return k, kv.Errorf(kv.Invalid, "--encrypt-to needs an age public key, which begins with age1: create one with kvcli backup keygen FILE")
+			return k, kv.Errorf(kv.Invalid, "--encrypt-to needs an age public key, %s: create one with kvcli backup keygen FILE", recipientProblem(text))
 		}
 		for _, r := range parsed {
 			k.recipients, names = append(k.recipients, r), append(names, fmt.Sprint(r))
@@ -48,7 +49,7 @@ func parseKeys(recipients, identities []string) (k keyring, _ error) {
 	for _, text := range identities {
 		parsed, err := age.ParseIdentities(strings.NewReader(text))
 		if err != nil {
-			return k, kv.Errorf(kv.Invalid, "--identity needs a file with an age private key, which begins with AGE-SECRET-KEY-")
+			return k, kv.Errorf(kv.Invalid, "--identity needs a file with an age private key, which begins with AGE-SECRET-KEY-%s", identityProblem(text))
 		}
 		k.identities = append(k.identities, parsed...)
 	}
@@ -62,6 +63,38 @@ func parseKeys(recipients, identities []string) (k keyring, _ error) {
 		return k, kv.Errorf(kv.Invalid, "the keys of --encrypt-to cannot be combined: %v", err)
 	}
 	return k, nil
+}
+
+// pluginRecipient matches age1NAME1DATA. The data of a key never contains the digit 1, and the name
+// is short, which tells it from most mistyped keys.
+var pluginRecipient = regexp.MustCompile(`^age1[a-z0-9.+_-]{1,16}1`)
+
+// recipientProblem says why a public key could not be parsed.
+func recipientProblem(text string) string {
+	switch {
+	case strings.HasPrefix(text, "ssh-"):
+		return "and SSH keys are not supported"
+	case pluginRecipient.MatchString(text) && !strings.HasPrefix(text, "age1pq1"):
+		return "and keys of hardware tokens and other age plugins are not supported"
+	case strings.HasPrefix(text, "age1"):
+		return "and this one is incomplete or mistyped"
+	}
+	return "which begins with age1"
+}
+
+// identityProblem says why a private key could not be parsed, if it is of a known kind.
+func identityProblem(text string) string {
+	switch {
+	case strings.Contains(text, "AGE-PLUGIN-"):
+		return "; keys of hardware tokens and other age plugins are not supported"
+	case strings.Contains(text, "PRIVATE KEY-----"):
+		return "; SSH and TLS keys are not supported"
+	case strings.HasPrefix(text, "age-encryption.org/"), strings.Contains(text, "BEGIN AGE ENCRYPTED FILE"):
+		return "; encrypted key files are not supported, so decrypt it with age --decrypt first"
+	case strings.Contains(text, "AGE-SECRET-KEY-"):
+		return "; a line of this file is incomplete or mistyped"
+	}
+	return ""
 }
 
 // ephemeral returns the keys for temporary files, which are encrypted if the backup is.
