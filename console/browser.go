@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/client"
-	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -168,18 +167,30 @@ func (k ordinaryKeyspace) history(ctx context.Context, key []byte, upTo uint64) 
 
 // revisionedKeyspace is a keyspace of etcd clients, which package client does not read.
 type revisionedKeyspace struct {
-	router   *router.Router
+	router   reviser
 	keyspace kv.Keyspace
 }
 
-// first returns the first row that q selects, or nil.
+// reviser is the part of a router that reads a revisioned keyspace.
+type reviser interface {
+	Revised(context.Context, kv.Keyspace, *kv.Revised) (*kv.Response, *kv.Error)
+}
+
+// first returns the first row that q selects, or nil. A page that meets very many deleted keys ends
+// without a row, which is not the end of the range.
 func (k revisionedKeyspace) first(ctx context.Context, q kv.Range) (*kv.KeyValue, *kv.Error) {
 	q.Limit, q.Uncounted = 1, true
-	a, err := k.router.Revised(ctx, k.keyspace, &kv.Revised{Range: &q})
-	if err != nil || len(a.Revised.Result.Rows) == 0 {
-		return nil, err
+	for len(q.Key) > 0 {
+		a, err := k.router.Revised(ctx, k.keyspace, &kv.Revised{Range: new(q)})
+		if err != nil {
+			return nil, err
+		}
+		if rows := a.Revised.Result.Rows; len(rows) > 0 {
+			return &rows[0], nil
+		}
+		q.Key = a.Revised.Result.Resume
 	}
-	return &a.Revised.Result.Rows[0], nil
+	return nil, nil
 }
 
 func (k revisionedKeyspace) list(ctx context.Context, prefix, after []byte) iter.Seq2[client.Entry, error] {

@@ -75,3 +75,29 @@ func TestHistoryPages(t *testing.T) {
 		t.Errorf("a new search: %s", trouble)
 	}
 }
+
+// pagesByStart answers each range with the page for its first user key.
+type pagesByStart map[string]kv.Result
+
+func (p pagesByStart) Revised(_ context.Context, k kv.Keyspace, q *kv.Revised) (*kv.Response, *kv.Error) {
+	return &kv.Response{Revised: &kv.RevisedAnswer{Result: p[string(k.UserKey(q.Range.Key))]}}, nil
+}
+
+func TestListingContinuesAfterEmptyPages(t *testing.T) {
+	k := kv.Keyspace{ID: 7, Scheme: kv.SchemeRevisioned}
+	key := func(s string) kv.Key { return k.FullKey([]byte(s)) }
+	pages := pagesByStart{
+		"": {Rows: []kv.KeyValue{{Key: key("a")}}}, "a\x00": {Resume: key("f")}, "f": {Resume: key("m")},
+		"m": {Rows: []kv.KeyValue{{Key: key("x")}}}, "x\x00": {Resume: key("z")},
+	}
+	got := ""
+	for e, err := range (revisionedKeyspace{pages, k}).list(t.Context(), nil, nil) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		got += string(e.Key)
+	}
+	if got != "ax" {
+		t.Errorf("listed %q, want a and x", got)
+	}
+}

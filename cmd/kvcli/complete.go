@@ -47,12 +47,12 @@ func (c *invocation) completeKeys(cmd *cobra.Command, _ []string, partial string
 	}
 	return c.completeFrom(cmd, func(ctx context.Context, s store.Store) []string {
 		r := store.Range{Start: prefix, End: kv.PrefixEnd(prefix), Limit: completionKeysMax, KeysOnly: true}
-		keys := keysOf(s.Scan(ctx, r))
+		keys := appendKeys(nil, s.Scan(ctx, r))
 		// The list is truncated. Add the last matching key, so that the common prefix of the
 		// candidates is that of all matching keys.
 		if len(keys) == completionKeysMax {
 			r.Start, r.Limit, r.Reverse = kv.Key(keys[len(keys)-1]).Next(), 1, true
-			keys = append(keys, keysOf(s.Scan(ctx, r))...)
+			keys = appendKeys(keys, s.Scan(ctx, r))
 		}
 		return c.formatCandidates(keys, partial)
 	})
@@ -85,10 +85,12 @@ func (c *invocation) completeFrom(cmd *cobra.Command, ask func(context.Context, 
 	return ask(ctx, s), cobra.ShellCompDirectiveNoFileComp
 }
 
-func keysOf(pairs iter.Seq2[store.Pair, error]) (keys [][]byte) {
+// appendKeys appends the keys of a scan. It returns nil if the scan fails or times out, because the
+// editor would insert a prefix that only some of the matching keys have.
+func appendKeys(keys [][]byte, pairs iter.Seq2[store.Pair, error]) [][]byte {
 	for p, err := range pairs {
 		if err != nil {
-			break
+			return nil
 		}
 		keys = append(keys, p.Key)
 	}
