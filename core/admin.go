@@ -27,6 +27,8 @@ type adminRequests struct {
 	// awaitingLeader maps each new partition to the CreateKeyspace request that waits for it to
 	// have a leader.
 	awaitingLeader map[kv.PartitionID]*pendingRequest
+	// formerSeen holds a timestamp after the drop of each former keyspace, by its sequence number.
+	formerSeen map[uint64]kv.Timestamp
 }
 
 // pendingRequest is an admin request that has no reply yet.

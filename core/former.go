@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -135,10 +136,13 @@ func (c *recreateKeyspace) decodeBody(d *kv.Decoder) {
 
 func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
 
-// dateIfReused adds a timestamp to the creation of a keyspace whose name was used before. A
-// revisioned keyspace needs none, because it is not read at timestamps.
+// dateIfReused adds a timestamp to the creation of a keyspace whose name may have been used before.
+// A revisioned keyspace needs none, because it is not read at timestamps.
 func (ar *adminRequests) dateIfReused(c *createKeyspace) (command, *kv.Error) {
-	if _, reused := ar.state.formerNamed(c.Name); !reused || c.Scheme == kv.SchemeRevisioned || ar.state.version < kv.VersionRecreated {
+	_, reused := ar.state.formerNamed(c.Name)
+	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.
+	unknown := len(ar.state.former) >= formerMax && !(kv.Keyspace{Name: c.Name, Scheme: c.Scheme}).Own()
+	if !reused && !unknown || c.Scheme == kv.SchemeRevisioned || ar.state.version < kv.VersionRecreated {
 		return c, nil
 	}
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.
@@ -146,5 +150,21 @@ func (ar *adminRequests) dateIfReused(c *createKeyspace) (command, *kv.Error) {
 	if !ok {
 		return nil, kv.Errorf(kv.Unavailable, "the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
 	}
+	if !reused {
+		at = ar.forgottenBefore(at)
+	}
 	return &recreateKeyspace{createKeyspace: *c, At: at}, nil
+}
+
+// forgottenBefore returns a timestamp, at most now, that follows the drop of every keyspace whose
+// record was removed. An early one rejects fewer reads, so it is the time at which this leader first
+// saw the oldest remaining record.
+func (ar *adminRequests) forgottenBefore(now kv.Timestamp) kv.Timestamp {
+	kept := sortedKeys(ar.state.former)
+	seen := make(map[uint64]kv.Timestamp, len(kept))
+	for _, seq := range kept {
+		seen[seq] = cmp.Or(ar.formerSeen[seq], now)
+	}
+	ar.formerSeen = seen
+	return seen[kept[0]]
 }

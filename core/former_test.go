@@ -78,3 +78,26 @@ func TestReusedNameGetsATimestamp(t *testing.T) {
 		t.Errorf("the timestamp is %v, want one after %v and up to %v", recreated(), before, after)
 	}
 }
+
+func TestForgottenNameGetsATimestamp(t *testing.T) {
+	f := newest(t, 3, Options{})
+	create := func(name string) kv.Timestamp {
+		f.create(name, 1)
+		return f.m.Topology(name).Keyspaces[0].Recreated
+	}
+	create("shop")
+	for range 2 {
+		f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "shop"}}))
+		dropped := f.m.lead.oracle.last
+		for i := range formerMax {
+			f.m.state.rememberKeyspace(kv.Keyspace{Name: fmt.Sprint(i)})
+		}
+		at := create("shop")
+		if at <= dropped {
+			t.Errorf("reads are allowed from %v, but the predecessor had keys until %v", at, dropped)
+		}
+		if other := create(fmt.Sprint("new", uint64(dropped))); other != at {
+			t.Errorf("a new name is readable from %v, but no drop after %v was forgotten", other, at)
+		}
+	}
+}
