@@ -52,7 +52,8 @@ func (l commandLine) has(name string) bool {
 }
 
 // check runs before the command has any effect.
-func (l commandLine) check() (err error) {
+func (l commandLine) check() error {
+	err := l.checkDestination()
 	l.cmd.Flags().Visit(func(f *pflag.Flag) {
 		if err == nil {
 			err = l.checkFlag(f)
@@ -81,6 +82,9 @@ func (l commandLine) checkFlag(f *pflag.Flag) error {
 	}
 	values := flagValues(l.cmd, l.c.words)[f.Name]
 	for _, v := range values {
+		if err := l.checkPathFlag(f, v); err != nil {
+			return err
+		}
 		if err := l.checkValue(f.Name, v); err != nil {
 			return err
 		}

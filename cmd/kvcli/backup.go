@@ -36,10 +36,11 @@ backup, run the same command again.
   backup forget DEST     ends the alerts for a continuous backup that was stopped for good; it deletes no data
   backup keygen FILE     writes a new private key to FILE, and prints the public key for --encrypt-to`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 2 && (args[0] == "list" || args[0] == "keygen" || args[0] == "forget") {
+			named := len(args) > 0 && (args[0] == "list" || args[0] == "keygen" || args[0] == "forget")
+			if named && len(args) == 2 {
 				return nil
 			}
-			if len(args) == 1 && (args[0] == "list" || args[0] == "keygen") {
+			if named && len(args) == 1 {
 				return usage("%s needs an argument; to back up to a directory with this name, write ./%[1]s", args[0])
 			}
 			return exactly("DEST")(cmd, args)
@@ -136,7 +137,7 @@ advance regardless of --revisions.`,
 			}
 		}
 		for _, file := range identities {
-			if strings.HasPrefix(file, "AGE-SECRET-KEY-") { // do not repeat it in an error
+			if strings.HasPrefix(file, "AGE-SECRET-KEY-") || strings.HasPrefix(file, "AGE-PLUGIN-") { // do not repeat it in an error
 				return backup.Summary{}, usage("--identity takes the name of a file, not the key itself")
 			}
 			text, err := os.ReadFile(c.text(file))

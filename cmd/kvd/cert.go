@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/localpath"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -91,6 +92,9 @@ func issueCommand(c *cobra.Command, usual time.Duration, issue func(certs.Reques
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		if r.Dir == "" {
 			return kv.Errorf(kv.Invalid, "no output directory: give one with --out")
+		}
+		if _, err := localpath.Check(r.Dir); err != nil {
+			return err
 		}
 		if r.Lifetime, err = parseLifetime(*lifetime); err != nil {
 			return err

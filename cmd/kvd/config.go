@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/localpath"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -235,6 +236,9 @@ func (l *layers) build() (*config, error) {
 	}
 	if c.host.Network.AdminListen == "none" {
 		c.host.Network.AdminListen = ""
+	}
+	if _, err := localpath.Check(c.host.Data); err != nil {
+		return nil, kv.Errorf(kv.Invalid, "data: %s (from %s)", errorMessage(err), l.placeOf("data"))
 	}
 	if err := checkLog(c); err != nil {
 		return nil, err

@@ -163,3 +163,13 @@ func TestBytesAreReadAndWritten(t *testing.T) {
 		}
 	}
 }
+
+func TestDataDirectoryIsNoBucket(t *testing.T) {
+	l, err := layersOf(t, "", []string{"KVD_DATA=s3://bucket/node"})
+	if err == nil {
+		_, err = l.build()
+	}
+	if err == nil || !strings.Contains(err.Error(), "looks like a URL") {
+		t.Errorf("got %v", err)
+	}
+}
