@@ -162,7 +162,7 @@ func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	return x.batch.SetReplicaState(d.Partition, s)
 }
 
-// endOrphans ends the transactions that would wait forever for a partition that no longer exists.
+// endOrphans ends the transactions that would wait forever for a lost anchor or participant.
 // All other transactions resolve on their own, because an anchor partition without a record reports
 // "aborted".
 func (x *rewrite) endOrphans(span kv.Span) error {
@@ -172,7 +172,7 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 	}
 	defer reader.Close()
 	return cmp.Or(reader.Locks(span, func(l *mvcc.Lock) (err error) {
-		if x.parts[l.Partition] == nil && !x.hasSuccessor(&l.Attempt) {
+		if !x.plan.Reaches(recovery.Anchor{Partition: l.Partition, Key: l.Anchor}) {
 			_, _, err = x.batch.TakeLock(l.Key, l.Strength, l.ID)
 		}
 		return err
@@ -187,13 +187,6 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 		}
 		return x.batch.ReplaceRecord(r)
 	}))
-}
-
-// hasSuccessor reports whether a later partition has a transaction's anchor key, and so its outcome.
-func (x *rewrite) hasSuccessor(a *kv.Attempt) bool {
-	return x.plan.Core.Version >= kv.VersionMerges && slices.ContainsFunc(x.plan.Partitions, func(p recovery.Partition) bool {
-		return p.Descriptor.Partition > a.Partition && p.Descriptor.Span.Contains(a.Anchor)
-	})
 }
 
 // log writes tombstones for the removed replicas and starts the logs of the new ones.

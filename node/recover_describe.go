@@ -49,8 +49,13 @@ func (r *replay) inspect() error {
 	if err != nil {
 		return err
 	}
+	holders := map[kv.TxID]bool{}
 	err = cmp.Or(reader.Locks(span, func(l *mvcc.Lock) error {
-		r.Awaits = append(r.Awaits, l.Partition)
+		if !holders[l.ID] {
+			holders[l.ID] = true
+			r.Awaits = append(r.Awaits, l.Partition)
+			r.Anchors = append(r.Anchors, recovery.Anchor{Partition: l.Partition, Key: slices.Clone(l.Anchor)})
+		}
 		return nil
 	}), reader.Records(span, func(x *mvcc.Record) error {
 		for _, p := range x.Participants {

@@ -56,7 +56,7 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		}
 		r.ID, r.Descriptor, r.Term = r.state.Replica, r.state.Descriptor, max(r.Term, r.state.AppliedTerm)
 		r.End = recovery.Position{Partition: r.Descriptor.Partition, Term: r.state.AppliedTerm, Index: r.state.Applied}
-		r.Changing = r.Changing || r.state.MergingInto != 0 // its new group starts thawed
+		r.Changing = r.Changing || r.state.MergingInto != 0 || r.state.Sealed // a new group is neither frozen nor sealed
 		if r.parent != nil {
 			r.End, r.Voters = r.parent.End, r.parent.Voters
 		}

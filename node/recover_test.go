@@ -172,6 +172,7 @@ func TestRecoverStores(t *testing.T) {
 	add, swap, leave := changeEntry(replication.AddLearner(4, grown)), changeEntry(replication.Swap(4, 1, grown)), changeEntry(&raftpb.ConfChangeV2{})
 	cut := changeEntry(replication.Cut(wholeKeyspace().Split(userKey('m'), 3)))
 	freeze := changeEntry(replication.Freeze(wholeKeyspace(), 9))
+	seal := commandEntry(&command.Command{Kind: command.KindSeal})
 	type logs = [][]wal.Append // by node
 	for _, c := range []struct {
 		name   string
@@ -192,6 +193,13 @@ func TestRecoverStores(t *testing.T) {
 		},
 		{"a split at the end of the log", logs{{groupLog(2, 1, a, x, cut)}}, 'a', "2x1 3x1 a x"},
 		{"a frozen majority gets a new group", logs{{groupLog(2, 3, a, freeze)}, {groupLog(2, 3, a, freeze)}}, 'a', "2x1 a|"},
+		{"so does a sealed one, whose drop the core has missed", logs{{groupLog(2, 3, a, seal)}, {groupLog(2, 3, a, seal)}}, 'a', "2x1 a|"},
+		{"a lock ends if its anchor key has returned to a lower ID", logs{{groupLog(2, 1, cut, lockEntry('k', 3))}}, 0, "2x1 3x1"},
+		{
+			"also in a partition that has a majority",
+			logs{{groupLog(2, 3, cut, lockEntry('k', 3)), groupLog(3, 1)}, {groupLog(2, 3, cut, lockEntry('k', 3)), groupLog(3, 1)}},
+			0, "2x1 3x3|3x3",
+		},
 		{"the new half has a log and no state yet", logs{{groupLog(2, 1, x, cut, b), groupLog(3, 1, y)}}, 'b', "2x1 3x1 b x y"},
 		{"a survivor has missed the split", logs{{groupLog(2, 2, x)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 0, "|2x1 3x1 x y"},
 		{"each has the better log of one half", logs{{groupLog(2, 1, x, cut, b)}, {groupLog(2, 3, x, cut), groupLog(3, 1, y)}}, 'b', "2x1 b|3x1 x y"},

@@ -35,12 +35,20 @@ type Replica struct {
 	Newest kv.Timestamp
 	// Voters lists the voters of each configuration that may be in effect.
 	Voters [][]kv.ReplicaID
-	// Changing is set if a change to the partition's replicas or span may be incomplete.
+	// Changing is set if a move, split, merge or drop of the partition may be incomplete.
 	Changing bool `json:",omitempty"`
 	// Awaits lists the partitions that the replica's locks and transaction records refer to.
 	Awaits []kv.PartitionID `json:",omitempty"`
+	// Anchors lists the anchors of the replica's locks.
+	Anchors []Anchor `json:",omitempty"`
 	// Damage, if not empty, explains why the replica may have lost data that it acknowledged.
 	Damage string `json:",omitempty"`
+}
+
+// Anchor says where a lock's holder has its outcome: at a key, which the partition had at that time.
+type Anchor struct {
+	Partition kv.PartitionID
+	Key       kv.Key
 }
 
 // Position is a position in a partition's log. Index is 0 for a replica that is waiting for its

@@ -155,6 +155,9 @@ func (p *planner) advanceCounters() {
 	}
 	for _, r := range p.replicas {
 		observe(&r.Descriptor)
+		for _, id := range r.Awaits {
+			c.NextPartition = max(c.NextPartition, id+1)
+		}
 		p.plan.Term = max(p.plan.Term, r.Term)
 		if !r.Descriptor.Keyspace.Revisioned() {
 			c.Bound = max(c.Bound, r.Newest)

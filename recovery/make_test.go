@@ -85,14 +85,53 @@ func (w *world) judge(plan *Plan, left []kv.NodeID, k int) string {
 		return "empty, and not called so, or the reverse"
 	case !p.Action.Loses() && kept != truth.writes[k]:
 		return "writes are lost, and that is not said"
-	case (p.Action == Keep) != (current >= 2 && current == members):
+	case p.Action == Keep && (current < 2 || current != members), p.Action != Keep && current >= 2 && current == members && !w.stranded(plan, left, truth.desc.Partition):
 		return "not left alone with a majority at rest, or the reverse"
 	case p.Action != Keep && (d.Generation <= truth.desc.Generation || d.Replicas[0].ID < truth.desc.NextReplica):
 		return "a generation or a replica id is used again"
 	case int(d.Partition) < len(w.groups)+2 && !bytes.Equal(w.groups[d.Partition-2].desc.Span.Start, d.Span.Start):
 		return "a partition id gets another meaning"
+	case d.Partition < w.highestKnownOwner(left, k):
+		return "the key returns to a lower partition id"
+	case p.Action == Keep && w.stranded(plan, left, d.Partition):
+		return "left alone with a lock that cannot find its anchor"
 	}
 	return ""
+}
+
+// highestKnownOwner returns the highest ID under which a surviving replica or core has a key.
+func (w *world) highestKnownOwner(left []kv.NodeID, k int) (id kv.PartitionID) {
+	var known []kv.Descriptor
+	var newest kv.LogIndex
+	for _, n := range left {
+		if s := w.nodes[n][kv.SystemPartition]; s.index > newest {
+			newest, known = s.index, slices.Clone(w.records[n].Partitions)
+		}
+	}
+	for _, n := range left {
+		for _, s := range w.nodes[n] {
+			known = append(known, *s.desc)
+		}
+	}
+	for _, d := range known {
+		if d.Span.Contains(key(k)) {
+			id = max(id, d.Partition)
+		}
+	}
+	return id
+}
+
+// stranded reports whether a surviving replica of a partition has a lock whose anchor partition is
+// gone, or whose anchor key is in an earlier partition.
+func (w *world) stranded(plan *Plan, left []kv.NodeID, id kv.PartitionID) bool {
+	return slices.ContainsFunc(left, func(n kv.NodeID) bool {
+		a, exists, earlier := w.nodes[n][id].lock, false, false
+		for _, p := range plan.Partitions {
+			exists = exists || p.Descriptor.Partition == a.Partition
+			earlier = earlier || p.Descriptor.Span.Contains(a.Key) && p.Descriptor.Partition < a.Partition
+		}
+		return a.Partition != 0 && (!exists || earlier)
+	})
 }
 
 // summary has, of each data partition, its id, its first key, the action, the source and its first node.
@@ -128,6 +167,7 @@ func TestTwoSurvivorsOfThree(t *testing.T) {
 			a.Replicas[1].Voters = append(a.Replicas[1].Voters, []kv.ReplicaID{1, 3, 4})
 		}},
 		{"a lock names a partition that nobody knows", "2 regroup 2@1", func(a, _ *Description) { a.Replicas[1].Awaits = []kv.PartitionID{9} }},
+		{"only in the shorter log", "2 regroup 2@2", func(a, b *Description) { a.Replicas[1].Awaits = []kv.PartitionID{9}; b.Replicas[1].End.Index++ }},
 		{"the core knows of a later time", "2 salvage 2@1", func(a, _ *Description) { a.Core.Partitions[1].Generation++ }},
 		{"the keyspace was dropped", "", func(a, _ *Description) { a.Core.Keyspaces, a.Core.Partitions = nil, a.Core.Partitions[:1] }},
 	} {
@@ -211,7 +251,7 @@ func TestMergeInProgress(t *testing.T) {
 		want      string
 	}{
 		{false, 0, "2 regroup 2@1, 3f regroup 3@1"},
-		{true, 0, "4 salvage 2@1, 3f regroup 3@1"},
+		{true, 0, fmt.Sprintf("4 salvage 2@1, %df salvage 3@1", 5+partitionJump)},
 		{false, 1, "4 salvage 4@1"},
 		{true, 1, "4 salvage 4@1"},
 		{false, 2, "4 keep 4@1"},

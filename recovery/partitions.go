@@ -36,7 +36,7 @@ func (p *planner) partitions() {
 		x := &pieces[i]
 		switch s := x.source; {
 		case x.id != 0:
-		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start):
+		case s.Replica != nil && !exists[s.Descriptor.Partition] && bytes.Equal(s.Descriptor.Span.Start, x.span.Start) && !p.superseded(s.Descriptor.Partition, x.span):
 			x.id = s.Descriptor.Partition // a split that may not have committed is now treated as committed
 		default:
 			x.id = p.plan.Core.NextPartition
@@ -55,11 +55,32 @@ func (p *planner) partitions() {
 			action = Empty
 		case !p.hasMajority(x) || recorded[x.id] > x.source.Descriptor.Generation:
 			action = Salvage
-		case x.id != kv.SystemPartition && p.quiescent(x.source, exists): // the system partition is always rebuilt, because its state is rewritten
-			action = Keep
 		}
 		p.plan.Partitions = append(p.plan.Partitions, p.partition(x, action))
 	}
+	for i, x := range pieces {
+		// The system partition is always rebuilt, because its state is rewritten.
+		if part := &p.plan.Partitions[i]; part.Action == Regroup && x.id != kv.SystemPartition && p.quiescent(x.source) && !p.hasOrphans(x.id, exists) {
+			part.Action, part.Descriptor = Keep, x.source.Descriptor
+		}
+	}
+}
+
+// known returns the descriptors of the partitions that have certainly existed.
+func (p *planner) known() []kv.Descriptor {
+	known := slices.Clone(p.records)
+	for _, r := range p.replicas {
+		if !r.Tentative() {
+			known = append(known, r.Descriptor)
+		}
+	}
+	return known
+}
+
+// superseded reports whether a partition with a higher ID has had keys of the span. The span then
+// needs a new ID, because nodes and clients rely on the ID of a key's owner only growing.
+func (p *planner) superseded(id kv.PartitionID, span kv.Span) bool {
+	return slices.ContainsFunc(p.known(), func(d kv.Descriptor) bool { return d.Partition > id && d.Span.Overlaps(span) })
 }
 
 // pieces assigns each key to the best replica that contains it. A new piece starts wherever that
@@ -96,12 +117,7 @@ func (p *planner) pieces() (pieces []piece) {
 // starts returns the partitions that are known to exist, indexed by start key. A partition's start
 // key never changes, so it was merged if a partition with a higher ID has had that key.
 func (p *planner) starts(bounds []string) map[string]kv.PartitionID {
-	known := slices.Clone(p.records)
-	for _, r := range p.replicas {
-		if !r.Tentative() {
-			known = append(known, r.Descriptor)
-		}
-	}
+	known := p.known()
 	slices.SortFunc(known, func(a, b kv.Descriptor) int { return cmp.Compare(a.Partition, b.Partition) })
 	starts := map[string]kv.PartitionID{string(kv.SystemSpan().Start): kv.SystemPartition}
 	for _, d := range known {
@@ -151,9 +167,8 @@ func (p *planner) hasMajority(x piece) bool {
 
 // quiescent reports whether a group that has a majority can be left unchanged. Every surviving
 // member must have the newest descriptor, because a member that has yet to apply a split would
-// create a replica that is not in the plan. Also, no transaction may be waiting for a partition
-// that does not exist.
-func (p *planner) quiescent(best storedReplica, exists map[kv.PartitionID]bool) bool {
+// create a replica that is not in the plan.
+func (p *planner) quiescent(best storedReplica) bool {
 	d := &best.Descriptor
 	for _, member := range d.Replicas {
 		if _, survives := p.plan.Survivor(member.Node); survives && !slices.ContainsFunc(p.byPartition[d.Partition], func(r storedReplica) bool {
@@ -162,7 +177,16 @@ func (p *planner) quiescent(best storedReplica, exists map[kv.PartitionID]bool) 
 			return false
 		}
 	}
-	return !best.Changing && !slices.ContainsFunc(best.Awaits, func(id kv.PartitionID) bool { return !exists[id] })
+	return !best.Changing
+}
+
+// hasOrphans reports whether a transaction in a partition may wait forever, unless a new group ends
+// it. Every replica counts, because the one with the longest log need not win the next election.
+func (p *planner) hasOrphans(id kv.PartitionID, exists map[kv.PartitionID]bool) bool {
+	return slices.ContainsFunc(p.byPartition[id], func(r storedReplica) bool {
+		return slices.ContainsFunc(r.Awaits, func(awaited kv.PartitionID) bool { return !exists[awaited] }) ||
+			slices.ContainsFunc(r.Anchors, func(a Anchor) bool { return !p.plan.Reaches(a) })
+	})
 }
 
 func (p *planner) partition(x piece, action Action) Partition {
@@ -170,10 +194,6 @@ func (p *planner) partition(x piece, action Action) Partition {
 	store := p.stores[len(p.plan.Partitions)%len(p.stores)] // assign empty partitions round-robin
 	if s := x.source; s.Replica != nil {
 		store, part.Source, part.Newest, part.Damage = s.store, s.Descriptor.Partition, s.Newest, s.Damage
-	}
-	if action == Keep {
-		part.Descriptor = x.source.Descriptor
-		return part
 	}
 	part.Descriptor = kv.Descriptor{
 		Partition: x.id, Keyspace: x.span.Start.Keyspace(), Span: x.span, Generation: p.generation,

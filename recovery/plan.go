@@ -60,6 +60,25 @@ func (p *Plan) Needed() bool {
 	return slices.ContainsFunc(p.Partitions, func(x Partition) bool { return x.Action.Loses() })
 }
 
+// Reaches reports whether an outcome query finds the owner of an anchor's key in the recovered
+// cluster. A query only follows a key to a higher partition ID (rules X9, X18). An owner with a
+// lower ID has data from before the transaction, so the outcome is lost.
+func (p *Plan) Reaches(a Anchor) bool {
+	i, found := slices.BinarySearchFunc(p.Partitions, a.Key, func(x Partition, key kv.Key) int {
+		if x.Descriptor.Span.Contains(key) {
+			return 0
+		}
+		return bytes.Compare(x.Descriptor.Span.Start, key)
+	})
+	if !found || p.Partitions[i].Descriptor.Partition < a.Partition {
+		return false
+	}
+	// Before there were merges, only the anchor's partition itself redirected a query.
+	return p.Core.Version >= kv.VersionMerges || slices.ContainsFunc(p.Partitions, func(x Partition) bool {
+		return x.Descriptor.Partition == a.Partition
+	})
+}
+
 // Records returns the core's records for the recovered cluster. It raises the timestamp bound
 // beyond now, because the lost nodes may have issued timestamps since the plan was created.
 func (p *Plan) Records(now kv.Timestamp) *core.Records {

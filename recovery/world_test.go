@@ -14,8 +14,8 @@ const (
 	worldKeys  = 12
 )
 
-// world is a cluster with one keyspace in which partitions are written, split and moved. Each step reaches a majority;
-// other replicas, and the core's records, lag at random.
+// world is a cluster with one keyspace in which partitions are written, locked, split, merged and moved.
+// Each step reaches a majority; other replicas, and the core's records, lag at random.
 type world struct {
 	rng     *rand.Rand
 	groups  []*state // the truth; partition i+2
@@ -29,6 +29,8 @@ type state struct {
 	replica kv.ReplicaID
 	index   kv.LogIndex
 	writes  [worldKeys]int // how many each key has had
+	lock    Anchor         // of its only lock, or zero
+	frozen  bool           // for a merge; in world.groups, the partition no longer exists
 }
 
 func key(i int) kv.Key { return kv.MakeKey(1, []byte{'a' + byte(i)}) }
@@ -58,7 +60,7 @@ func (w *world) step() {
 	g := w.owner(k)
 	n := kv.NodeID(1 + w.rng.IntN(worldNodes))
 	_, member := g.desc.ReplicaOn(n)
-	switch x := w.rng.IntN(10); {
+	switch x := w.rng.IntN(13); {
 	case x == 0 && n <= 3:
 		w.record(n)
 	case x == 1 && !slices.Equal(g.desc.Span.Start, key(k)):
@@ -67,6 +69,12 @@ func (w *world) step() {
 		w.groups = append(w.groups, upper)
 		w.commit(g, g.desc)
 		w.commit(upper, upper.desc)
+	case x == 10 && k > 0 && w.owner(k-1) != g:
+		w.merge(w.owner(k-1), g)
+	case x >= 11:
+		anchor := w.rng.IntN(worldKeys)
+		g.lock = Anchor{w.owner(anchor).desc.Partition, key(anchor)}
+		w.commit(g, g.desc)
 	case x <= 3 && !member:
 		before, gone := g.desc, w.rng.IntN(3)
 		d := before.Clone()
@@ -82,8 +90,28 @@ func (w *world) step() {
 	}
 }
 
+// merge freezes all replicas of two neighbors, and converts a majority, if they are on the same nodes.
+func (w *world) merge(lower, upper *state) {
+	if !slices.Equal(lower.desc.Replicas, upper.desc.Replicas) {
+		return
+	}
+	merged := &state{desc: lower.desc.Clone()}
+	merged.desc.Partition, merged.desc.Span.End = kv.PartitionID(len(w.groups)+2), upper.desc.Span.End
+	for k := range worldKeys {
+		merged.writes[k] = w.owner(k).writes[k]
+	}
+	for _, g := range []*state{lower, upper} {
+		g.index, g.lock, g.frozen = g.index+1, Anchor{}, true
+		for _, r := range g.desc.Replicas {
+			w.catchUp(r.Node, g)
+		}
+	}
+	w.groups = append(w.groups, merged)
+	w.commit(merged, merged.desc)
+}
+
 func (w *world) owner(k int) *state {
-	return w.groups[slices.IndexFunc(w.groups, func(g *state) bool { return g.desc.Span.Contains(key(k)) })]
+	return w.groups[slices.IndexFunc(w.groups, func(g *state) bool { return !g.frozen && g.desc.Span.Contains(key(k)) })]
 }
 
 func (w *world) commit(g *state, by *kv.Descriptor) {
@@ -105,20 +133,24 @@ func (w *world) catchUp(n kv.NodeID, g *state) {
 	}
 	for _, o := range w.groups {
 		if s, ok := w.nodes[n][o.desc.Partition]; ok && s.desc.Span.Overlaps(g.desc.Span) {
-			w.catchUp(n, o)
+			if delete(w.nodes[n], o.desc.Partition); !o.frozen {
+				w.catchUp(n, o)
+			}
 		}
 	}
-	w.nodes[n][g.desc.Partition] = state{desc: g.desc, replica: r.ID, index: g.index, writes: g.writes}
+	w.nodes[n][g.desc.Partition] = state{desc: g.desc, replica: r.ID, index: g.index, writes: g.writes, lock: g.lock, frozen: g.frozen}
 }
 
 func (w *world) record(n kv.NodeID) {
 	r := &core.Records{
-		Cluster: 7, Replicas: 3, Voters: 3, NextNode: worldNodes + 1, NextKeyspace: 2, NextPartition: kv.PartitionID(len(w.groups) + 2),
+		Cluster: 7, Version: kv.VersionMerges, Replicas: 3, Voters: 3, NextNode: worldNodes + 1, NextKeyspace: 2, NextPartition: kv.PartitionID(len(w.groups) + 2),
 		Keyspaces: []kv.Keyspace{{ID: 1, Name: "default", Scheme: kv.SchemeRange, Partitions: 1}}, Partitions: []kv.Descriptor{*onFirstThree(1, 0)},
 	}
 	index := kv.LogIndex(0)
 	for _, g := range w.groups {
-		r.Partitions, index = append(r.Partitions, *g.desc), index+g.index
+		if index += g.index; !g.frozen {
+			r.Partitions = append(r.Partitions, *g.desc)
+		}
 	}
 	w.records[n], w.nodes[n][1] = r, state{desc: onFirstThree(1, 0), replica: kv.ReplicaID(n), index: index}
 }
@@ -139,6 +171,9 @@ func (w *world) describe(nodes ...kv.NodeID) (all []*Description) {
 
 func (s state) described() Replica {
 	r := Replica{ID: s.replica, Descriptor: *s.desc, End: Position{s.desc.Partition, 1, s.index}, Term: 1, Voters: [][]kv.ReplicaID{nil}}
+	if r.Changing = s.frozen; s.lock.Partition != 0 {
+		r.Awaits, r.Anchors = []kv.PartitionID{s.lock.Partition}, []Anchor{s.lock}
+	}
 	for _, x := range s.desc.Replicas {
 		r.Voters[0] = append(r.Voters[0], x.ID)
 	}
