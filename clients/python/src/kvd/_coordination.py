@@ -10,16 +10,21 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
+from ._descriptors import descriptors
 from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
 from ._request import Request, path
 from ._runtime import Event
 from ._transport import Response, Transport, now
 from ._types import Data, Duration, Json, Member, bytes_of, duration_text, to_bytes, to_seconds
+from ._waiters import line_of
 from ._watch import Stream, Watch, watch_state
 
 TTL_DEFAULT = 10.0  # outlasts the election of a new leader in the cluster
 _WAIT_MAX = 5.0  # a longer wait is split into requests, so that a frozen node is noticed
 _RECHECK = 0.1  # spaces the requests of a call that waits for another one
+_POLL_INTERVAL = 1.0  # spaces the requests of a waiter that may not occupy a connection
+_QUEUED_MAX = 256  # a client's waiters for one lock that have a lease, and a place in the cluster
+_LISTENING_MAX = 16  # those that wait at a node: several, as the client only estimates their order
 
 
 class AnyLease(Protocol):
@@ -37,19 +42,34 @@ class Lease:
     it is not alive, and revoking it does nothing.
     """
 
-    def __init__(self, transport: Transport, ttl: Duration) -> None:
+    def __init__(self, transport: Transport, ttl: Duration, urgent: bool = True) -> None:
         response = transport.send(Request("POST", path("_leases"), {"ttl": duration_text(ttl)}))
         granted = response.json()
         self.id = int(granted["id"])
         self.ttl = float(granted["ttl"].removesuffix("s"))
         self._transport = transport
+        self._urgent = urgent  # false while the lease only keeps a place far back in a queue
+        self._abandoned = False  # whether it was alive when the client was closed
         self._pid = os.getpid()
         self._cause: KvdError | None = None  # the error that ended the renewals
         self._verify: Callable[[], None] | None = None  # runs after each renewal
         self._ended = transport.runtime.event()
         self._mutex = threading.Lock()
         self._deadline = response.sent + self.ttl
-        transport.runtime.start("kvd-lease", self._keep_alive)
+        self._reservation = transport.reserve(on_close=self._abandon)
+        try:
+            transport.runtime.start("kvd-lease", self._keep_alive)
+        except RuntimeError:
+            self._reservation.close()
+            raise
+
+    def _abandon(self) -> None:
+        if not self._inherited:
+            self._abandoned = not (self._ended.is_set() or self._transport.successor)
+            self._ended.set()
+
+    def _request(self, method: str, target: str, **fields: object) -> Request:
+        return Request(method, target, fields, urgent=self._urgent)
 
     @property
     def _inherited(self) -> bool:
@@ -58,7 +78,7 @@ class Lease:
     def _send(self, method: str, target: str, **fields: object) -> Response:
         """Send a request that is pointless once the lease has expired."""
         timeout = min(self.ttl, self._transport.timeout)
-        return self._transport.send(Request(method, target, fields), timeout=timeout)
+        return self._transport.send(self._request(method, target, **fields), timeout=timeout)
 
     def _left(self, renewal: Response | None = None) -> float:
         """Return for how long the lease certainly lasts. Once that is 0, it stays 0."""
@@ -77,9 +97,9 @@ class Lease:
             raise LeaseLostError(f"lease {self.id} belongs to a cluster that has been replaced")
 
     def _keep_alive(self) -> None:
-        request = Request("POST", path("_leases", str(self.id), "renew"), {})
         try:
             while not self._ended.wait(self._left() - self.ttl * 2 / 3):
+                request = self._request("POST", path("_leases", str(self.id), "renew"))
                 self._left(self._transport.send(request, timeout=self._left()))
                 if verify := self._verify:
                     verify()
@@ -87,6 +107,7 @@ class Lease:
             self._cause = error
         finally:
             self._ended.set()
+            self._reservation.close()
 
     @property
     def alive(self) -> bool:
@@ -96,6 +117,7 @@ class Lease:
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lease is no longer alive, and return False if the timeout ends first."""
         end = _deadline(timeout)
+        self._transport.runtime.pace()  # the caller may poll with a timeout of 0
         while self.alive and now() < end:
             self._ended.wait(min(self._left(), end - now()))
         return not self.alive
@@ -104,8 +126,9 @@ class Lease:
         """End the lease, along with its keys. If no node responds, it expires after its TTL."""
         if self._inherited:
             return
-        self._ended.set()
-        with contextlib.suppress(UnavailableError):
+        # The lease's own reservation ends with its renewals.
+        with self._transport.reserve(), contextlib.suppress(UnavailableError):
+            self._ended.set()
             if not self._transport.closed:
                 self._send("DELETE", path("_leases", str(self.id)))
 
@@ -116,12 +139,12 @@ class Lease:
         self.revoke()
 
 
-def grant(transport: Transport, ttl: Duration) -> Lease:
+def grant(transport: Transport, ttl: Duration, urgent: bool = True) -> Lease:
     def undo(lease: Lease | None) -> None:
         if lease is not None:
             lease.revoke()
 
-    return transport.runtime.shield(lambda: Lease(transport, ttl), undo)
+    return transport.runtime.shield(lambda: Lease(transport, ttl, urgent), undo)
 
 
 @contextlib.contextmanager
@@ -146,18 +169,40 @@ def _take_turn(
     If the lease outlives a cancellation, pass withdraw. The request in flight may still join the
     queue, so withdraw is called once that has ended.
     """
-    while True:
-        part = max(min(end - now(), _WAIT_MAX), 0)
+    transport = lease._transport
+
+    def ask(wait: float) -> int | None:
+        """Return the result, or None if the wait goes on."""
+        part = max(min(end - now(), wait), 0)
+        lease._urgent |= part > 0  # the request may occupy the last ordinary connection
         fields = {"lease": lease.id, "wait": duration_text(part), "keep_place": True}
-        ask = functools.partial(lease._transport.send, Request("POST", queue, fields), wait=part)
+        send = functools.partial(transport.send, Request("POST", queue, fields), wait=part)
         if withdraw is None:
-            turn = ask().json()
+            turn = send().json()
         else:
-            turn = lease._transport.runtime.shield(ask, lambda _: withdraw(), lease).json()
+            turn = transport.runtime.shield(send, lambda _: withdraw(), lease).json()
         if not lease.alive:
+            if transport.closed:
+                transport.check_open()
             raise _loss("the lease could not be renewed during the wait", lease._cause)
-        if turn["acquired"] or now() >= end:
-            return int(turn["token"])
+        return int(turn["token"]) if turn["acquired"] or now() >= end else None
+
+    line = line_of(transport.runtime, queue, _LISTENING_MAX)
+    # Joining the cluster's queue first gives the line nearly the same order.
+    token = ask(0) if line.crowded else None
+    with line.join() as at_front:
+        while token is None:
+            due = min(now() + _WAIT_MAX, end)
+            while not at_front.is_set() and lease.alive and now() < due:
+                at_front.wait(min(due - now(), _POLL_INTERVAL))
+            if not at_front.is_set():
+                token = ask(0)
+                continue
+            with descriptors.long_poll() as allowed:
+                token = ask(_WAIT_MAX if allowed else 0)
+            if token is None and not allowed:
+                lease._ended.wait(min(end - now(), _POLL_INTERVAL))
+    return token
 
 
 def _loss(what: str, cause: KvdError | None) -> LeaseLostError:
@@ -168,7 +213,7 @@ def _loss(what: str, cause: KvdError | None) -> LeaseLostError:
 def _poll(lease: Lease, target: str) -> Json | None:
     """Read an owner between two renewals. Return None rather than delay the next one."""
     try:
-        return lease._transport.send(Request("GET", target, {}), timeout=lease.ttl / 3).json()
+        return lease._transport.send(lease._request("GET", target), timeout=lease.ttl / 3).json()
     except UnavailableError:
         return None
 
@@ -199,7 +244,7 @@ class Lock:
         self._claim: Json = {"token": token, "lock": name, "lease": lease.id}
         self._releasing = False
         self._lasted: bool | None = None  # set by the release
-        lease._verify = self._verify
+        lease._verify, lease._urgent = self._verify, True
 
     def _verify(self) -> None:
         holder = _poll(self.lease, path("_locks", self.name))
@@ -222,8 +267,10 @@ class Lock:
         lease = self.lease
         self._releasing = True  # the next holder may learn of the release before this process
         try:
-            if self._lasted is None:
-                self._lasted = lease.alive and (lease._transport.closed or self._unlock())
+            if self._lasted is None and lease._transport.closed:
+                self._lasted = lease._abandoned and now() < lease._deadline
+            elif self._lasted is None:
+                self._lasted = lease.alive and self._unlock()
         finally:
             lease.revoke()
         return self._lasted
@@ -252,9 +299,13 @@ class Lock:
 
 
 def acquire(transport: Transport, name: str, ttl: Duration, wait: Duration | None) -> Lock | None:
-    with _revoked_on_error(grant(transport, ttl)) as lease:
-        if token := _take_turn(lease, path("_locks", name), _deadline(wait)):
-            return Lock(name, lease, token)
+    queue, end = path("_locks", name), _deadline(wait)
+    with line_of(transport.runtime, queue, _QUEUED_MAX).join() as admitted:
+        while not admitted.is_set() and now() < end:
+            admitted.wait(min(end - now(), threading.TIMEOUT_MAX))
+        with _revoked_on_error(grant(transport, ttl, urgent=False)) as lease:
+            if token := _take_turn(lease, queue, end):
+                return Lock(name, lease, token)
     transport.runtime.shield(lease.revoke)
     return None
 
@@ -438,8 +489,8 @@ class Leadership:
         if lease._inherited:
             return False
         held, self._over = self.held, True
-        fields = {"lease": lease.id, "token": self.token}
-        request = Request("DELETE", member.group._path("candidates", member.name), fields)
+        target = member.group._path("candidates", member.name)
+        request = lease._request("DELETE", target, lease=lease.id, token=self.token)
         with contextlib.ExitStack() as turn:
             try:
                 turn.enter_context(member._exclusive(now()))

@@ -30,6 +30,7 @@ class Request:
     idempotency_key: str = ""  # set for a write
     placeholders: bool = True  # whether keys and names may move from the path to the fields
     as_post: bool = True  # whether a long GET or DELETE may be sent as a POST
+    urgent: bool = False  # whether it maintains a lease, and may use what is reserved for that
 
 
 @dataclass(frozen=True)

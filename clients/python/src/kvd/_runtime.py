@@ -8,6 +8,7 @@ import ssl
 import threading
 import time
 from collections.abc import Callable
+from concurrent import futures
 from typing import Protocol, TypeVar
 
 from ._credentials import Certificates
@@ -32,9 +33,10 @@ class Runtime:
     """Waits by blocking a thread. The asyncio client runs the same logic on a subclass."""
 
     def connect(
-        self, host: str, port: int, timeout: float | None, tls: Tls | None
+        self, host: str, address: tuple[str, int], timeout: float | None, tls: Tls | None
     ) -> socket.socket:
-        sock = socket.create_connection((host, port), timeout)
+        """Connect to a numeric address of a host."""
+        sock = socket.create_connection(address, timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             return sock if tls is None else tls.wrap_socket(sock, server_hostname=host)
@@ -57,6 +59,31 @@ class Runtime:
         thread = threading.Thread(target=function, name=name, daemon=True)
         thread.start()
         return thread
+
+    def offload(self, function: Callable[[], None]) -> futures.Future[None]:
+        """Run a function that blocks in a thread of its own, because an executor may be full."""
+        outcome: futures.Future[None] = futures.Future()
+
+        def call() -> None:
+            try:
+                function()
+            except Exception as error:
+                outcome.set_exception(error)
+            else:
+                outcome.set_result(None)
+
+        try:
+            threading.Thread(target=call, name="kvd-offload", daemon=True).start()
+        except RuntimeError:  # the interpreter is shutting down
+            call()
+        return outcome
+
+    def wait_for(self, outcome: futures.Future[None], timeout: float | None) -> None:
+        """Wait until an offloaded function or the timeout has ended."""
+        futures.wait([outcome], timeout)
+
+    def pace(self) -> None:
+        """Let renewals run during a burst of costly steps. Threads are preempted anyway."""
 
     def slot(self, lane: str) -> contextlib.AbstractContextManager[None]:
         """Limit the concurrent requests of one kind. The number of threads does that already."""

@@ -7,7 +7,6 @@ import functools
 import http.client
 import json
 import logging
-import os
 import random
 import re
 import socket
@@ -15,11 +14,13 @@ import ssl
 import time
 import uuid
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 
 from ._credentials import Token
+from ._descriptors import EXHAUSTED, descriptors
+from ._dialer import Dialer
 from ._errors import (
     AmbiguousError,
     ClusterChangedError,
@@ -31,12 +32,12 @@ from ._errors import (
     error_of,
 )
 from ._identity import ask_over_grpc, majority
+from ._pool import Pool
 from ._request import Prepared, Request, for_older_node, path, prepare
 from ._runtime import Job, Runtime, Tls
 from ._types import Json
 
 _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
-IDLE_CONNECTIONS_MAX = 32
 _DISCOVERY_INTERVAL = 60.0
 _DOUBTS_MAX = 4096
 _PORT_MAX = 65535
@@ -100,9 +101,10 @@ class Response:
 class Connection(http.client.HTTPConnection):
     """A connection to one node. Its errors say whether the node may have received the request."""
 
-    def __init__(self, address: str, transport: Transport) -> None:
+    def __init__(self, address: str, transport: Transport, urgent: bool = False) -> None:
         super().__init__(address)
         self.address = address
+        self.urgent = urgent  # whether it may take a spare descriptor
         self._transport = transport
         self.last_socket: socket.socket | None = None  # unlike sock, it outlasts Connection: close
         self._headers: dict[str, str] = {}  # of the last request
@@ -112,10 +114,18 @@ class Connection(http.client.HTTPConnection):
         if self.port > _PORT_MAX:  # the resolver would wrap it around to another port
             raise UnavailableError(f"{self.address}: the port must be at most {_PORT_MAX}")
         try:
-            via = self._transport
-            self.sock = via.runtime.connect(self.host, self.port, self.timeout, via._tls)
+            self.sock = self._transport.dialer.dial(self.host, self.port, self.timeout, self.urgent)
         except OSError as cause:
+            if cause.errno in EXHAUSTED:
+                remedy = "close watches or files, or raise ulimit -n"
+                raise _ExhaustedError(f"{self.address}: {cause}: {remedy}") from cause
             raise self._failure(cause, UnavailableError) from cause
+
+    def close(self) -> None:
+        connected = self.sock is not None
+        super().close()
+        if connected:
+            descriptors.refill(1)  # before the program takes the descriptor
 
     def _failure(self, cause: Exception, usual: type[KvdError]) -> KvdError:
         self.close()
@@ -174,7 +184,8 @@ class Connection(http.client.HTTPConnection):
         try:
             cluster = self.identify()
         except KvdError as error:
-            final = isinstance(error, _MismatchError) or self.address in transport.seeds
+            specific = isinstance(error, _MismatchError | _ExhaustedError)
+            final = specific or self.address in transport.seeds
             if final and not isinstance(error, AmbiguousError):
                 raise
             raise UnavailableError(str(error)) from error
@@ -199,7 +210,7 @@ class Connection(http.client.HTTPConnection):
         return self._identify_old(b"")
 
     def _identify_old(self, keyspace: bytes) -> int:
-        with contextlib.closing(Connection(self.address, self._transport)) as other:
+        with contextlib.closing(Connection(self.address, self._transport, self.urgent)) as other:
             other.timeout = self.timeout
             other.connect()
             try:
@@ -277,6 +288,23 @@ class _MismatchError(DeniedError):
     """A TLS handshake failed. Other nodes may have valid certificates."""
 
 
+class _ExhaustedError(UnavailableError):
+    """The process is out of file descriptors, which is no reason to leave a node."""
+
+
+def _lane(request: Request) -> str:
+    """Return the class of requests behind which a request may queue in the client."""
+    if request.urgent:
+        return "urgent"
+    if request.path.startswith(("/v1/_leases", "/v1/_locks", "/v1/_groups", "/v1/_outcome")):
+        return "renewal of a waiter" if request.path.endswith("/renew") else "coordination"
+    # Requests that wait for a claim must not hold up the reads and the commit of its owner.
+    lane = "write" if request.idempotency_key else "read"
+    if request.fields.get("retry_token"):
+        lane += " of a claim's owner"
+    return "claiming " + lane if request.fields.get("for_update") else lane
+
+
 class Failures:
     """The consecutive failures of one request or stream."""
 
@@ -333,10 +361,41 @@ class Transport:
         self._tls = tls
         self._token = token
         self.seeds = self._addresses = list(seeds)
-        self.current = random.choice(seeds)
         self._discover_at = 0.0 if discover else float("inf")
-        self._idle: deque[Connection] = deque()
-        self._pid = os.getpid()
+        self.dialer = Dialer(runtime, tls)
+        self._pool = Pool(random.choice(seeds))
+        self._idle = self._pool.idle  # the tests of release 0.4.0 count these
+        # Other calls can neither occupy these connections, nor move renewals to a frozen node.
+        self._reserved = Pool(self.current)
+        self._reservations: dict[object, Callable[[], None]] = {}
+
+    @property
+    def current(self) -> str:
+        """The address for the next request that is not urgent."""
+        return self._pool.current
+
+    @current.setter
+    def current(self, address: str) -> None:
+        self._pool.current = address
+
+    def reserve(self, on_close: Callable[[], None] = lambda: None) -> contextlib.ExitStack:
+        """Keep a connection and descriptors for urgent requests, until the result is closed."""
+        first, owner = not self._reservations, object()
+        self._reservations[owner] = on_close
+        descriptors.reserve(owner)
+        if first:
+            self._reserved.current = self.current
+            if connection := self._pool.take(self.current):
+                self._keep(connection, urgent=True)
+        reservation = contextlib.ExitStack()
+        reservation.callback(self._release, owner)
+        return reservation
+
+    def _release(self, owner: object) -> None:
+        self._reservations.pop(owner, None)
+        descriptors.release(owner)
+        while not self._reservations and (connection := self._reserved.take(self.current)):
+            self._keep(connection)
 
     def headers(self) -> dict[str, str]:
         headers = _PROGRAM | {"Content-Type": "application/json"}
@@ -354,13 +413,15 @@ class Transport:
         idle = now() - self._used > _IDLE_AFTER
         if idle and self.cluster and not (self._stated or self.closed or self.successor):
             if (connection := self._connection(self.current)).sock is not None:
-                self._idle.append(connection)
+                self._keep(connection)
             elif checker := self._start_check():
                 checker.join(min(self.timeout / 2, _GONE_AFTER))
             self._used = now()
         return self if self.successor is None else self.successor.latest()
 
-    def _survey(self, addresses: Sequence[str], wait: float) -> Iterator[tuple[str, int]]:
+    def _survey(
+        self, addresses: Sequence[str], wait: float, urgent: bool = False
+    ) -> Iterator[tuple[str, int]]:
         """Ask addresses in parallel, and yield those that respond, with their clusters."""
         results: deque[tuple[str, int | None]] = deque()
         arrived = self.runtime.event()
@@ -368,7 +429,7 @@ class Transport:
         def ask(address: str) -> None:
             cluster = None
             try:
-                connection = Connection(address, self)
+                connection = Connection(address, self, urgent)
                 connection.timeout = wait
                 with contextlib.closing(connection), contextlib.suppress(KvdError):
                     cluster = connection.identify()
@@ -501,7 +562,7 @@ class Transport:
         sample, done = random.sample(unknown, min(len(unknown), _PROBES_MAX)), self.runtime.event()
 
         def probe() -> None:
-            for address, cluster in self._survey(sample, _GONE_AFTER):
+            for address, cluster in self._survey(sample, _GONE_AFTER, urgent=True):
                 if cluster == self.cluster:
                     self._reached.add(address)
                     done.set()
@@ -516,6 +577,9 @@ class Transport:
 
     def close(self) -> None:
         self.closed = True
+        for owner, on_close in self._reservations.copy().items():
+            on_close()
+            self._release(owner)
         self._drop_idle()
         if self.successor is not None:
             self.successor.close()
@@ -533,34 +597,33 @@ class Transport:
             )
 
     def _drop_idle(self) -> None:
-        with contextlib.suppress(IndexError):
-            while True:
-                self._idle.pop().close()
+        self._pool.drop()
+        self._reserved.drop()
 
-    def _connection(self, address: str) -> Connection:
-        if self._pid != os.getpid():  # the parent process still uses these sockets
+    def _connection(self, address: str, urgent: bool = False) -> Connection:
+        connection = self._reserved.take(address) if urgent else None
+        if connection is None and address == self.current:
+            connection = self._pool.take(address)
+        connection = connection or Connection(address, self)
+        connection.urgent = urgent
+        return connection
+
+    def _keep(self, connection: Connection, urgent: bool = False) -> None:
+        (self._reserved if urgent and self._reservations else self._pool).put(connection)
+        if self.closed:
             self._drop_idle()
-            self._pid = os.getpid()
-        with contextlib.suppress(IndexError):
-            while (connection := self._idle.pop()).address != address or not connection.reusable():
-                connection.close()
-            return connection
-        return Connection(address, self)
 
     def _attempt(
         self, address: str, request: Request, prepared: Prepared, limit: float
     ) -> Response:
         # The node gives up first, so that its error can say that nothing was written.
         target = prepared.target(timeout=f"{limit * 0.9:.6f}s")
-        connection, sent = self._connection(address), now()
+        connection, sent = self._connection(address, request.urgent), now()
         self._used = sent
         response = connection.begin(target, prepared.method, prepared.body, limit)
         with connection.guarded():
             content = response.read()
-        if self.closed or len(self._idle) >= IDLE_CONNECTIONS_MAX:
-            connection.close()
-        else:
-            self._idle.append(connection)
+        self._keep(connection, request.urgent)
         if response.status == 200 and _complete(response, content):
             return Response(content, response.getheader("ETag", ""), sent, _proxied(response))
         error = connection.failure_of(response, content)
@@ -575,25 +638,19 @@ class Transport:
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = now() + wait + timeout
-        if request.path.startswith(("/v1/_leases", "/v1/_locks", "/v1/_groups", "/v1/_outcome")):
-            return self._send(request, timeout, wait, deadline)  # a renewal must never queue
-        # Requests that wait for a claim must not hold up the reads and the commit of its owner.
-        lane = "write" if request.idempotency_key else "read"
-        claims = request.fields.get("for_update")
-        if request.fields.get("retry_token"):
-            lane += " of a claim's owner"
-        with self.runtime.slot("claiming " + lane if claims else lane):
+        with contextlib.nullcontext() if wait else self.runtime.slot(_lane(request)):
             return self._send(request, timeout, wait, deadline)
 
     def _send(self, request: Request, timeout: float, wait: float, deadline: float) -> Response:
         key = request.idempotency_key
         prepared = prepare(request)
+        pool = self._reserved if request.urgent else self._pool
         # A frozen node must not use up the timeout, but a slow request must get enough time.
         limit = wait + max(timeout / 10, 0.5) + len(prepared.body or b"") / _BYTES_PER_SECOND_MIN
         in_doubt, blind, failures = False, False, Failures(self)
         error: KvdError = UnavailableError("no time was left to send the request")
         while not (self.closed or self.successor) and (left := deadline - now()) > 0.01:
-            address, began, blind = self.current, now(), False
+            address, began, blind = pool.current, now(), False
             try:
                 if self.cluster is None:
                     self.choose(left)
@@ -609,7 +666,7 @@ class Transport:
                 error = failure
             else:
                 self.responded(address, limit)
-                self._discover(address)
+                self._discover(address, request.urgent, deadline)
                 return replace(response, repeated=response.repeated or failures.count > 0)
             if error.kind == "invalid" and (older := for_older_node(request, str(error))):
                 request, prepared = older, prepare(older)
@@ -622,10 +679,11 @@ class Transport:
             if wait:  # it may exceed a proxy's timeout, and the caller asks again anyway
                 request = replace(request, fields=request.fields | {"wait": "0s"})
                 prepared, limit, wait = prepare(request), limit - wait, 0
-            following = self.after(address)
-            if self.current == address:  # unless another thread has moved on already
-                self.current = following
-                self._drop_idle()
+            if not isinstance(error, _ExhaustedError):
+                following = self.after(address)
+                if pool.current == address:  # unless another thread has moved on already
+                    pool.current = following
+                    pool.drop()
             self.runtime.sleep(failures.pause())
         if key and in_doubt and (blind or not self._refused(key, error, deadline)):
             doubt = AmbiguousError(f"the outcome of write {key} is unknown: {error}")
@@ -670,14 +728,16 @@ class Transport:
                     self.doubts.append(request.idempotency_key)
                 raise
 
-    def _discover(self, address: str) -> None:
+    def _discover(self, address: str, urgent: bool, deadline: float) -> None:
         """Occasionally ask a node that has just responded for the addresses of the others."""
         if now() < self._discover_at or not self.cluster:
             return
         self._discover_at = now() + _DISCOVERY_INTERVAL
-        request = Request("GET", path("_nodes"), {})
+        request = Request("GET", path("_nodes"), {}, urgent=urgent)
+        # A renewal counts only if it returns before its deadline.
+        limit = max(min((deadline - now()) / 4, 1.0), 0.01) if urgent else 1.0
         try:
-            nodes = self._attempt(address, request, prepare(request), 1.0).json()["nodes"]
+            nodes = self._attempt(address, request, prepare(request), limit).json()["nodes"]
         except KvdError:
             self._discover_at = now() + 1.0
         else:

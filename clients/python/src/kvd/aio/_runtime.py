@@ -8,11 +8,13 @@ import socket
 import weakref
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from concurrent import futures
 from typing import Any, TypeVar, cast
 
 from .._errors import KvdError
+from .._pool import IDLE_CONNECTIONS_MAX
 from .._runtime import Runtime, Tls
-from .._transport import IDLE_CONNECTIONS_MAX, now
+from .._transport import now
 from .._watch import Watch
 from ._bridge import Wakeup, run, suspend
 from ._socket import Socket
@@ -20,6 +22,7 @@ from ._socket import Socket
 T = TypeVar("T")
 
 _CLEAN_UP_WAIT = 1.0  # how long an unresponsive cluster may delay a cancellation
+_STUCK_AFTER = 0.5  # a request that takes longer no longer keeps others waiting for its slot
 _CLOSE_WAIT = 10.0  # by then, a lease with the default TTL has expired anyway
 _CANCEL_TURNS = 16  # a cancellation takes one turn of the loop for each task that it passes through
 
@@ -68,14 +71,15 @@ class Tasks(Runtime):
         self.watches: weakref.WeakSet[Watch[Any]] = weakref.WeakSet()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shielded: dict[asyncio.Task[Any], object] = {}  # with their owners
+        self._loop: asyncio.AbstractEventLoop | None = None  # to which the lanes are bound
         self._lanes: dict[str, asyncio.Semaphore] = defaultdict(
             lambda: asyncio.Semaphore(IDLE_CONNECTIONS_MAX)
         )
 
     def connect(
-        self, host: str, port: int, timeout: float | None, tls: Tls | None
+        self, host: str, address: tuple[str, int], timeout: float | None, tls: Tls | None
     ) -> socket.socket:
-        return cast(socket.socket, Socket(host, port, timeout, tls))
+        return cast(socket.socket, Socket(host, address, timeout, tls))
 
     def interrupt(self, sock: socket.socket) -> None:
         super().interrupt(cast(Socket, sock).raw)
@@ -92,13 +96,31 @@ class Tasks(Runtime):
         task.add_done_callback(self._tasks.remove)
         return _Job(task)
 
+    def wait_for(self, outcome: futures.Future[None], timeout: float | None) -> None:
+        ended = Wakeup()
+
+        def wake(_: object) -> None:
+            with contextlib.suppress(RuntimeError):  # the loop is closed
+                ended.loop.call_soon_threadsafe(ended.wake)
+
+        outcome.add_done_callback(wake)
+        ended.wait(timeout)
+
+    def pace(self) -> None:
+        with self.slot("one turn of the loop"):
+            self.sleep(0)
+
     @contextlib.contextmanager
     def slot(self, lane: str) -> Iterator[None]:
-        suspend(self._lanes[lane].acquire())
-        try:
+        if (loop := asyncio.get_running_loop()) is not self._loop:
+            self._loop = loop
+            self._lanes.clear()
+        slots = self._lanes[lane]
+        suspend(slots.acquire())
+        with contextlib.ExitStack() as held:
+            held.callback(slots.release)
+            held.callback(loop.call_later(_STUCK_AFTER, held.close).cancel)
             yield
-        finally:
-            self._lanes[lane].release()
 
     def _start_shielded(self, function: Callable[[], object], owner: object) -> _Job:
         job = self.start("kvd-shield", function)

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
 import io
 import os
 import socket
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, TypeVar
 
 from .._runtime import Tls
-from ._bridge import Wakeup, suspend
+from ._bridge import Wakeup
 
 T = TypeVar("T")
 
@@ -19,16 +18,12 @@ T = TypeVar("T")
 class Socket:
     """The part of socket.socket that the client uses."""
 
-    def __init__(self, host: str, port: int, timeout: float | None, tls: Tls | None) -> None:
+    def __init__(
+        self, host: str, address: tuple[str, int], timeout: float | None, tls: Tls | None
+    ) -> None:
         self._timeout = timeout
-        addresses = _resolve(host, port, timeout)
-        for tried, (family, _, _, _, address) in enumerate(addresses, 1):
-            try:
-                self._connect(family, address)
-                break
-            except OSError:
-                if tried == len(addresses):
-                    raise
+        family, _, _, _, parsed = socket.getaddrinfo(*address, flags=socket.AI_NUMERICHOST)[0]
+        self._connect(family, parsed)
         try:
             if tls is not None:
                 secured = tls.wrap_socket(
@@ -108,18 +103,3 @@ class _Input(io.RawIOBase):
     def close(self) -> None:
         self._hold.close()
         super().close()
-
-
-def _resolve(host: str, port: int, timeout: float | None) -> Sequence[Any]:
-    try:
-        return socket.getaddrinfo(host, port, type=socket.SOCK_STREAM, flags=socket.AI_NUMERICHOST)
-    except socket.gaierror:
-        loop = asyncio.get_running_loop()
-        lookup = loop.create_task(loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-    try:
-        suspend(asyncio.wait([lookup], timeout=timeout))
-        if not lookup.done():
-            raise TimeoutError("the lookup of the name timed out")
-        return lookup.result()
-    finally:
-        lookup.cancel()
