@@ -74,6 +74,7 @@ class Client(Reader):
     """
 
     _runtime_type = Runtime
+    _argument_type = Argument
     _priority: int | None = None
 
     def __init__(
@@ -331,7 +332,8 @@ class Client(Reader):
         """Run the attempts of transact. call is the user's function, or an adapter for it."""
         transport = self._transport
         deadline, conflicts = now() + transport.timeout, itertools.count()
-        positional, named = [Argument(a) for a in args], {k: Argument(a) for k, a in kwargs.items()}
+        positional = [self._argument_type(a) for a in args]
+        named = {k: self._argument_type(a) for k, a in kwargs.items()}
         spent: list[object] = []
         writes = 0
         retry_token: str | None = None

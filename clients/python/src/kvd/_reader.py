@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import contextlib
-import itertools
 from collections.abc import Iterable, Iterator
 
 from ._errors import KvdError, NotFoundError
 from ._request import Request, fits_path, path
+from ._rows import Rows
 from ._transport import Transport
 from ._types import (
     Data,
@@ -81,7 +81,7 @@ class Reader:
     ) -> Iterator[Pair]:
         """Iterate over a prefix or a range in key order. All pages are read at one timestamp."""
         rows = self._scan(to_range(keys), limit, reverse, keys_only)
-        return itertools.islice(rows, limit)
+        return Rows(rows, limit)
 
     def _scan(
         self, keys: Range, page: int | None, reverse: bool, keys_only: bool
@@ -113,15 +113,16 @@ class Reader:
         fields: Json = {"prefix": to_bytes(prefix), "delimiter": to_bytes(delimiter)}
         fields |= {"reverse": reverse, "keys_only": keys_only}
         rows = self._rows("GET", ["list"], fields, "entries", limit)
-        return (Entry(*pair_of(row), row["is_prefix"]) for row in itertools.islice(rows, limit))
+        return Rows((Entry(*pair_of(row), row["is_prefix"]) for row in rows), limit)
 
     def history(self, key: Data, *, limit: int | None = None) -> Iterator[Version]:
         """Iterate over the retained writes of a key, newest first."""
         rows = self._rows("GET", ["history", to_bytes(key)], {}, "versions", limit)
-        return (
+        versions = (
             Version(int(row["version"]), None if row["deleted"] else bytes_of(row, "value"))
-            for row in itertools.islice(rows, limit)
+            for row in rows
         )
+        return Rows(versions, limit)
 
     def _rows(
         self, method: str, segments: list[Data], fields: Json, name: str, first: int | None

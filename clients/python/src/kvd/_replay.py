@@ -12,8 +12,10 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
 from ._errors import InvalidError
+from ._rows import Rows
 from ._types import warn
 
+_PLAIN = ("builtins", "itertools")  # the iterators of other modules have more methods
 _SEARCH_DEPTH = 3
 _SEARCH_WIDTH = 100  # the search runs after each conflict, so it must stay cheap
 
@@ -26,20 +28,33 @@ def _one_shot(value: object) -> bool:
     return isinstance(value, Iterator) and not isinstance(value, itertools.count | itertools.cycle)
 
 
-class _Replayed(Iterator[object]):
+def unfinished(value: object) -> bool:
+    """Report whether a value is a generator of either kind that has not ended."""
+    if inspect.isasyncgen(value):
+        return value.ag_frame is not None
+    return inspect.isgenerator(value) and value.gi_frame is not None
+
+
+class Attempt:
     """The items of an iterator for one attempt. Other attributes are those of the original."""
 
-    def __init__(self, items: Iterator[object], original: object) -> None:
-        self._items, self._original = items, original
+    def __init__(self, original: Any) -> None:
+        self._original = original
         self._taken = 0
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(object.__getattribute__(self, "_original"), name)
+
+
+class _Replayed(Attempt, Iterator[object]):
+    def __init__(self, original: object, items: Iterator[object]) -> None:
+        super().__init__(original)
+        self._items = items
 
     def __next__(self) -> object:
         item = next(self._items)
         self._taken += 1
         return item
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(object.__getattribute__(self, "_original"), name)
 
 
 class Argument:
@@ -49,28 +64,29 @@ class Argument:
         self.value = value
         self._used = False
         self._position: int | None = None
-        self._items: Iterator[object] | None = None
-        self._attempts: list[_Replayed] = []
+        self._restart: Callable[[], Attempt] | None = None
+        self._attempts: list[Attempt] = []
         if not _one_shot(value) or isinstance(value, AsyncIterator):
             return
         if isinstance(value, io.IOBase):
             with contextlib.suppress(OSError):  # such as a pipe
                 self._position = value.tell() if value.seekable() else None
-        elif type(value).__module__ in ("builtins", "itertools"):  # others have more methods
+        elif isinstance(value, Rows | _Replayed) or type(value).__module__ in _PLAIN:
             # Without chain, tee would copy an iterator that can be copied, and never advance it.
-            (self._items,) = itertools.tee(itertools.chain(value), 1)
+            (items,) = itertools.tee(itertools.chain(value), 1)
+            self._restart = lambda: _Replayed(value, copy.copy(items))
 
     @property
     def replayed(self) -> bool:
-        return self._items is not None or self._position is not None
+        return self._restart is not None or self._position is not None
 
     def fresh(self) -> Any:
         if self._position is not None and self._used:
             self.value.seek(self._position)
         self._used = True
-        if self._items is None:
+        if self._restart is None:
             return self.value
-        self._attempts.append(_Replayed(copy.copy(self._items), self.value))
+        self._attempts.append(self._restart())
         return self._attempts[-1]
 
     def warn_of_lost_items(self) -> None:
@@ -115,6 +131,6 @@ def check_retry(iterators: list[object], wrote_less: bool) -> None:
         return
     what = f"the transaction ran again, but its {type(iterators[0]).__name__} did not start over"
     # A generator that has not ended may only supply IDs, so the retry may be right to write less.
-    if wrote_less and not all(inspect.isgenerator(x) and x.gi_frame for x in iterators):
+    if wrote_less and not all(map(unfinished, iterators)):
         raise InvalidError(f"{what}, so nothing was written: use a list")
     warn(f"{what}, so it may have missed items: use a list")

@@ -15,6 +15,7 @@ from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
 from ._request import path
+from ._rows import Rows
 from ._transport import Transport
 from ._types import (
     Data,
@@ -184,7 +185,7 @@ class Transaction:
         Only the part up to the last pair that was taken can conflict. Writes that are made during
         the iteration do not appear in it.
         """
-        return itertools.islice(self._scan(to_range(keys), limit, reverse, keys_only), limit)
+        return Rows(self._scan(to_range(keys), limit, reverse, keys_only), limit)
 
     def _scan(
         self, keys: Range, page: int | None, reverse: bool, keys_only: bool

@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import functools
-from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+import math
+import time
+from collections.abc import (
+    AsyncIterable,
+    AsyncIterator,
+    Callable,
+    Coroutine,
+    Generator,
+    Iterable,
+    Iterator,
+)
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
-from .._errors import KvdError
 from ._bridge import run
 
 P = ParamSpec("P")
 S = TypeVar("S")
 T = TypeVar("T")
 C = TypeVar("C", bound=contextlib.AbstractAsyncContextManager[Any])
+
+_TURN_MAX = 0.01  # how long a loop over rows may keep renewals and other tasks from running
 
 
 class Facade(Generic[S]):
@@ -27,6 +39,13 @@ class Facade(Generic[S]):
 
 def unwrapped(value: Any) -> Any:
     return value._inner if isinstance(value, Facade) else value
+
+
+async def collected(items: Iterable[T] | AsyncIterable[T]) -> Iterable[T]:
+    """Read an asynchronous iterable, which is what a generator over a scan is in this client."""
+    if isinstance(items, AsyncIterable) and not isinstance(items, Iterable):
+        return [item async for item in items]
+    return items
 
 
 def immediate(method: Callable[Concatenate[S, P], T]) -> Callable[Concatenate[Any, P], T]:
@@ -57,23 +76,23 @@ def iterated(
 
     @functools.wraps(method)
     def call(self: Facade[S], /, *args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:
-        return _Rows(self, method(self._inner, *args, **kwargs))
+        return Rows(self, method(self._inner, *args, **kwargs))
 
     return call
 
 
-class _Rows(AsyncIterator[T]):
+class Rows(AsyncIterator[T]):
     def __init__(self, source: Facade[Any], rows: Iterator[T]) -> None:
         self._turn, self._rows = source._turn, rows
-        self._broken = False
+        self._pause_at = math.inf
 
     async def __anext__(self) -> T:
+        if time.monotonic() > self._pause_at:  # the rows of one page come without a wait
+            self._pause_at = math.inf
+            await asyncio.sleep(0)
         async with self._turn:
-            if self._broken:  # the rows would seem to have ended
-                raise KvdError("an earlier step of the iteration did not finish: start it again")
-            self._broken = True
             row = await run(lambda: next(self._rows, None))
-            self._broken = False
+        self._pause_at = min(self._pause_at, time.monotonic() + _TURN_MAX)
         if row is None:
             raise StopAsyncIteration
         return row

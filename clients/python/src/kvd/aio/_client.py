@@ -8,15 +8,16 @@ import functools
 import inspect
 import os
 import ssl
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator, Sequence
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from .. import _client, _reader, _transaction
 from .._coordination import TTL_DEFAULT
 from .._types import Changes, Data, Duration, Json, Range, to_range
-from ._adapters import Facade, Opening, awaited, immediate, iterated, unwrapped
+from ._adapters import Facade, Opening, awaited, collected, immediate, iterated, unwrapped
 from ._bridge import run, suspend
 from ._handles import Group, Leadership, Lease, Lock, Watch
+from ._replay import AsyncArgument
 from ._runtime import Tasks
 
 P = ParamSpec("P")
@@ -26,11 +27,13 @@ T = TypeVar("T")
 
 class _Reader(Facade[R]):
     get = awaited(_reader.Reader.get)
-    get_many = awaited(_reader.Reader.get_many)
     count = awaited(_reader.Reader.count)
     scan = iterated(_reader.Reader.scan)
     children = iterated(_reader.Reader.children)
     history = iterated(_reader.Reader.history)
+
+    async def get_many(self, keys: Iterable[Data] | AsyncIterable[Data]) -> list[bytes | None]:
+        return await run(self._inner.get_many, await collected(keys))
 
 
 class Snapshot(_Reader[_reader.Snapshot]):
@@ -65,7 +68,6 @@ class Transaction(Facade[_transaction.Transaction]):
 
     get = awaited(_transaction.Transaction.get)
     get_for_update = awaited(_transaction.Transaction.get_for_update)
-    get_many = awaited(_transaction.Transaction.get_many)
     count = awaited(_transaction.Transaction.count)
     scan = iterated(_transaction.Transaction.scan)
     put = immediate(_transaction.Transaction.put)
@@ -74,12 +76,18 @@ class Transaction(Facade[_transaction.Transaction]):
     delete_range = immediate(_transaction.Transaction.delete_range)
     commit = awaited(_transaction.Transaction.commit)
 
+    async def get_many(self, keys: Iterable[Data] | AsyncIterable[Data]) -> list[bytes | None]:
+        wanted = await collected(keys)  # before the turn, which a scan of this transaction needs
+        async with self._turn:
+            return await run(self._inner.get_many, wanted)
+
     def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
         self._inner.fence(key, unwrapped(owner))
 
 
 class _Logic(_client.Client):
     _runtime_type = Tasks
+    _argument_type = AsyncArgument
 
     def _rows(self, *args: Any, **kwargs: Any) -> Iterator[Json]:
         """Choose the cluster at the first row, because that may wait, and scan is not awaited."""
@@ -150,20 +158,20 @@ class Client(_Reader[_client.Client]):
         *,
         scheme: str = "range",
         buckets: int = 0,
-        split_at: Iterable[Data] = (),
+        split_at: Iterable[Data] | AsyncIterable[Data] = (),
         retention: Duration | None = None,
         exist_ok: bool = False,
     ) -> Client:
-        await run(
+        created = await run(
             self._inner.create_keyspace,
             name,
             scheme=scheme,
             buckets=buckets,
-            split_at=split_at,
+            split_at=await collected(split_at),
             retention=retention,
             exist_ok=exist_ok,
         )
-        return self.keyspace(name)
+        return self._view(created)
 
     async def transact(
         self,

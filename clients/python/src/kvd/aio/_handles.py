@@ -146,7 +146,7 @@ class Group(Facade[sync.Group]):
     def join(
         self, name: str, data: Data = b"", *, ttl: Duration = sync.TTL_DEFAULT
     ) -> Opening[Membership]:
-        return Opening(lambda: Membership(self._inner.join(name, data, ttl=ttl)))
+        return Opening(lambda: Membership(self._inner.join(name, data, ttl=ttl), self))
 
     def watch_members(self) -> Opening[Watch[list[Member]]]:
         return Opening(lambda: Watch(self._inner.watch_members()))
@@ -158,15 +158,19 @@ class Group(Facade[sync.Group]):
 class Membership(Facade[sync.Membership]):
     """An asynchronous kvd.Membership."""
 
-    def __init__(self, inner: sync.Membership) -> None:
+    def __init__(self, inner: sync.Membership, group: Group | None = None) -> None:
         super().__init__(inner)
         self.name, self.epoch = inner.name, inner.epoch
-        self.group, self.lease = Group(inner.group), Lease(inner.lease)
+        self.group, self.lease = group or Group(inner.group), Lease(inner.lease)
+        self._leadership: Leadership | None = None
 
     update = awaited(sync.Membership.update)
 
     async def elect(self, *, wait: Duration | None = None) -> Leadership:
-        return Leadership(await run(self._inner.elect, wait=wait))
+        won = await run(self._inner.elect, wait=wait)
+        if self._leadership is None or self._leadership._inner is not won:
+            self._leadership = Leadership(won)
+        return self._leadership
 
     async def leave(self) -> None:
         await self.lease.revoke()

@@ -1,0 +1,148 @@
+"""The same program gives the same result on both clients."""
+
+import contextvars
+import functools
+import warnings
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from both import CLIENTS, result, run, spawn
+from cluster import PATIENCE, Cluster, put_all
+
+import kvd
+
+Runner = Callable[..., Any]
+HOUR = 3600
+
+
+@pytest.fixture(params=CLIENTS)
+def execute(request: pytest.FixtureRequest, cluster: Cluster, db: kvd.Client) -> Runner:
+    """Run a program on a keyspace with three keys below "in/", of which one has three versions."""
+    db.transact(put_all, ["in/a", "in/b", "in/c"], "1")
+    for _ in range(2):
+        db.put("in/a", "1")
+    options: dict[str, Any] = {"keyspace": db._keyspace, "timeout": PATIENCE}
+    return functools.partial(run, request.param, target=cluster.target, **options)
+
+
+def test_retry_sees_the_same_rows(execute: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kvd._reader._PAGE_ROWS_MAX", 2)
+
+    async def program(db: Any) -> None:
+        async def total(tx: Any, rows: Any) -> int:
+            attempt = int(await tx.get("attempt") or 0)
+            if attempt < 2:
+                await db.add("attempt")
+            tx.delete("attempt")
+            taken = [row async for row in rows] if attempt else [await anext(rows)]
+            return len(taken)
+
+        async def nested(_: Any, rows: Any) -> Any:
+            return await db.transact(total, rows)
+
+        for source in (db, await db.snapshot(), await db.begin()):
+            assert await db.transact(total, source.scan("in/")) == 3
+        assert await db.transact(total, rows=db.children("in/")) == 3
+        assert await db.transact(total, db.history("in/a", limit=2)) == 2
+        assert await db.transact(nested, db.scan("in/")) == 3
+
+    execute(program)
+
+
+def test_retry_with_other_iterators(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        async def take(tx: Any, items: Any, again: int) -> list[Any]:
+            if first := await tx.get("guard") is None:
+                await db.put("guard", "")
+            tx.delete("guard")
+            taken = [await anext(items, "ended") for _ in range(2 if first else again)]
+            put_all(tx, map(str, range(len(taken))), "")
+            return taken
+
+        async def letters(text: str) -> Any:
+            for letter in text:
+                yield letter
+
+        shared = letters("abcdefghi")
+        assert await db.transact(take, shared, 3) == ["a", "b", "c"]
+        with pytest.warns(RuntimeWarning, match="1 of its items went unused"):
+            assert await db.transact(take, shared, 1) == ["d"]
+        with pytest.warns(RuntimeWarning, match="did not start over"):
+            assert await db.transact(lambda tx: take(tx, shared, 1)) == ["h"]
+
+        if isinstance(db, kvd.Client):
+            assert await db.transact(take, letters("a"), 2) == ["a", "ended"]
+        else:  # the one documented difference
+            with pytest.raises(kvd.InvalidError, match="did not start over"):
+                await db.transact(take, letters("a"), 2)
+        for rows in (db.scan("in/"), db.children("in/"), db.history("in/a")):
+            await db.delete("guard")
+            with pytest.raises(kvd.InvalidError, match="did not start over"):
+                await db.transact(functools.partial(take, items=rows, again=1))
+
+    execute(program)
+
+
+def test_rows(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        for source in (db, await db.snapshot(), await db.begin()):
+            assert await source.get_many(p.key async for p in source.scan("in/")) == [b"1"] * 3
+        history = await db.transact(lambda _: db.history("in/a"))
+        assert len([version async for version in history]) == 3
+        gone = db.keyspace("missing")
+        for rows in (gone.scan(), gone.children(), gone.history("k"), (await gone.begin()).scan()):
+            with pytest.raises(kvd.NotFoundError):
+                await anext(rows)
+            with pytest.raises(kvd.KvdError, match="start it again"):
+                await anext(rows)
+
+    execute(program)
+
+
+def test_exceptions_and_context(execute: Runner) -> None:
+    variable = contextvars.ContextVar[str]("variable")
+
+    async def program(db: Any) -> None:
+        async def fail(tx: Any, error: BaseException) -> None:
+            tx.put("never", await tx.get("in/a"))
+            variable.set(variable.get() + "!")
+            raise error
+
+        variable.set("")
+        for error in (
+            KeyError(),
+            TimeoutError(),
+            kvd.ConflictError(),
+            SystemExit(),
+            GeneratorExit(),
+        ):
+            with pytest.raises(type(error)) as caught:
+                async with db.lock("parity", ttl=HOUR, wait=0), db.lease(HOUR) as lease:
+                    await db.transact(fail, error)
+            assert (caught.value, lease.alive) == (error, False)
+        assert (variable.get(), await db.get("never")) == ("!!!!!", None)
+        with warnings.catch_warnings(record=True) as warned:
+            warnings.simplefilter("always", RuntimeWarning)
+            await db.delete_range(kvd.Range.prefix(""))
+        assert [warning.filename for warning in warned] == [__file__]
+
+    execute(program)
+
+
+def test_handles(execute: Runner) -> None:
+    async def program(db: Any) -> None:
+        group = db.group("parity")
+        async with group.join("a", ttl=HOUR) as member:
+            assert member.group is group
+            assert await member.elect() is await member.elect()
+        lock = await db.lock("parity", ttl=HOUR)
+        with pytest.raises(kvd.LeaseLostError):
+            async with lock:
+                await lock.lease.revoke()
+        assert not await lock.release()
+        async with db.watch("quiet") as watch:
+            read = spawn(anext, watch, "closed")
+        assert await result(read) == "closed"
+
+    execute(program)
