@@ -14,6 +14,7 @@ from pathlib import Path
 from types import EllipsisType
 from typing import Concatenate, ParamSpec, TypeVar
 
+from ._arguments import KEYS_TO_DELETE, TEXT, checked
 from ._coordination import TTL_DEFAULT, AnyLease, Group, Lease, Lock, acquire, grant
 from ._credentials import Certificates, Token, system_roots
 from ._errors import ConflictError, KvdError
@@ -23,7 +24,7 @@ from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
 from ._runtime import Runtime
 from ._target import target_of
-from ._transaction import Transaction, bounds, checked_delta, lifetime
+from ._transaction import Transaction, bounds, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
     ABSENT,
@@ -77,6 +78,7 @@ class Client(Reader):
     _argument_type = Argument
     _priority: int | None = None
 
+    @checked()
     def __init__(
         self,
         target: str | Sequence[str] = "127.0.0.1:7411",
@@ -125,12 +127,14 @@ class Client(Reader):
     ) -> Iterator[Json]:
         return Reader(self._transport, self._keyspace)._rows(method, segments, fields, name, first)
 
+    @checked()
     def keyspace(self, name: str) -> Client:
         """Return a client for another keyspace. The two share connections and close together."""
         other = copy.copy(self)
         other._keyspace = name
         return other
 
+    @checked()
     def with_priority(self, priority: int) -> Client:
         """Return a client whose transactions count as this many hours older, from -128 to 127.
 
@@ -149,6 +153,7 @@ class Client(Reader):
             for k in self._transport.call("GET", path("_keyspaces"))["keyspaces"]
         ]
 
+    @checked(name=TEXT)
     def create_keyspace(
         self,
         name: str,
@@ -177,13 +182,13 @@ class Client(Reader):
                 name=name,
                 scheme=scheme,
                 buckets=buckets,
-                split_at=[{"key": key} for key in key_list(split_at)],
+                split_at=[{"key": key} for key in key_list(split_at, "split_at")],
                 retention=duration_text(retention),
             )
         except KvdError as error:
             if not (exist_ok and error.kind == "exists"):
                 raise
-        return self.keyspace(name)
+        return self.keyspace(name if isinstance(name, str) else str(name))
 
     def close(self) -> None:
         """Close the connections. Leases are no longer renewed, and watches raise an error."""
@@ -195,6 +200,7 @@ class Client(Reader):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    @checked()
     def put(
         self,
         key: Data,
@@ -222,6 +228,7 @@ class Client(Reader):
         write = {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl)
         return self._write_one(transport, key, write, _condition(if_version, if_value, expect))
 
+    @checked()
     def delete(
         self,
         key: Data,
@@ -239,10 +246,12 @@ class Client(Reader):
         response = via.write(path(self._keyspace, "commit"), {"writes": [write]})
         return int(response["timestamp"])
 
+    @checked(keys=KEYS_TO_DELETE)
     def delete_range(self, keys: Data | Range) -> None:
         """Atomically delete a prefix or a range of at most 100,000 keys."""
         self.transact(Transaction.delete_range, keys)
 
+    @checked()
     def add(
         self,
         key: Data,
@@ -258,15 +267,17 @@ class Client(Reader):
         With ttl and keep_ttl, the counter starts over ttl after its first addition. Unless the key
         is within if_at_least and if_at_most before the addition, raise ExpectationError.
         """
-        fields = {"delta": checked_delta(delta)} | lifetime(ttl, None, keep_ttl)
+        fields = {"delta": delta} | lifetime(ttl, None, keep_ttl)
         between = bounds(if_at_least, if_at_most)
         target = path(self._keyspace, "add-if" if between else "counters", to_bytes(key))
         return int(self._transport.write(target, fields | between)["sum"])
 
+    @checked()
     def expires_at(self, key: Data) -> datetime | None:
         """Return when a key expires, or None if it has no TTL. Raise KeyError if it is missing."""
         return self._expiry(key)[0]
 
+    @checked()
     def ttl(self, key: Data) -> float | None:
         """Return the seconds until expires_at, by the cluster's clock and at least 0."""
         at, left = self._expiry(key)
@@ -285,6 +296,7 @@ class Client(Reader):
         at = None if text is None else datetime.fromisoformat(text.replace("Z", "+00:00"))
         return at, seconds_of(response.get("left"))
 
+    @checked()
     def renew(self, key: Data, ttl: Duration) -> None:
         """Give a key a new TTL, and keep its value and lease. Raise KeyError if it is missing."""
         if ttl is not None:
@@ -308,6 +320,7 @@ class Client(Reader):
 
         self.transact(rewrite)
 
+    @checked()
     def transact(
         self, function: Callable[Concatenate[Transaction, P], T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
@@ -368,6 +381,7 @@ class Client(Reader):
             else:
                 return result
 
+    @checked()
     def begin(self, *, retry_token: str | None = None) -> Transaction:
         """Start a transaction that you commit and retry yourself. To abandon it, just drop it.
 
@@ -377,6 +391,7 @@ class Client(Reader):
         tx._state.retry_token, tx._state.priority = retry_token, self._priority
         return tx
 
+    @checked()
     def outcome(
         self, idempotency_key: str | None = None, *, commit_token: str | None = None
     ) -> int | None:
@@ -393,6 +408,7 @@ class Client(Reader):
         )
         return int(response["timestamp"]) if response["committed"] else None
 
+    @checked()
     def snapshot(self, at: int | None = None) -> Snapshot:
         """Return the state at a version or timestamp, or else the current state."""
         if at is None:
@@ -405,6 +421,7 @@ class Client(Reader):
             raise ValueError(f"{at} is not a timestamp")
         return Snapshot(self._transport, self._keyspace, at).keyspace(self._keyspace)
 
+    @checked()
     def watch(
         self,
         keys: Data | Range = b"",
@@ -452,10 +469,12 @@ class Client(Reader):
         request = Request("POST", path(self._keyspace, "watch"), fields)
         return watch_keys(Stream(self._transport, request), progress)
 
+    @checked()
     def lease(self, ttl: Duration = TTL_DEFAULT) -> Lease:
         """Create a lease, which ends ttl after this process last reached the cluster."""
         return grant(self._transport, ttl)
 
+    @checked()
     def lock(self, name: str, *, ttl: Duration = TTL_DEFAULT, wait: Duration | None = None) -> Lock:
         """Block until the lock is acquired. Raise TimeoutError if the wait ends first.
 
@@ -465,10 +484,12 @@ class Client(Reader):
             return lock
         raise TimeoutError(f"lock {name!r} is still held by another process")
 
+    @checked()
     def try_lock(self, name: str, *, ttl: Duration = TTL_DEFAULT) -> Lock | None:
         """Acquire the lock if it is free, and otherwise return None."""
         return acquire(self._transport, name, ttl, 0)
 
+    @checked()
     def group(self, name: str) -> Group:
         """Return the group with a name. All keyspaces share the names of groups."""
         return Group(self._origin, name)

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable, Iterator
 from typing import Protocol
 
+from ._arguments import checked
 from ._descriptors import descriptors
 from ._errors import DeniedError, KvdError, LeaseDeniedError, LeaseLostError, UnavailableError
 from ._request import Request, path
@@ -114,6 +115,7 @@ class Lease:
         """Whether the lease still lasts. This turns false before the cluster lets it expire."""
         return self._left() > 0
 
+    @checked()
     def wait_lost(self, timeout: Duration | None = None) -> bool:
         """Block until the lease is no longer alive, and return False if the timeout ends first."""
         end = _deadline(timeout)
@@ -324,6 +326,7 @@ class Group:
     def _path(self, *segments: str) -> str:
         return path("_groups", self.name, *segments)
 
+    @checked()
     def join(self, name: str, data: Data = b"", *, ttl: Duration = TTL_DEFAULT) -> Membership:
         """Become a member until you leave or die. A member with the same name is replaced."""
         with _revoked_on_error(grant(self._transport, ttl)) as lease:
@@ -365,10 +368,12 @@ class Membership:
         self._mutex = threading.Lock()
         self._busy: Event | None = None  # set when the latest call of _exclusive has ended
 
+    @checked()
     def update(self, data: Data) -> None:
         """Replace the data that the other processes see."""
         self._call("PUT", "members", data=to_bytes(data))
 
+    @checked()
     def elect(self, *, wait: Duration | None = None) -> Leadership:
         """Block until this member leads the group. Raise TimeoutError if the wait ends first."""
         if self.lease._inherited:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Iterator
 
+from ._arguments import KEY_LIST, checked
 from ._errors import KvdError, NotFoundError
 from ._request import Request, fits_path, path
 from ._rows import Rows
@@ -38,11 +39,13 @@ class Reader:
     def _transport(self) -> Transport:
         return self._origin
 
+    @checked()
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
         pair = self.get_pair(key)
         return None if pair is None else pair.value
 
+    @checked()
     def get_pair(self, key: Data) -> Pair | None:
         """Return a key with its value and version, or None if it does not exist."""
         if not fits_path(key := to_bytes(key)):  # unlike a placeholder, this works with any node
@@ -63,6 +66,7 @@ class Reader:
         pair = pair_of(self._page("POST", path(self._keyspace, "read"), fields)["pairs"][0])
         return pair if pair.version else None
 
+    @checked(keys=KEY_LIST)
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, which are read at one timestamp."""
         wanted = [{"key": key} for key in key_list(keys)]
@@ -71,6 +75,7 @@ class Reader:
         )
         return [pair.value if pair.version else None for pair in map(pair_of, response["pairs"])]
 
+    @checked()
     def scan(
         self,
         keys: Data | Range = b"",
@@ -91,6 +96,7 @@ class Reader:
         fields = range_fields(keys) | {"reverse": reverse, "keys_only": keys_only}
         return map(pair_of, self._rows("POST", ["scan"], fields, "pairs", page))
 
+    @checked()
     def count(self, keys: Data | Range = b"") -> int:
         """Return the number of keys in a prefix or a range."""
         if (keys := to_range(keys)).empty:
@@ -98,6 +104,7 @@ class Reader:
         fields = range_fields(keys) | {"at": self._at}
         return int(self._page("GET", path(self._keyspace, "count"), fields)["count"])
 
+    @checked()
     def children(
         self,
         prefix: Data = b"",
@@ -115,6 +122,7 @@ class Reader:
         rows = self._rows("GET", ["list"], fields, "entries", limit)
         return Rows((Entry(*pair_of(row), row["is_prefix"]) for row in rows), limit)
 
+    @checked()
     def history(self, key: Data, *, limit: int | None = None) -> Iterator[Version]:
         """Iterate over the retained writes of a key, newest first."""
         rows = self._rows("GET", ["history", to_bytes(key)], {}, "versions", limit)
@@ -151,6 +159,7 @@ class Snapshot(Reader):
         self.timestamp = timestamp
         self._ids: dict[str, int] = {}  # shared with the snapshots that keyspace returns
 
+    @checked()
     def keyspace(self, name: str) -> Snapshot:
         """Return the same snapshot for another keyspace."""
         other = Snapshot(self._transport, name, self.timestamp)
@@ -160,6 +169,7 @@ class Snapshot(Reader):
                 other._check_id()
         return other
 
+    @checked()
     def get_pair(self, key: Data) -> Pair | None:
         """Return a key with its value and version, or None if it does not exist."""
         return self._read(key)
@@ -184,7 +194,5 @@ def pin(ids: dict[str, int], response: Json) -> None:
             raise NotFoundError(f"keyspace {name!r} was dropped after it was first read")
 
 
-def key_list(keys: Iterable[Data]) -> list[bytes]:
-    if isinstance(keys, str | bytes | bytearray | memoryview):
-        raise TypeError("expected several keys, got one: put it in a list")
-    return [to_bytes(key) for key in keys]
+def key_list(keys: Iterable[Data], name: str = "keys") -> list[bytes]:
+    return [to_bytes(key, f"each of {name}") for key in keys]

@@ -15,6 +15,8 @@ class Rows(Iterator[T]):
     """Up to limit rows. Unlike a generator, it does not seem to have ended after an error."""
 
     def __init__(self, rows: Iterator[T], limit: int | None) -> None:
+        if limit is not None and int(limit) < 0:
+            raise ValueError(f"limit must not be negative, got {limit}")
         self._rows: Iterator[T] = itertools.islice(rows, limit)
         self._broken = False
 

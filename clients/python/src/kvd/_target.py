@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from urllib.parse import parse_qs, unquote
 
 from ._identity import parse_id
+from ._types import wrong_type
 
 _FORMS = "target must be HOST:PORT,... or kvd://HOST:PORT,.../KEYSPACE?OPTION=VALUE&..."
 _TOKEN = re.compile(r"kvd_[0-9a-f]{64}")
@@ -31,7 +32,10 @@ def target_of(target: str | Sequence[str]) -> Target:
     """Like parse, but also accept a list, and IPv6 addresses without brackets, as 0.3.0 did."""
     if isinstance(target, str) and target.startswith("kvd://"):
         return parse(target)
-    addresses = target.split(",") if isinstance(target, str) else target
+    addresses = target.split(",") if isinstance(target, str) else list(target)
+    for address in addresses:
+        if not isinstance(address, str):
+            raise TypeError(wrong_type("each address of target", "a str", address))
     return parse(",".join(_BARE_IPV6.sub(r"[\1]\2", address) for address in addresses))
 
 

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from types import EllipsisType
 
+from ._arguments import KEY_LIST, KEYS_TO_DELETE, NAME_OR_TEXT, ORDER, checked
 from ._coordination import AnyLease, Leadership, Lock
 from ._errors import ConflictError, InvalidError
 from ._reader import Reader, key_list, pin
@@ -109,6 +110,7 @@ class Transaction:
         self._state = _State()
         self._conflicts = True
 
+    @checked(name=NAME_OR_TEXT)
     def keyspace(self, name: str) -> Transaction:
         """Return the same transaction for another keyspace."""
         if not name:  # the API would use the keyspace of the commit
@@ -145,10 +147,12 @@ class Transaction:
         self._state.note(response)
         return {pair.key: pair.value for pair in map(pair_of, response["pairs"]) if pair.version}
 
+    @checked()
     def get(self, key: Data) -> bytes | None:
         """Return the value of a key, or None if it does not exist."""
-        return self.get_many([key])[0]
+        return self._get([key])[0]
 
+    @checked()
     def get_for_update(self, key: Data) -> bytes | None:
         """Like get, but younger writers of the key then wait for the commit, for at most 0.2 s.
 
@@ -158,6 +162,7 @@ class Transaction:
         claim = {"for_update": True, "retry_token": state.retry_token, "priority": state.priority}
         return self._get([key], **claim)[0]
 
+    @checked(keys=KEY_LIST)
     def get_many(self, keys: Iterable[Data]) -> list[bytes | None]:
         """Return the values of several keys, with one request."""
         return self._get(keys)
@@ -172,6 +177,7 @@ class Transaction:
             own.keys.update(needed)
         return list(map(_apply, writes, map(stored.get, wanted)))
 
+    @checked(reverse=ORDER)
     def scan(
         self,
         keys: Data | Range = b"",
@@ -185,7 +191,7 @@ class Transaction:
         Only the part up to the last pair that was taken can conflict. Writes that are made during
         the iteration do not appear in it.
         """
-        return Rows(self._scan(to_range(keys), limit, reverse, keys_only), limit)
+        return Rows(self._scan(to_range(keys), limit, bool(reverse), keys_only), limit)
 
     def _scan(
         self, keys: Range, page: int | None, reverse: bool, keys_only: bool
@@ -218,10 +224,12 @@ class Transaction:
             self._check_open()  # a scan that outlives the commit would go unvalidated
         covered[index] = keys
 
+    @checked()
     def count(self, keys: Data | Range = b"") -> int:
         """Return the number of keys in a prefix or a range."""
         return sum(1 for _ in self.scan(keys, keys_only=True))
 
+    @checked()
     def put(
         self,
         key: Data,
@@ -234,6 +242,7 @@ class Transaction:
         """Set a key. The options are those of Client.put."""
         self._write(key, {"value": to_bytes(value)} | lifetime(ttl, lease, keep_ttl))
 
+    @checked()
     def add(
         self,
         key: Data,
@@ -249,7 +258,7 @@ class Transaction:
         The commit checks the bounds, as in Client.add. Only a key's first write may have them.
         """
         own, key = self._own, to_bytes(key)
-        write = {"key": key, "add": checked_delta(delta)} | lifetime(ttl, None, keep_ttl)
+        write = {"key": key, "add": delta} | lifetime(ttl, None, keep_ttl)
         if between := bounds(if_at_least, if_at_most):
             if key in own.writes or own.is_cleared(key):
                 raise InvalidError(
@@ -259,6 +268,7 @@ class Transaction:
             own.bounded.append(write)
         self._write(key, write)
 
+    @checked()
     def delete(self, key: Data) -> None:
         """Delete a key, if it exists."""
         self._write(key, {"delete": True})
@@ -268,6 +278,7 @@ class Transaction:
         earlier = writes.get(key, ()) if "add" in write or write.get("keep_ttl") else ()
         writes[key] = (*earlier, write | {"key": key})
 
+    @checked(keys=KEYS_TO_DELETE)
     def delete_range(self, keys: Data | Range) -> None:
         """Delete all keys in a prefix or a range. To delete every key, pass Range()."""
         if not keys:
@@ -279,6 +290,7 @@ class Transaction:
             own.cleared.append(keys)
             own.writes = {key: writes for key, writes in own.writes.items() if key not in keys}
 
+    @checked()
     def fence(self, key: Data, owner: Lock | Leadership | int) -> None:
         """Commit only if no later owner has passed the fence at a key, else raise FencedError.
 
@@ -324,23 +336,15 @@ class Transaction:
             raise
 
 
-def checked_delta(delta: int) -> int:
-    """Reject None, for which the API would add 1."""
-    if delta is None:
-        raise TypeError("delta must be an integer, not None")
-    return delta
-
-
 def bounds(at_least: int | EllipsisType, at_most: int | EllipsisType) -> Json:
-    """Return the fields for the bounds that were passed. None may be an unset variable."""
-    if at_least is None or at_most is None:
-        raise TypeError("a bound must be an integer, not None")
+    """Return the fields for the bounds that were passed."""
     return {name: n for name, n in (("at_least", at_least), ("at_most", at_most)) if n is not ...}
 
 
 def lifetime(ttl: Duration | None, lease: AnyLease | int | None, keep_ttl: bool) -> Json:
     """Return the fields of a write that say when its key expires."""
     if lease and not isinstance(lease, int):
-        lease._check_cluster()
+        if hasattr(lease, "_check_cluster"):  # a program may pass its own object with an ID
+            lease._check_cluster()
         lease = lease.id
     return {"ttl": duration_text(ttl), "lease": lease, "keep_ttl": keep_ttl or None}

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 Json = dict[str, Any]
 Data = bytes | bytearray | memoryview | str
+DATA_TYPES = "bytes or a str"
 Duration = float | timedelta
 
 ABSENT = 0
@@ -84,13 +85,13 @@ class Range:
     _empty_prefix = False  # not a field, so it does not affect equality
 
     def __init__(self, start: Data = b"", end: Data | None = None) -> None:
-        object.__setattr__(self, "start", to_bytes(start))
-        object.__setattr__(self, "end", None if end is None else to_bytes(end))
+        object.__setattr__(self, "start", to_bytes(start, "start"))
+        object.__setattr__(self, "end", None if end is None else to_bytes(end, "end"))
 
     @staticmethod
     def prefix(prefix: Data) -> Range:
         """Return the range of the keys that begin with a prefix."""
-        stem = to_bytes(prefix).rstrip(b"\xff")
+        stem = to_bytes(prefix, "prefix").rstrip(b"\xff")
         keys = Range(prefix, stem[:-1] + bytes([stem[-1] + 1]) if stem else None)
         object.__setattr__(keys, "_empty_prefix", not keys.start)
         return keys
@@ -100,7 +101,8 @@ class Range:
         """Return the range that contains only one key."""
         return Range(key, to_bytes(key) + b"\0")
 
-    def __contains__(self, key: bytes) -> bool:
+    def __contains__(self, key: Data) -> bool:
+        key = key if isinstance(key, bytes) else to_bytes(key)
         return self.start <= key and (self.end is None or key < self.end)
 
     @property
@@ -135,13 +137,23 @@ def range_fields(keys: Range) -> Json:
     return {"start": keys.start, "end": keys.end}
 
 
-def to_bytes(data: Data) -> bytes:
-    # Unlike bytes(5), memoryview(5) is an error.
-    return data.encode() if isinstance(data, str) else bytes(memoryview(data))
+def wrong_type(name: str, expected: str, value: object) -> str:
+    return f"{name} must be {expected}, not {'None' if value is None else type(value).__name__}"
+
+
+def to_bytes(data: Data, name: str = "key") -> bytes:
+    return data.encode() if isinstance(data, str) else copy_buffer(data, name, DATA_TYPES)
+
+
+def copy_buffer(data: bytes | bytearray | memoryview, name: str, expected: str = "bytes") -> bytes:
+    try:
+        return bytes(memoryview(data))  # unlike bytes(5), memoryview(5) is an error
+    except TypeError:
+        raise TypeError(wrong_type(name, expected, data)) from None
 
 
 def to_seconds(duration: Duration) -> float:
-    return duration.total_seconds() if isinstance(duration, timedelta) else duration
+    return duration.total_seconds() if isinstance(duration, timedelta) else float(duration)
 
 
 def duration_text(duration: Duration | None) -> str | None:

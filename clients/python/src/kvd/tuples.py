@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 from uuid import UUID
 
-from ._types import Range
+from ._types import Range, copy_buffer, wrong_type
 
 __all__ = ["Element", "Float32", "Subspace", "Versionstamp", "pack", "unpack"]
 
@@ -39,7 +39,7 @@ _TERMINATOR = re.compile(rb"\x00(?!\xff)")
 def pack(elements: tuple[Element, ...]) -> bytes:
     """Encode a tuple as a key."""
     if not isinstance(elements, tuple):
-        raise TypeError(f"expected a tuple, got {type(elements).__name__}")
+        raise TypeError(wrong_type("elements", "a tuple", elements))
     return b"".join(map(_encode, elements))
 
 
@@ -68,7 +68,7 @@ def _encode(element: Element) -> bytes:
             return bytes([code]) + (_invert(raw) if raw[0] & 0x80 else _flip_sign(raw))
         case UUID():
             return bytes([_UUID]) + element.bytes
-    raise TypeError(f"a tuple cannot contain {type(element).__name__}")
+    raise TypeError(f"elements: a tuple cannot contain {type(element).__name__}")
 
 
 def _encode_integer(number: int) -> bytes:
@@ -91,7 +91,7 @@ def _flip_sign(data: bytes) -> bytes:
 
 def unpack(key: bytes) -> tuple[Any, ...]:
     """Decode a key that pack has produced. Raise ValueError for any other key."""
-    decoder = _Decoder(key)
+    decoder = _Decoder(copy_buffer(key or b"", "key"))
     levels: list[list[Element]] = [[]]  # the tuples that have not ended yet
     while decoder.rest:
         code = decoder.take(1)[0]
@@ -156,7 +156,7 @@ class Subspace:
     """
 
     def __init__(self, *elements: Element, raw: bytes = b"") -> None:
-        self.prefix = bytes(memoryview(raw)) + pack(elements)
+        self.prefix = copy_buffer(raw, "raw") + pack(elements)
 
     def sub(self, *elements: Element) -> Subspace:
         """Return the subspace of the tuples that continue with the given elements."""
@@ -168,6 +168,7 @@ class Subspace:
 
     def unpack(self, key: bytes) -> tuple[Any, ...]:
         """Decode a key of the subspace. Raise ValueError for any other key."""
+        key = copy_buffer(key, "key")
         if key != self.prefix and key not in self.range():
             raise ValueError(f"the key {key[:64]!r} is not in the subspace {self.prefix[:64]!r}")
         return unpack(key[len(self.prefix) :])

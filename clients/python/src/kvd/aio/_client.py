@@ -12,6 +12,7 @@ from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterat
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast
 
 from .. import _client, _reader, _transaction
+from .._arguments import FUNCTION, KEYS
 from .._coordination import TTL_DEFAULT
 from .._types import Changes, Data, Duration, Json, Range, to_range
 from ._adapters import Facade, Opening, awaited, collected, immediate, iterated, unwrapped
@@ -180,6 +181,7 @@ class Client(_Reader[_client.Client]):
         **kwargs: P.kwargs,
     ) -> T:
         """Like kvd.Client.transact. The function is awaited in the caller's task."""
+        FUNCTION.check("function", function)
 
         def attempt(tx: _transaction.Transaction, /, *args: Any, **kwargs: Any) -> T:
             result = function(Transaction(tx), *args, **kwargs)
@@ -203,6 +205,7 @@ class Client(_Reader[_client.Client]):
         prev: bool = False,
         progress: bool = False,
     ) -> Opening[Watch[Changes]]:
+        KEYS.check("keys", keys)
         start = functools.partial(
             self._inner.watch, to_range(keys), resume=resume, after=unwrapped(after)
         )
