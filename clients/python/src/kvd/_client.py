@@ -23,7 +23,7 @@ from ._reader import Reader, Snapshot, key_list, pin
 from ._replay import Argument, check_retry, unreplayed
 from ._request import Request, path
 from ._runtime import Runtime
-from ._target import target_of
+from ._target import has_empty_tls, target_of
 from ._transaction import Transaction, bounds, lifetime
 from ._transport import Transport, backoff, now
 from ._types import (
@@ -94,6 +94,8 @@ class Client(Reader):
         named = target_of(target)
         if certs is None:
             certs = system_roots() if named.tls else named.certs
+        if certs is None and has_empty_tls(target):  # it may come from an unset variable
+            warn("the option tls is empty, so the connection is not encrypted: set system or off")
         if token is None and token_file is None:
             token_file = named.token_file
         if token is not None and token_file is not None:

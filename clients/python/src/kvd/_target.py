@@ -74,6 +74,12 @@ def parse(text: str) -> Target:
     )
 
 
+def has_empty_tls(target: object) -> bool:
+    """Report whether a valid target has the option tls without a value."""
+    query = target.partition("?")[2] if isinstance(target, str) else ""
+    return parse_qs(query, keep_blank_values=True).get("tls", ["off"])[0] == ""
+
+
 def _once(options: dict[str, list[str]], name: str) -> str | None:
     values = options.pop(name, [])
     if len(values) > 1 or "" in values:
