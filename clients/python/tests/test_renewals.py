@@ -183,3 +183,19 @@ def test_closing_ends_the_renewals(cluster: Cluster, client: str) -> None:
             await db.lease()
 
     run(client, program, cluster.target, timeout=PATIENCE)
+
+
+def test_threads_that_wait_take_turns(db: kvd.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("kvd._runtime._THREADS_MAX", 2)
+    attempt, slots = db._origin._attempt, threading.Semaphore(2)
+
+    def counted(*args: Any) -> Any:
+        assert slots.acquire(blocking=False), "too many requests are in flight"
+        try:
+            return attempt(*args)
+        finally:
+            slots.release()
+
+    with db.lock("turns", ttl=HOUR), ThreadPoolExecutor(10) as pool:
+        monkeypatch.setattr(db._origin, "_attempt", counted)
+        assert set(pool.map(lambda _: db.try_lock("turns", ttl=HOUR), range(10))) == {None}

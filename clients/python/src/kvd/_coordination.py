@@ -24,7 +24,7 @@ TTL_DEFAULT = 10.0  # outlasts the election of a new leader in the cluster
 _WAIT_MAX = 5.0  # a longer wait is split into requests, so that a frozen node is noticed
 _RECHECK = 0.1  # spaces the requests of a call that waits for another one
 _POLL_INTERVAL = 1.0  # spaces the requests of a waiter that may not occupy a connection
-_QUEUED_MAX = 256  # a client's waiters for one lock that have a lease, and a place in the cluster
+_QUEUED_MAX = 128  # a client's waiters for one lock that have a lease, and a place in the cluster
 _LISTENING_MAX = 16  # those that wait at a node: several, as the client only estimates their order
 
 

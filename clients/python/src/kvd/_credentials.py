@@ -29,7 +29,18 @@ class Certificates:
         # A cluster that runs on etcd's certificates is verified by host name.
         self._foreign = not (directory / "ca.crt").exists() and (directory / "peer-ca.crt").exists()
         self._identified = False
+        self._contents: dict[str, bytes] = {}  # of the files, before they were last loaded
         self._context = self._load()
+
+    def _refresh(self) -> None:
+        """Load the files only if they have changed, because parsing them is slow."""
+        names = ("peer-ca.crt" if self._foreign else "ca.crt", "tls.crt", "tls.key")
+        contents = {}
+        for name in names:
+            with contextlib.suppress(OSError):  # _load knows which files are needed
+                contents[name] = (self._directory / name).read_bytes()
+        if contents != self._contents:
+            self._context, self._contents = self._load(), contents
 
     def _load(self) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -53,7 +64,7 @@ class Certificates:
         self, sock: socket.socket, *, server_hostname: str, do_handshake_on_connect: bool = True
     ) -> ssl.SSLSocket:
         with contextlib.suppress(OSError):  # the files may be in the middle of a renewal
-            self._context = self._load()
+            self._refresh()
         name = server_hostname if self._foreign else _NODE_NAME
         return self._context.wrap_socket(
             sock, server_hostname=name, do_handshake_on_connect=do_handshake_on_connect

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import os
+import queue
 import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent import futures
 from typing import Protocol, TypeVar
 
@@ -15,6 +17,11 @@ from ._credentials import Certificates
 
 T = TypeVar("T")
 Tls = Certificates | ssl.SSLContext
+
+# The lanes in which threads queue too. Hundreds of waiters or watches may wake at once, and would
+# then keep a renewal from getting the interpreter's lock.
+COORDINATION, WAITERS, _HANDSHAKES = "coordination", "renewals of waiters", "handshakes"
+_THREADS_MAX = 12  # in each of them
 
 
 class Event(Protocol):
@@ -32,6 +39,10 @@ class Job(Protocol):
 class Runtime:
     """Waits by blocking a thread. The asyncio client runs the same logic on a subclass."""
 
+    def __init__(self) -> None:
+        # Unlike a semaphore, such a queue is safe in a signal handler.
+        self._permits: dict[object, queue.SimpleQueue[None]] = {}
+
     def connect(
         self, host: str, address: tuple[str, int], timeout: float | None, tls: Tls | None
     ) -> socket.socket:
@@ -39,7 +50,10 @@ class Runtime:
         sock = socket.create_connection(address, timeout)
         try:
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            return sock if tls is None else tls.wrap_socket(sock, server_hostname=host)
+            if tls is None:
+                return sock
+            with self._permit((_HANDSHAKES, address), timeout):
+                return tls.wrap_socket(sock, server_hostname=host)
         except BaseException:
             sock.close()
             raise
@@ -85,9 +99,25 @@ class Runtime:
     def pace(self) -> None:
         """Let renewals run during a burst of costly steps. Threads are preempted anyway."""
 
-    def slot(self, lane: str) -> contextlib.AbstractContextManager[None]:
-        """Limit the concurrent requests of one kind. The number of threads does that already."""
-        return contextlib.nullcontext()
+    def slot(self, lane: str, timeout: float) -> contextlib.AbstractContextManager[None]:
+        """Limit the concurrent requests of one kind, unless they are stuck."""
+        if lane in (COORDINATION, WAITERS):
+            return self._permit(lane, timeout)
+        return contextlib.nullcontext()  # the program chooses its number of working threads
+
+    @contextlib.contextmanager
+    def _permit(self, lane: object, timeout: float | None) -> Iterator[None]:
+        """Queue for at most half of the caller's timeout, and then go ahead anyway."""
+        if (key := (os.getpid(), lane)) not in self._permits:
+            full: queue.SimpleQueue[None] = queue.SimpleQueue()
+            for _ in range(_THREADS_MAX):
+                full.put(None)
+            self._permits.setdefault(key, full)
+        with contextlib.ExitStack() as held:
+            with contextlib.suppress(queue.Empty):
+                self._permits[key].get(timeout=None if timeout is None else max(timeout / 2, 0))
+                held.callback(self._permits[key].put, None)
+            yield
 
     # The other methods matter only if the caller can be cancelled, which a thread cannot.
 

@@ -34,7 +34,7 @@ from ._errors import (
 from ._identity import ask_over_grpc, majority
 from ._pool import Pool
 from ._request import Prepared, Request, for_older_node, path, prepare
-from ._runtime import Job, Runtime, Tls
+from ._runtime import COORDINATION, WAITERS, Job, Runtime, Tls
 from ._types import Json
 
 _FIRST_REQUEST_BYTES_MAX = 2 << 10  # with the headers, below the 4 KiB of an unknown caller
@@ -297,7 +297,7 @@ def _lane(request: Request) -> str:
     if request.urgent:
         return "urgent"
     if request.path.startswith(("/v1/_leases", "/v1/_locks", "/v1/_groups", "/v1/_outcome")):
-        return "renewal of a waiter" if request.path.endswith("/renew") else "coordination"
+        return WAITERS if request.path.endswith("/renew") else COORDINATION
     # Requests that wait for a claim must not hold up the reads and the commit of its owner.
     lane = "write" if request.idempotency_key else "read"
     if request.fields.get("retry_token"):
@@ -638,7 +638,7 @@ class Transport:
         """
         timeout = self.timeout if timeout is None else timeout
         deadline = now() + wait + timeout
-        with contextlib.nullcontext() if wait else self.runtime.slot(_lane(request)):
+        with contextlib.nullcontext() if wait else self.runtime.slot(_lane(request), timeout):
             return self._send(request, timeout, wait, deadline)
 
     def _send(self, request: Request, timeout: float, wait: float, deadline: float) -> Response:

@@ -68,6 +68,7 @@ class Tasks(Runtime):
     """Owns the tasks and the watches of one client."""
 
     def __init__(self) -> None:
+        super().__init__()
         self.watches: weakref.WeakSet[Watch[Any]] = weakref.WeakSet()
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shielded: dict[asyncio.Task[Any], object] = {}  # with their owners
@@ -107,11 +108,14 @@ class Tasks(Runtime):
         ended.wait(timeout)
 
     def pace(self) -> None:
-        with self.slot("one turn of the loop"):
+        with self._slot("one turn of the loop"):
             self.sleep(0)
 
+    def slot(self, lane: str, timeout: float) -> contextlib.AbstractContextManager[None]:
+        return self._slot(lane)
+
     @contextlib.contextmanager
-    def slot(self, lane: str) -> Iterator[None]:
+    def _slot(self, lane: str) -> Iterator[None]:
         if (loop := asyncio.get_running_loop()) is not self._loop:
             self._loop = loop
             self._lanes.clear()
