@@ -176,7 +176,7 @@ func progressMutants() []MutantCase {
 		{Mutant: invariant.YoungerPasses, Scenarios: []string{"live-wide"}, Seeds: 3},
 		{Mutant: invariant.ClaimNeverYields, Scenarios: []string{"live-claims"}, Seeds: 3},
 		{Mutant: invariant.TieUnbroken, Scenarios: []string{"live-ties"}, Seeds: 3},
-		{Mutant: invariant.TieQueuedByArrival, Scenarios: []string{"live-ties"}, Seeds: 3},
+		{Mutant: invariant.TieQueuedByArrival, Scenarios: []string{"live-ties"}, Seeds: 20},
 		{Mutant: invariant.SpansUnclaimed, Scenarios: []string{"live-scans"}, Seeds: 3},
 		{Mutant: invariant.AdditionsExclude, Scenarios: []string{"live-additions"}, Seeds: 3},
 	}
