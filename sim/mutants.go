@@ -136,7 +136,7 @@ func twoPhaseMutants() []MutantCase {
 		{Mutant: invariant.HandOnLate, Scenarios: []string{"late"}, Seeds: 20},
 		{Mutant: invariant.HandOnStaged, Scenarios: []string{"parallel-outcomes"}, Seeds: 20},
 		{Mutant: invariant.BoundSkipped, Scenarios: []string{"outcomes"}, Seeds: 3},
-		{Mutant: invariant.StageOver, Scenarios: []string{"parallel-late"}, Seeds: 10},
+		{Mutant: invariant.StageOver, Scenarios: []string{"parallel-late"}, Seeds: 40},
 		{Mutant: invariant.NoRecAborted, Scenarios: []string{"transfers"}, Seeds: 20},
 		{Mutant: invariant.UndecidedCache, Scenarios: crossing, Seeds: 60},
 		{Mutant: invariant.AckEarly, Scenarios: crossing, Seeds: 20},
