@@ -31,40 +31,6 @@ var (
 	registerBackoff = backoff.Policy{Min: 2 * time.Second, Max: time.Minute}
 )
 
-// checkJoinList queries the identity of each node in --join. It fails if one belongs to another
-// cluster or is a duplicate of this node. Otherwise it records the nodes and their addresses, which
-// may have changed, and verifies the histories of all peers that respond.
-func (h *Host) checkJoinList(ctx context.Context) error {
-	s := h.dir.Current()
-	peers := slices.Clone(s.Peers)
-	unlisted := make(chan []*introduction, 1)
-	h.group.Go(func() { unlisted <- h.bootstrap.helloAll(ctx, h.bootstrap.unlistedPeers()) })
-	answers := h.bootstrap.hello(ctx)
-	if err := h.bootstrap.findDuplicate(ctx, answers); err != nil {
-		return err
-	}
-	for _, in := range answers {
-		id := kv.NodeID(in.GetNodeId())
-		switch {
-		case in == nil || in.GetNonce() == s.Nonce || in.GetClusterId() == 0:
-		case in.GetClusterId() != s.Cluster:
-			return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, but the node at %s belongs to cluster %016x; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
-				h.dir.Path(), s.Node, s.Cluster, in.GetAddress(), in.GetClusterId())
-		case !slices.ContainsFunc(peers, func(p kv.NodeInfo) bool { return p.ID == id }):
-			peers = append(peers, kv.NodeInfo{ID: id, Address: in.GetAddress(), Locality: in.GetLocality(), Nonce: in.GetNonce()})
-		}
-	}
-	others := slices.DeleteFunc(slices.Concat(answers, <-unlisted), func(in *introduction) bool { return !h.bootstrap.isOther(in) })
-	h.continuity.survey(others)
-	return h.dir.Update(func(s *Store) {
-		s.Peers = peers
-		// After an old copy has run in its place, the intact directory would be taken for a duplicate.
-		for _, in := range others {
-			s.Incarnation = max(s.Incarnation, in.GetCallerIncarnation())
-		}
-	})
-}
-
 // findMissingPeers queries the --join addresses, with backoff, whenever a peer has no link. It runs
 // until ctx is done.
 func (h *Host) findMissingPeers(ctx context.Context, r *running) {
@@ -110,6 +76,12 @@ func (h *Host) registeredAddress() string {
 		return addressIn(*nodes, h.dir.Current().Node)
 	}
 	return ""
+}
+
+// isRegistered reports whether the core has listed a node since this process started.
+func (h *Host) isRegistered(id kv.NodeID) bool {
+	nodes := h.addresses.registry.Load()
+	return nodes != nil && addressIn(*nodes, id) != ""
 }
 
 func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {

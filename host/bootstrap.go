@@ -102,6 +102,11 @@ func (b *bootstrapper) step(ctx context.Context) error {
 	if err := b.findDuplicate(ctx, heard); err != nil {
 		return err
 	}
+	heard, tied := b.ignoreStrays(heard)
+	if tied {
+		b.logProgress("the nodes in --join belong to different clusters; waiting until most of those that respond belong to one")
+		return nil
+	}
 	answers, missing := b.distinct(heard)
 	s := b.dir.Current()
 	if s.IsMember() {
@@ -165,7 +170,7 @@ func (b *bootstrapper) distinct(heard []*introduction) (answers []*introduction,
 // hello calls Hello on all --join addresses concurrently. The result has one element per address,
 // which is nil if that address did not respond.
 func (b *bootstrapper) hello(ctx context.Context) []*introduction {
-	out := b.helloAll(ctx, b.join)
+	out := b.helloAll(ctx, b.join, peerCallTimeout)
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.heard = map[string]uint64{}
@@ -177,8 +182,8 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 	return out
 }
 
-func (b *bootstrapper) helloAll(ctx context.Context, addresses []string) []*introduction {
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+func (b *bootstrapper) helloAll(ctx context.Context, addresses []string, timeout time.Duration) []*introduction {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	out := make([]*introduction, len(addresses))
 	var group sync.WaitGroup

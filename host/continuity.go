@@ -3,8 +3,8 @@ package host
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,7 +26,7 @@ const (
 )
 
 // continuity verifies that the data directories of this node and of its peers continue where they
-// left off (rules L94 to L98). It is safe for concurrent use.
+// left off (rules L94 to L100). It is safe for concurrent use.
 type continuity struct {
 	dir *datadir.Dir
 	log hclog.Logger
@@ -36,10 +36,24 @@ type continuity struct {
 	halt   chan struct{}
 	halted atomic.Bool   // no more messages may be delivered to the running node
 	save   chan struct{} // requests an early save
+	doubts chan struct{} // requests an early survey
+
+	// sides is nil until a fork is known. It then says of each surveyed peer whether it continues this
+	// node's history. The map is replaced, never modified.
+	sides atomic.Pointer[map[kv.NodeID]bool]
+	// copies holds the alarm for each served copy, or nil once it is raised. Only surveys use it, and
+	// they never overlap.
+	copies map[kv.NodeID]*kv.JoinCluster
+
+	mu      sync.Mutex
+	callers []string // further addresses for the next survey
 }
 
 func newContinuity(dir *datadir.Dir, log hclog.Logger) *continuity {
-	return &continuity{dir: dir, log: log, halt: make(chan struct{}, 1), save: make(chan struct{}, 1)}
+	return &continuity{
+		dir: dir, log: log, halt: make(chan struct{}, 1), save: make(chan struct{}, 1), doubts: make(chan struct{}, 1),
+		copies: map[kv.NodeID]*kv.JoinCluster{},
+	}
 }
 
 func signal(c chan<- struct{}) {
@@ -51,15 +65,28 @@ func signal(c chan<- struct{}) {
 
 // begin durably starts a run at the end of the recovered log, and sets boot.Outdated.
 func (c *continuity) begin(boot *node.Boot, end uint64) error {
+	alone := servesAlone(c.dir.Current()) && !c.isRolledBack()
 	c.dir.Witness.Use(func(s *witness.State) {
 		if s.RolledBack {
 			s.GiveUp(datadir.RandomID(), boot.Held())
 		}
-		s.Begin(datadir.RandomID(), end)
+		if s.Begin(datadir.RandomID(), end); alone {
+			s.Serve() // it may acknowledge a write and exit before announce first runs
+		}
 		boot.Outdated = s.Outdated
 		c.halted.Store(s.Contradiction != "")
 	})
 	return c.dir.Witness.Save()
+}
+
+// assumeServed marks the last run of a node that is alone as served. Release 0.4.0 did not mark
+// short runs.
+func (c *continuity) assumeServed() {
+	c.dir.Witness.Use(func(s *witness.State) {
+		if len(s.Own.Runs) > 0 && !s.RolledBack {
+			s.Serve()
+		}
+	})
 }
 
 func (c *continuity) isRolledBack() (yes bool) {
@@ -72,17 +99,10 @@ func (c *continuity) history() (h witness.History) {
 	return h
 }
 
-// judge returns the verdict on a peer's history, and halts this node if the cluster has forked.
+// judge returns the verdict on a peer's history.
 func (c *continuity) judge(peer kv.NodeID, h witness.History) (v witness.Verdict) {
 	c.dir.Witness.Use(func(s *witness.State) { v = s.Judge(peer, h) })
-	if v == witness.Forked {
-		c.forked(peer)
-	}
 	return v
-}
-
-func (c *continuity) forked(peer kv.NodeID) {
-	c.contradict(fmt.Sprintf("node %d was started on another copy of its data directory, and the cluster has worked with that copy", peer))
 }
 
 // admit decides whether to accept a link from a peer.
@@ -92,42 +112,31 @@ func (c *continuity) admit(h *link.Handshake) error {
 		return errStopping
 	case v != witness.Continues:
 		return link.ErrRolledBack
+	case servesAlone(c.dir.Current()): // this node may not know the peer, and then never dials it
+		c.doubt(h.Address)
 	}
 	c.dir.Witness.Use(func(s *witness.State) { s.Remember(h.Node, h.History) })
 	signal(c.save)
 	return nil
 }
 
-// survey compares this node's memory with the histories and the memories of its peers. The node must
-// learn of a fork before it starts, because a leader would overwrite its log.
-func (c *continuity) survey(peers []*introduction) {
-	var memories []*witness.State
-	present := map[kv.NodeID]witness.History{}
-	for _, in := range peers {
-		theirs, err := witness.Decode(in.GetHistory())
-		if err != nil { // earlier releases send none
-			continue
-		}
-		id := kv.NodeID(in.GetNodeId())
-		if memories, present[id] = append(memories, &theirs), theirs.Own; in.GetRunning() {
-			c.judge(id, theirs.Own)
-		}
+// rolledBack handles a witness's refusal of this node's history.
+func (c *continuity) rolledBack(by kv.NodeID) {
+	if c.opposes(by) {
+		return
 	}
-	for _, theirs := range memories {
-		var third kv.NodeID
-		if c.dir.Witness.Use(func(s *witness.State) { third = s.Disagrees(theirs, present) }); third != 0 {
-			c.forked(third)
-		}
+	if c.markRolledBack(by); !c.halted.Swap(true) {
+		signal(c.halt)
 	}
 }
 
-// rolledBack handles a witness's refusal of this node's history.
-func (c *continuity) rolledBack(by kv.NodeID) {
-	c.dir.Witness.Use(func(s *witness.State) { s.RolledBack = true })
-	if !c.halted.Swap(true) {
+// markRolledBack makes the next run give up the directory's replicas.
+func (c *continuity) markRolledBack(by kv.NodeID) {
+	known := false
+	c.dir.Witness.Use(func(s *witness.State) { known, s.RolledBack = s.RolledBack, true })
+	if !known {
 		c.log.Error("this data directory is an old copy, because another node remembers log records that it lacks; its replicas stop for good and are rebuilt from other nodes. "+
 			"If the newer directory still exists, start this node on it instead. If most nodes were rolled back, see kvd recover", "data", c.dir.Path(), "witness", by)
-		signal(c.halt)
 	}
 }
 

@@ -52,8 +52,41 @@ func (b *bootstrapper) duplicateOf(ctx context.Context, s *Store, answers []*pee
 		answers = append(slices.Clone(answers), b.helloAt(ctx, s.Address))
 	}
 	for _, in := range answers {
-		if in.GetNonce() == s.Nonce && in.GetAddress() != b.address {
+		if in.GetNonce() == s.Nonce && in.GetAddress() != b.address && !isForeign(s, in) {
 			return in
+		}
+	}
+	return nil
+}
+
+// checkTwins decides whether a member may start beside other processes on copies of its directory. If
+// they are old copies, which will exit, it returns what the node is waiting for.
+func (h *Host) checkTwins(ctx context.Context, s *survey) (waits string, err error) {
+	if _, asked := s.answers[s.store.Address]; !asked && len(s.twins) == 0 {
+		return "", h.bootstrap.findDuplicate(ctx, nil) // this asks at the node's previous address
+	}
+	own := s.self.State.Own
+	for _, twin := range s.twins {
+		if twin.statement != nil && own.ServedBeyond(twin.statement.State.Own) {
+			// If both have served, only witnesses can decide, and only within a branch.
+			if theirs := twin.statement.State.Own; !theirs.ServedBeyond(own) || theirs.Branch == own.Branch && !s.self.Alone {
+				waits = "waiting until the process at " + twin.GetAddress() + " exits, because it runs on an old copy of this node's data directory"
+				continue
+			}
+		}
+		if err := h.bootstrap.findDuplicate(ctx, []*introduction{twin.introduction}); err != nil {
+			return "", err
+		}
+	}
+	return waits, nil
+}
+
+// yieldToTwin returns an error if another process has a newer copy of this running node's directory.
+func (h *Host) yieldToTwin(s *survey) error {
+	own := s.self.State.Own
+	for _, twin := range s.twins {
+		if twin.statement != nil && twin.statement.State.Own.ServedBeyond(own) && !own.ServedBeyond(twin.statement.State.Own) {
+			return kv.Errorf(kv.Denied, "%v", link.DuplicateError(s.store.Node, h.address, twin.GetAddress()))
 		}
 	}
 	return nil

@@ -50,6 +50,7 @@ type Host struct {
 	ports     ports
 
 	continuity *continuity
+	foreigners *foreigners
 	node       atomic.Uint64 // the node's ID once it has started, also while it restarts
 
 	policy atomic.Pointer[kv.Policy]
@@ -95,6 +96,8 @@ func Open(o Options) (*Host, error) {
 	}
 	h.pacing = newPacing(h.metrics)
 	h.AddCheck(h.net.refusals.check)
+	h.foreigners = &foreigners{log: o.Log, at: map[string]string{}}
+	h.AddCheck(h.foreigners.check)
 	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDataDir(&o)
@@ -207,13 +210,7 @@ func (h *Host) Start(ctx context.Context) error {
 	if err := h.bootstrap.run(ctx); err != nil {
 		return err
 	}
-	if err := h.checkJoinList(ctx); err != nil {
-		return err
-	}
-	if err := h.refuseContradicted(ctx); err != nil {
-		return err
-	}
-	r, err := h.startNode()
+	r, err := h.startNode(ctx)
 	if err != nil {
 		return err
 	}

@@ -32,18 +32,31 @@ func (h *Host) AwaitRemoval(ctx context.Context) error {
 			removed, pause = err == nil && a.Status.ClusterID == self.Cluster && isRemoved(a.Status, self.Node), removalSilence
 		}
 		if removed {
-			return kv.Errorf(kv.Denied, "node %d was permanently removed from its cluster and is exiting: it was decommissioned or replaced by another node. "+
-				"To join as a new node, start it with an empty data directory instead of %s", self.Node, h.dir.Path())
+			return h.removedError()
 		}
 	}
 	return ctx.Err()
 }
 
-// isRemoved reports whether a status lists a node as removed or no longer lists it at all. A stale
-// status may also omit a node that has just joined, but then it omits all higher IDs too.
+func (h *Host) removedError() error {
+	return kv.Errorf(kv.Denied, "node %d was permanently removed from its cluster and is exiting: it was decommissioned or replaced by another node. "+
+		"To join as a new node, start it with an empty data directory instead of %s", h.dir.Current().Node, h.dir.Path())
+}
+
+// isRemoved applies isRemovedFrom to the nodes of a status.
 func isRemoved(s *kv.Status, id kv.NodeID) bool {
-	if i := slices.IndexFunc(s.Nodes, func(n kv.NodeReport) bool { return n.Info.ID == id }); i >= 0 {
-		return s.Nodes[i].Info.Replaced
+	var registry []kv.NodeInfo
+	for _, n := range s.Nodes {
+		registry = append(registry, n.Info)
 	}
-	return slices.ContainsFunc(s.Nodes, func(n kv.NodeReport) bool { return n.Info.ID > id })
+	return isRemovedFrom(registry, id)
+}
+
+// isRemovedFrom reports whether a registry lists a node as removed or no longer lists it at all. A
+// stale registry may also omit a node that has just joined, but then it omits all higher IDs too.
+func isRemovedFrom(registry []kv.NodeInfo, id kv.NodeID) bool {
+	if i := slices.IndexFunc(registry, func(n kv.NodeInfo) bool { return n.ID == id }); i >= 0 {
+		return registry[i].Replaced
+	}
+	return slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.ID > id })
 }

@@ -45,16 +45,23 @@ type running struct {
 	backlogBytesMax int64 // limit on the disk backlog; equals Limits.RequestBytesMax
 }
 
-// startNode recovers the node from its disk and starts it. The order is fixed by rule 52: open the
-// log, open the engine, persist the new incarnation, create the node, and only then open the links.
-func (h *Host) startNode() (*running, error) {
-	if h.continuity.isRolledBack() {
-		if err := h.readiness.markNew(h.dir); err != nil {
-			return nil, err
-		}
+// startNode consults the peers, recovers the node from its disk and starts it. The order is fixed by
+// rule 52: open the log, open the engine, persist the new incarnation, create the node, and only then
+// open the links.
+func (h *Host) startNode(ctx context.Context) (*running, error) {
+	peers, err := h.consultPeers(ctx)
+	if err != nil {
+		return nil, err
 	}
 	log, recovered, err := h.openLog()
 	if err != nil {
+		return nil, err
+	}
+	if err = h.checkLog(peers, log.Stats().Durable); err == nil && h.continuity.isRolledBack() {
+		err = h.readiness.markNew(h.dir)
+	}
+	if err != nil {
+		_ = log.Close()
 		return nil, err
 	}
 	clock := NewClock()
@@ -269,9 +276,9 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		comparer: comparer, pacing: h.pacing,
 	}
 	links := link.Options{
-		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
+		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Screen: h.continuity.screen, Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
 		Deliver: func(from kv.NodeID, messages []node.Message, bytes int) bool {
-			return !h.continuity.halted.Load() && r.receive(from, h.continuity.receive(from, messages), bytes)
+			return !h.continuity.halted.Load() && !h.continuity.opposes(from) && r.receive(from, h.continuity.receive(from, messages), bytes)
 		},
 		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },

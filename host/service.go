@@ -36,14 +36,38 @@ func (s *service) Bulk(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bu
 func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.HelloReply, error) {
 	h := s.host
 	reply := h.bootstrap.serveHello(ctx, req)
-	if r, caller := h.running.Load(), kv.NodeID(req.GetFrom().GetNodeId()); h.bootstrap.isOther(req.GetFrom()) {
-		branched := false
-		h.dir.Witness.Use(func(s *witness.State) { reply.From.History, branched = s.Testimony(), s.Branched(caller) })
-		if reply.From.Running = r != nil; branched && r != nil {
-			reply.From.CallerIncarnation = r.receiver.Incarnation(caller)
+	store, from := h.dir.Current(), req.GetFrom()
+	switch {
+	case isForeign(store, from):
+		if isMemberAddress(store, from.GetAddress()) {
+			h.foreigners.note(store, from.GetAddress(), from)
 		}
+	case store.IsMember() && from.GetClusterId() == store.Cluster:
+		if from.GetNonce() == store.Nonce && h.continuity.contradiction() != "" {
+			return nil, status.Error(codes.Unavailable, "the node is exiting") // so the caller is no duplicate
+		}
+		h.testify(store, from, reply.From)
 	}
 	return reply, nil
+}
+
+// testify adds this node's histories to its response to a caller of the same cluster.
+func (h *Host) testify(store *Store, from, reply *introduction) {
+	r, caller, branched := h.running.Load(), kv.NodeID(from.GetNodeId()), false
+	h.dir.Witness.Use(func(s *witness.State) { reply.History, branched = s.Testimony(), s.Branched(caller) })
+	if r == nil {
+		return
+	}
+	if reply.AcceptedIncarnation = r.receiver.Incarnation(caller); branched {
+		reply.CallerIncarnation = reply.AcceptedIncarnation
+	}
+	// An unknown caller suggests that this directory is an old copy. A witness of release 0.4.0 would
+	// stop for good if it took that copy for a running node.
+	alone := servesAlone(store)
+	reply.Running = !alone || h.isRegistered(caller)
+	if (alone || caller == store.Node) && from.GetAddress() != h.address {
+		h.continuity.doubt(from.GetAddress())
+	}
 }
 
 // Form makes this node a founding member of a cluster.

@@ -27,10 +27,12 @@ func (h *Host) supervise(ctx context.Context, r *running) {
 		h.readiness.waits.Store(nil)
 		err := r.stop(h.abandoned)
 		if err = cmp.Or(h.refuseContradicted(ctx), err); err == nil {
-			r, err = h.startNode()
+			r, err = h.startNode(ctx)
 		}
 		if err != nil {
-			h.fail(err)
+			if ctx.Err() == nil || kv.KindOf(err) != kv.Canceled {
+				h.fail(err)
+			}
 			return
 		}
 		h.running.Store(r)
@@ -45,7 +47,7 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	defer cancel()
 	for _, task := range []func(context.Context, *running){
 		h.reclaimSpace, h.watchRoom, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
-		h.watchDirectory,
+		h.watchDirectory, h.watchPeers,
 	} {
 		tasks.Go(func() { task(ctx, r) })
 	}

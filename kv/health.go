@@ -23,6 +23,7 @@ const (
 	ProblemConnections     = "connections"
 	ProblemDiverged        = "diverged replicas"
 	ProblemContradicted    = "contradicted history"
+	ProblemForeign         = "foreign nodes"
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -30,7 +31,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted,
+		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign,
 	}
 }
 

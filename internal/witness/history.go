@@ -98,6 +98,25 @@ func (h History) servedApart(o History) bool {
 	return false
 }
 
+// diverges reports whether different runs wrote the last record that two histories of a branch share.
+func (h History) diverges(o History) bool {
+	last := min(h.End, o.End) - 1
+	ours, theirs := h.writer(last), o.writer(last)
+	return h.Branch == o.Branch && ours != theirs && ours != 0 && theirs != 0
+}
+
+// ServedBeyond reports whether a served run of h wrote a record that another copy of the directory
+// lacks.
+func (h History) ServedBeyond(o History) bool {
+	for _, r := range slices.Backward(h.Runs) {
+		if r.Served && r.First < h.End {
+			return h.Branch != o.Branch || o.lacks(h)
+		}
+		h.End = min(h.End, r.First)
+	}
+	return false
+}
+
 // served returns h with its current run marked as served.
 func (h History) served() History {
 	h.Runs = slices.Clone(h.Runs)

@@ -22,8 +22,8 @@ const (
 	Continues Verdict = iota
 	// RolledBack means that the peer has lost durable records, and must give up its replicas.
 	RolledBack
-	// Forked means that the peer has lost durable records, and that a cluster has since worked with
-	// it. The witness may hold the only copy of acknowledged writes (rule L97).
+	// Forked means that the peer has lost durable records, and has served since. Both the peer and
+	// the witness may hold the only copy of acknowledged writes (rule L97).
 	Forked
 )
 
@@ -79,20 +79,28 @@ func (s *State) Judge(peer kv.NodeID, h History) Verdict {
 
 // Disagrees returns a node of which another witness remembers a different history, or 0. Either
 // memory may be outdated, so it counts only if two served copies of a directory wrote the same record.
-// present holds the histories that nodes present themselves. If a node is on the copy that this
-// witness remembers, only the other witness must stop, which preserves a majority.
-func (s *State) Disagrees(other *State, present map[kv.NodeID]History) kv.NodeID {
-	for _, peer := range slices.Sorted(maps.Keys(other.peers)) {
+func (s *State) Disagrees(other *State) kv.NodeID {
+	for _, peer := range other.witnessed() {
 		for _, theirs := range other.peers[peer] {
-			ours, _ := s.remembered(peer, theirs.Branch)
-			own := present[peer]
-			confirmed := own.Branch == ours.Branch && own.servedApart(theirs) && !ours.servedApart(own)
-			if ours.servedApart(theirs) && theirs.servedApart(ours) && !confirmed {
+			if ours, _ := s.remembered(peer, theirs.Branch); ours.servedApart(theirs) && theirs.servedApart(ours) {
 				return peer
 			}
 		}
 	}
 	return 0
+}
+
+// witnessed returns the sorted IDs of the peers that s remembers.
+func (s *State) witnessed() []kv.NodeID { return slices.Sorted(maps.Keys(s.peers)) }
+
+// Clone returns a copy that later changes of s do not affect.
+func (s *State) Clone() State {
+	c := *s
+	c.peers = map[kv.NodeID][]History{}
+	for _, peer := range s.witnessed() {
+		c.peers[peer] = slices.Clone(s.peers[peer])
+	}
+	return c
 }
 
 func (s *State) remembered(peer kv.NodeID, branch uint64) (History, bool) {

@@ -107,7 +107,7 @@ func TestWitnessesCompareTheirMemories(t *testing.T) {
 	var intact, ours, theirs State
 	expect := func(what string, want kv.NodeID) {
 		t.Helper()
-		if a, b := ours.Disagrees(&theirs, nil), theirs.Disagrees(&ours, nil); a != want || b != want {
+		if a, b := ours.Disagrees(&theirs), theirs.Disagrees(&ours); a != want || b != want {
 			t.Errorf("%s: the witnesses disagree about nodes %d and %d, want %d", what, a, b, want)
 		}
 	}
@@ -129,7 +129,8 @@ func TestWitnessesCompareTheirMemories(t *testing.T) {
 	expect("a copy that has served", 7)
 	old.Serve()
 	old.Own.End = 55
-	if present := (map[kv.NodeID]History{7: old.Own}); ours.Disagrees(&theirs, present) != 7 || theirs.Disagrees(&ours, present) != 0 {
+	a, b, present := &Statement{Node: 1, State: ours}, &Statement{Node: 2, State: theirs}, &Statement{Node: 7, State: old}
+	if all := []kv.NodeID{1, 2, 7}; Weigh(a, []*Statement{b, present}, all).Outcome != Stop || Weigh(b, []*Statement{a, present}, all).Outcome != Proceed {
 		t.Error("only the witness of the absent copy must stop")
 	}
 	ours.Retain([]kv.NodeInfo{{ID: 1}})

@@ -23,6 +23,9 @@ type Options struct {
 	// Follow is called with the oldest protocol version that a peer accepts, before any message is
 	// exchanged with that peer. An error rejects the link. It may be nil.
 	Follow func(oldest uint32) error
+	// Screen is called with the peer's handshake on every link, in either direction, and on every
+	// incoming snapshot. An error rejects the stream before it has any effect. It may be nil.
+	Screen func(*Handshake) error
 
 	// Verify is called for an incoming link that is not a duplicate's, before any of its messages is
 	// delivered. An error rejects the link. It may be nil.
@@ -63,6 +66,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.RoundTrip == nil {
 		o.RoundTrip = func(kv.NodeID, time.Duration) {}
+	}
+	if o.Screen == nil {
+		o.Screen = func(*Handshake) error { return nil }
 	}
 	if o.Verify == nil {
 		o.Verify = func(*Handshake) error { return nil }

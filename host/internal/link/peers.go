@@ -35,6 +35,7 @@ const (
 type Peers struct {
 	self       func() Handshake // returns a handshake without To
 	lost       func(kv.NodeID)
+	screen     func(*Handshake) error
 	rolledBack func(by kv.NodeID)
 	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
@@ -68,7 +69,7 @@ type Peer struct {
 // NewPeers returns an empty set of outgoing links. Connect adds nodes to it, and Close stops it.
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
-	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, addresses: o.Addresses}
+	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, screen: o.Screen, addresses: o.Addresses}
 	p.rolledBack, p.pacing = o.RolledBack, o.Pacing
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
@@ -311,6 +312,9 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 	case back.Cluster != h.Cluster || back.Node != x.id:
 		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", x.id, back.Node, back.Cluster)
 	default:
+		if err = p.screen(&back); err != nil {
+			break
+		}
 		if err = p.follow(back.Oldest); err == nil {
 			x.version.Store(back.common(&h))
 			p.addresses.announce(x.id, back.Address)

@@ -16,6 +16,7 @@ type Receiver struct {
 	deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
 	learn   func(kv.NodeID, string)
 	follow  func(oldest uint32) error // see Options.Follow
+	screen  func(*Handshake) error
 	verify  func(*Handshake) error
 
 	mu    sync.Mutex
@@ -40,7 +41,7 @@ type sender struct {
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
 func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
-	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, verify: o.Verify, peers: map[kv.NodeID]*sender{}}
+	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, screen: o.Screen, verify: o.Verify, peers: map[kv.NodeID]*sender{}}
 }
 
 // Serve performs the handshake on a connection whose Magic has been read, and then delivers its
@@ -157,6 +158,9 @@ func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 	}
 	self := r.self()
 	if err := h.check(&self); err != nil {
+		return h, err
+	}
+	if err := r.screen(&h); err != nil {
 		return h, err
 	}
 	return h, r.follow(h.Oldest)

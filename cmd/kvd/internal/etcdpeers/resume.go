@@ -45,8 +45,8 @@ func (l *List) Resume(o *host.Options, flag, imported []string) (urls []string, 
 	if store == nil {
 		return urls, replace, nil
 	}
-	// Another cluster at a --join address stops the node, whose directory may be the wrong one. That
-	// is ruled out if the node has its old flag, and its own cluster has just listed it.
+	// Another cluster at a --join address can stop the node, whose directory may be the wrong one.
+	// That is ruled out if the node has its old flag, and its own cluster has just listed it.
 	o.Join = slices.DeleteFunc(o.Join, func(address string) bool {
 		return address == flagged || unchanged && members != nil && !slices.ContainsFunc(members, func(m kv.Member) bool { return m.Address == address })
 	})

@@ -1,0 +1,204 @@
+package host
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/recovery"
+)
+
+// isForeign reports whether a node belongs to another cluster than a store. That includes a cluster
+// that has grown from a copy, which has the same ID but has given its node IDs to other stores.
+func isForeign(s *Store, in *introduction) bool {
+	if !s.IsMember() || in.GetClusterId() == 0 {
+		return false
+	}
+	return in.GetClusterId() != s.Cluster || slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool {
+		return uint64(n.ID) == in.GetNodeId() && n.Nonce != 0 && n.Nonce != in.GetNonce()
+	})
+}
+
+// checkForeign returns an error if this node must give way to another cluster (rule L101).
+func (h *Host) checkForeign(ctx context.Context, s *survey) error {
+	for _, f := range s.foreign {
+		if f.GetClusterId() == s.store.Cluster || h.recoveredFrom(s.store, f) || !h.encounter(ctx, s, f).yields() {
+			continue
+		}
+		return kv.Errorf(kv.Denied, "the data directory %s belongs to node %d of cluster %016x, but the node at %s belongs to cluster %016x; correct --join or --data (an empty directory joins as a new node), or, after a recovery or --force-new-cluster, keep the recovered directory and stop the nodes that have the old data",
+			h.dir.Path(), s.store.Node, s.store.Cluster, f.GetAddress(), f.GetClusterId())
+	}
+	return nil
+}
+
+// recoveredFrom reports whether f belongs to a cluster that this node's has replaced in a recovery.
+func (h *Host) recoveredFrom(s *Store, f respondent) bool {
+	if slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == f.GetNonce() }) {
+		return true
+	}
+	b, err := os.ReadFile(h.dir.File(recoveredName))
+	if err != nil {
+		return false
+	}
+	plan, err := recovery.DecodePlan(b)
+	return err == nil && plan.Cluster == f.GetClusterId()
+}
+
+// encounter holds the facts that decide whether a node gives way to another cluster.
+type encounter struct {
+	starting bool
+	serving  bool // this node's core responds
+	moved    bool // this node is not at its registered address
+	joinsIt  bool // this node was told to join the other cluster's nodes, and no others
+
+	members int // nodes in this node's registry, including itself
+	running int // of those, the ones that run, including this node
+	taken   int // of those, the ones at whose address the other cluster responds
+
+	listed int // addresses to join, including this node's
+	theirs int // nodes of the other cluster at those addresses
+
+	recovered bool // the other cluster was recovered from a directory of this one
+	expected  bool // the other cluster has a member at this node's address
+}
+
+func (e encounter) yields() bool {
+	outnumbered := 2*e.theirs > e.listed
+	switch {
+	case e.members == 1 && e.starting:
+		return outnumbered || e.joinsIt || e.theirs > 0 && (e.moved || e.recovered)
+	case e.members == 1: // the machines of its former peers may have been reused
+		return outnumbered && e.expected
+	case e.starting && e.moved && outnumbered && e.expected: // the machine has the wrong volume
+		return true
+	case e.serving || 2*e.running > e.members:
+		return false
+	}
+	return e.recovered || outnumbered && (e.moved || 2*e.taken >= e.members)
+}
+
+// encounter describes this node's position towards the cluster of f.
+func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter {
+	join, members := h.bootstrap.join, otherMembers(s.store)
+	e := encounter{
+		starting: !s.self.Running, moved: s.store.Address != "" && s.store.Address != h.address,
+		members: 1 + len(members), running: 1, listed: 1,
+		recovered: slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() }),
+		expected:  slices.ContainsFunc(h.registryOf(ctx, f), func(n kv.NodeInfo) bool { return n.Address == h.address && !n.Replaced }),
+	}
+	if r := h.running.Load(); r != nil {
+		e.serving = h.coreSilent(r) == ""
+	}
+	for _, n := range members {
+		if slices.ContainsFunc(s.peers, func(r respondent) bool { return r.id() == n.ID && r.GetRunning() }) {
+			e.running++
+		} else if s.answers[n.Address].GetClusterId() == f.GetClusterId() {
+			e.taken++
+		}
+	}
+	seen := map[string]bool{h.address: true}
+	for _, address := range join {
+		in := s.answers[address]
+		if in != nil {
+			address = in.GetAddress()
+		}
+		if seen[address] {
+			continue
+		}
+		if seen[address], e.listed = true, e.listed+1; in.GetClusterId() == f.GetClusterId() {
+			e.theirs++
+		}
+	}
+	e.joinsIt = e.theirs == len(join) && !h.options.EtcdMember // an etcd member omits itself from the list
+	return e
+}
+
+// foreigners holds the alarms about nodes of other clusters. It is safe for concurrent use.
+type foreigners struct {
+	log hclog.Logger
+
+	mu sync.Mutex
+	at map[string]string // the text of the alarm, by address
+}
+
+// note raises the alarm for a foreign node at an address.
+func (f *foreigners) note(s *Store, address string, in *introduction) {
+	cluster := fmt.Sprintf("cluster %016x", in.GetClusterId())
+	if in.GetClusterId() == s.Cluster {
+		cluster = "a copy of this cluster"
+	}
+	text := fmt.Sprintf("the data directory at %s belongs to %s, and is kept; start that node on the right or an empty directory, or correct --join", address, cluster)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.at[address] != text {
+		f.at[address] = text
+		f.log.Warn("ignoring a node of another cluster", "error", text)
+	}
+}
+
+// update applies a survey of the addresses without a link. A foreign node usually exits, so the alarm
+// for a member's address lasts until that member is back or removed.
+func (f *foreigners) update(s *survey) {
+	for _, x := range s.foreign {
+		f.note(s.store, x.at, x.introduction)
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	maps.DeleteFunc(f.at, func(address, _ string) bool {
+		in, unlinked := s.answers[address]
+		if in == nil {
+			return !unlinked || !isMemberAddress(s.store, address)
+		}
+		return !isForeign(s.store, in)
+	})
+}
+
+// check is a health check that reports the alarms.
+func (f *foreigners) check() (problems []kv.Problem) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, address := range slices.Sorted(maps.Keys(f.at)) {
+		problems = append(problems, kv.Problem{Sort: kv.ProblemForeign, Text: f.at[address]})
+	}
+	return problems
+}
+
+func isMemberAddress(s *Store, address string) bool {
+	return slices.ContainsFunc(otherMembers(s), func(n kv.NodeInfo) bool { return n.Address == address })
+}
+
+// ignoreStrays treats as absent the responders whose cluster a node must not join at its first start.
+// tied reports that several clusters have the most responders.
+func (b *bootstrapper) ignoreStrays(heard []*introduction) (_ []*introduction, tied bool) {
+	answers, _ := b.distinct(heard)
+	clusters := map[uint64][]*introduction{}
+	for _, a := range answers {
+		if id := a.GetClusterId(); id != 0 {
+			clusters[id] = append(clusters[id], a)
+		}
+	}
+	restored := b.restored([]*introduction{b.introduce(nil)}) > 0
+	var chosen uint64
+	for id, nodes := range clusters {
+		switch {
+		case restored && 2*len(nodes) < len(b.join) && b.restored(nodes) == 0: // a minority with the old data
+		case len(nodes) > len(clusters[chosen]):
+			chosen, tied = id, false
+		case len(nodes) == len(clusters[chosen]):
+			tied = true
+		}
+	}
+	heard = slices.Clone(heard)
+	for i, in := range heard {
+		if id := in.GetClusterId(); id != 0 && id != chosen {
+			heard[i] = nil
+		}
+	}
+	return heard, tied
+}
