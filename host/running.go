@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math/rand/v2"
@@ -42,7 +43,8 @@ type running struct {
 	use       atomic.Pointer[diskUse]     // nil if unknown
 	sizing    chan struct{}               // semaphore that allows one engine size query at a time
 
-	backlogBytesMax int64 // limit on the disk backlog; equals Limits.RequestBytesMax
+	checkFiles      func() error // fails once a file that the next start needs is gone
+	backlogBytesMax int64        // limit on the disk backlog; equals Limits.RequestBytesMax
 }
 
 // startNode consults the peers, recovers the node from its disk and starts it. The order is fixed by
@@ -53,7 +55,8 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 	if err != nil {
 		return nil, err
 	}
-	log, recovered, err := h.openLog()
+	logFiles, engineFiles := new(datadir.Inventory), new(datadir.Inventory)
+	log, recovered, err := h.openLog(logFiles)
 	if err != nil {
 		return nil, err
 	}
@@ -67,7 +70,7 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 	clock := NewClock()
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: divideFiles(filesMax()).engine, Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(),
+		FilesMax: divideFiles(filesMax()).engine, Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: engineFiles.Track,
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})
@@ -76,6 +79,8 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 		return nil, err
 	}
 	r := &running{engine: engine, pacing: h.pacing, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
+	inPlace := h.dir.PlaceCheck()
+	r.checkFiles = func() error { return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check()) }
 	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
 	if h.options.portless() {
 		r.disk.lull = &lull{}
@@ -88,14 +93,14 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 	return r, nil
 }
 
-func (h *Host) openLog() (*wal.Log, *wal.Recovered, error) {
+func (h *Host) openLog(files *datadir.Inventory) (*wal.Log, *wal.Recovered, error) {
 	dir := h.dir.File(datadir.LogDirName)
 	if err := durable.MkdirAll(dir, 0o750); err != nil {
 		return nil, nil, kv.Errorf(kv.Internal, "cannot create the log directory %s: %v", dir, err)
 	}
 	s := h.dir.Current()
 	o := wal.Options{
-		FS: wal.OSFS{}, Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
+		FS: files.LogFS(dir), Dir: dir, StoreID: s.StoreID, SegmentBytes: int(h.options.Storage.LogSegmentBytes), SpareBytes: h.options.Storage.ReserveBytes,
 		Run: func() uint64 { return h.dir.Current().Incarnation }, // incremented by assemble
 	}
 	open := wal.Create // datadir.Open has already rejected a lost log

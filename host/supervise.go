@@ -59,12 +59,12 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	}
 }
 
-// watchDirectory stops the node if its data directory is taken away (rule S8). Otherwise it would
-// acknowledge writes until it next has to create a log segment or an engine file.
+// watchDirectory stops the node if its data directory or one of its files is taken away (rule S8).
+// Otherwise it would acknowledge writes that the next start cannot find.
 func (h *Host) watchDirectory(ctx context.Context, r *running) {
 	const checkEvery = time.Second
-	for check := h.dir.PlaceCheck(); sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
-		if err := check(); err != nil {
+	for ; sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
+		if err := r.checkFiles(); err != nil {
 			h.fail(err)
 			return
 		}

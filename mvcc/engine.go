@@ -66,6 +66,10 @@ func Open(opts Options) (*Engine, error) {
 	if err := checkFormat(fs, opts.Dir); err != nil {
 		return nil, err
 	}
+	var err error
+	if opts.FS, err = trackFiles(&opts); err != nil {
+		return nil, err
+	}
 	e := &Engine{opts: opts, health: newHealth(), staging: fs.PathJoin(opts.Dir, stagingDirName)}
 	e.pace = newPace(&opts, e.health)
 	e.closing, e.beginClosing = context.WithCancel(context.Background())

@@ -60,6 +60,9 @@ type Options struct {
 
 	tune        func(*pebble.Options) // lets tests use unrealistically small blocks and sstables
 	listedFirst int                   // lets tests lower the constant of this name
+	// Track, if set, learns which files the store needs. It is called with true once a file exists,
+	// and with false before the store removes it. Calls may be concurrent.
+	Track func(path string, needed bool)
 }
 
 func (o *Options) setDefaults() {

@@ -230,8 +230,9 @@ func (d *Dir) Fresh() bool { return d.fresh }
 func (d *Dir) File(name string) string { return filepath.Join(d.path, name) }
 
 // PlaceCheck returns a function that fails once the directory, its log or its state has been deleted,
-// moved or replaced, or its store file is missing. Writes to open files would still succeed, but a
-// restart would not find them. Other errors are left to the reads and writes that meet them.
+// moved or replaced, or its store file is missing or overwritten. Writes to open files would still
+// succeed, but a restart would not find them. Other errors are left to the reads and writes that
+// meet them.
 func (d *Dir) PlaceCheck() func() error {
 	paths := []string{d.File(""), d.File(LogDirName), d.File(StateDirName), d.File(StoreName)}
 	before := map[string]fs.FileInfo{}
@@ -242,11 +243,24 @@ func (d *Dir) PlaceCheck() func() error {
 		for _, path := range paths {
 			now, err := os.Stat(path)
 			if errors.Is(err, fs.ErrNotExist) || err == nil && before[path] != nil && !os.SameFile(before[path], now) {
-				return kv.Errorf(kv.Denied, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+				return takenError(path)
 			}
 		}
+		return d.checkStoreFile()
+	}
+}
+
+// checkStoreFile fails if the store file was overwritten with that of another store or an earlier run.
+func (d *Dir) checkStoreFile() error {
+	want := d.Current() // before the read, because an update may follow
+	raw, err := os.ReadFile(d.File(StoreName))
+	if err != nil {
 		return nil
 	}
+	if s, err := decodeStore(raw); err != nil || s.Nonce != want.Nonce || s.Incarnation < want.Incarnation {
+		return takenError(d.File(StoreName))
+	}
+	return nil
 }
 
 // Close releases the lock.

@@ -1,0 +1,120 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"sync"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/wal"
+)
+
+// checkFilesMax is the number of files that one Check examines, which takes a few milliseconds.
+const checkFilesMax = 1024
+
+// Inventory lists the files that the next start will need (rule S8). Reads and writes of an open file
+// succeed after its deletion, so only its name can tell. The zero value is empty.
+type Inventory struct {
+	mu    sync.Mutex
+	files map[string]fs.FileInfo
+
+	unchecked []string // the rest of the current pass; used only by Check
+}
+
+// Track adds a file after it was created, or drops it before it is renamed or removed. It is safe for
+// concurrent use.
+func (v *Inventory) Track(path string, needed bool) {
+	var info fs.FileInfo
+	if needed {
+		info, _ = os.Stat(path) // the file's user meets any error too
+	}
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.files == nil {
+		v.files = map[string]fs.FileInfo{}
+	}
+	if info == nil {
+		delete(v.files, path)
+	} else {
+		v.files[path] = info
+	}
+}
+
+func (v *Inventory) lookUp(path string) fs.FileInfo {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.files[path]
+}
+
+// Check examines the next checkFilesMax files. It fails if one is gone, is another file, or is shorter
+// than when it was added. Repeated calls cover all files, and must not overlap.
+func (v *Inventory) Check() error {
+	if len(v.unchecked) == 0 {
+		v.mu.Lock()
+		v.unchecked = slices.Collect(maps.Keys(v.files))
+		v.mu.Unlock()
+	}
+	batch := v.unchecked[:min(len(v.unchecked), checkFilesMax)]
+	v.unchecked = v.unchecked[len(batch):]
+	for _, path := range batch {
+		before := v.lookUp(path)
+		if before == nil {
+			continue
+		}
+		now, err := os.Stat(path)
+		lost := errors.Is(err, fs.ErrNotExist) || err == nil && (!os.SameFile(before, now) || now.Size() < before.Size())
+		if lost && v.lookUp(path) == before { // otherwise the node has just removed the file itself
+			return takenError(path)
+		}
+	}
+	return nil
+}
+
+func takenError(path string) error {
+	return kv.Errorf(kv.Denied, "%s was deleted, moved or replaced while the node was running; put it back, or start with an empty directory to join as a new node", path)
+}
+
+// LogFS adds the segments in a log's directory, and returns a filesystem that keeps them current. The
+// log's other files, such as the reserve, hold no records.
+func (v *Inventory) LogFS(dir string) wal.FS {
+	l := logFS{inventory: v}
+	names, _ := l.List(dir) // opening the log reports the error
+	for _, name := range names {
+		l.track(filepath.Join(dir, name), true)
+	}
+	return l
+}
+
+// logFS need not track Create, because a segment gets its name by a rename.
+type logFS struct {
+	wal.OSFS
+	inventory *Inventory
+}
+
+var segmentName = regexp.MustCompile(`^[0-9a-f]{16}\.log$`)
+
+func (l logFS) track(path string, needed bool) {
+	if segmentName.MatchString(filepath.Base(path)) {
+		l.inventory.Track(path, needed)
+	}
+}
+
+// Rename implements wal.FS.
+func (l logFS) Rename(from, to string) error {
+	l.track(from, false)
+	l.track(to, false)
+	err := l.OSFS.Rename(from, to)
+	l.track(to, err == nil)
+	return err
+}
+
+// Remove implements wal.FS.
+func (l logFS) Remove(path string) error {
+	l.track(path, false)
+	return l.OSFS.Remove(path)
+}

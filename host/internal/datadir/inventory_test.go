@@ -1,0 +1,56 @@
+package datadir
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/wal"
+)
+
+func TestInventory(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(log wal.FS, path string) error
+		lost   bool
+	}{
+		"released":  {wal.FS.Remove, false},
+		"recycled":  {func(log wal.FS, p string) error { return log.Rename(p, p+".spare") }, false},
+		"grown":     {func(_ wal.FS, p string) error { return os.Truncate(p, 100) }, false},
+		"deleted":   {func(_ wal.FS, p string) error { return os.Remove(p) }, true},
+		"truncated": {func(_ wal.FS, p string) error { return os.Truncate(p, 0) }, true},
+		"replaced":  {func(_ wal.FS, p string) error { return WriteDurably(p, []byte("records")) }, true},
+	} {
+		var v Inventory
+		dir := t.TempDir()
+		path := filepath.Join(dir, "0000000000000001.log")
+		if err := errors.Join(os.WriteFile(path, []byte("records"), 0o600), c.change(v.LogFS(dir), path)); err != nil {
+			t.Fatal(err)
+		}
+		if err := v.Check(); (kv.KindOf(err) == kv.Denied) != c.lost {
+			t.Errorf("a segment that was %s: %v", name, err)
+		}
+	}
+}
+
+func TestInventoryIsCheckedInBatches(t *testing.T) {
+	var v Inventory
+	dir := t.TempDir()
+	for i := range 2 * checkFilesMax {
+		path := filepath.Join(dir, fmt.Sprint(i))
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		v.Track(path, true)
+	}
+	if err := os.Remove(filepath.Join(dir, "7")); err != nil {
+		t.Fatal(err)
+	}
+	for pass := range 10 {
+		if first, second := v.Check(), v.Check(); (first == nil) == (second == nil) {
+			t.Fatalf("pass %d must report the file once: %v, %v", pass, first, second)
+		}
+	}
+}
