@@ -8,4 +8,6 @@ const (
 	OutdatedVotes        Mutant = "OutdatedVotes"        // the replicas of a rolled-back directory keep running
 	BranchesMixed        Mutant = "BranchesMixed"        // the intact directory is judged by what its copy has written
 	ContradictionIgnored Mutant = "ContradictionIgnored" // a replica follows a leader that lacks a committed entry
+	CopyStopsWitness     Mutant = "CopyStopsWitness"     // one copy that has served stops every witness
+	DisputedCopyRuns     Mutant = "DisputedCopyRuns"     // a served copy runs until a majority refuses it
 )

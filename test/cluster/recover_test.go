@@ -124,9 +124,7 @@ func fileSums(t *testing.T, dir string) map[string][32]byte {
 func refusedStart(t *testing.T, n *Node, says string) {
 	t.Helper()
 	n.Launch(t)
-	if code := n.Wait(t); code != 7 || !strings.Contains(n.LogTail(), says) {
-		t.Fatalf("expected code 7 and %q, got %d:\n%s", says, code, n.LogTail())
-	}
+	exitsDenied(t, n, says)
 }
 
 // fencingToken takes a lock. Its token is a revision of a revisioned keyspace.

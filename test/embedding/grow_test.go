@@ -1,6 +1,7 @@
 package embedding
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -55,6 +56,10 @@ func TestProgramMovesToACluster(t *testing.T) {
 	first := c.Nodes[0]
 	run(first.Data)
 	run(first.Data)
+	unused, used := t.TempDir(), t.TempDir()
+	if err := errors.Join(os.CopyFS(unused, os.DirFS(first.Data)), os.CopyFS(used, os.DirFS(first.Data))); err != nil {
+		t.Fatal(err)
+	}
 
 	first.Launch(t)
 	first.WaitReady(t)
@@ -75,7 +80,19 @@ func TestProgramMovesToACluster(t *testing.T) {
 	if r := cluster.Run(t, nil, program, first.Data); r.Code == 0 || !strings.Contains(r.Stderr, "cluster with other nodes") {
 		t.Fatalf("the outdated target was not refused: %s", r)
 	}
-	run(first.Data + "?listen=" + first.Address + "&join=" + c.Target())
+	asMember := "?listen=" + first.Address + "&join=" + c.Target()
+	run(first.Data + asMember)
+
+	// Copies from the time when the store was alone need no vote to serve, but must not do so.
+	if r := cluster.Run(t, nil, program, used); r.Code != 0 {
+		t.Fatalf("a copy without peers: %s", r)
+	}
+	for dir, want := range map[string]string{unused: "is a copy of it", used: "stays stopped so that they are kept"} {
+		if r := cluster.Run(t, nil, program, dir+asMember); r.Stdout != "" || !strings.Contains(r.Stderr, want) {
+			t.Errorf("an old copy was not refused with %q: %s", want, r)
+		}
+	}
+	run(c.Target())
 }
 
 func ready(n *cluster.Node) error {

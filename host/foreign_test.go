@@ -1,0 +1,57 @@
+package host
+
+import "testing"
+
+func TestWhoYieldsToAnotherCluster(t *testing.T) {
+	for name, c := range map[string]struct {
+		encounter
+		yields bool
+	}{
+		"one stale member":          {encounter{starting: true, members: 3, running: 1, taken: 1, listed: 3, theirs: 1, expected: true}, false},
+		"the stale member":          {encounter{members: 3, running: 1, taken: 2, listed: 3, theirs: 2, expected: true}, true},
+		"a reused seed":             {encounter{starting: true, members: 3, running: 1, listed: 2, theirs: 1, joinsIt: true}, false},
+		"three reused seeds":        {encounter{starting: true, members: 3, running: 1, listed: 4, theirs: 3, joinsIt: true}, false},
+		"a live cluster's volume":   {encounter{starting: true, moved: true, members: 3, running: 3, listed: 3, theirs: 2, expected: true}, true},
+		"a lost node":               {encounter{starting: true, members: 3, running: 1, taken: 1, listed: 3, theirs: 1, recovered: true}, true},
+		"a majority that runs":      {encounter{starting: true, members: 3, running: 2, taken: 1, listed: 3, theirs: 1, recovered: true}, false},
+		"a minority with the core":  {encounter{serving: true, members: 5, running: 2, taken: 3, listed: 5, theirs: 3}, false},
+		"a single node that grows":  {encounter{starting: true, members: 1, running: 1, listed: 3, theirs: 1}, false},
+		"a single node that joins":  {encounter{starting: true, members: 1, running: 1, listed: 2, theirs: 1, joinsIt: true}, true},
+		"a cluster that has shrunk": {encounter{serving: true, members: 1, running: 1, listed: 3, theirs: 2}, false},
+		"a stray that booted first": {encounter{serving: true, members: 1, running: 1, listed: 3, theirs: 2, expected: true}, true},
+	} {
+		if got := c.encounter.yields(); got != c.yields {
+			t.Errorf("%s: yields is %v", name, got)
+		}
+	}
+}
+
+// startStray starts the only node of another cluster.
+func (v *village) startStray(address string) {
+	if !steps(v.t, v.start(v.t.TempDir(), address, address)) {
+		v.t.Fatal("a single node has not founded a cluster")
+	}
+}
+
+func TestRestoredMajorityIgnoresOldMember(t *testing.T) {
+	v := newVillage(t)
+	v.startStray("a:1")
+	b, c := v.restore("b:1", "x"), v.restore("c:1", "x")
+	if !steps(t, b, c) || v.joins != 0 {
+		t.Errorf("b has %v, and c has %v", b.dir.Current(), c.dir.Current())
+	}
+}
+
+func TestEmptyNodeJoinsTheLargerCluster(t *testing.T) {
+	v := newVillage(t)
+	v.startStray("a:1")
+	v.startStray("b:1")
+	d := v.start(t.TempDir(), "d:1", "a:1", "b:1", "c:1")
+	if steps(t, d) {
+		t.Fatal("the node has chosen one of two equal clusters")
+	}
+	c := v.start(t.TempDir(), "c:1", "b:1")
+	if !steps(t, c, d) || d.dir.Current().Cluster != c.dir.Current().Cluster {
+		t.Errorf("c has %v, and d has %v", c.dir.Current(), d.dir.Current())
+	}
+}
