@@ -93,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The newest backup of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} is {{ $value | humanizeDuration }} old."}
       - alert: KvdUnhealthy
-        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort=~"nodes|damaged replicas|repairs|troubles"}) > 0
+        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort=~"nodes|foreign nodes|damaged replicas|repairs|troubles"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Nodes or replicas of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} need attention. See kvcli status."}
