@@ -1,20 +1,37 @@
 #!/usr/bin/env bash
-# Runs the Python tests of a release against the server in KVD_TEST_BINARIES: first with the released
-# package, and then with the package of this tree. The arguments are passed to pytest.
+# Runs the Python tests of each release against the server in KVD_TEST_BINARIES, with the released
+# package and with the package of this tree. The arguments are passed to pytest.
 set -euo pipefail
-release=608f5775e3cf262ca4e4570b9edb83674f0de7ac
+releases=(608f5775e3cf262ca4e4570b9edb83674f0de7ac b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979)
 root=$(cd "$(dirname "$0")/../.." && pwd)
 export KVD_TEST_BINARIES=${KVD_TEST_BINARIES:-$root/bin}
-tree=$(mktemp -d)
-trap 'rm -rf "$tree"' EXIT
+work=$(mktemp -d)
+trap 'wait; rm -rf "$work"' EXIT
 
-# The tests also read the release's manual and test data.
-git -C "$root" archive "$release" | tar -x -C "$tree"
-cd "$tree/clients/python"
-echo "the tests of ${release:0:7} with its own package"
-python3 -m pytest -q "$@"
+# run released|current ARGS... runs the tests of all releases with that package.
+run() {
+	local package=$1 release
+	shift
+	for release in "${releases[@]}"; do
+		# The tests also read the release's manual and test data.
+		mkdir "$work/$package-$release"
+		cd "$work/$package-$release"
+		git -C "$root" archive "$release" | tar -x
+		cd clients/python
+		if [[ $package == current ]]; then
+			rm -r src
+			cp -R "$root"/clients/python/{src,pyproject.toml} .
+		fi
+		echo "the tests of ${release:0:7} with the $package package"
+		python3 -m pytest -q "$@"
+	done
+}
 
-rm -r src
-cp -R "$root"/clients/python/{src,pyproject.toml} .
-echo "the tests of ${release:0:7} with the package of this tree"
-python3 -m pytest -q "$@"
+# The tests mostly wait, so the two packages run side by side.
+run current "$@" >"$work/output" 2>&1 &
+current=$!
+run released "$@"
+status=0
+wait "$current" || status=$?
+cat "$work/output"
+exit "$status"
