@@ -21,6 +21,7 @@ import (
 // Shows D14.
 func TestRequestsPerNode(t *testing.T) {
 	const partitions, requestsMax = 40, 20
+	const attemptsMax = 50
 	const portionWait = 250 * time.Millisecond // a slower response may leave portions to the client
 	var requests, incomplete atomic.Int64
 	c, ctx := kvtest.NewServer(t).Client(client.WithHooks(client.Hooks{RPC: func(_ context.Context, i client.RPCInfo) {
@@ -35,12 +36,20 @@ func TestRequestsPerNode(t *testing.T) {
 	succeed(t, c.Admin().CreateKeyspace(ctx, "ranged", client.ByRange(keys[1:]...)))
 	_, err := c.Count(ctx, client.All()) // waits for the leader of every partition
 	succeed(t, err)
+	// A slow response excuses only its own attempt. Some attempt must stay within the limit.
 	count := func(name string, call func()) {
-		requests.Store(0)
-		incomplete.Store(0)
-		call()
-		if n, limit := requests.Load(), requestsMax+partitions*incomplete.Load(); n == 0 || n > limit {
-			t.Errorf("the %s took %d requests, want at most %d", name, n, limit)
+		for attempt := 1; ; attempt++ {
+			requests.Store(0)
+			incomplete.Store(0)
+			call()
+			n, slow := requests.Load(), incomplete.Load()
+			if n > 0 && n <= requestsMax {
+				return
+			}
+			if slow == 0 || attempt == attemptsMax {
+				t.Errorf("attempt %d of the %s took %d requests (%d slow), want 1 to %d", attempt, name, n, slow, requestsMax)
+				return
+			}
 		}
 	}
 	count("scan", func() {

@@ -7,50 +7,69 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestReplaceReplicasOfTwoReleases moves replicas round a cluster of which one half runs a release, and loses a leader
-// in the middle of some of the moves.
+// TestReplaceReplicasOfTwoReleases moves replicas in a cluster of which one half runs a release. A
+// leader of either half must complete three moves, including that of its own replica. The leader is
+// then killed during a fourth move, and the cluster must recover.
 func TestReplaceReplicasOfTwoReleases(t *testing.T) { eachRelease(t, replaceReplicas) }
 
 func replaceReplicas(t *testing.T, r release) {
 	c := cluster.New(t, 4)
-	released, l := startReleased(t, c, r, 2)
-	admin, led, moves := c.Client(t).Admin(), map[bool]int{}, 0
-	for round := range 8 {
+	_, l := startReleased(t, c, r, 2)
+	admin := c.Client(t).Admin()
+	for half, name := range []string{r.name(), "this tree"} {
+		for offset := range 3 {
+			c.Eventually(t, fmt.Sprintf("move %d under a leader of %s", offset, name), func() error {
+				return tryMove(t, c, admin, c.Nodes[2*half:][:2], offset)
+			})
+			c.WaitHealthy(t)
+		}
 		p := dataPartition(t, c)
-		free := p.free(c)
-		remove := p.nodes[round%len(p.nodes)]
-		leader, kill := nodeOf(c, p.leader), round%4 == 3
-		if kill && r == first {
+		leader, free, remove := nodeOf(c, p.leader), p.free(c), p.nodes[half]
+		if r == first {
 			remove = p.leader // never its successor: see TestLeaderLeavesBesideADeadVoter
 		}
-		led[leader.KVD == released.KVD]++
 		done := make(chan error, 1)
-		go func() {
-			err := admin.ChangeReplicas(t.Context(), p.id, free, remove)
-			t.Logf("round %d: %+v gets node %d instead of node %d: %v", round, p, free, remove, err)
-			done <- err
-		}()
-		if kill {
-			leader.Kill(t)
-			<-done // whoever leads now goes on, or the core has it done
-			leader.Restart(t)
-		} else if err := <-done; err == nil {
-			moves++
-		} else if kv.KindOf(err) != kv.Unavailable && kv.KindOf(err) != kv.NotLeader {
-			t.Fatalf("round %d: node %d instead of node %d: %v", round, free, remove, err)
-		}
+		go func() { done <- admin.ChangeReplicas(t.Context(), p.id, free, remove) }()
+		leader.Kill(t)
+		t.Logf("the interrupted move of %+v from node %d to node %d: %v", p, remove, free, <-done)
+		leader.Restart(t)
 		c.WaitHealthy(t)
-	}
-	t.Logf("leaders of the release: %d, of this program: %d", led[true], led[false])
-	if moves == 0 {
-		t.Error("no move succeeded")
 	}
 	l.end()
 	c.Check(t)
+}
+
+// tryMove has one of the given nodes lead the partition, and move the replica that is offset places
+// after its own. It returns nil only once it has seen the new replica set. An election or the planner
+// can spoil an attempt, so the caller repeats it.
+func tryMove(t *testing.T, c *cluster.Cluster, admin *client.Admin, leaders []*cluster.Node, offset int) error {
+	p := dataPartition(t, c)
+	mayLead := func(id kv.NodeID) bool { return slices.Contains(leaders, nodeOf(c, id)) }
+	if !mayLead(p.leader) {
+		to := p.nodes[slices.IndexFunc(p.nodes, mayLead)]
+		return fmt.Errorf("node %d leads: %v", p.leader, c.CLI(t, "move-leader", fmt.Sprint(p.id), fmt.Sprint(to)))
+	}
+	add, remove := p.free(c), p.nodes[(slices.Index(p.nodes, p.leader)+offset)%len(p.nodes)]
+	err := admin.ChangeReplicas(t.Context(), p.id, add, remove)
+	t.Logf("the move of %+v from node %d to node %d: %v", p, remove, add, err)
+	if err != nil {
+		if kind := kv.KindOf(err); kind != kv.Unavailable && kind != kv.NotLeader {
+			t.Fatalf("the move failed permanently: %v", err)
+		}
+		return err
+	}
+	const reportWait = 5 * time.Second // the core lists the replicas only after the leader's report
+	for end := time.Now().Add(reportWait); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+		if dataPartition(t, c).free(c) == remove {
+			return nil
+		}
+	}
+	return fmt.Errorf("the move was acknowledged, but node %d still has its replica", remove)
 }
 
 // TestLeaderLeavesBesideADeadVoter replaces the replica of a leader while the first other voter is
