@@ -135,14 +135,15 @@ func (r *run) takeBackup() {
 	r.backups = append(r.backups, b)
 }
 
-func (r *run) verifyBackups() {
+// finishBackup stops the follower for good.
+func (r *run) finishBackup() {
 	if !r.follower.prunes && r.oneIn(2) { // a rehearsal, while the log grows
 		r.verifyPoint(backup{name: r.follower.destination})
 	}
 	r.backups = append(r.backups, backup{name: r.follower.destination, promised: r.stopFollower(syscall.SIGTERM), sample: true})
-	for _, m := range r.machines {
-		m.process.Kill()
-	}
+}
+
+func (r *run) verifyBackups() {
 	for _, b := range r.backups {
 		if b.snapshot != nil {
 			if err := r.ledger.existed(b.snapshot); err != nil {

@@ -31,6 +31,7 @@ type image struct {
 	name         string
 	files        fstest.MapFS
 	began, ended time.Time
+	alone        bool    // its node was the only member
 	witnesses    []*disk // the nodes that have certainly stored a later log position of its node
 }
 

@@ -13,6 +13,12 @@
 //     members are healthy.
 //   - A node crashes, answers from an empty replica, or discards a restored directory.
 //   - An intact directory is refused, although nothing displaced, copied or removed its node.
+//   - A rolled-back or foreign node makes a node of an intact quorum exit, or refuse to start.
+//
+// Before the rounds, some seeds grow the cluster from one node or an embedded store. The founder
+// then returns on a copy from any stage, which may have been started alone (growth_test.go). After
+// the rounds, some seeds restore a snapshot or run kvd recover, and boot the old and the new
+// cluster's machines in different orders (disaster_test.go). -rounds=0 runs only these parts.
 //
 // A round destroys or rolls back only as many disks as the cluster is documented to survive. Any
 // number of nodes may be down or on a wrong directory. limits_test.go has the only excuses for a

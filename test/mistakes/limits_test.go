@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -127,12 +126,9 @@ func (m *machine) contradicts() bool {
 	return !m.process.running() && strings.Contains(m.process.exit().Error(), "may have lost acknowledged writes")
 }
 
-// endWithAlarm ends a run in which a node contradicts the cluster. The node must refuse to start
-// again, and the status must show the alarm unless the core has stopped too.
-func (r *run) endWithAlarm(m *machine) {
-	if len(r.unwitnessed()) == 0 {
-		r.fail("%s contradicts the cluster, although no rollback lacked a witness: %v", m.name, m.process.exit())
-	}
+// awaitAlarm checks that a node that contradicts the cluster refuses to start again, and that the
+// status shows the alarm unless the core has stopped too.
+func (r *run) awaitAlarm(m *machine) {
 	r.await("the alarm in the status", func(context.Context) error {
 		r.start(m)
 		if _, err := m.process.Wait(*stepTimeout); err != nil || !m.contradicts() {
@@ -144,6 +140,14 @@ func (r *run) endWithAlarm(m *machine) {
 		}
 		return nil
 	})
+}
+
+// endWithAlarm ends a run in which a node contradicts the cluster.
+func (r *run) endWithAlarm(m *machine) {
+	if len(r.unwitnessed()) == 0 {
+		r.fail("%s contradicts the cluster, although no rollback lacked a witness: %v", m.name, m.process.exit())
+	}
+	r.awaitAlarm(m)
 	ctx, cancel := context.WithTimeout(r.t.Context(), *stepTimeout/16)
 	defer cancel()
 	began := time.Now()
@@ -159,22 +163,13 @@ func (r *run) endWithAlarm(m *machine) {
 // endWithRecovery ends a run in which neither history has a majority. kvd recover must then yield a
 // cluster that serves, and that has every write from before the image.
 func (r *run) endWithRecovery(began time.Time) {
-	args := []string{"recover", "--confirm", fmt.Sprintf("%016x", r.clusterID)}
 	for _, m := range r.machines {
 		if r.stopWith(m, syscall.SIGKILL); !r.joined(m.mounted) {
 			r.dropMachine(m)
-		} else if r.asEtcd {
-			args = append(args, "--data", filepath.Join(m.mounted.path, "kvd"))
-		} else {
-			args = append(args, "--data", m.mounted.path)
 		}
 	}
-	r.stopped.Store(true)
-	r.workload.Wait()
-	p := r.spawn("recover", nil, r.binaries.KVD, args...)
-	if code, err := p.Wait(*stepTimeout); err != nil || code != 0 {
-		r.fail("kvd recover failed: %v", p.exit())
-	}
+	r.stopWorkload()
+	r.runRecover(r.machines)
 	for _, m := range r.machines {
 		r.start(m)
 	}

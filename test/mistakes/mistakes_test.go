@@ -21,39 +21,44 @@ var (
 	stepTimeout = flag.Duration("step-timeout", 2*cluster.Patience, "report a finding if a step that takes seconds has not succeeded after this long")
 )
 
-// fixedSeeds run by default, for one round each. A change to the actions changes what they do.
-var fixedSeeds = []uint64{
-	6,   // a single node runs on an old and on an empty directory, under the follower
-	22,  // a rolled-back member meets only a lagging peer
-	34,  // a member is removed, and is added again on its old store
-	107, // two of five nodes start without their volumes
+// job is a seed and its number of rounds.
+type job struct {
+	seed   uint64
+	rounds int
+}
+
+// fixedSeeds run by default. A change to the actions changes what they do.
+var fixedSeeds = []job{
+	{6, 1},   // a single node runs on an old and on an empty directory, under the follower
+	{22, 1},  // a rolled-back member meets only a lagging peer
+	{34, 1},  // a member is removed, and is added again on its old store
+	{107, 1}, // two of five nodes start without their volumes
+	{16, 0},  // a restored majority boots before, around and after a member with old data
+	{157, 0}, // the copy of an embedded store returns after it ran alone; later, kvd recover
 }
 
 // TestMistakes runs the fixed seeds, or as the flags say. The seeds mostly wait, so their
 // concurrency does not depend on the number of CPUs.
 func TestMistakes(t *testing.T) {
 	binaries := cluster.Build(t)
-	if *firstSeed == 0 && *duration == 0 {
-		*rounds = 1
-	}
 	fresh, end := 1+rand.Uint64N(1e9), time.Now().Add(*duration)
 	var started atomic.Uint64
-	next := func() (seed uint64, ok bool) {
+	next := func() (j job, ok bool) {
 		switch i := started.Add(1) - 1; {
 		case *firstSeed != 0:
-			return *firstSeed + i, i < *seedCount
+			return job{*firstSeed + i, *rounds}, i < *seedCount
 		case *duration != 0:
-			return fresh + i, time.Now().Before(end) && !t.Failed()
+			return job{fresh + i, *rounds}, time.Now().Before(end) && !t.Failed()
 		case i < uint64(len(fixedSeeds)):
 			return fixedSeeds[i], true
 		}
-		return 0, false
+		return job{}, false
 	}
 	var workers sync.WaitGroup
 	for range *jobs {
 		workers.Go(func() {
-			for seed, ok := next(); ok; seed, ok = next() {
-				t.Run(fmt.Sprint(seed), func(t *testing.T) { newRun(t, binaries, seed).play() })
+			for j, ok := next(); ok; j, ok = next() {
+				t.Run(fmt.Sprint(j.seed), func(t *testing.T) { newRun(t, binaries, j.seed, j.rounds).play() })
 			}
 		})
 	}
@@ -94,7 +99,7 @@ func undisturbed(r *run) bool { return !r.disturbed }
 
 func (r *run) play() {
 	r.foundCluster()
-	for i := range *rounds {
+	for i := range r.rounds {
 		r.round = round{}
 		for _, m := range r.machines {
 			r.ran = append(r.ran, m.own)
@@ -107,6 +112,7 @@ func (r *run) play() {
 			r.drawAction().do(r)
 			r.putWithCLI()
 			r.linger()
+			r.verifyQuorum()
 		}
 		r.reseed(i, 1)
 		r.undo()
@@ -115,6 +121,17 @@ func (r *run) play() {
 		r.verify() // a repair from the wrong replica would lose writes
 		r.resumeFollower()
 	}
+	r.finishBackup()
+	if r.ending != abandoned {
+		r.reseed(-1, 2)
+	}
+	switch r.ending {
+	case restored:
+		r.restoreMajority()
+	case recovered:
+		r.recoverMinority()
+	}
+	r.cutPower()
 	r.verifyBackups()
 }
 

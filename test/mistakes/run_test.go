@@ -2,6 +2,7 @@ package mistakes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type run struct {
 	t        *testing.T
 	binaries cluster.Binaries
 	seed     uint64
+	rounds   int
 	rng      *rand.Rand
 	dir      string
 	names    map[string]int // the last number that each prefix of a name was given
@@ -36,6 +38,8 @@ type run struct {
 	findings sync.Map // the text of the first finding with each format
 
 	asEtcd, movedFromEtcd bool
+	origin                origin
+	ending                ending
 	degraded              bool // a minority is down before each image, and each reboot is an outage
 	size                  int  // the number of members on which the operator may rely
 	machines              []*machine
@@ -65,17 +69,35 @@ type round struct {
 	detour      *detour
 }
 
-func newRun(t *testing.T, binaries cluster.Binaries, seed uint64) *run {
+func newRun(t *testing.T, binaries cluster.Binaries, seed uint64, rounds int) *run {
 	dir, err := os.MkdirTemp(os.Getenv(cluster.KeepVariable), fmt.Sprintf("kvd-mistakes-%d-", seed))
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Any six consecutive seeds cover both commands with every size.
-	r := &run{t: t, binaries: binaries, seed: seed, dir: dir, names: map[string]int{}, asEtcd: seed%2 == 0, size: []int{1, 3, 5}[seed%3]}
+	r := &run{t: t, binaries: binaries, seed: seed, rounds: rounds, dir: dir, names: map[string]int{}, asEtcd: seed%2 == 0, size: []int{1, 3, 5}[seed%3]}
 	r.degraded = seed%5 == 0 // otherwise a rollback would almost always meet a witness
+	r.origin, r.ending = r.chooseLife()
 	r.reseed(-1, 0)
 	t.Cleanup(r.conclude) // runs last, when all processes have ended
 	return r
+}
+
+// chooseLife returns how the cluster begins and ends. The moduli are coprime with each other and
+// with those of newRun, so every combination occurs.
+func (r *run) chooseLife() (origin, ending) {
+	if r.size == 1 {
+		return foundedWhole, abandoned
+	}
+	o := cmp.Or(map[uint64]origin{0: grownFromNode, 3: grownEmbedded, 4: grownFromNode, 5: grownEmbedded}[r.seed%7], foundedWhole)
+	e := cmp.Or(map[uint64]ending{2: restored, 3: recovered, 5: restored, 7: recovered, 9: restored, 10: restored}[r.seed%11], abandoned)
+	if o == grownEmbedded && r.asEtcd {
+		o = grownFromNode
+	}
+	if e == restored && !r.asEtcd {
+		e = recovered
+	}
+	return o, e
 }
 
 var panicLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
@@ -95,7 +117,7 @@ func (r *run) conclude() {
 		found = append(found, fmt.Sprintf("FINDING in seed %d %s\n", r.seed, text))
 	}
 	if slices.Sort(found); len(found) > 0 {
-		r.t.Errorf("%sThe logs and directories are in %s\nTo repeat it: make mistakes ARGS='-seed=%d -rounds=%d'\n%s", strings.Join(found, ""), r.dir, r.seed, *rounds, journal)
+		r.t.Errorf("%sThe logs and directories are in %s\nTo repeat it: make mistakes ARGS='-seed=%d -rounds=%d'\n%s", strings.Join(found, ""), r.dir, r.seed, r.rounds, journal)
 		return
 	}
 	if *firstSeed != 0 {

@@ -27,9 +27,12 @@ const (
 // foundCluster starts the cluster, the workload and the follower.
 func (r *run) foundCluster() {
 	r.movedFromEtcd = r.asEtcd && r.oneIn(2)
-	r.note("found a cluster of %d; kvd etcd: %v; on etcd's directories: %v", r.size, r.asEtcd, r.movedFromEtcd)
-	for range r.size {
+	r.note("a cluster of %d is %s, and later %s; kvd etcd: %v; on etcd's directories: %v", r.size, r.origin, r.ending, r.asEtcd, r.movedFromEtcd)
+	for len(r.machines) == 0 || r.origin == foundedWhole && len(r.machines) < r.size {
 		r.addMachine(r.newDisk("disk"))
+	}
+	if r.origin == grownEmbedded {
+		r.embed(r.machines[0])
 	}
 	for _, m := range r.machines {
 		if r.movedFromEtcd {
@@ -57,6 +60,23 @@ func (r *run) foundCluster() {
 	for _, m := range r.machines {
 		r.await("the ballast on "+m.name, func(ctx context.Context) error { return r.readLocally(ctx, m.address) })
 	}
+	r.startWorkload()
+	if r.origin != foundedWhole {
+		stages := r.growFromFounder()
+		r.reseed(-1, 1)
+		r.returnOldFounder(stages)
+	}
+	r.newDestination()
+}
+
+func (r *run) stopWorkload() {
+	r.stopped.Store(true)
+	r.workload.Wait()
+	r.writers = nil
+}
+
+func (r *run) startWorkload() {
+	r.stopped.Store(false)
 	r.startWriter(kindPut, r.put)
 	r.startWriter(kindPair, r.putPair)
 	r.startWriter(kindEtcd, r.putEtcd)
@@ -68,7 +88,6 @@ func (r *run) foundCluster() {
 		}
 		return err
 	})
-	r.newDestination()
 }
 
 func nothing() {}
@@ -178,9 +197,13 @@ func (r *run) endpoint(n int) *address {
 	return all[n%len(all)]
 }
 
-// putEtcd ignores the acknowledgment of another cluster, because etcd's requests name no cluster.
 func (r *run) putEtcd(ctx context.Context, key string, n int) (uint64, error) {
-	response, err := pb.NewKVClient(r.endpoint(n).conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(valueOf(key))})
+	return r.putEtcdAt(ctx, r.endpoint(n), key)
+}
+
+// putEtcdAt ignores the acknowledgment of another cluster, because etcd's requests name no cluster.
+func (r *run) putEtcdAt(ctx context.Context, a *address, key string) (uint64, error) {
+	response, err := pb.NewKVClient(a.conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(valueOf(key))})
 	if err == nil && response.Header.ClusterId != r.etcdID {
 		err = errors.New("another cluster has responded")
 	}
