@@ -44,6 +44,7 @@ func appendHealth(b []byte, h *replication.Health) []byte {
 	return b
 }
 
+// decodeHealth ignores unknown flags, so that a later release can add some without a new version.
 func decodeHealth(d *kv.Decoder) *replication.Health {
 	flags := d.Byte()
 	h := &replication.Health{Blocked: flags&1 != 0, Resting: flags&2 != 0, RoomKnown: flags&4 != 0, Stopping: flags&8 != 0, Lagging: flags&16 != 0}

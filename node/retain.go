@@ -46,7 +46,7 @@ func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
 	if !hasUpkeep(r) {
 		d.Fail("the core has no voter")
 	}
-	r.Expiry, r.Quotas = keyspaceID(d), d.Byte() != 0
+	r.Expiry, r.Quotas = keyspaceID(d), decodeFlag(d)
 	for range d.Count(core.KeyspacesMax, 3) {
 		r.Compactions = append(r.Compactions, kv.KeyspaceCompaction{Keyspace: keyspaceID(d), Keep: d.AutoCompaction()})
 	}

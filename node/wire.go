@@ -152,6 +152,9 @@ func flag(f bool) byte {
 	return 0
 }
 
+// decodeFlag reads a byte that flag wrote, and rejects any other value.
+func decodeFlag(d *kv.Decoder) bool { return d.Uvarint(1) == 1 }
+
 func appendFrame(b []byte, f *replication.Frame, heard kv.Timestamp) []byte {
 	b = words(b, uint64(f.Partition), f.Tag, uint64(f.Commit), uint64(heard))
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, f.Message)
@@ -228,7 +231,7 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireOrder:
 		m.Order = decodeOrder(d)
 	case wireOrderDone:
-		m.OrderDone = &core.OrderDone{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d)), Dropped: d.Byte() == 1, Err: d.String(kv.LocalityBytesMax)}
+		m.OrderDone = &core.OrderDone{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d)), Dropped: decodeFlag(d), Err: d.String(kv.LocalityBytesMax)}
 	case wireDigest:
 		m.Digest = &Digest{Partition: kv.PartitionID(word(d)), Check: word(d), Index: kv.LogIndex(word(d)), Replica: kv.ReplicaID(word(d))}
 		m.Digest.Sum = kv.ReplicaDigest{Hash: word(d), Keys: int64(word(d)), Versions: int64(word(d))}
@@ -260,7 +263,7 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireSplitDeclined:
 		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
 	case wireBirth:
-		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: d.Byte() == 1, Again: d.Byte() == 1}
+		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: decodeFlag(d), Again: decodeFlag(d)}
 	case wireFrozen:
 		m.Frozen = &core.FreezeReport{Partition: kv.PartitionID(word(d)), Into: kv.PartitionID(word(d)), Term: kv.Term(word(d))}
 	case wireTransactions:

@@ -77,11 +77,11 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
 	case orderFreeze:
-		o.Freeze = &core.FreezeOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Into: kv.PartitionID(word(d)), Thaw: d.Byte() == 1}
+		o.Freeze = &core.FreezeOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Into: kv.PartitionID(word(d)), Thaw: decodeFlag(d)}
 	case orderConvert:
 		o.Convert = &core.ConvertOrder{
 			Partition: kv.PartitionID(word(d)), Lower: kv.PartitionID(word(d)), Upper: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
-			First: d.Byte() == 1, Damaged: d.Byte() == 1, Merged: d.Descriptor(),
+			First: decodeFlag(d), Damaged: decodeFlag(d), Merged: d.Descriptor(),
 		}
 	case orderSeal:
 		o.Seal = &core.SealOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d))}
@@ -93,7 +93,7 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.Settle = decodeSettlement(d)
 	case orderSplit:
 		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
-		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), d.Byte() == 1
+		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), decodeFlag(d)
 	default:
 		d.Fail("unknown order kind %d", kind)
 	}

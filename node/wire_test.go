@@ -206,6 +206,8 @@ func FuzzDecodeBulk(f *testing.F) {
 }
 
 func FuzzDecodeMessage(f *testing.F) {
+	f.Add([]byte{wireBirth, 9, 22, 0})              // a flag that is neither 0 nor 1
+	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28}) // flags of a later release
 	for _, m := range samples() {
 		f.Add(AppendMessage(nil, &m))
 	}
@@ -213,6 +215,10 @@ func FuzzDecodeMessage(f *testing.F) {
 		m, err := DecodeMessage(b)
 		if err != nil || m.Raft != nil { // protobuf has many encodings of one message
 			return
+		}
+		if m.Health != nil { // only the five known flags survive
+			b = bytes.Clone(b)
+			b[1] &= 1<<5 - 1
 		}
 		if again := AppendMessage(nil, &m); !bytes.Equal(again, b) && m.Report == nil && m.OrderDone == nil && m.RemoteRequest == nil && m.RemoteResponse == nil {
 			t.Errorf("%x decodes to %+v, which encodes to %x", b, m, again)
