@@ -23,6 +23,10 @@ func listed(items iter.Seq2[Item, error]) (text string) {
 		if err != nil {
 			return text + "error: " + err.Error()
 		}
+		if item.Skip != "" { // such an item has no value to read
+			text += fmt.Sprintf("%s skipped: %s ", item.Key, item.Skip)
+			continue
+		}
 		value, _ := item.Read()
 		text += fmt.Sprintf("%s=%s ", item.Key, value)
 	}
@@ -69,6 +73,7 @@ func TestDialects(t *testing.T) {
 func FuzzDialects(f *testing.F) {
 	f.Add([]byte("a"), []byte(etcdHeader+`,"kvs":[`+etcdEmpty+","+etcdPair+`],"more":true}`))
 	f.Add([]byte("\xff"), []byte("["+consulPair+"]"))
+	f.Add([]byte("0"), []byte(`{"":"","flagsflagsvahue":"YmxeZQ=="}`)) // an item is skipped
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		listed(Objects(bufio.NewReader(bytes.NewReader(value)), nil))
 		pair := map[string]any{"key": key, "create_revision": 1, "mod_revision": 1, "value": value}

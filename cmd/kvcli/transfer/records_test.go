@@ -75,6 +75,7 @@ func TestWholeRows(t *testing.T) {
 // FuzzMaps checks that the members of a map are those that package json finds.
 func FuzzMaps(f *testing.F) {
 	f.Add([]byte(`{"a": "x\"}", "b": [1, {"c": 2}], "a": 3}`))
+	f.Add([]byte(";,\r; \"")) // a row is skipped
 	f.Fuzz(func(t *testing.T, text []byte) {
 		listed(CSV(textOf(string(text)), nil, CSVOptions{Options: sheet.Options{Key: "1", WholeRow: true}}))
 		got, want := fields{}, fields{}
