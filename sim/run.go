@@ -102,16 +102,7 @@ func (w *World) live() {
 	if w.phase.broken != nil {
 		return
 	}
-	w.place()
-	w.phase.calm, w.net.quiet = false, false
-	w.phase.endOf = w.now + ns(w.cfg.Duration)
-	w.flushes()
-	w.populate()
-	w.injectFaults()
-	w.watchLimits()
-	if w.cfg.Script.Act != nil {
-		w.cfg.Script.Act(w)
-	}
+	w.beginFaults()
 	w.run(w.phase.endOf)
 	w.judgeGaps()
 	if w.phase.broken != nil {
@@ -136,6 +127,20 @@ func (w *World) live() {
 	w.judgeRevised()
 	w.judgeTime()
 	w.idle()
+}
+
+// beginFaults starts the clients, the faults and the scenario's script.
+func (w *World) beginFaults() {
+	w.place()
+	w.phase.calm, w.net.quiet = false, false
+	w.phase.endOf = w.now + ns(w.cfg.Duration)
+	w.flushes()
+	w.populate()
+	w.injectFaults()
+	w.watchLimits()
+	if w.cfg.Script.Act != nil {
+		w.cfg.Script.Act(w)
+	}
 }
 
 // stack returns the stack trace of a panic without addresses, which differ between runs.
