@@ -156,6 +156,9 @@ sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION
 scenarios: build ## run seed SEED of every scenario of the simulator
 	names=$$($(BIN)/kvd sim --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --scenario
 
+recoveries: ## recover simulated clusters from the disks of a few nodes, on ROUNDS seeds from SEED
+	$(TEST) -timeout 0 -count=1 -v -run '^TestRecovery$$' ./sim -recovery-seed $(SEED) -recovery-seeds $(ROUNDS)
+
 sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and print the figures of docs/scale.md; ARGS="-run LargeFailures"
 	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./sim -large $(SEED) $(ARGS)
 
@@ -295,7 +298,7 @@ else
 endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
-NIGHTLY = scenarios sim interleavings churn soak soak-engine conformance mistakes fuzz \
+NIGHTLY = scenarios sim interleavings recoveries churn soak soak-engine conformance mistakes fuzz \
 	differential test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
 nightly: ## run etcd's suite, other users of etcd, the planted bugs, the fuzz functions, and every checker on fresh seeds; DURATION and SEEDS apply to each
