@@ -29,9 +29,10 @@ func startWithoutPeers(t *testing.T, n *Node) {
 }
 
 // grown returns a cluster that has grown from its first node, which is stopped. rollBack restores that
-// node's directory from the time when it was alone.
-func grown(t *testing.T) (c *Cluster, rollBack func()) {
+// node's directory from the time when it was alone. The other nodes run the given binary, if any.
+func grown(t *testing.T, kvd string) (c *Cluster, rollBack func()) {
 	c = New(t, 3)
+	c.Nodes[1].KVD, c.Nodes[2].KVD = kvd, kvd
 	first := c.Nodes[0]
 	startWithoutPeers(t, first)
 	eventuallyPrints(t, c, "", "put", "k", "old")
@@ -51,7 +52,7 @@ func grown(t *testing.T) (c *Cluster, rollBack func()) {
 // and the copy must keep its own write.
 func TestCopyThatServedAlone(t *testing.T) {
 	t.Parallel()
-	c, rollBack := grown(t)
+	c, rollBack := grown(t, "")
 	old, intact := c.Nodes[0], c.Nodes[1:]
 	status, err := c.Status(t)
 	noError(t, err)
@@ -81,11 +82,26 @@ func TestCopyThatServedAlone(t *testing.T) {
 	eventuallyPrints(t, c, "own", "get", "k")
 }
 
+// TestCopyMeetsReleasedWitnesses needs the copy to give way, because those witnesses would stop for it.
+func TestCopyMeetsReleasedWitnesses(t *testing.T) {
+	t.Parallel()
+	c, rollBack := grown(t, BuildReleased(t, FourthRelease).KVD)
+	old := c.Nodes[0]
+	c.KillAll(t)
+	rollBack()
+	old.Restart(t)
+	c.Restart(t)
+	exitsDenied(t, old, keptMessage)
+	eventuallyPrints(t, c, "new", "get", "k")
+	refusedStart(t, old, keptMessage)
+	eventuallyPrints(t, c, lostWriteAlarm, "status")
+}
+
 // TestCopyFromWhenAlone covers a copy that has not run since. It must never serve its own data, even
 // after the cluster has removed its node.
 func TestCopyFromWhenAlone(t *testing.T) {
 	t.Parallel()
-	c, rollBack := grown(t)
+	c, rollBack := grown(t, "")
 	old := c.Nodes[0]
 	rollBack()
 	refusedStart(t, old, "is a copy of it")
