@@ -115,7 +115,8 @@ func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter
 			e.theirs++
 		}
 	}
-	e.joinsIt = e.theirs == len(join) && !h.options.EtcdMember // an etcd member omits itself from the list
+	// An etcd member's list describes its first start, and is no request to join.
+	e.joinsIt = e.theirs > 0 && e.theirs == e.listed-1 && !h.options.EtcdMember
 	return e
 }
 
