@@ -11,11 +11,19 @@ type Flow struct {
 	InflightBytesMax    uint64 // size of the in-flight appends per follower
 }
 
+const (
+	messageBytesDefault     = 1 << 20
+	applyBytesDefault       = 16 << 20
+	uncommittedBytesDefault = 32 << 20
+	inflightMessagesDefault = 256
+	inflightBytesDefault    = 8 << 20
+)
+
 // DefaultFlow returns the default flow control limits.
 func DefaultFlow() Flow {
 	return Flow{
-		MessageBytesMax: 1 << 20, ApplyBytesMax: 16 << 20, UncommittedBytesMax: 32 << 20,
-		InflightMessagesMax: 256, InflightBytesMax: 8 << 20,
+		MessageBytesMax: messageBytesDefault, ApplyBytesMax: applyBytesDefault, UncommittedBytesMax: uncommittedBytesDefault,
+		InflightMessagesMax: inflightMessagesDefault, InflightBytesMax: inflightBytesDefault,
 	}
 }
 
