@@ -105,17 +105,29 @@ func (r *Reader) Locks(s kv.Span, fn func(*Lock) error) error {
 }
 
 // ExclusiveLocks calls fn for each exclusive lock in s, in key order. It stops at the first error
-// or after limit locks; 0 means no limit. Skipping shared locks is cheap.
+// or after limit locks; 0 means no limit. Use ExclusiveLocksPage to learn whether locks were left out.
 func (r *Reader) ExclusiveLocks(s kv.Span, limit int, fn func(*Lock) error) error {
+	_, err := r.ExclusiveLocksPage(s, limit, fn)
+	return err
+}
+
+// ExclusiveLocksPage is like ExclusiveLocks, and also reports whether s has more locks than limit.
+// Skipping shared locks is cheap.
+func (r *Reader) ExclusiveLocksPage(s kv.Span, limit int, fn func(*Lock) error) (more bool, err error) {
 	found := 0
 	// A key's exclusive lock sorts before its shared locks.
-	return r.locks(s, func(l *Lock) (bool, error) {
+	err = r.locks(s, func(l *Lock) (bool, error) {
 		if l.Strength != Exclusive {
 			return true, nil
 		}
+		if limit > 0 && found == limit {
+			more = true
+			return false, nil
+		}
 		found++
-		return found != limit, fn(l)
+		return true, fn(l)
 	}, r.it.NextPrefix)
+	return more, err
 }
 
 // locks calls fn for the locks in s until fn returns false or an error. next advances the iterator.

@@ -20,10 +20,11 @@ import (
 
 // notInStories are planted bugs of this package that stories cannot show, and why.
 var notInStories = map[invariant.Mutant]string{
-	"LatePageShown":  "it is about revisioned keyspaces; the simulator shows it",
-	"PCTimeout":      "it is right as well (P8), and no rule is off",
-	"QueueUnbounded": "no rule of transactions is off; TestOverload shows it",
-	"RevisionApart":  "it is about revisioned keyspaces; the simulator shows it",
+	"FollowerLocksCut": "it needs over a thousand locks; the tests of package view show it",
+	"LatePageShown":    "it is about revisioned keyspaces; the simulator shows it",
+	"PCTimeout":        "it is right as well (P8), and no rule is off",
+	"QueueUnbounded":   "no rule of transactions is off; TestOverload shows it",
+	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",
 }
 
 // TestStoriesShowMutants: each planted bug of this package and of txn changes a story that says that it shows

@@ -134,6 +134,9 @@ func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOp
 			return
 		}
 		done := k.machine.Request().Scan.Span // the session clamps the span to the partition
+		if len(r.Rows) > q.Keys {
+			c.w.violate("limits", "", "a page has %d rows, the request allows %d", len(r.Rows), q.Keys)
+		}
 		addRows(op, whole, r.Rows)
 		then(r, rest(left, done, r.Resume, reverse))
 	}

@@ -63,7 +63,7 @@ func (t *Task) On(node kv.NodeID) {
 func (t *Task) Follows() bool { return t.Follow != nil }
 
 // Unanswered reports whether the read encountered locks, so that res is not a response yet.
-func (t *Task) Unanswered(res *Result) bool { return len(res.Locks) > 0 }
+func (t *Task) Unanswered(res *Result) bool { return len(res.Locks) > 0 || res.moreLocks }
 
 // executeFollower performs the read if it encounters no locks or has already queried their anchors.
 // Otherwise it returns the locks. A lock that was not in the first snapshot is ignored: its entry
@@ -82,12 +82,12 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 		return Failed(err)
 	}
 	if f.asked == nil {
-		locks, err := t.exclusiveLocks(r)
+		locks, more, err := t.exclusiveLocks(r)
 		if err != nil {
 			return Failed(err)
 		}
-		if len(locks) > 0 {
-			return &Result{Locks: locks}
+		if len(locks) > 0 || more {
+			return &Result{Locks: locks, moreLocks: more}
 		}
 	}
 	if t.Read != nil {
@@ -115,8 +115,9 @@ func (t *Task) checkFollower(kept *mvcc.Retained) error {
 }
 
 // exclusiveLocks returns the exclusive locks that the read encounters in the snapshot, in key order
-// and without their values.
-func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
+// and without their values. more is true if the search has stopped at its limit. The locks that
+// the read ignores count toward that limit, so the list may then have any length.
+func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, more bool, err error) {
 	add := func(k *mvcc.Lock) error {
 		if k.Write != kv.WriteAdd && ignoredByFollower(k, t.At) { // an add lock stands for all on its key
 			return nil
@@ -126,19 +127,19 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 		return nil
 	}
 	if t.Scan != nil {
-		err = r.ExclusiveLocks(t.Scan.Span, FollowLocksMax+1, add)
-		return locks, err
+		more, err = r.ExclusiveLocksPage(t.Scan.Span, FollowLocksMax+1, add)
+		return locks, more, err
 	}
 	for _, key := range t.Read.Keys {
 		k, ok, err := r.LockOn(key)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		if ok {
 			_ = add(k)
 		}
 	}
-	return locks, nil
+	return locks, false, nil
 }
 
 // Questions returns the outcome queries to send to the anchors of the locks in res, one per
@@ -146,7 +147,10 @@ func (t *Task) exclusiveLocks(r *mvcc.Reader) (locks []mvcc.Lock, err error) {
 // read instead.
 func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 	f := t.Follow
-	if len(res.Locks) > FollowLocksMax || slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd }) {
+	if res.moreLocks || len(res.Locks) > FollowLocksMax {
+		return nil, false
+	}
+	if slices.ContainsFunc(res.Locks, func(k mvcc.Lock) bool { return k.Write == kv.WriteAdd }) {
 		return nil, false
 	}
 	numbers := make(map[kv.TxID]int)

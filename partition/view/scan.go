@@ -63,13 +63,6 @@ func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 			left.Start = k.key.Next()
 		}
 	}
-	if len(locks) > 0 && p.full() && !left.IsEmpty() {
-		p.resume = left.Start
-		if p.args.Reverse {
-			p.resume = left.End
-		}
-		return nil
-	}
 	_, err = p.piece(r, left)
 	return err
 }
@@ -88,6 +81,13 @@ func (p *scanPage) full() bool { return p.keys <= 0 || p.bytes <= 0 }
 func (p *scanPage) piece(r *mvcc.Reader, s kv.Span) (done bool, err error) {
 	if s.IsEmpty() {
 		return false, nil
+	}
+	if p.full() { // the engine would take an exhausted limit for no limit
+		p.resume = s.Start
+		if p.args.Reverse {
+			p.resume = s.End
+		}
+		return true, nil
 	}
 	args := p.args
 	args.Span, args.Keys, args.Bytes = s, p.keys, p.bytes

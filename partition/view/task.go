@@ -90,6 +90,8 @@ type Result struct {
 	Encoded   []byte      // result of an Ahead task: the encoded writes
 	Locks     []mvcc.Lock // locks that a follower read encountered, in key order
 	Found     any         // result of a Look with Serve unset
+
+	moreLocks bool // Locks is incomplete
 }
 
 // FoundVersion is the newest version of a key. Timestamp is 0 if the key has no version.

@@ -1,0 +1,14 @@
+//go:build mutants
+
+package view
+
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/invariant"
+	"github.com/kvd-db/kvd/test/planted"
+)
+
+func TestMutants(t *testing.T) {
+	planted.Each(t, map[invariant.Mutant]func(testing.TB){invariant.FollowerLocksCut: ignoredLocksHideNoCommit})
+}
