@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -28,6 +29,9 @@ type ScanArgs struct {
 	// tombstones. It may also be raised to the timestamp of the first key after the page or of a
 	// tombstone near the span.
 	Newest *kv.Timestamp
+	// Fill lifts ScanExaminedMax. A page then has a resume key only if it is full and another row
+	// follows, however many deleted keys lie between them.
+	Fill bool
 }
 
 // ScanExaminedMax limits the versions that one Scan examines. A page that encounters more deleted
@@ -56,6 +60,9 @@ const (
 // resume is nil if the span is exhausted. Otherwise it is the start of the remaining span in a
 // forward scan, or its exclusive end in a reverse scan.
 func (r *Reader) Scan(a ScanArgs) (rows []kv.Row, resume kv.Key, count int64, err error) {
+	if a.Fill {
+		return r.scan(a, math.MaxInt)
+	}
 	return r.scan(a, ScanExaminedMax)
 }
 

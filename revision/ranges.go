@@ -142,6 +142,7 @@ func (x *rangeLook) single(v *mvcc.Version, ok bool) (kv.Result, error) {
 func (x *rangeLook) page(r *mvcc.Reader, span kv.Span) (res kv.Result, err error) {
 	args := scanOf(span, kv.Timestamp(x.at), x.q.KeysOnly)
 	args.Reverse, args.Bytes = x.q.Descending, x.q.Bytes
+	args.Fill = true // callers take an empty page for an empty range, and More for another key
 	if n := x.q.Limit; n > 0 && n < kv.ScanPageKeysMax {
 		args.Keys = int(n)
 	}
