@@ -48,7 +48,7 @@ LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(L
 # The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
 # timers, or build earlier releases. The others fill disks and memory, or move much data.
 WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/embedding
-HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes
+HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/limits/run
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
 # real processes depend on the binaries.
@@ -150,8 +150,15 @@ test-s3: ## test backups against SeaweedFS on loopback, with faults; needs its p
 bench-backup: ## measure the data at risk, the cost of a follower, and the speed and memory of a restore; needs WEED and 30 GB of disk
 	KVD_TEST_WEED=$(WEED) $(GO) test -run '^$$' -bench '^BenchmarkS3' -benchtime 1x -timeout 2h -v ./test/backup -megabytes 2000 -rounds $(ROUNDS)
 
-sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each
+# Each of these checkers runs with the production values first, and then with limits that its seeds shrink.
+# The second part is left out when a finding of the first is repeated.
+LIMITS = $(GO) run ./test/limits/run
+limits: ## run CHECKERS (sim, interleavings, conformance, soak-engine, mistakes; default all) with random internal limits for DURATION each; ARGS="-seed N" starts at a seed
+	$(LIMITS) -duration $(DURATION) $(ARGS) $(CHECKERS)
+
+sim: build ## run the simulator with SEEDS seeds, starting at SEED, for DURATION each, and as many with random scenarios and limits
 	$(BIN)/kvd sim --seed $(SEED) --seeds $(SEEDS) --duration $(DURATION)
+	$(LIMITS) -seed $(SEED) -seeds $(SEEDS) sim
 
 scenarios: build ## run seed SEED of every scenario of the simulator
 	names=$$($(BIN)/kvd sim --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd sim --seed $(SEED) --scenario
@@ -168,6 +175,7 @@ test-large: ## test timestamp requests on sixteen real nodes, under faults and w
 interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that runs other work in the middle of the engine's reads and commits
 	$(GO) build -tags invariants -o $(BIN)/kvd-invariants ./cmd/kvd
 	for s in "" -snapshots -moving -collected -large -splitting; do $(BIN)/kvd-invariants sim --scenario interleaved$$s --seed $(SEED) --seeds $(SEEDS) || exit 1; done
+	$(LIMITS) -seed $(SEED) -seeds $(SEEDS) interleavings
 
 # The packages that start goroutines. The deterministic packages start none.
 GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' ':!tools' ':!bench/etcd' | xargs -n1 dirname | sort -u | sed 's,^,./,')
@@ -183,12 +191,15 @@ soak: ## run transactions, then single writes, on real processes under SIGKILL, 
 
 soak-engine: ## compare the responses of three real nodes with a model, under snapshots, compactions and garbage collection, on fresh seeds for KVD_SOAK (default 10m)
 	KVD_SOAK=$${KVD_SOAK:-10m} $(TEST) -timeout 0 -count=1 -v ./test/engine
+	$(if $(KVD_SOAK_SEED)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $${KVD_SOAK:-10m} soak-engine)
 
 conformance: ## compare all client interfaces with one model, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-one-port uses one forwarded port
 	$(TEST) -timeout 0 -count=1 -v -run '^TestConformance$$' ./test/conformance -duration $(DURATION) $(ARGS)
+	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) conformance)
 
 mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds for DURATION; ARGS=-seed=N repeats a finding, ARGS=-jobs=N runs N seeds at once
 	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
+	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) mistakes)
 
 bench-queue: ## pass a queue through 200 partitions, and count those that are left once it is idle
 	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/elastic
@@ -208,11 +219,12 @@ same-tokens: ## check that the Go files changed only in comments and formatting;
 PLANTED = -overlay $(BIN)/_planted/overlay.json
 mutants: ## check that the tests or the simulator detect every planted bug in test/planted/bugs
 	$(GO) run ./test/planted/overlay $(BIN)/_planted
-	$(GO) test $(PLANTED) -tags mutants -run Mutant ./partition ./replication ./txn ./node ./mvcc ./wal ./internal/witness ./host/internal/link ./etcdapi ./client/kvtest ./client/session ./cmd/kvcli/backup
+	$(GO) test $(PLANTED) -tags mutants -run Mutant ./partition ./partition/view ./replication ./txn ./node ./mvcc ./wal ./internal/witness ./host/internal/link ./etcdapi ./client/kvtest ./client/session ./cmd/kvcli/backup
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
 	KVD_TEST_BINARIES=$(abspath $(BIN))/_mutants $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
+	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-followers -seed 1 -seeds 300 sim
 
 bench: ## run the Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...

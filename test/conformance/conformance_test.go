@@ -13,6 +13,7 @@ import (
 
 var (
 	onlySeed = flag.Uint64("seed", 0, "run only this seed, and print its program")
+	seeds    = flag.Int("seeds", 1, "with -seed, run this many consecutive seeds")
 	duration = flag.Duration("duration", 0, "run fresh seeds for this long")
 	onePort  = flag.Bool("one-port", false, "reach the nodes only through one forwarded port; needs root on Linux")
 )
@@ -28,6 +29,9 @@ const (
 func TestConformance(t *testing.T) {
 	s := newSuite(t)
 	switch {
+	case *onlySeed != 0 && *seeds > 1:
+		s.round(t, *onlySeed, func(started int) bool { return started < *seeds })
+		return
 	case *onlySeed != 0:
 		p, found := newTestbed(t, userOf(*onlySeed) != anonymous, s.python).runSeed(*onlySeed)
 		if found != nil {

@@ -25,7 +25,10 @@ func openGoClient(p *program, as login) (*client.Client, error) {
 
 func (d *goDriver) deleteInBatches(ctx context.Context, db *client.Client, c call) (r result, err error) {
 	var reported int64
-	r.Number, err = db.DeleteInBatches(ctx, d.rangeOf(c), func(deleted int64, _ client.Range) { reported = deleted })
+	r.Number, err = db.DeleteInBatches(ctx, d.rangeOf(c), func(deleted int64, _ client.Range) {
+		r.Batches = append(r.Batches, deleted-reported)
+		reported = deleted
+	})
 	if reported != r.Number {
 		return r, fmt.Errorf("%d keys were deleted, but %d were reported", r.Number, reported)
 	}

@@ -18,7 +18,9 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
+	"github.com/kvd-db/kvd/test/limits/chosen"
 )
 
 // node is a process with the clients of its etcd port.
@@ -35,14 +37,14 @@ type node struct {
 
 // startNodes starts a cluster whose logs are so short that a node soon needs a snapshot.
 func startNodes(t *testing.T, r *rand.Rand) (c *cluster.Cluster, nodes []*node) {
-	chosen := []string{"--loops", oneOf(r, "1", "2"), "--read-mode", oneOf(r, "lease", "lease", "quorum")}
+	flags := []string{"--loops", oneOf(r, "1", "2"), "--read-mode", oneOf(r, "lease", "lease", "quorum")}
 	if comparesReplicas(t) {
-		chosen = append(chosen, "--compare-interval", "10s")
+		flags = append(flags, "--compare-interval", "10s")
 	}
-	t.Log(chosen)
-	c = cluster.New(t, 3, append(chosen,
+	t.Log(flags)
+	c = cluster.New(t, 3, append(flags,
 		"--log-segment-bytes", "1MiB", "--log-keep-bytes", "1MiB", "--entry-cache-bytes", "1MiB", "--snapshot-bytes-per-second", "off",
-		"--retention", "10m", "--slow-request", "1m")...)
+		"--retention", chosen.Value("/retention", kv.RetentionMin).String(), "--slow-request", "1m")...)
 	reconnect := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: waitMax}
 	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
 		c.Nodes[i].Flags = []string{"--etcd-listen", address}

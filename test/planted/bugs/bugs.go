@@ -140,6 +140,11 @@ func Overlay(root, folder string) error {
 	if err != nil {
 		return err
 	}
+	return WriteOverlay(root, folder, files)
+}
+
+// WriteOverlay is like Overlay for any changed files, which are given by their paths below root.
+func WriteOverlay(root, folder string, files map[string]string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}

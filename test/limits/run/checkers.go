@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/kvd-db/kvd/test/limits/chosen"
+)
+
+// checker says how to run one seed of a checker. SEED stands for the seed.
+type checker struct {
+	name      string
+	test      string // the directory of its test, or empty for the simulator
+	env, args string
+	scale     int64 // see limits.txt
+}
+
+var checkers = []checker{
+	{name: "sim"},
+	{name: "interleavings"},
+	{name: "conformance", test: "test/conformance", args: "-test.run TestConformance$ -seed SEED0 -seeds 4"},
+	{name: "soak-engine", test: "test/engine", env: "KVD_SOAK=10s KVD_SOAK_SEED=SEED", args: "-test.run TestSoak$", scale: 128},
+	{name: "mistakes", test: "test/mistakes", args: "-test.run TestMistakes$ -seed SEED"},
+}
+
+// findCheckers returns the checkers with the given names, or all if there are none.
+func findCheckers(names []string) (selected []checker, err error) {
+	if len(names) == 0 {
+		return checkers, nil
+	}
+	for _, name := range names {
+		i := slices.IndexFunc(checkers, func(c checker) bool { return c.name == name })
+		if i < 0 {
+			return nil, fmt.Errorf("there is no checker %q: see `make help`", name)
+		}
+		selected = append(selected, checkers[i])
+	}
+	return selected, nil
+}
+
+var scenarios = sync.OnceValues(func() ([]string, error) {
+	out, err := exec.Command(filepath.Join(*folder, "kvd"), "sim", "--list").Output()
+	return strings.Fields(string(out)), err
+})
+
+func (c checker) job(seed uint64) (job, error) {
+	words := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "SEED", fmt.Sprint(seed))) }
+	if c.test != "" {
+		program := filepath.Join(*folder, filepath.Base(c.test)+".test")
+		return job{c.name, c.test, append(words(c.env), "KVD_TEST_BINARIES="+*folder), program, words(c.args)}, nil
+	}
+	name := *scenario
+	if name == "" {
+		all, err := scenarios()
+		if err != nil {
+			return job{}, err
+		}
+		all = slices.DeleteFunc(slices.Clone(all), func(s string) bool {
+			return strings.HasPrefix(s, "interleaved") != (c.name == "interleavings")
+		})
+		name = all[rand.New(rand.NewPCG(seed, 1)).IntN(len(all))]
+	}
+	return simulation(name, seed), nil
+}
+
+func simulation(scenario string, seed uint64) job {
+	return job{scenario, ".", nil, filepath.Join(*folder, "kvd"), []string{"sim", "--seed", fmt.Sprint(seed), "--scenario", scenario}}
+}
+
+// job is the command that runs one seed.
+type job struct {
+	name, dir string
+	env       []string
+	program   string
+	args      []string
+}
+
+func (j job) String() string {
+	return strings.Join(slices.Concat([]string{"env", "-C", j.dir}, j.env, []string{j.program}, j.args), " ")
+}
+
+// jobTimeout ends a job that loops without progress, with the stacks of its goroutines. It is many
+// times the duration of a seed.
+const jobTimeout = 10 * time.Minute
+
+// run runs the job with the given limits and planted bug, and returns its output.
+func (j job) run(values []string, bug string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), jobTimeout)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, j.program, j.args...)
+	cmd.Dir = j.dir
+	cmd.Env = slices.Concat(os.Environ(), j.env, []string{chosen.Variable + "=" + strings.Join(values, " "), "PLANTED_BUG=" + bug})
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) }
+	return cmd.CombinedOutput()
+}
