@@ -58,7 +58,9 @@ func parse(text string) (*Table, error) {
 			t.constants[dir+"."+words[0]] = words[1]
 		case len(words) == 3, len(words) == 4 && words[3] == "scaled":
 			name := dir + "." + words[0]
-			t.constants[name] = name
+			if !strings.HasPrefix(dir, "kvd.") { // Python needs no rewriting
+				t.constants[name] = name
+			}
 			err = t.addChoice(choice{name: name, scaled: len(words) == 4}, words[1], words[2])
 		default:
 			err = fmt.Errorf("%s has neither a range nor a known group", words[0])

@@ -14,6 +14,7 @@ from types import SimpleNamespace as Call
 from typing import Any, cast
 
 import kvd
+from kvd import _client
 
 Json = dict[str, Any]
 
@@ -109,7 +110,23 @@ class Blocking:
         return Blocking(self.target.transact)(attempt, *args)
 
 
+def shrink_limits() -> None:
+    """Applies the values that test/limits has chosen."""
+    for word in os.environ.get("SHRUNK_LIMITS", "").split():
+        name, _, value = word.partition("=")
+        module, _, constant = name.rpartition(".")
+        if name == "/retention":
+            _client._TIMEOUT_MAX //= int(value)
+        elif module.startswith("kvd."):
+            assert hasattr(sys.modules[module], constant), f"limits.txt has an unknown name: {name}"
+            setattr(sys.modules[module], constant, int(value))
+
+
+shrink_limits()
+
+
 def connect(timeout: float) -> kvd.Client:
+    timeout = min(timeout, _client._TIMEOUT_MAX)
     env = os.environ
     certs, token = env.get("KVD_CERTS"), env.get("KVD_TOKEN")
     if sys.argv[1] == "asyncio":
