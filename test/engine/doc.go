@@ -12,5 +12,5 @@
 // A seed determines the nodes' settings, the faults and the requests, but not their timing, so a
 // finding may take several runs to recur. KVD_SOAK_SEED sets the first seed, and KVD_SOAK the
 // duration; see `make soak-engine`. Versions in the range keyspace become garbage only after ten
-// minutes, which is the shortest retention.
+// minutes, which is the shortest retention unless test/limits shrinks it.
 package engine
