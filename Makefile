@@ -182,6 +182,9 @@ GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':
 race: ## run the race detector on the packages that start goroutines; needs a C compiler
 	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
 
+race-short: ## run the race detector on the host, the server and the Go client only; needs a C compiler
+	CGO_ENABLED=1 $(GO) test -race -short -vet=off -p $(JOBS) -timeout 10m ./host ./server ./client ./client/router
+
 FUZZTIME ?= 20s
 fuzz: ## run every fuzz function for FUZZTIME (default 20s); FUZZ=REGEXP selects some, and ARGS=-test.parallel=1 uses one CPU
 	GO='$(GO)' FUZZTIME='$(FUZZTIME)' test/fuzz.sh $(ARGS)
