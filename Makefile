@@ -227,7 +227,7 @@ mutants: ## check that the tests or the simulator detect every planted bug in te
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
 	KVD_TEST_BINARIES=$(abspath $(BIN))/_mutants $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
-	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-followers -seed 1 -seeds 300 sim
+	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-scans -seed 1 -seeds 100 sim
 
 bench: ## run the Go benchmarks of all packages
 	$(GO) test -run '^$$' -bench . -benchmem ./...

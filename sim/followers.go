@@ -84,6 +84,15 @@ func stale(c *client, then func()) {
 	c.readAll(keys, c.staleOpts(), end)
 }
 
+// staleScan scans one partition at a past timestamp.
+func staleScan(c *client, then func()) {
+	if c.s.Observed() == 0 {
+		stale(c, then)
+		return
+	}
+	c.scan(c.w.span(c.somePartition(), c.someKind()), c.staleOpts(), func(*check.Op) { then() })
+}
+
 // follow writes a key, and reads it at once at the timestamp of the write, from any node.
 func follow(c *client, then func()) {
 	w := c.w

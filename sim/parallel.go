@@ -61,6 +61,11 @@ func parallelScenarios() []*Scenario {
 
 	followed := inParallel("parallel-followers", "follower reads, with late Stage requests", twoPhase("followers"), heldStages)
 
+	scanned := inParallel("parallel-scans", "follower scans among the locks of many earlier and later commits", twoPhase("followers"), heldStages)
+	scanned.Load.Mix = []Share{{"rescan", 3}, {"transfer", 1}}
+	scanned.Load.Clients, scanned.Load.Keys, scanned.Load.Cross = 40, 40, 1
+	scanned.Process, scanned.Links, scanned.Duration = ProcessFaults{}, LinkFaults{}, 8*time.Second
+
 	ghost := inParallel("parallel-ghost", "stale coordinators that keep counting acknowledgments", twoPhase("ghost"))
 	ghost.Load.Mix = []Share{{"twins", 1}, {"handover", 1}}
 	ghost.Traps, ghost.Duration = []Trap{promises}, 60*time.Second
@@ -75,7 +80,7 @@ func parallelScenarios() []*Scenario {
 		inParallel("parallel-transfers", "bank transfers and snapshot reads of all accounts, with parallel commit", twoPhase("transfers"), heldStages),
 		inParallel("parallel-skews", "transactions that provoke write skew, with parallel commit", twoPhase("skews"), killer),
 		inParallel("parallel-handovers", "clients that notify each other of their writes, with parallel commit", twoPhase("handovers"), heldStages),
-		outcomes, mixed, auto, followed, ghost, other,
+		outcomes, mixed, auto, followed, scanned, ghost, other,
 		inParallel("parallel-late", "duplicate Prepares that arrive after their parallel commits have finished", twoPhase("late"), heldStages),
 		inParallel("parallel-below", "duplicate Prepares that arrive after the GC threshold has passed their parallel commits", twoPhase("below")),
 		inParallel("parallel-rivals", "transactions that write the same keys in opposite orders, with parallel commit", twoPhase("live-rivals")),

@@ -54,6 +54,7 @@ var workloads = map[string]workload{
 	"ahead":    ahead,
 	"stale":    stale,
 	"follow":   follow,
+	"rescan":   staleScan,
 	"hold":     hold,
 
 	"churn":          churn,
