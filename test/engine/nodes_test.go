@@ -35,6 +35,9 @@ type node struct {
 	snapshots int    // of the revisioned keyspace, that the node has begun to receive
 }
 
+// retention is the shortest that the nodes accept.
+var retention = chosen.Value("/retention", kv.RetentionMin)
+
 // startNodes starts a cluster whose logs are so short that a node soon needs a snapshot.
 func startNodes(t *testing.T, r *rand.Rand) (c *cluster.Cluster, nodes []*node) {
 	flags := []string{"--loops", oneOf(r, "1", "2"), "--read-mode", oneOf(r, "lease", "lease", "quorum")}
@@ -44,7 +47,7 @@ func startNodes(t *testing.T, r *rand.Rand) (c *cluster.Cluster, nodes []*node) 
 	t.Log(flags)
 	c = cluster.New(t, 3, append(flags,
 		"--log-segment-bytes", "1MiB", "--log-keep-bytes", "1MiB", "--entry-cache-bytes", "1MiB", "--snapshot-bytes-per-second", "off",
-		"--retention", chosen.Value("/retention", kv.RetentionMin).String(), "--slow-request", "1m")...)
+		"--retention", retention.String(), "--slow-request", "1m")...)
 	reconnect := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: waitMax}
 	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
 		c.Nodes[i].Flags = []string{"--etcd-listen", address}

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strconv"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // ordinary holds the keys of the range keyspace.
@@ -84,7 +86,10 @@ func (s *soak) scan(ctx context.Context, r *rand.Rand) {
 		return err
 	}, client.WithSnapshotBound(bound))
 	what := fmt.Sprintf("%s of %v at %d, limit %d, reverse %t", kind, keys, at, limit, reverse)
-	if err != nil && !transient(err) {
+	expired := at != 0 && time.Since(time.UnixMilli(kv.Timestamp(at).UnixMillis())) > retention-kv.TimeErrorMax
+	if expired && kv.KindOf(err) == kv.TooOld {
+		s.saw("collected timestamp")
+	} else if err != nil && !transient(err) {
 		s.finding("wrong error", "%s: %v", what, err)
 	}
 	if err != nil || !s.timestamps.await(ctx, at) {

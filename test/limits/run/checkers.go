@@ -16,7 +16,7 @@ import (
 	"github.com/kvd-db/kvd/test/limits/chosen"
 )
 
-// checker says how to run one seed of a checker. SEED stands for the seed.
+// checker says how to run one seed of a checker. {} stands for the seed.
 type checker struct {
 	name      string
 	test      string // the directory of its test, or empty for the simulator
@@ -27,9 +27,9 @@ type checker struct {
 var checkers = []checker{
 	{name: "sim"},
 	{name: "interleavings"},
-	{name: "conformance", test: "test/conformance", args: "-test.run TestConformance$ -seed SEED0 -seeds 4"},
-	{name: "soak-engine", test: "test/engine", env: "KVD_SOAK=10s KVD_SOAK_SEED=SEED", args: "-test.run TestSoak$", scale: 128},
-	{name: "mistakes", test: "test/mistakes", args: "-test.run TestMistakes$ -seed SEED"},
+	{name: "conformance", test: "test/conformance", args: "-test.run TestConformance$ -seed {}0 -seeds 4"},
+	{name: "soak-engine", test: "test/engine", env: "KVD_SOAK=10s KVD_SOAK_SEED={}", args: "-test.run TestSoak$", scale: 128},
+	{name: "mistakes", test: "test/mistakes", args: "-test.run TestMistakes$ -seed {}"},
 }
 
 // findCheckers returns the checkers with the given names, or all if there are none.
@@ -53,7 +53,7 @@ var scenarios = sync.OnceValues(func() ([]string, error) {
 })
 
 func (c checker) job(seed uint64) (job, error) {
-	words := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "SEED", fmt.Sprint(seed))) }
+	words := func(text string) []string { return strings.Fields(strings.ReplaceAll(text, "{}", fmt.Sprint(seed))) }
 	if c.test != "" {
 		program := filepath.Join(*folder, filepath.Base(c.test)+".test")
 		return job{c.name, c.test, append(words(c.env), "KVD_TEST_BINARIES="+*folder), program, words(c.args)}, nil
