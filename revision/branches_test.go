@@ -86,3 +86,23 @@ func TestKeysSortedByValue(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+// A descending range in a transaction continues below the end of each of the engine's pages.
+func TestDescendingRangeCrossesPages(t *testing.T) {
+	w := newWorld(t, Options{})
+	const valueBytes = 256 << 10
+	const limit = kv.ScanPageBytesMax/valueBytes + 2
+	name := func(i int) string { return string(rune('A' + i)) }
+	for i := range limit + 1 {
+		w.ok(then(put(name(i), strings.Repeat("v", valueBytes))))
+	}
+	r := w.ok(then(kv.Operation{Range: &kv.Range{Keys: prefix(""), Descending: true, Limit: limit}})).Results[0]
+	if len(r.Rows) != limit || !r.More {
+		t.Fatalf("got %d rows and more=%t, want %d and true", len(r.Rows), r.More, limit)
+	}
+	for i, row := range r.Rows {
+		if want := key(name(limit - i)); string(row.Key) != string(want) {
+			t.Errorf("row %d has key %q, want %q", i, row.Key, want)
+		}
+	}
+}

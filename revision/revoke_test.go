@@ -148,3 +148,45 @@ func TestFullLeaseTakesNoFurtherKey(t *testing.T) {
 		t.Errorf("%v, and %d keys", err, w.count())
 	}
 }
+
+// Listed deletions that exceed one entry take several revisions, and leave no key behind.
+func TestListedRevocationSpansEntries(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes more than a full log entry of keys")
+	}
+	const keyBytes, batch = 4000, 100
+	w := newWorld(t, Options{})
+	w.ok(grantOf(1, time.Hour))
+	var before kv.Revision
+	for n := 0; 2*n*keyBytes <= entryBytesMax; n += batch { // a deletion also removes the lease's row
+		q := then()
+		for i := range batch {
+			q.Transaction.Then = append(q.Transaction.Then, kv.Operation{Put: &kv.RevisionPut{Key: key(fmt.Sprintf("%-*d", keyBytes, n+i)), Lease: 1}})
+		}
+		before = w.ok(q).Revision
+	}
+	if a := w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}}); a.Revision != before+2 {
+		t.Errorf("the revocation took %d revisions, want 2", a.Revision-before)
+	}
+	w.depose(0)
+	w.lead()
+	if n := w.count(); n != 0 {
+		t.Errorf("%d keys are left", n)
+	}
+}
+
+// A lease that ends while its keys are being read is reported as ended, not as alive without keys.
+func TestRevocationOvertakesListingOfKeys(t *testing.T) {
+	w := newWorld(t, Options{RecentBytesMax: 800})
+	w.ok(grantOf(1, time.Hour))
+	w.attach(1, 10)
+	id := w.ask(&kv.Revised{Lease: &kv.LeaseRequest{Look: &kv.LeaseLook{ID: 1, Keys: true}}})
+	late := w.reads
+	w.reads = nil
+	w.ok(&kv.Revised{Lease: &kv.LeaseRequest{Revoke: 1}})
+	w.reads = late
+	w.settle()
+	if got := w.answers[id].answer.Leases; !reflect.DeepEqual(got, []kv.LeaseState{{ID: 1}}) {
+		t.Errorf("got %+v, want a lease that has ended", got)
+	}
+}

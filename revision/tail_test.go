@@ -80,3 +80,24 @@ func TestTailEnds(t *testing.T) {
 		}
 	}
 }
+
+// The previous value of a change may be in an entry that the engine does not have yet.
+func TestTailLinksUnappliedChanges(t *testing.T) {
+	leader, behind := newWorld(t, Options{}), newWorld(t, Options{})
+	tail := behind.p.NewTail(0)
+	for _, o := range []kv.Operation{put("k", "1"), put("k", "2"), {Delete: &kv.RevisionDelete{Keys: one("k")}}, put("k", "3")} {
+		leader.ok(then(o))
+		tail.Add(leader.index(len(leader.log)), leader.log[len(leader.log)-1])
+	}
+	var got string
+	for _, c := range behind.readTail(tail, &kv.Changes{Keys: one("k"), After: 1, Previous: true}).Changes {
+		if c.Previous == nil {
+			got += "none "
+		} else {
+			got += text([]kv.KeyValue{*c.Previous})
+		}
+	}
+	if want := "none k=1@2/2#1 k=2@2/3#2 none "; got != want {
+		t.Errorf("the previous values are %q, want %q", got, want)
+	}
+}

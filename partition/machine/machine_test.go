@@ -252,3 +252,16 @@ func TestMachineChecks(t *testing.T) {
 		_, _ = w.apply(command.Command{Kind: command.KindWrite, Attempt: kv.Attempt{ID: testID(1)}, Timestamp: 3, Versions: []command.Version{{Key: kv.Key("zz"), Tombstone: true}}})
 	})
 }
+
+// Frozen replicas are merged at different log indexes, so their retention is fixed (rule X13).
+func TestFrozenReplicaKeepsItsRetention(t *testing.T) {
+	w := newWorld(t)
+	frozen := w.stored()
+	frozen.MergingInto, frozen.Horizon = testPartition-1, 10
+	w.machine = New(&frozen)
+	_, err := w.apply(command.Command{Kind: command.KindHorizon, Timestamp: 20}, command.Command{Kind: command.KindGC, Timestamp: 5})
+	w.must(err)
+	if st := w.machine.State(); st.Horizon != 10 || st.GC != 0 {
+		t.Errorf("the horizon is %d and the GC threshold %d, want 10 and 0", st.Horizon, st.GC)
+	}
+}
