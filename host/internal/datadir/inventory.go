@@ -51,8 +51,18 @@ func (v *Inventory) lookUp(path string) fs.FileInfo {
 	return v.files[path]
 }
 
+// refresh records a file's new size, unless Track was called for it since before was looked up.
+func (v *Inventory) refresh(path string, before, now fs.FileInfo) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.files[path] == before {
+		v.files[path] = now
+	}
+}
+
 // Check examines the next checkFilesMax files. It fails if one is gone, is another file, or is shorter
-// than when it was added. Repeated calls cover all files, and must not overlap.
+// than when it was last seen: neither the log nor the engine shortens a file. Repeated calls cover
+// all files, and must not overlap.
 func (v *Inventory) Check() error {
 	if len(v.unchecked) == 0 {
 		v.mu.Lock()
@@ -70,6 +80,9 @@ func (v *Inventory) Check() error {
 		lost := errors.Is(err, fs.ErrNotExist) || err == nil && (!os.SameFile(before, now) || now.Size() < before.Size())
 		if lost && v.lookUp(path) == before { // otherwise the node has just removed the file itself
 			return takenError(path)
+		}
+		if err == nil && now.Size() > before.Size() {
+			v.refresh(path, before, now)
 		}
 	}
 	return nil

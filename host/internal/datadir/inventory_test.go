@@ -54,3 +54,19 @@ func TestInventoryIsCheckedInBatches(t *testing.T) {
 		}
 	}
 }
+
+// TestInventoryFollowsGrowth covers files that are empty when they are added, like a manifest.
+func TestInventoryFollowsGrowth(t *testing.T) {
+	var v Inventory
+	path := filepath.Join(t.TempDir(), "MANIFEST-000001")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	v.Track(path, true)
+	if err := errors.Join(os.Truncate(path, 100), v.Check(), os.Truncate(path, 99)); err != nil {
+		t.Fatal(err)
+	}
+	if err := v.Check(); kv.KindOf(err) != kv.Denied {
+		t.Fatalf("a file that has grown and was then shortened: %v", err)
+	}
+}
