@@ -122,9 +122,6 @@ func (c *continuity) admit(h *link.Handshake) error {
 
 // rolledBack handles a witness's refusal of this node's history.
 func (c *continuity) rolledBack(by kv.NodeID) {
-	if c.opposes(by) {
-		return
-	}
 	if c.markRolledBack(by); !c.halted.Swap(true) {
 		signal(c.halt)
 	}

@@ -61,6 +61,23 @@ func (c *continuity) opposes(peer kv.NodeID) bool {
 	return known && !agrees
 }
 
+// checkWitness returns an error unless the process at an address may refuse this node as a duplicate
+// or as rolled back (rule L99). A cluster that has grown from a copy knows another node by this ID,
+// and its refusal can precede every survey.
+func (h *Host) checkWitness(ctx context.Context, peer kv.NodeID, address string) error {
+	in := h.bootstrap.helloAll(ctx, []string{address}, aloneSurveyTimeout)[0]
+	if kv.NodeID(in.GetNodeId()) != peer {
+		return kv.Errorf(kv.Unavailable, "node %d has refused this node, but has not stated its own history yet", peer)
+	}
+	state, err := witness.Decode(in.GetHistory()) // releases before 0.4.0 state none
+	forked := err == nil && h.continuity.judge(peer, state.Own) == witness.Forked
+	if forked || h.continuity.opposes(peer) || isForeign(h.dir.Current(), in) {
+		h.continuity.doubt(address)
+		return errForked
+	}
+	return nil
+}
+
 // obey acts on the ruling of a survey of all addresses.
 func (c *continuity) obey(s *survey) {
 	c.recordSides(s)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -124,8 +125,23 @@ func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter
 type foreigners struct {
 	log hclog.Logger
 
-	mu sync.Mutex
-	at map[string]string // the text of the alarm, by address
+	mu     sync.Mutex
+	at     map[string]string    // the text of the alarm, by address
+	called map[string]time.Time // the last call from another copy of this cluster, by address
+}
+
+// callerSilence is how long the alarm for a caller lasts. It covers several of the caller's surveys.
+const callerSilence = 5 * surveyEvery
+
+// noteCaller raises the alarm for a caller whose address this node's surveys may not include.
+func (f *foreigners) noteCaller(s *Store, in *introduction) {
+	f.mu.Lock()
+	if f.called == nil {
+		f.called = map[string]time.Time{}
+	}
+	f.called[in.GetAddress()] = time.Now()
+	f.mu.Unlock()
+	f.note(s, in.GetAddress(), in)
 }
 
 // note raises the alarm for a foreign node at an address.
@@ -151,10 +167,11 @@ func (f *foreigners) update(s *survey) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	maps.DeleteFunc(f.called, func(_ string, at time.Time) bool { return time.Since(at) > callerSilence })
 	maps.DeleteFunc(f.at, func(address, _ string) bool {
 		in, unlinked := s.answers[address]
 		if in == nil {
-			return !unlinked || !isMemberAddress(s.store, address)
+			return f.called[address].IsZero() && (!unlinked || !isMemberAddress(s.store, address))
 		}
 		return !isForeign(s.store, in)
 	})

@@ -285,7 +285,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		Deliver: func(from kv.NodeID, messages []node.Message, bytes int) bool {
 			return !h.continuity.halted.Load() && !h.continuity.opposes(from) && r.receive(from, h.continuity.receive(from, messages), bytes)
 		},
-		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation,
+		Dial: h.options.Network.Dial, Dialer: h.options.Network.Dialer(), Fail: h.fail, RenewIncarnation: h.renewIncarnation, CheckWitness: h.checkWitness,
 		Lost:      func(id kv.NodeID) { ls.every(func(n *node.Node, now kv.Instant) { n.PeerLost(now, id) }) },
 		RoundTrip: h.metrics.observeRoundTrip,
 		Pacing:    h.pacing,

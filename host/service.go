@@ -38,6 +38,12 @@ func (s *service) Hello(ctx context.Context, req *peerpb.HelloRequest) (*peerpb.
 	reply := h.bootstrap.serveHello(ctx, req)
 	store, from := h.dir.Current(), req.GetFrom()
 	switch {
+	case isForeign(store, from) && from.GetClusterId() == store.Cluster:
+		// One side has grown from a copy. The caller needs this node's history to find out, but would
+		// mistake the memories of its peers for those of other nodes with the same IDs.
+		h.dir.Witness.Use(func(s *witness.State) { reply.From.History = s.OwnTestimony() })
+		reply.From.Running = h.running.Load() != nil
+		h.foreigners.noteCaller(store, from)
 	case isForeign(store, from):
 		if isMemberAddress(store, from.GetAddress()) {
 			h.foreigners.note(store, from.GetAddress(), from)

@@ -92,7 +92,8 @@ func findOpponents(self *Statement, others []*Statement) (r Ruling) {
 		if self.forkedFor(o) {
 			r.Subjects = append(r.Subjects, self.Node)
 		}
-		if third := self.State.Disagrees(&o.State); third != 0 {
+		// A copy may have given the third node's ID to a new node.
+		if third := self.State.Disagrees(&o.State); third != 0 && !slices.Contains(r.Copies, o) {
 			r.Subjects = append(r.Subjects, third)
 		}
 		if len(r.Subjects) > before {

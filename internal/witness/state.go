@@ -164,6 +164,11 @@ func (s *State) Testimony() []byte {
 	return (&State{Own: s.Own, peers: s.peers}).Encode()
 }
 
+// OwnTestimony is like Testimony, but omits the histories of the peers.
+func (s *State) OwnTestimony() []byte {
+	return (&State{Own: s.Own, Contradiction: s.Contradiction}).Testimony()
+}
+
 // Encode returns the state with a checksum. Equal states have equal encodings.
 func (s *State) Encode() []byte {
 	b := kv.AppendString(appendFlag(s.Own.Append([]byte(magic)), s.RolledBack), s.Contradiction)

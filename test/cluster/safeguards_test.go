@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -82,6 +83,58 @@ func TestCopyThatServedAlone(t *testing.T) {
 	eventuallyPrints(t, c, "own", "get", "k")
 }
 
+// TestCopyThatHasGrown lets the copy give the IDs of intact nodes to new ones. Each intact node meets
+// that cluster alone, and must neither exit nor give up its replicas.
+func TestCopyThatHasGrown(t *testing.T) {
+	t.Parallel()
+	for _, added := range []int{1, 2} {
+		t.Run(fmt.Sprint("by ", added), func(t *testing.T) {
+			t.Parallel()
+			c, rollBack := grown(t, "")
+			old, intact, other := c.Nodes[0], c.Nodes[1:], New(t, added)
+			for _, n := range intact {
+				n.Stop(t)
+			}
+			rollBack()
+			startWithoutPeers(t, old)
+			for _, n := range other.Nodes {
+				n.Flags = []string{"--join", old.Address}
+				n.Restart(t)
+				eventuallyServed(t, n)
+			}
+			for _, n := range intact { // the copy boots first
+				launchUntilUnlinked(t, n)
+				n.Stop(t)
+			}
+			old.Stop(t)
+			first := slices.IndexFunc(intact, func(n *Node) bool { return n.ID == other.Nodes[0].ID })
+			launchUntilUnlinked(t, intact[first])
+			startWithoutPeers(t, old)
+			eventuallyPrints(t, c, "a copy of this cluster", "--target", old.Address, "status")
+			intact[1-first].Restart(t)
+			for _, n := range intact {
+				eventuallyPrints(t, c, "new", "--target", n.Address, "get", "k")
+				eventuallyPrints(t, c, lostWriteAlarm, "--target", n.Address, "status")
+			}
+			other.KillAll(t) // the copy's side may also have stopped by itself
+			old.Kill(t)
+		})
+	}
+}
+
+// launchUntilUnlinked starts a node that has no quorum, and waits until it has dialed its peers.
+func launchUntilUnlinked(t *testing.T, n *Node) {
+	t.Helper()
+	logged := len(n.Log())
+	n.Launch(t)
+	n.cluster.Eventually(t, "the node runs", func() error {
+		if log := n.Log()[logged:]; !strings.Contains(log, "no link to node") {
+			return fmt.Errorf("it has logged %q", log)
+		}
+		return nil
+	})
+}
+
 // TestCopyMeetsReleasedWitnesses needs the copy to give way, because those witnesses would stop for it.
 func TestCopyMeetsReleasedWitnesses(t *testing.T) {
 	t.Parallel()
@@ -136,14 +189,7 @@ func TestCopyOnAnotherMachine(t *testing.T) {
 	restartWitnessed(t, c, intact, "new")
 	c.KillAll(t)
 	other.Data = dir
-	logged := len(other.Log())
-	other.Launch(t)
-	c.Eventually(t, "the copy runs", func() error {
-		if log := other.Log()[logged:]; !strings.Contains(log, "no link to node") {
-			return fmt.Errorf("it has logged %q", log)
-		}
-		return nil
-	})
+	launchUntilUnlinked(t, other)
 	intact.Launch(t)
 	exitsDenied(t, other, "is a copy of it")
 	c.Nodes[1].Restart(t)

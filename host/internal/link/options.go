@@ -55,6 +55,9 @@ type Options struct {
 	RenewIncarnation func()
 	// RolledBack reports that a peer has refused this node with ErrRolledBack. It may be nil.
 	RolledBack func(by kv.NodeID)
+	// CheckWitness is called when a peer has refused this node as a duplicate or as rolled back. An
+	// error replaces that refusal, so the node only reconnects. It may block, and may be nil.
+	CheckWitness func(ctx context.Context, peer kv.NodeID, address string) error
 }
 
 func (o *Options) setDefaults() {
@@ -75,6 +78,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.RolledBack == nil {
 		o.RolledBack = func(kv.NodeID) {}
+	}
+	if o.CheckWitness == nil {
+		o.CheckWitness = func(context.Context, kv.NodeID, string) error { return nil }
 	}
 	if o.Dial == nil {
 		o.Dial = dialTCP

@@ -37,6 +37,7 @@ type Peers struct {
 	lost       func(kv.NodeID)
 	screen     func(*Handshake) error
 	rolledBack func(by kv.NodeID)
+	witness    func(context.Context, kv.NodeID, string) error // see Options.CheckWitness
 	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
 	pacing     *pace.Controller
@@ -70,7 +71,7 @@ type Peer struct {
 func NewPeers(o Options) *Peers {
 	o.setDefaults()
 	p := &Peers{self: o.Self, lost: o.Lost, roundTrip: o.RoundTrip, log: o.Log, dial: o.Dial, dialer: o.Dialer, follow: o.Follow, screen: o.Screen, addresses: o.Addresses}
-	p.rolledBack, p.pacing = o.RolledBack, o.Pacing
+	p.rolledBack, p.witness, p.pacing = o.RolledBack, o.CheckWitness, o.Pacing
 	if o.Fail != nil {
 		p.duplicates = &duplicateWatch{self: o.Self, fail: o.Fail, renewIncarnation: o.RenewIncarnation}
 	}
@@ -305,6 +306,9 @@ func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time
 	h.To, h.Protocol = x.id, protocol
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
+	if err == ErrRolledBack || errors.As(err, new(*duplicateError)) {
+		err = cmp.Or(p.witness(ctx, x.id, *x.address.Load()), err)
+	}
 	switch {
 	case err == ErrRolledBack:
 		p.rolledBack(x.id)
