@@ -29,7 +29,7 @@ var checkers = []checker{
 	{name: "interleavings"},
 	{name: "conformance", test: "test/conformance", args: "-test.run TestConformance$ -seed {}0 -seeds 4"},
 	{name: "soak-engine", test: "test/engine", env: "KVD_SOAK=10s KVD_SOAK_SEED={}", args: "-test.run TestSoak$", scale: 128},
-	{name: "mistakes", test: "test/mistakes", args: "-test.run TestMistakes$ -seed {}"},
+	{name: "mistakes", test: "test/mistakes", args: "-test.run TestMistakes$ -seed {}", scale: 128},
 }
 
 // findCheckers returns the checkers with the given names, or all if there are none.
