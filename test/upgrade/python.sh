@@ -18,6 +18,9 @@ run() {
 		cd "$work/$package-$release"
 		git -C "$root" archive "$release" | tar -x
 		cd clients/python
+		if [[ $OSTYPE == linux* ]]; then # the released harness does not wait until a frozen node has stopped
+			sed -i 's/self._process.send_signal(signal.SIGSTOP)$/&; os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)/' tests/cluster.py
+		fi
 		if [[ $package == current ]]; then
 			rm -r src
 			cp -R "$root"/clients/python/{src,pyproject.toml} .

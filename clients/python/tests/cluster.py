@@ -5,6 +5,7 @@ import random
 import signal
 import socket
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Iterable
 from pathlib import Path
@@ -91,6 +92,9 @@ class Node:
 
     def freeze(self) -> None:
         self._process.send_signal(signal.SIGSTOP)
+        # On a busy machine, the node can answer another request before the signal takes effect.
+        if sys.platform == "linux":
+            os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self) -> None:
         self._process.send_signal(signal.SIGCONT)
