@@ -33,8 +33,10 @@ run() {
 # The tests mostly wait, so the two packages run side by side.
 run current "$@" >"$work/output" 2>&1 &
 current=$!
-run released "$@"
 status=0
+# The package of 0.4.0 can close between two cleanups, and then fails this test with any server.
+run released --deselect tests/test_aio.py::test_close_right_after_a_cancellation "$@" &
+wait $! || status=$?
 wait "$current" || status=$?
 cat "$work/output"
 exit "$status"

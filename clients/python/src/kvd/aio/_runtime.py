@@ -168,12 +168,14 @@ class Tasks(Runtime):
     def _close(self, disconnect: Callable[[], None]) -> None:
         deadline = now() + _CLOSE_WAIT
         try:
-            while True:  # a cancelled task starts its cleanups one after another
-                for _ in range(_CANCEL_TURNS):
-                    suspend(asyncio.sleep(0))
-                if not self._shielded or now() >= deadline:
-                    break
-                suspend(asyncio.wait(list(self._shielded), timeout=deadline - now()))
+            # A cancelled task starts its cleanups one after another, with a few turns between them.
+            quiet_turns = 0
+            while quiet_turns < _CANCEL_TURNS and now() < deadline:
+                suspend(asyncio.sleep(0))
+                quiet_turns += 1
+                if self._shielded:
+                    suspend(asyncio.wait(list(self._shielded), timeout=deadline - now()))
+                    quiet_turns = 0
         finally:
             disconnect()
             others = [task for task in self._tasks if task.get_name() != "kvd-close"]
