@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
+	"github.com/kvd-db/kvd/proto/peerpb"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -171,6 +172,13 @@ func (p probe) run(ctx context.Context, client *grpc.ClientConn, hasToken bool) 
 		case e.Kind != kv.Denied && wire.Answered(err) && q.Keyspace != "":
 			// The keyspace may have been dropped. Or the node has no map, and must be free to forward the call.
 			q.Keyspace, ctx = "", metadata.NewOutgoingContext(ctx, nil)
+		case e.Kind == kv.NotLeader:
+			// Before version 9, a node outside the core has no map, and so no address to forward to.
+			reply, _ := peerpb.NewPeerClient(client).Hello(context.WithValue(ctx, probeKey{}, p), &peerpb.HelloRequest{})
+			if id := reply.GetFrom().GetClusterId(); id != 0 {
+				return id, nil
+			}
+			return 0, err
 		default:
 			return 0, err
 		}

@@ -41,7 +41,7 @@ var floors = []struct {
 	{1, "cmd/kvd/internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
 	{0, "internal/testpki", nil, false},
 	{1, "certs/certstest", []string{"certs"}, false},
-	{1, "internal/identity", []string{"kv", "proto/kvpb", "proto/wire"}, false},
+	{1, "internal/identity", []string{"kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "internal/localpath", []string{"kv"}, false},
 	{1, "internal/target", []string{"internal/identity", "kv"}, false},
 	{1, "internal/relay", []string{"certs", "internal/identity", "kv", "proto/wire"}, false},

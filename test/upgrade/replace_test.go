@@ -139,3 +139,27 @@ func dataPartition(t *testing.T, c *cluster.Cluster) (found placed) {
 	})
 	return found
 }
+
+// TestReleasedLeaderOutsideTheCore has a new client write to a partition whose leader runs a release
+// and has no replica of the core. Before 0.3.0, such a node has no map from which to name its cluster.
+func TestReleasedLeaderOutsideTheCore(t *testing.T) {
+	eachRelease(t, func(t *testing.T, r release) {
+		c := cluster.New(t, 4)
+		for _, n := range c.Nodes {
+			n.KVD = cluster.BuildReleased(t, r.commit).KVD
+		}
+		c.Restart(t)
+		c.WaitHealthy(t)
+		admin, outsider := c.Client(t).Admin(), nodeOf(c, 4) // the first three founders hold the core
+		c.Eventually(t, "give the node a replica", func() error {
+			p := dataPartition(t, c)
+			if slices.Contains(p.nodes, outsider.ID) {
+				return nil
+			}
+			follower := p.nodes[slices.IndexFunc(p.nodes, func(id kv.NodeID) bool { return id != p.leader })]
+			return fmt.Errorf("the move from node %d: %v", follower, admin.ChangeReplicas(t.Context(), p.id, outsider.ID, follower))
+		})
+		lead(t, c, outsider, "default")
+		c.MustCLI(t, "put", "key", "value")
+	})
+}
