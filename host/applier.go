@@ -1,6 +1,7 @@
 package host
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,7 +34,7 @@ type applier struct {
 	waiting   atomic.Int32 // lanes that are retrying a transient error
 	notifying sync.Mutex   // orders the calls of full
 
-	collects  *queue[*node.CollectTask] // bounded steps of garbage collection
+	collects  []*queue[*node.CollectTask] // bounded steps of garbage collection, for each collector
 	collected func(*node.CollectTask)
 
 	plans       *queue[*core.PlanTask] // placement planning; own queue, so it never waits for the disk
@@ -48,7 +49,6 @@ type applier struct {
 // startApplier starts the applier's goroutines, with one lane for each event loop.
 func startApplier(a *applier, loops int) {
 	a.wanted, a.end = make(chan struct{}, 1), make(chan struct{})
-	a.collects = newQueue[*node.CollectTask]()
 	a.plans = newQueue[*core.PlanTask]()
 	for i := range loops {
 		l := newApplyLane(a)
@@ -57,7 +57,11 @@ func startApplier(a *applier, loops int) {
 	}
 	a.group.Go(a.planner)
 	a.group.Go(a.flusher)
-	a.group.Go(a.collector)
+	for range (runtime.GOMAXPROCS(0) + cpusPerCollector - 1) / cpusPerCollector {
+		q := newQueue[*node.CollectTask]()
+		a.collects = append(a.collects, q)
+		a.group.Go(func() { a.collector(q) })
+	}
 }
 
 // close applies the queued entries and waits for the applier's goroutines to exit.
@@ -65,7 +69,9 @@ func (a *applier) close() {
 	for _, l := range a.lanes {
 		l.work.close()
 	}
-	a.collects.close()
+	for _, q := range a.collects {
+		q.close()
+	}
 	a.plans.close()
 	close(a.end) // also interrupts a wait for disk space
 	a.group.Wait()
@@ -130,11 +136,19 @@ func (a *applier) ended() bool {
 	}
 }
 
+// cpusPerCollector lets collection use an eighth of a large node's CPUs.
+const cpusPerCollector = 4
+
+// collect queues a step. The steps of one partition go to the same collector.
+func (a *applier) collect(t *node.CollectTask) {
+	a.collects[uint64(t.Partition())%uint64(len(a.collects))].put(t)
+}
+
 // collector deletes old versions in bounded steps. It pauses after each step for as long as the
 // step took, so it uses at most half a CPU.
-func (a *applier) collector() {
+func (a *applier) collector(q *queue[*node.CollectTask]) {
 	for {
-		tasks, ok := a.collects.take(nil)
+		tasks, ok := q.take(nil)
 		if !ok {
 			return
 		}

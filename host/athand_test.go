@@ -76,7 +76,7 @@ func (x *testLoop) surround(n *node.Node) {
 	x.all = loops{x.loop}
 	x.executors = executors{
 		disk:     &disk{work: newQueue[diskWork]()},
-		applier:  &applier{engine: x.engine, lanes: []*applyLane{newApplyLane(nil)}, collects: newQueue[*node.CollectTask](), wanted: make(chan struct{}, 1)},
+		applier:  &applier{engine: x.engine, lanes: []*applyLane{newApplyLane(nil)}, collects: []*queue[*node.CollectTask]{newQueue[*node.CollectTask]()}, wanted: make(chan struct{}, 1)},
 		readers:  &readers{engine: x.engine, now: clock.Now},
 		peers:    link.NewPeers(link.Options{Self: func() link.Handshake { return link.Handshake{} }, Lost: func(kv.NodeID) {}, Log: hclog.NewNullLogger()}),
 		registry: func(kv.NodeInfo, []kv.NodeInfo) {},

@@ -291,8 +291,8 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	for _, s := range e.Discards {
 		l.executors.snapshots.discard(s)
 	}
-	if len(e.Collects) > 0 {
-		l.executors.applier.collects.put(e.Collects...)
+	for _, t := range e.Collects {
+		l.executors.applier.collect(t)
 	}
 	if e.Plan != nil {
 		l.executors.applier.plans.put(e.Plan)

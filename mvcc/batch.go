@@ -30,7 +30,8 @@ type Batch struct {
 	holders map[string]kv.TxID
 	// resolved holds the engine keys of the versions that lock resolution wrote in this batch.
 	resolved map[string]bool
-	deletes  int // number of point deletions
+	deletes  int   // number of point deletions that count toward unflushedDeletesMax
+	tally    Tally // versions written since the last call of TakeTally
 	changes  changeListWriter
 	// late is set if the batch may write versions below existing versions of the same keys.
 	late bool
@@ -73,6 +74,12 @@ func (b *Batch) Len() int { return b.b.Len() + b.locks.bytes + b.records.bytes +
 // Empty reports whether nothing was written to the batch.
 func (b *Batch) Empty() bool {
 	return b.b.Count() == 0 && len(b.locks.put)+len(b.records.put)+len(b.rows.put) == 0
+}
+
+// TakeTally returns the versions that were written to the batch since the last call.
+func (b *Batch) TakeTally() (t Tally) {
+	t, b.tally = b.tally, Tally{}
+	return t
 }
 
 // Late declares that the batch may write versions that are older than existing versions of the same
@@ -238,6 +245,7 @@ func (b *Batch) setVersion(k kv.Key, ts kv.Timestamp, id kv.TxID, value []byte, 
 	}
 	putStored(op.Value, id, value, tombstone)
 	stored := op.Value
+	b.tally = b.tally.Plus(Tally{1, int64(len(k) + len(stored))})
 	if err := op.Finish(); err != nil || !b.e.indexes(k) {
 		return wrapError("writing a version", err)
 	}

@@ -197,24 +197,15 @@ func BenchmarkDigest(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*benchKeys), "ns/version")
 }
 
-func BenchmarkCollectGarbage(b *testing.B) {
-	for _, full := range []bool{false, true} {
-		b.Run(fmt.Sprintf("nothing to collect, full=%v", full), func(b *testing.B) {
-			e := benchStore(b, benchKeys, 1, true)
-			b.ResetTimer()
-			for range b.N {
-				a := GCArgs{Span: kv.Keyspace{ID: 7}.Span(), Threshold: 10 * benchKeys, Full: full}
-				for {
-					res, err := e.CollectGarbage(a)
-					if err != nil {
-						b.Fatal(err)
-					}
-					if res.Resume == nil {
-						break
-					}
-					a.Span.Start = res.Resume
-				}
+func BenchmarkCollectNothing(b *testing.B) {
+	e := benchStore(b, benchKeys, 1, true)
+	for b.Loop() {
+		for a := (GCArgs{Span: kv.Keyspace{ID: 7}.Span(), Threshold: 10 * benchKeys}); a.Span.Start != nil; {
+			res, err := e.CollectGarbage(a)
+			if err != nil {
+				b.Fatal(err)
 			}
-		})
+			a.Span.Start = res.Resume
+		}
 	}
 }

@@ -12,7 +12,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/kvd-db/kvd/invariant"
@@ -398,33 +397,6 @@ func TestNewestInPassesOverOldTables(t *testing.T) {
 	}()
 	if none, last := loads(2000), loads(1999); none*10 > all || last*10 > all {
 		t.Errorf("blocks read for nothing newer: %d, for the last key: %d, of %d", none, last, all)
-	}
-	must(t, e.Close())
-}
-
-func TestCollectionPassesOverBlocksWithoutGarbage(t *testing.T) {
-	e := openTest(t, Options{FS: NewMemFS(), Deterministic: true, tune: func(p *pebble.Options) {
-		for i := range p.Levels {
-			p.Levels[i].BlockSize = 256
-		}
-	}})
-	for range 2 {
-		b := e.NewBatch()
-		for i := range 2000 {
-			must(t, b.Put(fmt.Appendf(nil, "key%04d", i), kv.Timestamp(i+1), kv.TxID{1}, []byte("v")))
-		}
-		must(t, b.Commit())
-	}
-	put(t, e, "key1234", 5000, []byte("w"))
-	must(t, e.Flush())
-	must(t, e.Compact())
-	res, err := e.CollectGarbage(GCArgs{Threshold: 6000, Examined: 1 << 20})
-	must(t, err)
-	if res.Versions != 1 || res.Examined > 1000 || res.Keys != 0 {
-		t.Errorf("%+v: want one version deleted, few examined", res)
-	}
-	if v, ok := get(t, e, "key1234", 4999); ok {
-		t.Errorf("the overwritten version is still there: %+v", v)
 	}
 	must(t, e.Close())
 }

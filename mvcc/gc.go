@@ -19,9 +19,7 @@ type GCArgs struct {
 	// selects the default.
 	Examined int
 	Deleted  int
-	// Full makes the step examine every block. Otherwise it skips blocks whose block properties
-	// show no overwritten version. That misses versions whose successor is still in another
-	// sstable, and tombstones without older versions, so an occasional full pass is needed.
+	// Full has no effect, because every step examines every block.
 	Full bool
 	// Partition, if not zero, confines the step to the span and the threshold that this partition's
 	// replica has in the step's view. It may have been split or removed since the step was planned.
@@ -41,6 +39,12 @@ type GCResult struct {
 	Versions int // versions deleted
 	Keys     int // keys of which no version remains
 	Bytes    int64
+}
+
+// Freed returns the deleted versions in the units of Measured. Bytes counts whole engine keys.
+func (r *GCResult) Freed() Tally {
+	const aroundKey = 2 + versionSuffixBytes
+	return Tally{int64(r.Versions), r.Bytes - aroundKey*int64(r.Versions)}
 }
 
 // CollectGarbage deletes the versions in a span that are invisible to all reads at or above the
@@ -99,9 +103,8 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	return g.res, nil
 }
 
-// collector runs one step of garbage collection. It finds keys with garbage using an iterator with
-// a block filter, but decides which versions to delete using an unfiltered iterator. A tombstone
-// may be deleted only if no older version remains, even in a block that the filter skips.
+// collector runs one step of garbage collection. One iterator finds the keys with garbage, and
+// another deletes their versions.
 type collector struct {
 	r      *Reader
 	a      GCArgs
@@ -112,11 +115,7 @@ type collector struct {
 
 func (g *collector) run() error {
 	lo, hi := spanBounds(kindData, g.a.Span)
-	o := &pebble.IterOptions{LowerBound: lo, UpperBound: hi}
-	if !g.a.Full {
-		o.PointKeyFilters = filters(shadowedBy(g.a.Threshold))
-	}
-	it, err := g.r.clone(o)
+	it, err := g.r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
 	if err != nil {
 		return err
 	}
@@ -177,14 +176,8 @@ func (g *collector) hasGarbage(it *pebble.Iterator) (bool, error) {
 			return false, nil
 		}
 	}
-	if lv := it.LazyValue(); lv.Len() <= tombstoneBytesMax {
-		b, err := it.ValueAndErr()
-		if err != nil {
-			return false, wrapError("reading a value", err)
-		}
-		if v, err := splitStored(b); err != nil || v.Tombstone {
-			return err == nil, err
-		}
+	if deleted, err := atTombstone(it); deleted || err != nil {
+		return deleted, err
 	}
 	return it.Next() && samePrefix(it.Key(), g.prefix), nil
 }
@@ -203,13 +196,17 @@ func (g *collector) collect() (more bool, err error) {
 	}
 	newestKey := slices.Clone(g.r.it.Key())
 	newestLen := storedLen(newest.ID, newest.Value)
-	for ok := g.r.it.Next(); ok; ok = g.r.it.Next() {
+	for older := 0; g.r.it.Next(); older++ {
 		if g.res.Versions >= g.a.Deleted {
 			return false, nil
 		}
 		lv := g.r.it.LazyValue()
 		if err := g.delete(g.r.it.Key(), lv.Len()); err != nil {
 			return false, err
+		}
+		// A few deletions behind a live version hardly slow down a scan, and need no early flush.
+		if newest.Tombstone || older >= versionStepsMax {
+			g.b.deletes++
 		}
 	}
 	if err := g.r.it.Error(); err != nil {
@@ -225,6 +222,7 @@ func (g *collector) collect() (more bool, err error) {
 	if !newer {
 		g.res.Keys++
 	}
+	g.b.deletes++
 	return true, g.delete(newestKey, newestLen)
 }
 
@@ -243,7 +241,7 @@ func (g *collector) delete(ek []byte, storedBytes int) error {
 	g.res.Examined++
 	g.res.Versions++
 	g.res.Bytes += int64(len(ek) + storedBytes)
-	err := g.b.deleteKey(ek)
+	err := g.b.b.DeleteSized(ek, uint32(storedBytes), nil) // the size tells Pebble which compactions free space
 	if err == nil && storedBytes >= headFromBytes && g.b.e.indexes(ek[1:]) {
 		err = g.b.deleteKey(headKeyOf(nil, ek))
 	}

@@ -91,7 +91,6 @@ func TestMeasureCountsWhatIsLive(t *testing.T) {
 	check("with flushed tombstones", 700)
 }
 
-// TestMeasureGivesWay: after a split both halves are measured at once, while writers go on.
 func TestMeasureGivesWay(t *testing.T) {
 	const keys = 10 * yieldEvery
 	var rests atomic.Int64
@@ -108,9 +107,9 @@ func TestMeasureGivesWay(t *testing.T) {
 	}
 }
 
-// TestMeasureSamples holds the estimate of a large span to a few percent of the truth: with keys of
-// very different sizes, with updates that lie in upper levels, with deletions, and behind the last table.
-func TestMeasureSamples(t *testing.T) {
+// TestMeasureIsExact counts a large span in many steps: with keys of very different sizes, with updates
+// that lie in upper levels, with deletions, and with a key that has more versions than one step.
+func TestMeasureIsExact(t *testing.T) {
 	e := openTest(t, Options{FS: NewMemFS(), BlobValueBytes: -1, tune: func(p *pebble.Options) {
 		for i := range p.TargetFileSizes {
 			p.TargetFileSizes[i] = 64 << 10
@@ -136,16 +135,9 @@ func TestMeasureSamples(t *testing.T) {
 	}
 	check := func(when string) {
 		t.Helper()
-		m, err := e.measure(measureSpan(), MaxTimestamp, measuring{samples: 24, sampleVersions: 1000})
-		must(t, err)
-		if m.Exact || m.Examined > 60_000 {
-			t.Errorf("%s: it should be a sample: %+v", when, m)
-		}
-		if off := float64(m.Keys)/float64(live) - 1; off < -0.07 || off > 0.07 {
-			t.Errorf("%s: %d keys of %d: off by %.1f%%", when, m.Keys, live, 100*off)
-		}
-		if off := m.Garbage - garbage; 100*off < -7*(live+garbage) || 100*off > 7*(live+garbage) || m.Due != m.Garbage {
-			t.Errorf("%s: %+v, want %d versions of garbage, all due", when, m, garbage)
+		m, err := e.Measure(measureSpan(), MaxTimestamp)
+		if err != nil || m.Keys != live || m.Garbage != garbage || m.Due != garbage {
+			t.Errorf("%s: %+v, %v; want %d keys and %d versions of garbage, all due", when, m, err, live, garbage)
 		}
 	}
 	write(0, 100_000, 1, 60)
@@ -168,7 +160,7 @@ func TestMeasureSamples(t *testing.T) {
 	must(t, b.Commit())
 	must(t, e.Flush())
 	check("with deletions")
-	for range 20 { // a key with more versions than one sample looks at
+	for range 20 {
 		b = e.NewBatch()
 		for range 2000 {
 			ts++
@@ -195,5 +187,42 @@ func BenchmarkMeasure(b *testing.B) {
 				}
 			}
 		})
+	}
+}
+
+// TestTalliesAgree compares what batches write, what GC frees, and what a census finds and predicts,
+// with a few values in blob files among many small ones.
+func TestTalliesAgree(t *testing.T) {
+	e := openTest(t, Options{FS: NewMemFS()})
+	defer func() { must(t, e.Close()) }()
+	const writes, large = 3000, 100 << 10
+	rng, b := rand.New(rand.NewPCG(3, 4)), e.NewBatch()
+	for ts := kv.Timestamp(1); ts <= writes; ts++ {
+		switch k := kv.MakeKey(7, fmt.Append(nil, rng.IntN(500))); {
+		case ts%100 == 0:
+			must(t, b.Put(k, ts, kv.TxID{1}, make([]byte, large)))
+		case ts%7 == 0:
+			must(t, b.Delete(k, ts, kv.TxID{}))
+		default:
+			must(t, b.Put(k, ts, kv.TxID{}, make([]byte, rng.IntN(50))))
+		}
+	}
+	written, freed := b.TakeTally(), Tally{}
+	must(t, b.Commit())
+	must(t, e.Flush())
+	for _, threshold := range []kv.Timestamp{writes / 2, writes, writes} {
+		c := NewCensus(measureSpan(), 0)
+		if done, err := c.Step(e, measureSpan().End); !done || err != nil {
+			t.Fatal(done, err)
+		}
+		if found := (Tally{c.Keys + c.Garbage, c.Bytes + c.OldBytes}); found.Plus(freed) != written || c.LargestBytes(1) < large {
+			t.Errorf("%+v are left of %+v after %+v were freed; the largest has at most %d bytes", found, written, freed, c.LargestBytes(1))
+		}
+		res, err := e.CollectGarbage(GCArgs{Span: measureSpan(), Threshold: threshold})
+		must(t, err)
+		freed = freed.Plus(res.Freed())
+		if missed := res.Freed().Versions - c.DueAt(threshold).Versions; missed < 0 || missed > writes/16 || threshold >= c.Until && missed != 0 {
+			t.Errorf("GC at %d freed %+v, but %+v were due", threshold, res.Freed(), c.DueAt(threshold))
+		}
 	}
 }

@@ -250,9 +250,6 @@ func (r *run) collect(p kv.PartitionID) {
 		}
 		a.Span.Start = res.Resume
 	}
-	if !a.Full {
-		return
-	}
 	rd, err := r.e.NewReader()
 	r.check(err)
 	defer rd.Close()

@@ -15,37 +15,8 @@ func (e *Engine) MiddleKey(s kv.Span) (middle, lone kv.Key, err error) {
 		return nil, nil, err
 	}
 	defer r.Close()
-	lo, hi := spanBounds(kindData, s)
-	cut, err := e.middleTable(lo, hi)
-	if err != nil {
-		return nil, nil, err
-	}
-	if r.setBounds(lo, hi); cut != nil && r.it.SeekLT(cut) && r.it.Next() {
-		k, _, err := splitDataKey(r.it.Key())
-		return slices.Clone(k), nil, err
-	}
+	r.setBounds(spanBounds(kindData, s))
 	return r.walkToMiddle()
-}
-
-// middleTable returns an sstable boundary near the middle of [lo, hi), or nil if there is none. It
-// avoids scanning a large span.
-func (e *Engine) middleTable(lo, hi []byte) (cut []byte, err error) {
-	pieces, _, err := e.pieces(lo, hi)
-	var total, before int64
-	for i := range pieces {
-		total += int64(pieces[i].disk)
-	}
-	if err != nil || total < 2*int64(e.opts.MemTableBytes) { // in a span this small, unflushed data could distort the result
-		return nil, err
-	}
-	best := total / 4 // maximum size difference between the halves
-	for i := range pieces {
-		if d := imbalance(before, total); d < best {
-			cut, best = pieces[i].lo, d
-		}
-		before += int64(pieces[i].disk)
-	}
-	return cut, nil
 }
 
 func imbalance(before, total int64) int64 { return max(total-2*before, 2*before-total) }

@@ -11,7 +11,7 @@ import (
 )
 
 func TestMiddleKeyHalvesTheBytes(t *testing.T) {
-	for _, memTable := range []int{8 << 20, 128 << 10} { // by a walk, and by tables
+	for _, memTable := range []int{8 << 20, 128 << 10} { // with few tables, and with many
 		e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: memTable, BlockBytes: 1 << 10, Deterministic: true, tune: func(p *pebble.Options) {
 			for i := range p.TargetFileSizes {
 				p.TargetFileSizes[i] = 64 << 10

@@ -21,7 +21,7 @@ type Background struct {
 	// Ended is closed when the store closes. Any pause must then end.
 	Ended <-chan struct{}
 	// Deferrable reports whether only the store itself depends on the work at present. It is nil for
-	// Measure, behind which garbage collection and splits wait.
+	// Measure, whose caller waits.
 	Deferrable func() bool
 }
 
@@ -36,8 +36,7 @@ const (
 	flushShare        = 0.1
 	flushBehindTables = 2.5 // flushes stop pausing once all memtables total this many full ones
 
-	// measureShare is the share of a CPU for Measure. It lets a call finish within a few seconds,
-	// since size-based splits and quotas depend on the result.
+	// measureShare is the share of a CPU for Measure.
 	measureShare = 0.03
 
 	// compactionShare is the minimum share of a CPU for a compaction: half of what compactions need

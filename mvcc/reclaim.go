@@ -205,3 +205,23 @@ func (e *Engine) FileBytes(s kv.Span) int64 {
 	n, _ := e.DiskBytes(s)
 	return int64(n)
 }
+
+// tableBytes estimates the sstable bytes in [lo, hi).
+func (e *Engine) tableBytes(lo, hi []byte) (sum uint64, err error) {
+	tables, err := e.tables(lo, hi)
+	for i := range tables {
+		sum += tables[i].ApproximateSpanBytes
+	}
+	return sum, err
+}
+
+// tables returns the sstables that overlap [lo, hi), with their approximate size in that range.
+// Pebble's EstimateDiskUsage is not used because it can be wrong during a compaction: both cache
+// sums in one slice, which is copied when it grows (v2.1.7, cockroachdb/pebble#5239).
+func (e *Engine) tables(lo, hi []byte) ([]pebble.SSTableInfo, error) {
+	if compareKeys(lo, hi) >= 0 {
+		return nil, nil
+	}
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(lo, hi), pebble.WithApproximateSpanBytes())
+	return slices.Concat(levels...), wrapError("listing sstables", err)
+}

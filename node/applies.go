@@ -160,7 +160,7 @@ func (s *applies) applied(a *Apply) {
 	r.applied = a.summary
 	// Keep the flushed index and the counters: the loop's values are newer than the Apply's.
 	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters
-	s.sizes.grew(r, a.Bytes())
+	s.sizes.grew(r, a)
 	s.loop.groups.Applied(r.group, a.reached.index, a.reached.term, a.done)
 	s.loop.out.Digests = append(s.loop.out.Digests, a.digests...)
 	if s.loop.replicas[r.group.Partition()] != r {

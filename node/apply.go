@@ -54,7 +54,8 @@ type Apply struct {
 // progress tells how far the entries of an Apply were applied.
 type progress struct {
 	reached reached
-	damage  error // why the other entries could not be applied
+	written mvcc.Tally // counts an entry twice if it was rerun; the next pass corrects that
+	damage  error      // why the other entries could not be applied
 }
 
 // making holds the fields of an Apply that concern a replica being created.
@@ -403,6 +404,7 @@ func (a *Apply) entry(i int, e *raftpb.Entry, b *mvcc.Batch) ([]uint64, error) {
 		data = nil
 	}
 	res, err := m.Apply(index, term, data, b)
+	a.written = a.written.Plus(b.TakeTally())
 	if err == nil && e.GetType() != raftpb.EntryNormal {
 		err = reconfigure(m, a.confs[i], e)
 	}

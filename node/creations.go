@@ -174,6 +174,7 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 	if c.from != 0 {
 		x.loop.send(c.from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: c.replica}})
 	}
+	x.sizes.hurry(x.loop.replicas[p])
 	x.reports.changed(x.loop.replicas[p])
 }
 
@@ -196,7 +197,7 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 	}
 	r.group = g
 	x.loop.freezeApplied(r, 0)
-	x.sizes.changed(r)
+	x.sizes.reset(r)
 	return r, nil
 }
 

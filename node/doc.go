@@ -43,7 +43,7 @@
 //	│ core.load          loadreports.go    reports load to the core             │
 //	│                    writers.go        tracks the localities of writers     │
 //	│ core.orders        coreorders.go     executes the core's orders           │
-//	│ maintenance        sizes.go          measures replica sizes               │
+//	│ maintenance        sizes.go          accounts for sizes, starts passes    │
 //	│                    garbage.go        garbage-collects old versions        │
 //	│                    truncation.go     truncates the log                    │
 //	│                    checks.go         checks replicas for consistency      │

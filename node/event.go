@@ -244,8 +244,7 @@ func (n *Node) DigestDone(now kv.Instant, t *DigestTask) {
 	}
 }
 
-// Collected reports a completed CollectTask: a garbage collection step, a size measurement or a
-// search for a split key.
+// Collected reports a completed CollectTask.
 func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 	n.at(now)
 	r := n.loop.replicas[t.partition]
@@ -256,11 +255,8 @@ func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 		n.leading.splits.measured(t.middle, t.err)
 		return
 	}
-	if t.measure {
-		n.maintenance.sizes.measured(r, t)
-		return
-	}
-	if n.maintenance.garbage.collected(r, t) {
+	n.maintenance.sizes.stepped(r, t)
+	if t.err != nil && t.pass.collecting { // a mere count must not stop what may be the only replica
 		n.lifecycle.damage.stopIfDamaged(t.partition, t.err)
 	}
 }

@@ -16,9 +16,6 @@ const (
 	// The GC threshold and the outcome horizon, up to which the outcomes of commits may be
 	// forgotten, advance in steps of 1/strides of the retention, but at least one second.
 	strides = 60
-	// A garbage collection pass is worthwhile if at least 1/garbageShare of a partition is garbage,
-	// or if the partition is small.
-	garbageShare = 100
 )
 
 // garbageCollection decides how long old versions are retained and deletes them afterwards.
@@ -100,50 +97,24 @@ func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
 	return RetentionDefault
 }
 
-// CollectTask is background work on one replica's data: one bounded step of garbage collection, a
-// size measurement, or a search for a split key. Garbage collection deletes only versions that no
-// permitted read can see, so each replica runs it independently.
-type CollectTask struct {
-	partition kv.PartitionID
-	rep       *replica
-	args      mvcc.GCArgs
-	result    mvcc.GCResult
-	measure   bool
-	review    bool // the measurement checks how much garbage the last pass left
-	size      mvcc.Measured
-	extras    extras
-	middle    *middle // if set, the task searches for a split key
-	err       error
-}
-
-// Partition returns the partition that the task works on.
-func (t *CollectTask) Partition() kv.PartitionID { return t.partition }
-
-// Run executes the task. Call it outside the event loop.
-func (t *CollectTask) Run(e *mvcc.Engine) {
-	if m := t.middle; m != nil {
-		m.key, m.lone, t.err = e.MiddleKey(t.args.Span)
-		return
-	}
-	if t.measure {
-		t.runMeasure(e)
-		return
-	}
-	t.result, t.err = e.CollectGarbage(t.args)
-}
-
-// collecting is the garbage collection state of one replica. Measurements drive it. If there is
-// enough garbage below the GC threshold, a fast pass reads only the blocks known to contain
-// garbage. If that pass leaves too much behind, a full pass reads everything.
+// collecting is the garbage collection state of one replica.
 type collecting struct {
-	done   kv.Timestamp // GC threshold up to which collection is sufficiently complete
-	review kv.Timestamp // threshold of a fast pass whose remaining garbage is not measured yet; 0 if none
-	full   bool         // the fast pass left enough garbage to justify a full pass
-	busy   bool
+	// threshold is the GC threshold of the next pass. It follows the applied one only once per retain
+	// interval, because automatic compaction moves that every second.
+	threshold kv.Timestamp
+	done      kv.Timestamp // the threshold of the last complete pass
+}
+
+// debt returns the garbage that the last pass has counted and the next one will delete.
+func (r *replica) debt() mvcc.Tally {
+	if r.garbage.threshold <= r.garbage.done {
+		return mvcc.Tally{}
+	}
+	return r.sizing.found.DueAt(r.garbage.threshold)
 }
 
 // tick advances the outcome horizon and the GC threshold of the partitions that this loop leads,
-// and starts garbage collection on replicas whose applied threshold has advanced.
+// and makes the replicas whose applied threshold has advanced candidates for a pass.
 func (k *garbageCollection) tick() {
 	k.horizon.refresh(k.loop)
 	k.upkeep()
@@ -161,26 +132,24 @@ func (k *garbageCollection) tick() {
 		if r.server == nil {
 			continue
 		}
-		if !r.sizing.known && r.applied.Garbage > 0 {
-			// The stored counters may be very old, so measure the replica.
-			k.sizes.changed(r)
-		}
 		if r.leading && r.timestamped != nil && k.loop.now >= k.horizon.until {
 			k.advance(r)
 		}
-		k.collect(r)
+		if r.garbage.threshold = r.applied.gc; r.garbage.threshold > r.garbage.done {
+			k.sizes.changed(r)
+		}
 	}
 }
 
 // advance raises a partition's outcome horizon and GC threshold in steps. It raises the horizon
-// until it has passed the latest write, and the threshold while there is garbage to collect. After
+// until it has passed the latest write, and the threshold until it has passed all garbage. After
 // that it proposes nothing, so the partition can sleep.
 func (k *garbageCollection) advance(r *replica) {
 	keep := k.retentionOf(r.group.Descriptor().Keyspace)
 	stride := kv.MakeTimestamp(max(keep/strides, time.Second).Milliseconds(), 0)
 	g := min(k.ago(keep), k.retention.ceiling)
 	found := &r.sizing.found
-	raise := g > r.applied.gc+stride && found.Since != 0 && found.Since <= g && worthwhile(found.Garbage, found)
+	raise := g > r.applied.gc+stride && found.Since != 0 && found.Since <= g && found.Until > r.applied.gc
 	if h := k.ago(kv.OutcomeHorizon); h > r.applied.horizon+stride && (raise || r.applied.horizon < r.wrote) {
 		r.timestamped.ProposeHorizon(h)
 	}
@@ -192,47 +161,12 @@ func (k *garbageCollection) advance(r *replica) {
 	}
 }
 
-// worthwhile reports whether the given number of garbage versions justifies a collection pass, by
-// either their count or their estimated size relative to the measurement m.
-func worthwhile(garbage int64, m *mvcc.Measured) bool {
-	all := m.Keys + m.Garbage
-	return garbage > 0 && (all <= mvcc.GCExaminedDefault || garbage*garbageShare >= all || garbage*(m.OldBytes/max(m.Garbage, 1))*garbageShare > m.Bytes+m.OldBytes)
-}
-
 // ago returns the timestamp d before the newest observed timestamp, or 0 if there is none.
 func (k *garbageCollection) ago(d time.Duration) kv.Timestamp {
 	if ms := k.loop.observed.UnixMillis() - d.Milliseconds(); ms > 0 {
 		return kv.MakeTimestamp(ms, 0)
 	}
 	return 0
-}
-
-// collect starts a garbage collection pass if one is worthwhile. It first has the replica measured
-// at the current GC threshold.
-func (k *garbageCollection) collect(r *replica) {
-	c, s := &r.garbage, &r.sizing
-	switch {
-	case c.busy || r.applied.gc <= c.done && !c.full:
-		return
-	case !s.known && r.applied.Garbage == 0:
-		c.done = r.applied.gc
-		return
-	case c.review != 0 || !s.known || s.threshold < r.applied.gc:
-		k.sizes.changed(r)
-		return
-	case !c.full && !worthwhile(s.found.Due, &s.found):
-		c.done = r.applied.gc
-		return
-	}
-	k.begin(r, c.full)
-}
-
-func (k *garbageCollection) begin(r *replica, full bool) {
-	r.garbage.busy = true
-	k.loop.out.Collects = append(k.loop.out.Collects, &CollectTask{
-		partition: r.group.Partition(), rep: r,
-		args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: r.applied.gc, Full: full, Partition: r.group.Partition()},
-	})
 }
 
 // Collection tracks the progress of CollectNow. Start with the zero value.
@@ -242,7 +176,7 @@ type Collection struct {
 	known     bool
 }
 
-// CollectNow garbage-collects a replica without waiting for a measurement, up to the GC threshold
+// CollectNow garbage-collects a replica without waiting for its next pass, up to the GC threshold
 // that was committed at the first call. Call it repeatedly with the same c until it returns true.
 func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
 	r := n.loop.replicas[p]
@@ -261,41 +195,9 @@ func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
 	if r.garbage.done >= c.threshold {
 		return true
 	}
-	if !r.garbage.busy {
-		n.maintenance.garbage.begin(r, true)
+	if r.sizing.pass == nil {
+		r.garbage.threshold = r.applied.gc
+		n.maintenance.sizes.begin(r)
 	}
-	return false
-}
-
-// reviewed decides from a measurement whether the last pass left enough garbage to need a full
-// pass.
-func (c *collecting) reviewed(t *CollectTask) {
-	if !t.review || t.args.Threshold != c.review {
-		return // the measurement started before the pass ended
-	}
-	c.review = 0
-	c.full = worthwhile(t.size.Due, &t.size)
-}
-
-// collected handles a completed garbage collection step and starts the next one, until the whole
-// span is done.
-func (k *garbageCollection) collected(r *replica, t *CollectTask) (failed bool) {
-	if own := r.group.Descriptor().Span; t.err == nil && len(t.result.Resume) > 0 && own.Contains(t.result.Resume) {
-		// The partition may have been split in the meantime.
-		t.args.Span = kv.Span{Start: t.result.Resume, End: own.End}
-		k.loop.out.Collects = append(k.loop.out.Collects, t)
-		return false
-	}
-	c := &r.garbage
-	c.busy = false
-	if t.err != nil {
-		return true
-	}
-	c.done, c.review, c.full = t.args.Threshold, 0, false
-	if !t.args.Full {
-		c.review = t.args.Threshold
-	}
-	r.sizing.due = k.loop.now // the last measurement is now outdated
-	k.sizes.changed(r)
 	return false
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 )
 
 // littered is a trio with a keyspace of two partitions, and clocks that move an hour in a minute.
@@ -66,7 +67,7 @@ func TestNothingIsReadForNothing(t *testing.T) {
 			t.Errorf("on node %d there are %+v, %v", i+1, m, err)
 		}
 	}
-	if n := len(w.passes); n < 3 || n > 9 { // each replica one over blocks, and one over everything if that has left something
+	if n := len(w.passes); n < 3 || n > 9 {
 		t.Errorf("%d passes for 200 versions on three replicas: %v", n, w.passes)
 	}
 	w.passes = nil
@@ -83,35 +84,53 @@ func TestNothingIsReadForNothing(t *testing.T) {
 	}
 }
 
-// TestPassesFollowWhatIsMeasured: what a pass over blocks with garbage has left takes one over everything, if it is enough. A
-// leader that has not seen a write raises the GC threshold all the same.
-func TestPassesFollowWhatIsMeasured(t *testing.T) {
-	for left, full := range map[int64]int{300: 3, 100: 0} {
-		w := newLittered(t, kv.RetentionMin)
-		p := w.parts[0]
-		w.sized = func(c *CollectTask) {
-			if c.partition == p && c.review {
-				c.size.Keys, c.size.Garbage, c.size.Due = 25_000, left, left // as tables had it that do not know of each other
+// TestNewLeaderCollects has a leader raise the GC threshold that has not seen a write. The accounts of
+// all replicas are exact before and after the collection.
+func TestNewLeaderCollects(t *testing.T) {
+	w := newLittered(t, kv.RetentionMin)
+	p := w.parts[0]
+	check := func(garbage int64) {
+		t.Helper()
+		for i, e := range w.engines {
+			span, stored, _ := w.nodes[i].StoredBytes(p)
+			if m, err := e.Measure(span, 0); err != nil || m.Keys != 50 || m.Garbage != garbage || stored != m.Bytes+m.OldBytes {
+				t.Errorf("node %d accounts for %d bytes, and has %+v, %v", i+1, stored, m, err)
 			}
 		}
-		w.commit(p, w.space, 100, kv.WritePut)
-		w.commit(p, w.space, 50, kv.WriteDelete)
-		w.run(2 * time.Second) // it is measured
-		leader, _ := w.leads(p)
-		if r := w.tell(leader, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: p, To: kv.NodeID((leader+1)%3 + 1)}}); r.Err != nil {
-			t.Fatal(r.Err)
-		}
-		w.run(2 * time.Second)
-		w.pass(60 * time.Minute)
-		over := map[bool]int{}
-		for _, a := range w.passes {
-			over[a.Full]++
-		}
-		if over[true] != full || over[false] != 3 {
-			t.Errorf("with %d left of 25,000: on three replicas %d passes over blocks, %d over everything, not 3 and %d", left, over[false], over[true], full)
-		}
-		if m, err := w.engines[leader].Measure(kv.Keyspace{ID: w.space}.Span(), 0); err != nil || m.Keys != 50 || m.Garbage != 0 {
-			t.Errorf("there are %+v, %v", m, err)
+	}
+	w.commit(p, w.space, 100, kv.WritePut)
+	w.commit(p, w.space, 50, kv.WriteDelete)
+	w.run(300 * time.Millisecond)
+	check(100)
+	leader, _ := w.leads(p)
+	if r := w.tell(leader, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: p, To: kv.NodeID((leader+1)%3 + 1)}}); r.Err != nil {
+		t.Fatal(r.Err)
+	}
+	w.run(2 * time.Second)
+	w.pass(60 * time.Minute)
+	check(0)
+}
+
+// TestPassesFollowChanges shows rule S19 for a replica of a million versions and 100 MB.
+func TestPassesFollowChanges(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		versions, bytes int64
+		age             time.Duration
+		used            int64 // of the allowance
+		want            bool
+	}{
+		{"one put", 1, 100, time.Hour, 0, false},
+		{"a tenth, just now", 1e5, 1e7, 10 * time.Second, 0, false},
+		{"a tenth", 1e5, 1e7, time.Minute, 0, true},
+		{"a tenth, beyond the allowance", 1e5, 1e7, time.Minute, 1e9, false},
+		{"many deletions, beyond the allowance", 3e5, 1e6, time.Minute, 1e9, true},
+		{"a few large values, beyond the allowance", 30, 3e7, time.Minute, 1e9, true},
+	} {
+		r := &replica{sizing: sizing{known: true, written: mvcc.Tally{Versions: c.versions, Bytes: c.bytes}, logged: c.bytes}}
+		r.applied.Counters = mvcc.Counters{Keys: 1e6, Bytes: 1e8}
+		if m := (sizes{loop: &loop{now: kv.Instant(c.age)}, large: c.used}); m.admit(r) != c.want {
+			t.Errorf("%s: a pass starts: %v", c.name, !c.want)
 		}
 	}
 }

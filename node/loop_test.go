@@ -26,7 +26,6 @@ type trio struct {
 	lose    func(*Message) bool // messages that do not arrive; nil: all do
 	ahead   int64               // ms by which the wall clocks are
 	passes  []mvcc.GCArgs       // of collections, each step
-	sized   func(*CollectTask)  // sees a measurement that is done; nil: nobody does
 }
 
 type mail struct {
@@ -115,13 +114,10 @@ func (w *trio) turn(i int) {
 			n.DigestDone(w.now, d)
 		}
 		for _, c := range e.Collects {
-			if !c.measure {
-				w.passes = append(w.passes, c.args)
+			if c.pass != nil && c.pass.collecting {
+				w.passes = append(w.passes, c.pass.gc)
 			}
 			c.Run(w.engines[i])
-			if c.measure && w.sized != nil {
-				w.sized(c)
-			}
 			n.Collected(w.now, c)
 		}
 		if e.FlushEngine {

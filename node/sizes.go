@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/core"
@@ -9,38 +10,52 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// These constants control how often a replica's size is measured. A write only adds its replica to
-// a list. The measurement runs outside the event loop and is rate-limited.
+// These constants decide when a replica gets its next pass (rule S19).
 const (
 	measureInterval = kv.Instant(time.Second)
-	// measurePerVersion is added to measureInterval for each version that the previous measurement
-	// examined.
+	// A replica with at most smallVersions gets a pass after any change. It waits measurePerVersion for
+	// each of its versions, up to measureIntervalMax.
+	smallVersions      = 100_000
 	measurePerVersion  = kv.Instant(5 * time.Millisecond)
 	measureIntervalMax = kv.Instant(time.Minute)
-	measureVersionsMax = 500_000 // versions examined per second over all replicas; under 10% of a CPU
+	// Any replica gets a pass once the time since the last one, multiplied by the share that has been
+	// written or has become collectable, reaches changedFor. That is 50 s for a tenth.
+	changedFor = kv.Instant(5 * time.Second)
+	// Small writes may have replaced large values. The bound on that share is usually far too high, so it
+	// has this longer time. One write among a million similar versions waits for most of a day.
+	maybeChangedFor = kv.Instant(time.Minute)
+	// A pass for a share of 1/neededShare or more costs a constant per write, and is never postponed.
+	neededShare = 5
+	// The other passes of a loop examine this many versions per second, which is under 10% of a CPU.
+	// Small and large replicas each have this allowance, so that the former never wait for the latter.
+	measureVersionsMax = 200_000
 )
 
-// sizes schedules the measurement of replica sizes.
+// sizes keeps account of the replicas' sizes, and schedules the passes that collect and count them.
 type sizes struct {
-	loop      *loop
-	reports   *coreReports
-	retention *retention
-	at        kv.Instant // time of the next check
-	stale     []*replica // replicas that changed since their last measurement
+	loop         *loop
+	reports      *coreReports
+	retention    *retention
+	at           kv.Instant // time of the next check
+	stale        []*replica // replicas that have changed since their last pass began
+	small, large int64      // versions by which the passes that can wait have used up their allowances
 }
 
-// sizing is the measurement state of one replica.
+// sizing is the account of one replica.
 type sizing struct {
-	stale    bool // the replica is in sizes.stale
-	busy     bool
-	due      kv.Instant
-	written  int64 // bytes applied since the latest measurement started
-	counting int64 // bytes applied between the last completed measurement and the current one
-	examined int   // number of versions that the last measurement examined
+	// stored is the size of all versions. Applies add to it, and collection subtracts from it. It is an
+	// estimate from the start of the replica until its first pass.
+	stored  int64
+	written mvcc.Tally // since the latest pass began
+	logged  int64      // the same in bytes of the log, which include leases and locks
 
-	known     bool // the replica has been measured since startup
-	threshold kv.Timestamp
-	found     mvcc.Measured // result of the last measurement, made at the GC threshold in the threshold field
+	stale  bool       // the replica is in sizes.stale
+	urgent bool       // its next pass must not wait
+	pass   *pass      // nil if none is running
+	passed kv.Instant // when the last one ended
+
+	known bool        // the replica has been counted since it started
+	found mvcc.Census // result of the last pass
 	extras
 }
 
@@ -52,13 +67,13 @@ type extras struct {
 	charges    []core.Charge
 }
 
-// stored estimates the size of all versions in a replica. Every write adds a version, so the
-// estimate adds the bytes applied since the last measurement.
-func (r *replica) stored() int64 {
-	return r.applied.Bytes + r.sizing.found.OldBytes + r.sizing.leaseBytes + r.sizing.counting + r.sizing.written
-}
+// stored returns the size of all versions and leases in a replica.
+func (r *replica) stored() int64 { return r.sizing.stored + r.sizing.leaseBytes }
 
-// changed marks a replica's measured size as outdated.
+// versions returns the number of versions in a replica at its last count.
+func (r *replica) versions() int64 { return r.applied.Keys + r.applied.Garbage }
+
+// changed makes a replica a candidate for a pass.
 func (m *sizes) changed(r *replica) {
 	if !r.sizing.stale {
 		r.sizing.stale = true
@@ -66,88 +81,127 @@ func (m *sizes) changed(r *replica) {
 	}
 }
 
-// grew records applied bytes. A replica that may now exceed the partition size limit is measured
-// early, so that it can be split promptly.
-func (m *sizes) grew(r *replica, bytes int64) {
+// hurry has a replica's next pass start at the next check.
+func (m *sizes) hurry(r *replica) {
+	r.sizing.urgent = true
+	m.changed(r)
+}
+
+// reset starts the account of a replica from its stored counters, and abandons a running pass.
+func (m *sizes) reset(r *replica) {
+	c := r.applied.Counters
+	r.sizing = sizing{stored: c.Bytes + c.Garbage*(c.Bytes/max(c.Keys, 1)), stale: r.sizing.stale}
+	r.garbage = collecting{threshold: r.applied.gc}
+	m.changed(r)
+}
+
+// grew records an apply. A replica that may now exceed the partition size limit is counted early, so
+// that it can be split promptly.
+func (m *sizes) grew(r *replica, a *Apply) {
 	s, limit := &r.sizing, cmp.Or(m.loop.cfg.Core.PartitionBytes, core.PartitionBytesDefault)
-	s.written += bytes
-	if r.leading && r.timestamped != nil && limit > 0 && s.written > max(limit/8, limit-r.applied.Bytes) {
-		s.due = 0
+	s.stored += a.written.Bytes
+	s.written = s.written.Plus(a.written)
+	s.logged += a.Bytes()
+	if r.leading && r.timestamped != nil && limit > 0 && s.written.Bytes > max(limit/8, limit-r.applied.Bytes) {
+		s.urgent = true
 	}
 	m.changed(r)
 }
 
-// halve estimates a replica's size after a split and schedules a measurement.
+// halve estimates a replica's size after a split, until a new pass has counted it.
 func (m *sizes) halve(r *replica) {
-	r.applied.Counters, r.sizing.due = halved(r.applied.Counters), 0
-	r.sizing.found.OldBytes /= 2
-	m.changed(r)
+	stored := r.sizing.stored
+	r.applied.Counters = halved(r.applied.Counters)
+	m.reset(r)
+	r.sizing.stored = stored / 2
+	m.hurry(r)
 }
 
-// tick starts the measurements that are due, in the order in which the replicas changed.
+// tick starts the passes that are due, in the order in which the replicas changed.
 func (m *sizes) tick() {
 	if m.loop.now < m.at {
 		return
 	}
 	m.at = m.loop.now + measureInterval
-	left := measureVersionsMax
-	kept := m.stale[:0]
-	for _, r := range m.stale {
-		s := &r.sizing
-		switch {
-		case m.loop.replicas[r.group.Partition()] != r:
-		case s.busy || m.loop.now < s.due || left <= 0:
-			kept = append(kept, r)
-		default:
-			left -= 1 + max(s.examined, int(min(r.applied.Keys, measureVersionsMax)))
-			s.stale, s.busy, s.counting, s.written = false, true, s.counting+s.written, 0
-			m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{
-				partition: r.group.Partition(), rep: r, measure: true, review: r.garbage.review != 0, extras: extras{charged: m.retention.charges(r)},
-				args: mvcc.GCArgs{Span: r.group.Descriptor().Span, Threshold: cmp.Or(r.garbage.review, r.applied.gc)},
-			})
+	m.small, m.large = max(m.small-measureVersionsMax, 0), max(m.large-measureVersionsMax, 0)
+	m.stale = slices.DeleteFunc(m.stale, func(r *replica) bool {
+		if m.loop.replicas[r.group.Partition()] != r {
+			return true
 		}
-	}
-	clear(m.stale[len(kept):])
-	m.stale = kept
+		if r.sizing.pass != nil || !m.admit(r) {
+			return false
+		}
+		r.sizing.stale = false
+		m.begin(r)
+		return true
+	})
 }
 
-// runMeasure measures the live data and the garbage in the replica.
-func (t *CollectTask) runMeasure(e *mvcc.Engine) {
-	if t.partition == kv.SystemPartition {
-		t.size, t.err = e.MeasureSystem(corePrefix)
-		return
+// admit reports whether a pass should start now. It charges one that could wait to its allowance.
+func (m *sizes) admit(r *replica) bool {
+	s, age := &r.sizing, m.loop.now-r.sizing.passed
+	share := func(t mvcc.Tally) float64 {
+		return max(float64(t.Versions)/float64(r.versions()+1), float64(t.Bytes)/float64(r.applied.Bytes+s.found.OldBytes+1))
 	}
-	t.size, t.err = e.Measure(t.args.Span, t.args.Threshold)
-	switch k := t.args.Span.Start.Keyspace(); {
-	case t.err != nil:
-	case k.Revisioned():
-		t.extras.leaseBytes, t.err = measureLeases(e, k, &t.size)
-	case t.extras.charged:
-		t.extras.charges, t.err = measureCharges(e, t.args.Span)
+	changed := max(share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), share(r.debt()))
+	due := changed*float64(age) >= float64(changedFor)
+	if s.urgent || due && changed*neededShare >= 1 {
+		return true
 	}
+	used := &m.large
+	if r.versions() <= smallVersions {
+		used = &m.small
+		due = due || age >= min(measureInterval+kv.Instant(s.found.Examined)*measurePerVersion, measureIntervalMax)
+	}
+	maybe := share(mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.debt().Versions)})
+	if due = due || !s.known || maybe*float64(age) >= float64(maybeChangedFor); !due || *used >= measureVersionsMax {
+		return false
+	}
+	*used += 1 + max(r.versions(), int64(s.found.Examined))
+	return true
 }
 
-// measured records a completed measurement. The next apply persists it in the replica's state.
-func (m *sizes) measured(r *replica, t *CollectTask) {
-	s := &r.sizing
-	s.busy, s.examined = false, t.size.Examined
-	if !r.group.Descriptor().Span.ContainsSpan(t.args.Span) { // the partition was split in the meantime
-		m.changed(r)
+// begin starts a pass.
+func (m *sizes) begin(r *replica) {
+	s, span := &r.sizing, r.group.Descriptor().Span
+	s.urgent, s.written, s.logged = false, mvcc.Tally{}, 0
+	s.pass = newPass(r.group.Partition(), span, r.garbage)
+	s.pass.charged = m.retention.charges(r)
+	m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{partition: r.group.Partition(), rep: r, pass: s.pass})
+}
+
+// stepped handles a completed step of a pass, and starts the next one.
+func (m *sizes) stepped(r *replica, t *CollectTask) {
+	s, p := &r.sizing, t.pass
+	if s.pass != p {
 		return
 	}
-	s.due = m.loop.now + min(measureInterval+kv.Instant(t.size.Examined)*measurePerVersion, measureIntervalMax)
+	s.stored = max(s.stored-p.freed, 0)
+	if t.err == nil && !p.done {
+		m.loop.out.Collects = append(m.loop.out.Collects, t)
+		return
+	}
+	s.pass, s.passed = nil, m.loop.now
 	if t.err != nil {
+		s.known = false // the next pass must not wait for further writes
 		m.changed(r)
 		return
 	}
-	s.known, s.threshold, s.found, s.counting = true, t.args.Threshold, t.size, 0
-	r.garbage.reviewed(t)
-	was := r.applied.Counters
-	r.applied.Counters = t.size.Counters
-	if was.Keys != t.size.Keys || was.Bytes != t.size.Bytes || s.leaseBytes != t.extras.leaseBytes || t.extras.charged {
+	m.counted(r, p)
+}
+
+// counted records the result of a pass. The next apply persists the counters in the replica's state.
+func (m *sizes) counted(r *replica, p *pass) {
+	s, c, was := &r.sizing, p.census, r.applied.Counters
+	// The pass has seen an unknown part of the versions that were written while it ran, and of those
+	// whose applies are not reported yet.
+	seen := c.Bytes + c.OldBytes
+	s.stored = min(max(s.stored, seen-r.applying.bytes), seen+s.written.Bytes)
+	if was != c.Counters || s.leaseBytes != p.leaseBytes || p.charged {
 		m.reports.changed(r)
 	}
-	s.extras = t.extras
+	s.known, s.found, s.extras = true, *c, p.extras
+	r.applied.Counters, r.garbage.done = c.Counters, p.gc.Threshold
 }
 
 // StoredBytes returns the span of this loop's replica of a partition and the estimated size of all

@@ -167,8 +167,8 @@ func (s *snapshots) installed(a *Apply) {
 	}
 	r.machine = machine.New(a.state)
 	r.applied = summaryOf(a.state)
-	r.sizing.known, r.garbage.review, r.garbage.full = false, 0, false
-	s.sizes.changed(r)
+	s.sizes.reset(r)
+	s.sizes.hurry(r)
 	s.loop.groups.Installed(r.group, conf, a.state.Descriptor.Clone())
 	s.loop.freezeApplied(r, 0)
 	if to := r.group.LeaderNode(); to != 0 {

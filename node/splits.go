@@ -10,7 +10,6 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/replication"
 )
 
@@ -66,7 +65,7 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 		x.phase, x.until = splitSampling, s.loop.now+sampleTime
 	default:
 		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{
-			partition: o.Partition, rep: x.rep, middle: &middle{of: x}, args: mvcc.GCArgs{Span: x.rep.group.Descriptor().Span},
+			partition: o.Partition, rep: x.rep, middle: &middle{of: x, span: x.rep.group.Descriptor().Span},
 		})
 	}
 }
@@ -99,6 +98,7 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 // the partition's only key.
 type middle struct {
 	of        *split
+	span      kv.Span
 	key, lone kv.Key
 }
 

@@ -236,8 +236,7 @@ func (t *logTruncation) waitMax(catchesUp bool) int64 {
 func (t *logTruncation) estimateDataSize() {
 	t.data = 0
 	for _, g := range t.loop.groups.Groups() {
-		c := &t.loop.replicas[g.Partition()].applied.Counters
-		t.data += c.Bytes + c.Garbage*(c.Bytes/max(c.Keys, 1))
+		t.data += t.loop.replicas[g.Partition()].stored()
 	}
 }
 

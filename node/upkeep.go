@@ -31,8 +31,8 @@ func (k *garbageCollection) upkeep() {
 				p.AutoCompact(keep)
 			}
 		}
-		if x.charges(r) && !r.sizing.charged && !r.sizing.busy {
-			k.sizes.changed(r)
+		if x.charges(r) && !r.sizing.charged && r.sizing.pass == nil {
+			k.sizes.hurry(r)
 		}
 	}
 }
