@@ -24,9 +24,9 @@ type Changed struct {
 // below the GC threshold may be missing. Versions with the same timestamp are never separated, and
 // those of the first timestamp are returned even if they exceed the limit.
 //
-// ChangesAfter reads the change lists where there are any. Otherwise it makes one pass over the span
-// and skips blocks without versions in the interval. It uses about twice as much memory as it
-// returns.
+// ChangesAfter reads the change lists or a cached backlog where there are any. Otherwise it makes one
+// pass over the span and skips blocks without versions in the interval. It uses about twice as much
+// memory as it returns.
 func (r *Reader) ChangesAfter(s kv.Span, after, upTo kv.Timestamp, bytes int) (changes []Changed, complete kv.Timestamp, err error) {
 	c := changeScan{r: r, after: after, bytes: bytes}
 	return c.read(s, upTo)
@@ -58,10 +58,13 @@ func (c *changeScan) read(s kv.Span, upTo kv.Timestamp) (changes []Changed, comp
 	}
 	c.upTo = min(upTo, MaxTimestamp-1)
 	c.lo, c.hi = spanBounds(kindData, s)
-	if k := s.Start.Keyspace(); k.Revisioned() && !c.piece && (kv.Keyspace{ID: k}).Span().ContainsSpan(s) {
-		err = c.findListed(s)
-	} else {
+	switch k := s.Start.Keyspace(); {
+	case c.piece:
 		err = c.find()
+	case k.Revisioned() && (kv.Keyspace{ID: k}).Span().ContainsSpan(s):
+		err = c.findListed(s)
+	default:
+		err = c.findBehind(s)
 	}
 	if err != nil {
 		return nil, 0, err

@@ -89,6 +89,7 @@ func Open(opts Options) (*Engine, error) {
 	}
 	e.pebble = opts.pebbleOptions(e.health, e.pace)
 	defer e.pebble.Cache.Unref() // Pebble holds its own reference
+	e.versionCache.backlogs.reserve = e.pebble.Cache.Reserve
 	db, err := pebble.Open(opts.Dir, e.pebble)
 	if err != nil {
 		return nil, wrapError("opening the store "+opts.Dir, err)

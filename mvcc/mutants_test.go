@@ -24,6 +24,8 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.DeadRunLate:    deadRunsHideNothing,
 	invariant.DeadRunWritten: writesDuringAScan,
 
+	invariant.BacklogStale: backlogsChangeNoPage,
+
 	invariant.IngestOvertakes: collectionBesideIngestion,
 
 	invariant.ShortRowsStay: recordsReplaced,

@@ -106,9 +106,11 @@ func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 }
 
 // Reclaim returns the space of collected garbage to the filesystem. The store's owner should call
-// it every few seconds. It blocks during its compactions, which are paced like all others.
+// it every few seconds. It blocks during its compactions, which are paced like all others. It also
+// frees the cached backlogs that are no longer read.
 func (e *Engine) Reclaim(ctx context.Context) error {
 	return e.compacting(ctx, func(ctx context.Context) error {
+		e.versionCache.backlogs.age()
 		if r := &e.reclaiming; r.committed.Swap(0) > reclaimBusyBytes && r.skips < reclaimSkipsMax {
 			r.skips++
 			return nil

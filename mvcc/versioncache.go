@@ -39,6 +39,8 @@ type versionCache struct {
 	counts   countCache // cached key counts; cleared when a replica is replaced or deleted
 	scans    scanCache
 	dead     deadRuns
+	backlogs backlogCache
+	newest   kv.Timestamp // the newest version written since the store was opened; guarded by commits
 
 	interleave   interleave.Hook
 	hits, misses atomic.Int64 // keys read from the cache and from Pebble
@@ -66,6 +68,7 @@ func newVersionCache(maxBytes int64) *versionCache {
 		return c
 	}
 	c.scans.max, c.dead.keysMin = int(maxBytes/scanCacheShare), deadRunKeysMin
+	c.backlogs.bytesMax = int(maxBytes)
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2
@@ -146,7 +149,7 @@ func (c *versionCache) add(k kv.Key, ts kv.Timestamp, stored []byte, seen uint64
 // write updates the caches with batch n. It returns false if the batch has a range deletion or
 // cannot be decoded, in which case the caller must clear the caches.
 func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
-	runs := c.dead.begin(n)
+	runs, tracked := c.dead.begin(n), c.backlogs.begin(n, c.newest)
 	for r := b.Reader(); ; {
 		kind, ek, stored, ok, err := r.Next()
 		switch {
@@ -169,6 +172,9 @@ func (c *versionCache) write(n uint64, b *pebble.Batch, late bool) bool {
 		if runs && kind == pebble.InternalKeyKindSet {
 			c.dead.write(k)
 		}
+		if c.newest = max(c.newest, ts); ts <= tracked && kind == pebble.InternalKeyKindSet {
+			c.backlogs.write(k, ts)
+		}
 		hash := hashKey(k)
 		c.shard(hash).write(n, hash, k, ts, stored, kind == pebble.InternalKeyKindSet, k.Keyspace().Revisioned() && !late)
 	}
@@ -180,6 +186,7 @@ func (c *versionCache) clear(n uint64) {
 	c.counts.forget(n)
 	c.scans.clear(n)
 	c.dead.clear(n)
+	c.backlogs.clear(n)
 	for i := range c.shards {
 		c.shards[i].clear(n)
 	}

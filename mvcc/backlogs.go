@@ -1,0 +1,168 @@
+package mvcc
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// backlogCache serves the feeds that are behind (rule S20). Versions are stored in key order, so each
+// page of changes would scan its whole span. Instead, one scan lists the timestamps and keys for many
+// pages.
+//
+// A backlog is announced after a wasteful scan, and listed by the next read of it. Writes are tracked
+// from the announcement on, so none can fall between the listing's view and the tracking.
+//
+// Invariant: in a view that includes a listed backlog's batch, the backlog names every version of its
+// span in (after, upTo]. A write lowers upTo before it is visible. The backlog may name versions that GC
+// has deleted since.
+type backlogCache struct {
+	bytesMax int
+	reserve  func(bytes int) (release func()) // takes memory from the block cache
+
+	mu     sync.Mutex
+	all    []*backlog
+	bytes  int
+	batch  uint64       // the newest batch that has begun
+	newest kv.Timestamp // the newest version that a batch has written
+}
+
+type backlog struct {
+	span        kv.Span
+	after, upTo kv.Timestamp
+	batch       uint64 // views that include this batch may use the backlog
+	listed      bool
+	versions    []backlogVersion // by timestamp; immutable once listed
+	bytes       int
+	release     func()
+	idle        int // calls of age since the last use
+}
+
+const (
+	// backlogsMax limits the linear searches. It is the number of partitions at which a feed's pages reach
+	// their minimum size.
+	backlogsMax = 1024
+	// backlogIdleMax is about a minute of calls of Reclaim, which outlasts a request's timeout and retry.
+	backlogIdleMax = 12
+)
+
+// announce starts to track the writes to a span, for a feed that is at after. upTo may be raised,
+// because a backup asks for its backlog in short intervals.
+func (c *backlogCache) announce(s kv.Span, after, upTo kv.Timestamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if upTo = max(upTo, c.newest); after < upTo && c.bytesMax > 0 && len(c.all) < backlogsMax && c.find(s, after) == nil {
+		own := kv.Span{Start: slices.Clone(s.Start), End: slices.Clone(s.End)}
+		c.all = append(c.all, &backlog{span: own, after: after, upTo: upTo, batch: c.batch, release: func() {}})
+	}
+}
+
+func (c *backlogCache) find(s kv.Span, after kv.Timestamp) *backlog {
+	for _, b := range c.all {
+		if b.after <= after && after < b.upTo && b.span.ContainsSpan(s) && s.ContainsSpan(b.span) {
+			return b
+		}
+	}
+	return nil
+}
+
+// use returns the backlog that continues at after for a view, and a copy of its state. If that is not
+// listed, the caller must list at most its bytes, and call publish or drop.
+func (c *backlogCache) use(s kv.Span, after kv.Timestamp, seen uint64) (b *backlog, state backlog) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b = c.find(s, after); b == nil || b.batch > seen {
+		return nil, state
+	}
+	if b.idle = 0; !b.listed {
+		share := c.bytesMax / max(len(c.all), 2)
+		c.makeRoom(share)
+		if c.bytes+share > c.bytesMax {
+			return nil, state
+		}
+		b.after, b.batch = after, changing
+		c.resize(b, share)
+	}
+	return b, *b
+}
+
+// makeRoom evicts backlogs that were listed when there were fewer, until another share fits.
+func (c *backlogCache) makeRoom(share int) {
+	c.remove(func(b *backlog) bool { return c.bytes+share > c.bytesMax && b.listed && b.bytes > share })
+}
+
+// publish stores a listing, unless its backlog was dropped meanwhile.
+func (c *backlogCache) publish(b *backlog, listing *backlog) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.Contains(c.all, b) {
+		b.listed, b.versions, b.upTo = true, listing.versions, min(b.upTo, listing.upTo)
+		b.batch = c.batch // an older view may have versions that GC had deleted from the listing's view
+		c.resize(b, listing.bytes)
+	}
+}
+
+func (c *backlogCache) resize(b *backlog, bytes int) {
+	b.release()
+	c.bytes += bytes - b.bytes
+	b.bytes, b.release = bytes, c.reserve(bytes)
+}
+
+func (c *backlogCache) remove(which func(*backlog) bool) {
+	c.all = slices.DeleteFunc(c.all, func(b *backlog) bool {
+		if !which(b) {
+			return false
+		}
+		c.bytes -= b.bytes
+		b.release()
+		return true
+	})
+}
+
+func (c *backlogCache) drop(b *backlog) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.remove(func(o *backlog) bool { return o == b })
+}
+
+// age drops the backlogs that are no longer read.
+func (c *backlogCache) age() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.remove(func(b *backlog) bool {
+		b.idle++
+		return b.idle > backlogIdleMax && b.batch != changing
+	})
+}
+
+// begin announces batch n. The batch must call write for its versions up to the returned timestamp.
+// newest is the newest version of the earlier batches.
+func (c *backlogCache) begin(n uint64, newest kv.Timestamp) (tracked kv.Timestamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.batch, c.newest = n, newest
+	for _, b := range c.all {
+		tracked = max(tracked, b.upTo)
+	}
+	return tracked
+}
+
+// write ends the backlogs of a key before a new version, such as that of a lock that resolves late.
+func (c *backlogCache) write(k kv.Key, ts kv.Timestamp) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, b := range c.all {
+		if b.after < ts && ts <= b.upTo && b.span.Contains(k) {
+			b.upTo = ts - 1
+		}
+	}
+}
+
+// clear drops all backlogs. It must be called before batch n becomes visible.
+func (c *backlogCache) clear(n uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.batch = n
+	c.remove(func(*backlog) bool { return true })
+}

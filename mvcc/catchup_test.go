@@ -1,0 +1,68 @@
+package mvcc
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// TestBacklogsChangeNoPage shows rule S20. Two feeds page through old and new views, while locks resolve
+// late and garbage is collected. Every page must equal that of a plain scan of the same view.
+func TestBacklogsChangeNoPage(t *testing.T) { backlogsChangeNoPage(t) }
+
+func backlogsChangeNoPage(t testing.TB) {
+	for seed := range uint64(6) {
+		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true, BlockBytes: 512})
+		cache, rng, span := &e.versionCache.backlogs, rand.New(rand.NewPCG(seed, 1)), measureSpan()
+		cache.bytesMax = 8 << 10 << seed
+		const newest = 1000
+		var threshold kv.Timestamp
+		write := func(n int) {
+			b := e.NewBatch()
+			for range n {
+				k, ts := kv.MakeKey(7, fmt.Append(nil, rng.IntN(300))), threshold+1+kv.Timestamp(rng.IntN(newest))
+				must(t, b.PutResolved(k, ts, kv.TxID{}, make([]byte, rng.IntN(40)), rng.IntN(9) == 0))
+			}
+			must(t, b.Commit())
+		}
+		write(1500)
+		must(t, e.Flush())
+		var views [2]*Reader
+		at, pages, scans := [2]kv.Timestamp{0, newest / 3}, 0, 0
+		for ; at[0] < newest; pages++ {
+			switch rng.IntN(25) {
+			case 0:
+				write(1)
+			case 1:
+				threshold = max(threshold, at[0]+20)
+				collectAll(t, e, GCArgs{Span: span, Threshold: threshold})
+			}
+			v, feed := &views[rng.IntN(2)], &at[rng.IntN(2)]
+			if *v == nil || rng.IntN(2) == 0 {
+				*v, _ = e.NewReader() // Close closes the views of a deterministic store
+			}
+			cached := changeScan{r: *v, after: *feed, bytes: 1 + rng.IntN(300)}
+			plain, upTo := cached, *feed+1+kv.Timestamp(rng.IntN(30))
+			got, complete, err := cached.read(span, upTo)
+			must(t, err)
+			all := cache.all
+			cache.all = nil
+			want, wantComplete, err := plain.read(span, upTo)
+			cache.all = all
+			if err != nil || complete != wantComplete || !reflect.DeepEqual(got, want) || cache.bytes > cache.bytesMax {
+				t.Fatalf("seed %d, after %d: %v up to %d with %d cached bytes; want %v up to %d, %v", seed, *feed, got, complete, cache.bytes, want, wantComplete, err)
+			}
+			*feed, scans = complete, scans+min(cached.looked, 1)
+		}
+		for range backlogIdleMax + 1 {
+			cache.age()
+		}
+		if scans > pages/3 || cache.bytes != 0 {
+			t.Errorf("seed %d: %d of %d pages needed a scan, and %d bytes stay cached", seed, scans, pages, cache.bytes)
+		}
+		must(t, e.Close())
+	}
+}
