@@ -16,13 +16,13 @@ import (
 
 const readChunkMax = 64 // maximum number of short reads that share one engine view
 
-// readers is the goroutine pool that reads the engine outside the event loops. It has five lanes:
+// readers is the goroutine pool that reads the engine outside the event loops. It has six lanes:
 //   - laneShort is for short reads. One worker serves only this lane, so short reads never wait for
 //     long ones.
 //   - laneLong is for long work that is not throttled: digests, and the span evaluations and
 //     encodings of large commits, which hold latches.
-//   - laneScan and laneListing are throttled. They are separate, so that a listing never waits for a
-//     scan, whose share is much smaller.
+//   - laneScan and laneListing are throttled, each to its own share.
+//   - laneFeed is for feeds that are behind. They have the share of scans, but one read can take seconds.
 //   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
 //     start again in this lane, where a pacer throttles them.
 type readers struct {
@@ -49,6 +49,7 @@ const (
 	laneLong
 	laneScan
 	laneListing
+	laneFeed
 	laneLarge
 	lanes
 )
@@ -59,7 +60,7 @@ type readWork struct {
 	read    *node.Read
 	request *openRequest
 	digest  *node.DigestTask
-	at      kv.Instant // arrival time; set for scans and listings only
+	at      kv.Instant // arrival time; set in the throttled lanes only
 	charge  *memory.Charge
 	credit  memory.Credited
 	refused bool // the wait for memory timed out; the result holds the error
@@ -67,8 +68,13 @@ type readWork struct {
 	large   bool // the read has outgrown laneShort
 }
 
-// overdueAfter is the age from which a scan or a listing is not throttled, so that it does not time out.
-const overdueAfter = time.Second
+const (
+	// unpacedFor is the age up to which a scan does not yield, so that one just above
+	// view.ShortScanKeysMax takes hardly longer than one below.
+	unpacedFor = 2 * time.Millisecond
+	// overdueAfter is the age from which a scan or a listing is not throttled, so that it does not time out.
+	overdueAfter = time.Second
+)
 
 func startReaders(r *readers) {
 	for l := range lanes {
@@ -83,7 +89,7 @@ func startReaders(r *readers) {
 		}
 		r.group.Go(func() { w.work(r) })
 	}
-	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
+	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneFeed: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
 		for range n - 1 {
 			w := &worker{lanes: []lane{l}, pace: r.pacing.Pacer(class, r.ending.Done())}
 			w.pace.Urgency = func(kv.Instant) float64 { return r.urgency(l, w.asked) }
@@ -94,11 +100,8 @@ func startReaders(r *readers) {
 
 // urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time.
 func (r *readers) urgency(l lane, asked kv.Instant) float64 {
-	switch {
-	case l != laneLarge && r.now() > asked.Add(overdueAfter):
+	if age := time.Duration(r.now() - asked); l == laneScan && age < unpacedFor || l != laneLarge && age > overdueAfter {
 		return 1
-	case l == laneScan && r.memory.Usage().Waiting > 0: // the other lanes have a larger share anyway
-		return releasingShare
 	}
 	return 0
 }
@@ -110,7 +113,7 @@ func (r *readers) put(work []readWork) {
 	var added [lanes]int
 	for _, w := range work {
 		l := w.lane()
-		if l == laneScan || l == laneListing {
+		if l >= laneScan {
 			w.at = r.now()
 		}
 		r.queues[l] = append(r.queues[l], w)
@@ -139,6 +142,9 @@ func (w *readWork) lane() lane {
 	case view.Listing:
 		return laneListing
 	case view.Scan:
+		if q := w.read.Task.Scan; q != nil && q.Feed != nil {
+			return laneFeed
+		}
 		return laneScan
 	case view.Long:
 		return laneLong

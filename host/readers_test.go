@@ -3,10 +3,8 @@ package host
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -80,15 +78,11 @@ func TestSkippedReadIsNotPaced(t *testing.T) {
 	x.run(r)
 }
 
-func TestScansAreUrgentWhileRequestsWaitForMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := &readers{memory: memory.New(256 << 20), now: func() kv.Instant { return 0 }}
-		for client, want := range []float64{0, releasingShare} { // the second client waits until the test ends
-			go func() { _, _ = r.memory.Take(t.Context(), client, r.memory.Max()) }()
-			synctest.Wait()
-			if got := r.urgency(laneScan, 0); got != want {
-				t.Errorf("with %d waiters the urgency is %v, want %v", client, got, want)
-			}
+func TestScansYieldOnlyInMidlife(t *testing.T) {
+	for age, want := range map[time.Duration]float64{0: 1, unpacedFor: 0, 2 * overdueAfter: 1} {
+		r := &readers{now: func() kv.Instant { return kv.Instant(age) }}
+		if got := r.urgency(laneScan, 0); got != want {
+			t.Errorf("after %v the urgency is %v, want %v", age, got, want)
 		}
-	})
+	}
 }

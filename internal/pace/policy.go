@@ -30,14 +30,14 @@ var classes = [Classes]struct {
 	share float64
 	bulk  bool // see Controller.YieldForBatch
 }{
-	Scan:       {"scan", 0.01, false},
+	Scan:       {"scan", 0.25, false},
 	Listing:    {"listing", 0.15, true},
 	Commit:     {"commit", 0.15, true},
 	Transfer:   {"transfer", 0.15, true},
-	Snapshot:   {"snapshot", 0.075, false},
+	Snapshot:   {"snapshot", 0.125, false},
 	Burst:      {"burst", 0.125, true},
 	Flush:      {"flush", 0.05, false},
-	Compaction: {"compaction", 0.015, false},
+	Compaction: {"compaction", 0.1, false},
 }
 
 func (c Class) String() string { return classes[c].name }
@@ -55,7 +55,7 @@ const (
 	// settles where a third of the yields are late.
 	spareDown = 0.7
 	spareUp   = 1.2
-	spareMin  = 0.01 // the smallest share; a lower estimate would only recover more slowly
+	spareMin  = 0.01 // below every share; a lower estimate would only recover more slowly
 	// deferredShare is the fraction of a quota below one CPU that a deferrable worker may use unless it
 	// is more urgent. A flush and a compaction together leave most of the quota to requests.
 	deferredShare = 0.15

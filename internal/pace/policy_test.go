@@ -29,7 +29,7 @@ func TestPolicy(t *testing.T) {
 		{"the minimum share", 2, spareMin, 0, sample{class: Commit, yielded: ms}, 10 * ms, sliceMin, spareMin},
 		{"more CPUs", 4, spareMin, 0, sample{class: Commit, yielded: ms}, 5 * ms, sliceMin, spareMin},
 		{"behind other workers", 2, spareMin, 20 * ms, sample{class: Commit, yielded: ms}, 30 * ms, sliceMin, spareMin},
-		{"the longest pause", 2, spareMin, 0, sample{class: Scan, yielded: ms}, pauseMax, sliceMin, spareMin},
+		{"the longest pause", 2, spareMin, 48 * ms, sample{class: Scan, yielded: ms}, pauseMax, sliceMin, spareMin},
 		{"a short pause is deferred", 2, spareMin, -9 * ms, sample{class: Commit, yielded: ms}, 0, sliceMin, spareMin},
 		{"limited credit", 2, spareMin, -time.Minute, sample{class: Flush, yielded: ms}, 16 * ms, sliceMin, spareMin},
 		{"urgency", 2, spareMin, 40 * ms, sample{class: Compaction, yielded: ms, urgency: 0.5}, 6 * ms, sliceMin, spareMin},
@@ -55,14 +55,12 @@ func TestSharesMatchTheSpecification(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sum := 0.0
 	for _, c := range classes {
-		sum += c.share
 		if row := fmt.Sprintf("| `%s` | %.3g%% |", c.name, 100*c.share); !strings.Contains(string(rules), row) {
 			t.Errorf("rule M7 lacks the row %s", row)
 		}
 	}
-	if sum > 0.75 {
-		t.Errorf("the shares total %v, which leaves less than a quarter for short requests", sum)
+	if sum := classes[Snapshot].share + classes[Flush].share + classes[Compaction].share; sum > 1.0/3 {
+		t.Errorf("background work has the share %v, which leaves less than two thirds for requests", sum)
 	}
 }

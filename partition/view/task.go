@@ -121,7 +121,7 @@ const (
 	Short   Length = iota
 	Long           // long-running, and other requests wait for it
 	Scan           // long-running, and yields to other tasks
-	Listing        // like Scan, but a client waits for each page in turn, so it yields less
+	Listing        // like Scan, for the listings of revisioned keyspaces
 )
 
 // ShortScanKeysMax is the largest key limit with which a scan counts as Short.
