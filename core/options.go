@@ -25,6 +25,9 @@ const (
 // HoldMaxDefault is the default for Options.HoldMax.
 const HoldMaxDefault = 24 * time.Hour
 
+// DeadAfterDefault is the default for Options.DeadAfter.
+const DeadAfterDefault = 5 * time.Minute
+
 // PartitionBytesDefault is the default for Options.PartitionBytes.
 const PartitionBytesDefault = 512 << 20
 
@@ -104,7 +107,7 @@ func (o Options) withDefaults() Options {
 		d time.Duration
 	}{
 		{&o.SuspectAfter, 3 * time.Second},
-		{&o.DeadAfter, 5 * time.Minute},
+		{&o.DeadAfter, DeadAfterDefault},
 		{&o.ReplacedKeep, 24 * time.Hour},
 		{&o.OrderRetry, 500 * time.Millisecond},
 		{&o.PlanEvery, time.Second},

@@ -112,3 +112,39 @@ func TestIdleLogIsShort(t *testing.T) {
 		}
 	}
 }
+
+// TestQuietPartitionKeepsItsLog has other partitions fill the log while a node is away. The leader and the
+// follower keep the few entries that it has missed, until it counts as dead.
+func TestQuietPartitionKeepsItsLog(t *testing.T) {
+	w, top := hashed(t, 1)
+	d := top.Partitions[0].Descriptor
+	leader, term := w.leads(d.Partition)
+	away, n := (leader+1)%3, w.nodes[leader]
+	write := func(bytes int) {
+		w.nextID++
+		put := kv.Write{Kind: kv.WritePut, Key: kv.MakeHashKey(d.Keyspace, 0, fmt.Append(nil, bytes)), Value: make([]byte, bytes)}
+		n.Request(w.now, w.nextID, &kv.Request{Partition: d.Partition, Commit: &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: n.Observed(), Writes: []kv.Write{put}}})
+	}
+	fillLog := func(i int) {
+		w.nodes[i].LogGrew(w.now, w.nodes[i].maintenance.log.newest+100)
+		w.flush(i)
+	}
+	write(800 << 10)
+	w.run(time.Second)
+	for i := range w.nodes {
+		fillLog(i)
+	}
+	missed := n.loop.replicas[d.Partition].group.View().LastIndex() + 1
+	w.without(away, 4*time.Second)
+	write(100 << 10)
+	for _, deadAfter := range []time.Duration{time.Hour, time.Second} {
+		w.without(away, 2*time.Second)
+		for _, i := range []int{leader, (leader + 2) % 3} {
+			w.nodes[i].loop.cfg.Core.DeadAfter = deadAfter
+			fillLog(i)
+			if first := w.nodes[i].loop.replicas[d.Partition].group.View().FirstIndex(); first <= missed != (deadAfter == time.Hour) {
+				t.Errorf("with nodes dead after %v, the log of node %d begins at %d; entry %d was missed", deadAfter, i+1, first, missed)
+			}
+		}
+	}
+}

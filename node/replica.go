@@ -18,6 +18,7 @@ type replica struct {
 	applied    applied // summary of the state after the last apply
 	garbage    collecting
 	sizing     sizing
+	logWait    logWait
 	unreported bool          // the replica is queued for the next report to the core
 	generation kv.Generation // generation of the last descriptor reported to the core
 	inbound    *Snapshot     // snapshot that was received but not yet installed or discarded

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
@@ -20,7 +21,8 @@ type logTruncation struct {
 	at         kv.Instant // time of the next check
 	released   uint64     // segments below this one have been released
 	newest     uint64     // newest segment known to this loop
-	appended   int64      // bytes written to the log since the last flush request
+	appended   int64      // bytes that this loop has written to the log since the last flush
+	flushedIn  uint64     // the newest segment at the last flush; 0 before the first
 	flushing   bool       // a requested engine flush has not completed yet
 	room       int64      // free bytes on the log's disk; 0 if unknown
 	data       int64      // estimated size of all replicas, including old versions
@@ -36,7 +38,7 @@ const keepInterval = kv.Instant(time.Second)
 
 // flushed truncates the logs up to the indexes that the engine has flushed.
 func (t *logTruncation) flushed(flushed []Flushed) {
-	t.flushing = false
+	t.flushing, t.appended, t.flushedIn = false, 0, t.newest
 	t.tombstones.forget(flushed)
 	for _, f := range flushed {
 		if r := t.loop.replicas[f.Partition]; r != nil {
@@ -75,18 +77,30 @@ func (t *logTruncation) tick() {
 	}
 	t.at = t.loop.now + keepInterval
 	t.estimateDataSize()
-	// Each loop gets an equal share of LogKeepBytes. Tombstones, including those found at startup,
-	// also need a flush.
-	if t.appended > t.loop.cfg.LogKeepBytes/int64(t.loop.id.Loops) || t.tombstones.wait() {
+	// Tombstones, including those found at startup, also need a flush.
+	if t.unflushed() > t.loop.cfg.LogKeepBytes || t.tombstones.wait() {
 		t.flushEngine()
 	}
 	t.release()
 }
 
+// unflushed returns a lower bound on the growth of the log since the last flush, whoever started that.
+// Loop 0 counts the segments that all loops have filled, including those of earlier runs.
+func (t *logTruncation) unflushed() int64 {
+	if t.loop.id.Loop != 0 {
+		return t.appended
+	}
+	since := t.flushedIn
+	if since == 0 {
+		since = min(t.oldest(), t.newest)
+	}
+	return max(t.appended, (int64(t.newest-since)-1)*t.segmentBytes())
+}
+
 // flushEngine requests an engine flush, so that the log can be truncated.
 func (t *logTruncation) flushEngine() {
 	if !t.flushing {
-		t.flushing, t.appended = true, 0
+		t.flushing = true
 		t.tombstones.engineFlushes()
 		t.loop.out.FlushEngine = true
 	}
@@ -134,7 +148,11 @@ const segmentsKept = 2
 //     snapshot, and writers that produce so much during a transfer outpace it anyway;
 //   - the free space on the log's disk, half of which is left unused;
 //   - log-keep-bytes, for an unreachable follower, which may stay away indefinitely.
+//
+// Only the free space limits a partition whose own entries are cheaper than a copy of it, until its
+// follower has stood still for as long as the core takes to replace a node.
 const (
+	replayCost     = 2       // the cost of replaying a byte of the log, relative to that of copying a byte
 	logWaitFlushes = 4       // bytes kept for a lagging follower, as a multiple of log-keep-bytes
 	logWaitEntries = 1 << 21 // entries kept per partition; each takes 32 bytes of memory
 )
@@ -167,14 +185,36 @@ func (t *logTruncation) truncate(r *replica) {
 	to := min(r.applied.flushed, t.old(g.View()))
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
-		if !t.keptTooLong(r, f.Copying || f.Streaming) {
+		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.Copying || f.Streaming) {
 			return
 		}
 		if f.Copying && f.Replica != 0 {
 			t.loop.out.Warnings = append(t.loop.out.Warnings, t.outdatedWarning(r, f.Replica))
 		}
 	}
+	// A follower does not know what an absent replica lacks, and may be the leader when that returns.
+	absent := func(x kv.Replica) bool { return t.health.space.of(x.Node) < 0 }
+	if to >= g.View().FirstIndex() && !g.Leads() && slices.ContainsFunc(g.Descriptor().Replicas, absent) && t.cheaperThanCopy(r) {
+		return
+	}
 	g.Compact(to)
+}
+
+// logWait records since when the log of a replica has been kept from an index for another replica.
+type logWait struct {
+	first kv.LogIndex
+	since kv.Instant
+}
+
+// cheaperThanCopy reports whether a partition's log should be kept however much the others write.
+func (t *logTruncation) cheaperThanCopy(r *replica) bool {
+	v := r.group.View()
+	if r.logWait.first != v.FirstIndex() {
+		r.logWait = logWait{v.FirstIndex(), t.loop.now}
+	}
+	dead := t.loop.now > r.logWait.since.Add(cmp.Or(t.loop.cfg.Core.DeadAfter, core.DeadAfterDefault))
+	fits := !t.health.full() && v.LastIndex()-v.FirstIndex() <= logWaitEntries && (t.room == 0 || t.pinned(v) <= t.room)
+	return !dead && fits && replayCost*v.LiveBytes() <= r.stored()
 }
 
 // behind returns the followers that lack entries up to index to and can still catch up from the
@@ -203,16 +243,23 @@ func (t *logTruncation) behind(r *replica, to kv.LogIndex) (all []replication.Fo
 // keptTooLong reports whether the log retained for a follower has exceeded its limit. catchesUp
 // distinguishes a follower that is catching up from one that is unreachable.
 func (t *logTruncation) keptTooLong(r *replica, catchesUp bool) bool {
+	return t.health.full() || t.kept(r, catchesUp) > 1
+}
+
+// kept returns the size of the log that is retained for a follower, as a fraction of its limit.
+func (t *logTruncation) kept(r *replica, catchesUp bool) float64 {
 	v := r.group.View()
-	if t.health.full() || v.LastIndex()-v.FirstIndex() > logWaitEntries {
-		return true
-	}
+	return max(float64(v.LastIndex()+1-v.FirstIndex())/logWaitEntries, float64(t.pinned(v))/float64(max(t.waitMax(catchesUp), 1)))
+}
+
+// pinned returns how many bytes of the shared log a group's entries keep from being released.
+func (t *logTruncation) pinned(v *wal.View) int64 {
 	segment := v.FirstSegment()
 	// A group's few live records get rewritten at the end of the log, so they pin no segment.
 	if segment == 0 || v.LiveBytes() < checkpointBytesMax {
-		return false
+		return 0
 	}
-	return int64(t.newest-min(segment, t.newest))*t.segmentBytes() > t.waitMax(catchesUp)
+	return int64(t.newest-min(segment, t.newest)) * t.segmentBytes()
 }
 
 func (t *logTruncation) segmentBytes() int64 {

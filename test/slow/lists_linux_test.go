@@ -138,6 +138,8 @@ func (w *listWatch) watchFrom(revision int64) *mirror {
 	return m
 }
 
+const deadAfter = 3 * time.Second
+
 // missLog freezes the watched node until it needs a snapshot, and calls meanwhile before it resumes.
 func (w *listWatch) missLog(meanwhile func()) {
 	n := w.Nodes[watchedNode]
@@ -146,6 +148,7 @@ func (w *listWatch) missLog(meanwhile func()) {
 	n.Pause(w.t)
 	w.must(churn(w.ctx, w.store, 8, 60, 1<<20))
 	meanwhile()
+	time.Sleep(deadAfter + 2*time.Second) // the log is kept until then, and checked once per second
 	n.Continue(w.t)
 	w.Eventually(w.t, "the node receives a snapshot", func() error {
 		if snapshots() == before {
@@ -161,7 +164,7 @@ func TestListsAndWatchesAgree(t *testing.T) {
 	cluster.NeedStrace(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
-	w := &listWatch{Cluster: cluster.New(t, 3), t: t, ctx: ctx}
+	w := &listWatch{Cluster: cluster.New(t, 3, "--dead-after", deadAfter.String()), t: t, ctx: ctx}
 	w.conns = startWithEtcdPorts(t, w.Cluster)
 	w.store = pb.NewKVClient(w.conns[0])
 	for i := 0; i < *objects; {
