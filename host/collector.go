@@ -65,6 +65,12 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	for id, bytes := range r.receiver.Received() {
 		total("kvd_peer_received_bytes_total", "Bytes received from the peer.", float64(bytes), "peer", peerLabel(id))
 	}
+	b := r.lastBacklogs()
+	gauge("kvd_stored_bytes", "Size of the keys and values of all versions on this node.", float64(b.StoredBytes))
+	gauge("kvd_garbage_due_bytes", "Old versions that have been counted and are no longer retained, but are not collected yet.", float64(b.GarbageBytes))
+	gauge("kvd_write_pressure", "Highest level, from 0 to 7, at which writes to a partition that this node leads are slowed down.", float64(b.Pressure))
+	total("kvd_writes_delayed_total", "Writes that were delayed because storage engines or a rebuild were behind.", float64(b.DelayedWrites))
+	gauge("kvd_feed_lag_seconds", "Longest lag of a watch or backup that has recently read changes from this node. Revisioned keyspaces are not included.", c.host.checks.feeds.longestLag().Seconds())
 	c.storage(r, out)
 	c.replicas(r, out)
 }
@@ -88,8 +94,10 @@ func (c collector) storage(r *running, out scrape) {
 	total("kvd_engine_writes_total", "Rows set or deleted in the storage engine.", float64(e.Writes))
 	total("kvd_engine_flushes_total", "Storage engine flushes.", float64(e.Flushes))
 	total("kvd_engine_compactions_total", "Storage engine compactions.", float64(e.Compactions))
+	total("kvd_engine_flushed_bytes_total", "Bytes that flushes have written.", float64(e.FlushedBytes))
+	total("kvd_engine_compacted_bytes_total", "Bytes that compactions have written.", float64(e.CompactedBytes))
 	total("kvd_engine_flush_rest_seconds_total", "Time that flushes paused to leave CPU time for other work.", r.pacing.Paused(pace.Flush).Seconds())
-	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions and partition size measurements paused to leave CPU time for other work.", r.pacing.Paused(pace.Compaction).Seconds())
+	total("kvd_engine_compaction_rest_seconds_total", "Time that compactions paused to leave CPU time for other work.", r.pacing.Paused(pace.Compaction).Seconds())
 	total("kvd_engine_cache_hits_total", "Block cache hits.", float64(e.CacheHits))
 	total("kvd_engine_cache_misses_total", "Block cache misses.", float64(e.CacheMisses))
 	total("kvd_engine_at_hand_hits_total", "Key reads served from the version cache.", float64(e.VersionCacheHits))

@@ -18,14 +18,20 @@ const (
 	feedRetryMax = kv.Instant(partition.WaitMaxDefault + 5*time.Second)
 	// feedStallsMax limits the number of tracked feeds. One feed is enough to report its partition.
 	feedStallsMax = 1024
+	// feedLagPeriod exceeds the time between two responses to a feed that is being read.
+	feedLagPeriod = 2 * kv.FeedWaitMax
 )
 
 // feedStalls detects watches that make no progress. A node keeps no state per watch, so it
 // identifies a stalled watch by the position that its failing requests repeat.
 type feedStalls struct {
-	tracked atomic.Bool // failing is not empty; lets successful requests skip mu
-	mu      sync.Mutex
-	failing map[feedPosition]feedFailures
+	tracked  atomic.Bool // failing is not empty; lets successful requests skip mu
+	mu       sync.Mutex
+	failing  map[feedPosition]feedFailures
+	searched map[kv.PartitionID]kv.Instant // when a feed last had to search the engine
+	// lag is the longest lag of a response, in the current and the previous period of feedLagPeriod.
+	lag   [2]time.Duration
+	lagAt kv.Instant // the start of the current period
 }
 
 type feedPosition struct {
@@ -70,11 +76,43 @@ func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.I
 	f.tracked.Store(len(f.failing) > 0)
 }
 
+// served records how far a response leaves its feed behind. Revisions have no age, and are not counted.
+func (f *feedStalls) served(q *kv.Request, a *kv.Response) {
+	if q.Scan == nil || a == nil || a.Timestamp == 0 {
+		return
+	}
+	if lag := time.Duration(a.Heard.UnixMillis()-a.Timestamp.UnixMillis()) * time.Millisecond; lag >= time.Second {
+		f.mu.Lock()
+		defer f.mu.Unlock()
+		f.lag[0] = max(f.lag[0], lag)
+	}
+}
+
+func (f *feedStalls) longestLag() time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return max(f.lag[0], f.lag[1])
+}
+
+// searching records that a feed has got past the leader and the locks, and searches the engine.
+func (f *feedStalls) searching(p kv.PartitionID) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.searched == nil {
+		f.searched = map[kv.PartitionID]kv.Instant{}
+	}
+	f.searched[p] = stopwatch()
+}
+
 // stalled returns one problem for each partition with a watch that has been failing for at least
 // kv.FeedStalledAfter.
 func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if now > f.lagAt.Add(feedLagPeriod) {
+		f.lag, f.lagAt = [2]time.Duration{0, f.lag[0]}, now
+	}
+	maps.DeleteFunc(f.searched, func(_ kv.PartitionID, at kv.Instant) bool { return now-at > 2*feedRetryMax })
 	longest := map[kv.PartitionID]feedFailures{}
 	for at, x := range f.failing {
 		switch other, ok := longest[at.partition]; {
@@ -86,10 +124,13 @@ func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	}
 	f.tracked.Store(len(f.failing) > 0)
 	for _, p := range slices.Sorted(maps.Keys(longest)) {
-		x := longest[p]
+		x, remedy := longest[p], "check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch"
+		if at, ok := f.searched[p]; ok && at > x.first+(x.last-x.first)/4 {
+			remedy = "the search for its backlog takes too long; check this node's disk, CPUs and memory"
+		}
 		found = append(found, kv.Problem{Sort: kv.ProblemFeeds, Text: fmt.Sprintf(
-			"a watch of partition %d has made no progress for %v (%v); check that the partition has a leader, and run kvcli locks to find a transaction that blocks the watch",
-			p, time.Duration(x.last-x.first).Round(time.Second), x.cause)})
+			"a watch of partition %d has made no progress for %v (%v); %s",
+			p, time.Duration(x.last-x.first).Round(time.Second), x.cause, remedy)})
 	}
 	return found
 }

@@ -2,6 +2,7 @@ package host
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -41,7 +42,7 @@ func (c *checks) watch(ctx context.Context, r *running) {
 			return
 		case <-tick.C:
 		}
-		found := append(r.use.Load().problems(), c.problems()...)
+		found := slices.Concat(r.use.Load().problems(), r.lastBacklogs().Problems, c.problems())
 		if had || len(found) > 0 {
 			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
 		}

@@ -26,12 +26,13 @@ const readChunkMax = 64 // maximum number of short reads that share one engine v
 //   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
 //     start again in this lane, where a pacer throttles them.
 type readers struct {
-	engine   *mvcc.Engine
-	memory   *memory.Budget
-	now      func() kv.Instant
-	done     func([]readDone)
-	comparer *comparer
-	pacing   *pace.Controller
+	engine    *mvcc.Engine
+	memory    *memory.Budget
+	now       func() kv.Instant
+	done      func([]readDone)
+	comparer  *comparer
+	pacing    *pace.Controller
+	searching func(kv.PartitionID) // called for each read that enters laneFeed
 
 	mu     sync.Mutex
 	queues [lanes][]readWork
@@ -115,6 +116,9 @@ func (r *readers) put(work []readWork) {
 		l := w.lane()
 		if l >= laneScan {
 			w.at = r.now()
+		}
+		if l == laneFeed {
+			r.searching(w.read.Task.Partition)
 		}
 		r.queues[l] = append(r.queues[l], w)
 		added[l]++

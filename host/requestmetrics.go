@@ -132,6 +132,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		}
 	} else {
 		m.feeds.answered(s, err, stopwatch)
+		m.feeds.served(s.Request, resp)
 		m.watches.End(s.Request)
 	}
 	switch {

@@ -41,7 +41,8 @@ type running struct {
 	votesFrom kv.Instant                  // after a restart, the node does not vote before this time (L6)
 	ended     chan struct{}               // closed when all loops have exited
 	use       atomic.Pointer[diskUse]     // nil if unknown
-	sizing    chan struct{}               // semaphore that allows one engine size query at a time
+	backlogs  atomic.Pointer[node.Backlogs]
+	sizing    chan struct{} // semaphore that allows one engine size query at a time
 
 	checkFiles      func() error // fails once a file that the next start needs is gone
 	backlogBytesMax int64        // limit on the disk backlog; equals Limits.RequestBytesMax
@@ -278,7 +279,7 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	}
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
-		comparer: comparer, pacing: h.pacing,
+		comparer: comparer, pacing: h.pacing, searching: h.checks.feeds.searching,
 	}
 	links := link.Options{
 		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Screen: h.continuity.screen, Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,

@@ -46,7 +46,7 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	for _, task := range []func(context.Context, *running){
-		h.reclaimSpace, h.watchRoom, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
+		h.reclaimSpace, h.watchRoom, h.watchBacklogs, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
 		h.watchDirectory, h.watchPeers,
 	} {
 		tasks.Go(func() { task(ctx, r) })

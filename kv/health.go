@@ -24,6 +24,7 @@ const (
 	ProblemDiverged        = "diverged replicas"
 	ProblemContradicted    = "contradicted history"
 	ProblemForeign         = "foreign nodes"
+	ProblemBacklogs        = "backlogs" // background work is behind
 )
 
 // ProblemSorts returns all problem categories that this release reports.
@@ -31,7 +32,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign,
+		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign, ProblemBacklogs,
 	}
 }
 

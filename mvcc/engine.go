@@ -198,6 +198,8 @@ type Metrics struct {
 	LockCache      Lookups // lookups of locks that the resolving batch did not write itself
 	CountCache     Lookups // counts of the keys in a span
 
+	FlushedBytes, CompactedBytes uint64 // written to files since Open
+
 	// Deprecated: Use VersionCacheHits and VersionCacheMisses.
 	AtHandHits, AtHandMisses int64
 }
@@ -206,9 +208,18 @@ type Metrics struct {
 func (e *Engine) Metrics() Metrics {
 	m := e.pebbleMetrics.newest(e)
 	hits, misses := e.versionCache.hits.Load(), e.versionCache.misses.Load()
+	var flushed, compacted uint64
+	for i := range m.Levels {
+		flushed += m.Levels[i].TableBytesFlushed + m.Levels[i].BlobBytesFlushed
+		compacted += m.Levels[i].TableBytesCompacted + m.Levels[i].BlobBytesCompacted
+	}
+	// Pebble's count of local blob files omits those that it found at startup (v2.1.7).
+	disk := m.DiskSpaceUsage() - m.BlobFiles.Local.LiveSize + m.BlobFiles.LiveSize
 	return Metrics{
+		FlushedBytes:        flushed,
+		CompactedBytes:      compacted,
 		MemTableBytes:       m.MemTable.Size,
-		DiskBytes:           m.DiskSpaceUsage(),
+		DiskBytes:           disk,
 		BlobBytes:           m.BlobFiles.LiveSize,
 		L0Sublevels:         int(m.Levels[0].Sublevels),
 		ReadAmplification:   m.ReadAmp(),

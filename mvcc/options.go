@@ -168,7 +168,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		L0StopWritesThreshold:       2 * l0SublevelsMax,
 		BlockPropertyCollectors:     blockProperties,
 		FlushDelayDeleteRange:       flushDeleteRangeDelay,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, max(2, runtime.GOMAXPROCS(0)/2) },
+		CompactionConcurrencyRange:  func() (int, int) { return max(1, runtime.GOMAXPROCS(0)/8), max(2, runtime.GOMAXPROCS(0)/2) },
 		EventListener:               h.listener(o.Logger),
 		Logger:                      o.Logger,
 		MaxOpenFiles:                o.FilesMax,
@@ -183,6 +183,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 			p.TargetFileSizes[i] = min(p.TargetFileSizes[i], max(o.CompactionBytes/tablesPerCompaction, 256<<10))
 		}
 	}
+	p.Experimental.L0CompactionConcurrency = l0SublevelsCompacted // one more compaction for this many sublevels
 	// Without Pebble's WAL, an ingestion that is queued as a flushable would be lost in a crash.
 	// Rule 50 requires an ingested snapshot to be durable on return.
 	p.Experimental.DisableIngestAsFlushable = func() bool { return true }

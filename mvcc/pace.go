@@ -159,6 +159,19 @@ func compactionShareFor(sublevels int64, debt, tables uint64) float64 {
 	return compactionShare + (1-compactionShare)*behind
 }
 
+// PressureMax is the highest result of Pressure.
+const PressureMax = 7
+
+// sublevelsPerPressure puts PressureMax at 40 sublevels, far below the stall at l0SublevelsMax.
+const sublevelsPerPressure = 4
+
+// Pressure returns how far compactions are behind although they no longer pause, from 0 to PressureMax.
+// The caller should slow down writers accordingly. It may be called concurrently with Close.
+func (e *Engine) Pressure() int {
+	sublevels := int(e.pebbleMetrics.newest(e).Levels[0].Sublevels)
+	return min(max(sublevels-l0SublevelsBehind, 0)/sublevelsPerPressure, PressureMax)
+}
+
 // between returns 0 if x <= well and 1 if x >= behind, and interpolates linearly in between.
 func between(x, well, behind float64) float64 {
 	return min(1, max(0, (x-well)/(behind-well)))

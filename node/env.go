@@ -35,6 +35,7 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
 	if e.n.loop.id.Speaks >= kv.VersionHealth {
 		e.n.health.space.report(&h)
+		h.Pressure = e.n.requests.throttle.engines[e.n.loop.id.Node]
 		e.n.loop.send(to, Message{Health: &h})
 	}
 }

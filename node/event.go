@@ -91,6 +91,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.Health != nil:
 		n.loop.groups.PeerHealth(from, *m.Health)
 		n.health.space.reported(from, m.Health)
+		n.requests.throttle.reported(from, m.Health.Pressure)
 	case m.ClockQuery != nil:
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:

@@ -141,7 +141,7 @@ func (n *Node) TickEvery() time.Duration {
 	if n.draws.paused() {
 		return pacingTick
 	}
-	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() {
+	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.requests.throttle.waiting) > 0 {
 		return tickEvery
 	}
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
@@ -154,6 +154,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.draws.tick()
 	n.remote.outbound.tick()
 	n.applies.tick()
+	n.requests.throttle.tick()
 	// The remaining work runs only once per slowTick. That is shorter than quietTickEvery, so an
 	// idle node runs it at every tick.
 	const slowTick = kv.Instant(45 * time.Millisecond)

@@ -38,12 +38,13 @@ type applier struct {
 
 // leadership is the state of a replica that is the leader or is about to be.
 type leadership struct {
-	leading bool
-	term    kv.Term
-	waiting waitingList    // requests waiting for an election or for the new leader to be ready
-	change  *replicaChange // membership change in progress
-	split   *split         // split in progress
-	demand  demand
+	leading    bool
+	term       kv.Term
+	waiting    waitingList    // requests waiting for an election or for the new leader to be ready
+	change     *replicaChange // membership change in progress
+	split      *split         // split in progress
+	demand     demand
+	rebuilding rebuilding
 
 	queued  bool   // the replica is in the proposer's queue
 	refused []byte // entry that Raft rejected; retried before any other in this term

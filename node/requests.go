@@ -19,11 +19,19 @@ type requests struct {
 	inbound   *inboundRequests
 	followers *followerReads
 	draws     *draws
+	throttle  throttle
 	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
 // route passes a request to the replica of its partition, or rejects it. prepared may be nil.
 func (q *requests) route(id RequestID, req *kv.Request, prepared *revision.Prepared) {
+	if r := q.loop.replicas[req.Partition]; r == nil || !r.leading || !q.throttle.delay(r, id, req) {
+		q.dispatch(id, req, prepared)
+	}
+}
+
+// dispatch routes a request that has passed the throttle.
+func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Prepared) {
 	r := q.loop.replicas[req.Partition]
 	switch {
 	case req.IsDraw():
@@ -181,6 +189,7 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 // cancel forgets a request whose caller is no longer waiting.
 func (q *requests) cancel(id RequestID, p kv.PartitionID) {
 	q.followers.cancel(id)
+	q.throttle.cancel(id)
 	q.draws.clients.waiting.cancel(id)
 	if p == 0 {
 		for _, r := range q.waiting {

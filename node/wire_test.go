@@ -79,7 +79,7 @@ func samples() []Message {
 		{ClockReply: &core.ClockReply{Query: core.ClockQuery{Incarnation: 3, Sent: 5}, Wall: 1 << 40, Term: 2, Age: time.Second, Steady: 1 << 39, Trust: 1, Jump: -7, JumpAge: time.Minute}},
 		{Health: &replication.Health{Disk: delay.Times{Median: time.Millisecond, Pending: time.Second, Recent: 2 * time.Second, Worst: time.Minute}, Resting: true}},
 		{Health: &replication.Health{Stopping: true}},
-		{Health: &replication.Health{Lagging: true}},
+		{Health: &replication.Health{Lagging: true, Pressure: 5}},
 		{Report: &core.Report{Loops: 1, DiskSlow: true, Resting: true}},
 		{Order: &core.Order{Seal: &core.SealOrder{Partition: 7, Generation: 2}}},
 		{Order: &core.Order{Settle: &kv.Settlement{Partition: 7, Drained: []kv.KeyspaceID{3}, Undrained: []kv.KeyspaceID{4, 5}, Saved: []kv.LostWrite{{ID: kv.TxID{1}, Key: kv.Key("k")}}}}},
@@ -207,7 +207,7 @@ func FuzzDecodeBulk(f *testing.F) {
 
 func FuzzDecodeMessage(f *testing.F) {
 	f.Add([]byte{wireBirth, 9, 22, 0})              // a flag that is neither 0 nor 1
-	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28}) // flags of a later release
+	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28}) // the highest pressure
 	for _, m := range samples() {
 		f.Add(AppendMessage(nil, &m))
 	}
@@ -215,10 +215,6 @@ func FuzzDecodeMessage(f *testing.F) {
 		m, err := DecodeMessage(b)
 		if err != nil || m.Raft != nil { // protobuf has many encodings of one message
 			return
-		}
-		if m.Health != nil { // only the five known flags survive
-			b = bytes.Clone(b)
-			b[1] &= 1<<5 - 1
 		}
 		if again := AppendMessage(nil, &m); !bytes.Equal(again, b) && m.Report == nil && m.OrderDone == nil && m.RemoteRequest == nil && m.RemoteResponse == nil {
 			t.Errorf("%x decodes to %+v, which encodes to %x", b, m, again)

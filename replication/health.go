@@ -30,6 +30,8 @@ type Health struct {
 	RoomKnown bool
 	// Lagging is set while the first event loop is far behind in applying committed entries (L9).
 	Lagging bool
+	// Pressure is how far the node's storage engine is behind, from 0 to 7. The Set ignores it.
+	Pressure int
 }
 
 // HealthEnv is an Env that can send health reports. With any other Env, the Set sends none.

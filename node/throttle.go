@@ -1,0 +1,188 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21). It only
+// delays a request before the leader sees it, as a slow network would.
+type throttle struct {
+	loop     *loop
+	requests *requests
+	space    *space
+	log      *logTruncation
+
+	engines map[kv.NodeID]int // the nodes whose engines report a pressure, including this one
+	spent   kv.Instant        // until when the writes so far have used up the rate
+	waiting []delayedWrite
+	delayed int64      // writes since the start
+	at      kv.Instant // time of the next review of the rebuilds
+}
+
+type delayedWrite struct {
+	id    RequestID
+	req   *kv.Request
+	until kv.Instant
+}
+
+// rebuilding is a leader's view of the learner that it brings up to date.
+type rebuilding struct {
+	match, lag kv.LogIndex // at the last review
+	pressure   int
+}
+
+const (
+	// A loop admits throttleBytes per second, halved for each level of pressure. The first level is about
+	// what one loop can write, and the last is 512 KiB.
+	throttleBytes = 64 << 20
+	// throttleKeyBytes is added for each key, whose cost in compactions does not depend on its size.
+	throttleKeyBytes = 256
+	// throttleBurst is how far writes may run ahead of the rate. It covers the time between two ticks.
+	throttleBurst = quietTickEvery
+	// writeDelayMax leaves a request most of its default timeout, and of the 7 s that etcd allows.
+	writeDelayMax = 3 * time.Second
+	// rebuildReviewEvery is long enough for a learner's progress to outweigh the bursts of a workload.
+	rebuildReviewEvery = 3 * time.Second
+)
+
+// EnginePressure reports the result of mvcc.Engine.Pressure.
+func (n *Node) EnginePressure(now kv.Instant, pressure int) {
+	n.at(now)
+	n.requests.throttle.reported(n.loop.id.Node, pressure)
+}
+
+func (t *throttle) reported(from kv.NodeID, pressure int) {
+	if pressure == 0 {
+		delete(t.engines, from)
+	} else {
+		t.engines[from] = pressure
+	}
+}
+
+// pressure returns the level that applies to a partition that this loop leads. It ignores the engines of
+// a minority of followers, and of those that have stopped reporting.
+func (t *throttle) pressure(r *replica) int {
+	if len(t.engines) == 0 {
+		return r.rebuilding.pressure
+	}
+	levels, voters := make([]int, 0, 8), r.group.Conf().Voters
+	for _, id := range voters {
+		if n := r.group.NodeOf(kv.ReplicaID(id)); t.space.of(n) >= 0 {
+			levels = append(levels, t.engines[n])
+		}
+	}
+	level := max(r.rebuilding.pressure, t.engines[t.loop.id.Node])
+	if slices.Sort(levels); len(levels) > len(voters)/2 {
+		level = max(level, levels[len(voters)/2])
+	}
+	return level
+}
+
+// delay reports whether it has taken a request, which it routes again later. The steps of a commit that
+// has begun are not delayed, because they hold locks.
+func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
+	pressure := t.pressure(r)
+	if pressure == 0 || req.Prepare != nil {
+		return false
+	}
+	var bytes int64
+	req.EachWrite(func(key kv.Key, n int, grows bool) {
+		if grows && key != nil && key.Keyspace() != t.space.retention.expiry { // expiry and leases must keep up
+			bytes += int64(n) + throttleKeyBytes
+		}
+	})
+	now, cost := t.loop.now, time.Duration(bytes)*time.Second/(throttleBytes>>pressure)
+	ahead := t.spent > now.Add(throttleBurst)
+	if t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax)); !ahead || bytes == 0 {
+		return false
+	}
+	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
+	t.waiting = append(t.waiting, delayedWrite{id, req, now.Add(min(cost*time.Duration(len(t.waiting)+1), writeDelayMax))})
+	t.delayed++
+	return true
+}
+
+func (t *throttle) cancel(id RequestID) {
+	t.waiting = slices.DeleteFunc(t.waiting, func(w delayedWrite) bool { return w.id == id })
+}
+
+func (t *throttle) tick() {
+	waiting := t.waiting
+	t.waiting = nil
+	for _, w := range waiting {
+		if w.until > t.loop.now {
+			t.waiting = append(t.waiting, w)
+		} else {
+			t.requests.dispatch(w.id, w.req, nil)
+		}
+	}
+	if t.loop.now < t.at {
+		return
+	}
+	t.at = t.loop.now.Add(rebuildReviewEvery)
+	for _, g := range t.loop.groups.Groups() {
+		t.reviewRebuild(t.loop.replicas[g.Partition()])
+	}
+}
+
+// reviewRebuild sets the pressure that the new replica of a membership change needs in order to catch up.
+func (t *throttle) reviewRebuild(r *replica) {
+	was := r.rebuilding
+	if r.rebuilding = (rebuilding{}); !r.leading || r.server == nil || r.change == nil {
+		return
+	}
+	r.group.FollowerLogs(func(f replication.FollowerLog) {
+		if n := r.group.NodeOf(f.Replica); f.Learner && n == r.change.add && t.space.of(n) >= 0 {
+			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
+		}
+	})
+}
+
+// next reviews a learner. kept is the fraction of its limit that the retained log has reached.
+func (was rebuilding) next(f replication.FollowerLog, commit kv.LogIndex, kept float64) rebuilding {
+	now := rebuilding{match: f.Match, lag: commit - min(commit, f.Match), pressure: was.pressure}
+	switch {
+	case f.Copying: // the snapshot is wasted if the log is given up before it arrives
+		now.pressure = int((2*kept - 1) * (mvcc.PressureMax + 1))
+	case now.match == was.match || now.lag <= learnerLagMax: // slower writers would not help
+		now.pressure--
+	case was.match != 0 && now.lag > was.lag-was.lag/32:
+		now.pressure++
+	}
+	now.pressure = min(max(now.pressure, 0), mvcc.PressureMax)
+	return now
+}
+
+// Backlogs describes the background work of one event loop.
+type Backlogs struct {
+	StoredBytes   int64 // of all versions
+	GarbageBytes  int64 // counted, below the GC threshold, and not collected yet
+	Pressure      int   // the highest that applies to a partition that the loop leads
+	DelayedWrites int64
+	Problems      []kv.Problem
+}
+
+// Backlogs returns the state of this loop's background work.
+func (n *Node) Backlogs() Backlogs {
+	t := &n.requests.throttle
+	b := Backlogs{DelayedWrites: t.delayed}
+	for _, g := range n.loop.groups.Groups() {
+		r := n.loop.replicas[g.Partition()]
+		b.StoredBytes += r.stored()
+		b.GarbageBytes += r.debt().Bytes
+		if r.leading && r.server != nil {
+			b.Pressure = max(b.Pressure, t.pressure(r))
+		}
+		if r.rebuilding.pressure > 0 {
+			b.Problems = append(b.Problems, kv.Problem{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
+				"writes to partition %d are slowed down until its new replica has caught up; raise snapshot-bytes-per-second, or check that replica's disk and network", g.Partition())})
+		}
+	}
+	return b
+}
