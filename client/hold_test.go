@@ -60,6 +60,26 @@ func TestHolds(t *testing.T) {
 	w.heldBy(t, "what was drawn just now, after ten seconds", only(young.Timestamp()))
 }
 
+// TestHoldsAreReleased closes one snapshot in a client that lives on, and one just before its client.
+func TestHoldsAreReleased(t *testing.T) {
+	w := newWorld(t, 3)
+	c := w.open(t)
+	put(t, c, "k", "v")
+	for i, after := range []func() error{func() error { return nil }, c.Close} {
+		err := c.View(t.Context(), func(_ context.Context, s *client.Snapshot) error {
+			w.heldBy(t, "an old snapshot", func(held []kv.Timestamp) bool { return slices.Contains(held, s.Timestamp()) })
+			return nil
+		}, client.WithSnapshotBound(client.StaleBy(5*time.Minute)))
+		if err := errors.Join(err, after()); err != nil {
+			t.Fatal(err)
+		}
+		w.heldBy(t, "its release", func([]kv.Timestamp) (ok bool) {
+			w.do(func() { ok = w.releases == i+1 })
+			return ok
+		})
+	}
+}
+
 // TestHoldLost: what the cluster cannot keep any more does not keep it from holding what is newer.
 func TestHoldLost(t *testing.T) {
 	w := newWorld(t, 3)

@@ -35,6 +35,9 @@ func (n *node) Admin(_ context.Context, q *kv.AdminRequest) (*kv.AdminResponse, 
 			return nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist", q.SetKeyspace.Name)
 		}
 		w.keyspaces[i].Retention = q.SetKeyspace.Retention
+	case q.Hold != nil && q.Hold.Timestamp == 0:
+		w.releases++
+		a.Hold = &kv.HoldAnswer{Oldest: w.oldest}
 	case q.Hold != nil:
 		w.held = append(w.held, q.Hold.Timestamp)
 		a.Hold = &kv.HoldAnswer{Oldest: w.oldest}

@@ -51,8 +51,9 @@ type world struct {
 	// newest counts the reads of newest versions that were answered.
 	newest int
 	// held are the timestamps that clients wanted to hold; older ones than oldest are not.
-	held   []kv.Timestamp
-	oldest kv.Timestamp
+	held     []kv.Timestamp
+	releases int // of holds
+	oldest   kv.Timestamp
 }
 
 // fault is what goes wrong with one request.

@@ -27,9 +27,11 @@ type holds struct {
 	oracle *oracle
 	admin  *adminRequests
 
-	since   kv.Timestamp // start of this leadership, or the last forward step of cluster time
-	open    []hold       // ascending by request time and timestamp; a newer, lower hold replaces older ones
-	ceiling kv.Timestamp // highest upper bound for GC thresholds sent so far
+	since   kv.Timestamp         // start of this leadership, or the last forward step of cluster time
+	open    []hold               // without a holder; ascending by request time and timestamp
+	named   map[uint64]namedHold // by holder
+	paused  kv.Timestamp         // the ceiling does not rise until the limit has passed this
+	ceiling kv.Timestamp         // highest upper bound for GC thresholds sent so far
 	waiting []waitingHold
 }
 
@@ -40,12 +42,20 @@ type hold struct {
 	at   kv.Timestamp
 }
 
+// namedHold is the latest request of a holder. A release is kept with the timestamp 0, so that a delayed
+// renewal cannot undo it.
+type namedHold struct {
+	hold
+	sequence uint64
+}
+
 // waitingHold is a hold request that waits for the oracle's timestamp bound to be raised by a
 // command proposed after its arrival. Once applied, that command proves that this node was still
 // the leader when the request arrived.
 type waitingHold struct {
 	request *pendingRequest
 	above   kv.Timestamp // highest bound proposed before the request arrived
+	oldest  kv.Timestamp // above the request's timestamp if that was refused, otherwise 0
 }
 
 const (
@@ -55,6 +65,11 @@ const (
 	// holdSlack is the age up to which a snapshot needs no hold, because no version is collected
 	// sooner than that.
 	holdSlack = kv.RetentionMin
+	// holdersMax limits the holds that can be released. Further ones last for holdTTL.
+	holdersMax = 4096
+	// refusalPause covers a few renewals. A client without a holder may keep asking for timestamps that
+	// cannot be held, in place of its younger snapshots.
+	refusalPause = holdTTL / 10
 )
 
 // restart resets all expiry timers after cluster time has stepped to now. Clients had no time to
@@ -63,6 +78,10 @@ func (h *holds) restart(now kv.Timestamp) {
 	h.since = max(h.since, now)
 	for i := range h.open {
 		h.open[i].from = max(h.open[i].from, now)
+	}
+	for id, x := range h.named { // iteration order does not matter
+		x.from = max(x.from, now)
+		h.named[id] = x
 	}
 }
 
@@ -82,27 +101,35 @@ func (h *holds) add(from, at kv.Timestamp) {
 	h.open = append(h.open[:n], hold{from, at})
 }
 
-// lowest discards the holds that have expired at limit, and returns the lowest remaining timestamp,
-// or 0 if there is none.
-func (h *holds) lowest(limit kv.Timestamp) kv.Timestamp {
-	n := 0
-	for n < len(h.open) && addDuration(h.open[n].from, holdTTL) < limit {
-		n++
+// oldest discards the holds that have expired at limit, and returns the one with the lowest timestamp. It
+// is zero if there is none.
+func (h *holds) oldest(limit kv.Timestamp) (first hold) {
+	expired := func(x hold) bool { return addDuration(x.from, holdTTL) < limit }
+	if h.open = slices.DeleteFunc(h.open, expired); len(h.open) > 0 {
+		first = h.open[0]
 	}
-	h.open = append(h.open[:0], h.open[n:]...)
-	if len(h.open) == 0 {
-		return 0
+	for id, x := range h.named { // iteration order does not matter
+		switch {
+		case expired(x.hold):
+			delete(h.named, id)
+		case x.at == 0:
+		case first.at == 0 || x.at < first.at || x.at == first.at && x.from > first.from:
+			first = x.hold
+		}
 	}
-	return h.open[0].at
+	return first
 }
 
+// lowest returns the lowest timestamp that is held at limit, or 0.
+func (h *holds) lowest(limit kv.Timestamp) kv.Timestamp { return h.oldest(limit).at }
+
 // until returns the time at which the lowest hold expires unless it is renewed, or 0 if there is no
-// hold. It discards the holds that have expired at limit.
+// hold.
 func (h *holds) until(limit kv.Timestamp) kv.Timestamp {
-	if h.lowest(limit) == 0 {
-		return 0
+	if x := h.oldest(limit); x.at != 0 {
+		return addDuration(x.from, holdTTL)
 	}
-	return addDuration(h.open[0].from, holdTTL)
+	return 0
 }
 
 // advanceCeiling raises the ceiling, the upper bound for all GC thresholds, as far as the holds
@@ -113,13 +140,52 @@ func (h *holds) advanceCeiling() kv.Timestamp {
 	if limit == 0 || limit < addDuration(h.since, holdTTL) {
 		return 0
 	}
-	c := addDuration(limit, -holdSlack)
-	if at := h.lowest(limit); at != 0 {
-		stepped := (&kv.ClusterTime{Steps: h.state.time.steps}).SteppedSince(at)
-		c = min(c, max(at, addDuration(addDuration(limit, -stepped), -h.env.opts.HoldMax)))
+	c, at := addDuration(limit, -holdSlack), h.lowest(limit)
+	if limit <= h.paused && h.ceiling != 0 {
+		at = h.ceiling
+	}
+	if at != 0 {
+		c = min(c, max(at, h.ago(h.env.opts.HoldMax, at)))
 	}
 	h.ceiling = max(h.ceiling, c)
 	return h.ceiling
+}
+
+// ago returns the timestamp d before the limit, not counting the steps of cluster time since at.
+func (h *holds) ago(d time.Duration, at kv.Timestamp) kv.Timestamp {
+	stepped := (&kv.ClusterTime{Steps: h.state.time.steps}).SteppedSince(at)
+	return addDuration(addDuration(max(h.oracle.limit, h.since), -stepped), -d)
+}
+
+// tooLate reports whether a request asks for history that some keyspace may no longer retain, and that no
+// hold has protected so far. A new leader cannot tell that from its ceiling.
+func (h *holds) tooLate(r *kv.Hold) bool {
+	if r.Timestamp < h.ceiling {
+		return true
+	}
+	if !r.Late || r.Timestamp >= h.ago(holdSlack, r.Timestamp) {
+		return false
+	}
+	lowest := h.lowest(h.oracle.limit)
+	return lowest == 0 || r.Timestamp < lowest
+}
+
+// record stores a request, or only renews the client's other holds if the request is refused.
+func (h *holds) record(r *kv.Hold, refused bool) {
+	from := max(h.oracle.limit, h.since)
+	x, known := h.named[r.Holder]
+	switch {
+	case known && r.Sequence < x.sequence:
+	case known || r.Holder != 0 && len(h.named) < holdersMax:
+		if x.from, x.sequence = from, r.Sequence; !refused {
+			x.at = r.Timestamp
+		}
+		h.named[r.Holder] = x
+	case refused:
+		h.paused = addDuration(from, refusalPause)
+	case r.Timestamp != 0:
+		h.add(from, r.Timestamp)
+	}
 }
 
 // request accepts a hold, which takes effect immediately. The reply is delayed until this node has
@@ -128,6 +194,10 @@ func (h *holds) advanceCeiling() kv.Timestamp {
 func (h *holds) request(id RequestID, r *kv.Hold) {
 	o := h.oracle
 	switch {
+	case r.Timestamp == 0 && r.Holder != 0:
+		h.record(r, false)
+		h.env.sink.Reply(id, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
+		return
 	case r.Timestamp == 0:
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must specify the timestamp to keep readable"))
 		return
@@ -139,8 +209,12 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
 	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})
-	h.waiting = append(h.waiting, waitingHold{request: w, above: max(o.limit, o.asked)})
-	h.add(max(o.limit, h.since), max(r.Timestamp, h.ceiling))
+	waiting := waitingHold{request: w, above: max(o.limit, o.asked)}
+	if h.tooLate(r) {
+		waiting.oldest = r.Timestamp + 1
+	}
+	h.waiting = append(h.waiting, waiting)
+	h.record(r, waiting.oldest != 0)
 }
 
 // replyConfirmed replies to the hold requests that a newly applied bound extension of this term has
@@ -154,7 +228,7 @@ func (h *holds) replyConfirmed() {
 		case limit <= w.above:
 			kept = append(kept, w)
 		default:
-			h.admin.reply(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
+			h.admin.reply(w.request, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: max(h.ceiling, w.oldest)}}, nil)
 		}
 	}
 	clear(h.waiting[len(kept):])

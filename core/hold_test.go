@@ -152,6 +152,64 @@ func TestHoldsOfADeposedLeader(t *testing.T) {
 	h.m.Unlead()
 }
 
+// ask sends one hold request, and returns the oldest timestamp that can be held.
+func (h *holder) ask(r kv.Hold) kv.Timestamp {
+	id := h.admin(&kv.AdminRequest{Hold: &r})
+	h.live(2 * time.Second)
+	return h.replies[id].resp.Hold.Oldest
+}
+
+func TestHoldersReplaceAndRelease(t *testing.T) {
+	h := newHolder(t, Options{})
+	a, b, c := h.ago(3*time.Minute), h.ago(2*time.Minute), h.ago(time.Minute)
+	for i, step := range []struct {
+		kv.Hold
+		want kv.Timestamp
+	}{
+		{kv.Hold{Holder: 1, Sequence: 1, Timestamp: a}, a},
+		{kv.Hold{Holder: 2, Sequence: 1, Timestamp: c}, a},
+		{kv.Hold{Holder: 1, Sequence: 3, Timestamp: b}, b},
+		{kv.Hold{Holder: 1, Sequence: 2}, b}, // a delayed release
+		{kv.Hold{Holder: 1, Sequence: 4, Timestamp: h.ago(time.Hour)}, b},
+		{kv.Hold{Holder: 1, Sequence: 5}, c},
+		{kv.Hold{Holder: 1, Sequence: 3, Timestamp: b}, c}, // a delayed renewal
+	} {
+		if h.ask(step.Hold); h.m.status().Held != step.want {
+			t.Errorf("after step %d, %v is held; want %v", i, h.m.status().Held, step.want)
+		}
+	}
+	if h.live(holdTTL - time.Minute); h.m.status().Held != c {
+		t.Error("a silent holder has lost its hold early")
+	}
+	if h.live(2 * time.Minute); len(h.m.lead.holds.named) != 0 {
+		t.Errorf("holders stay for ever: %v", h.m.lead.holds.named)
+	}
+}
+
+// TestReadsOfThePastStopNoCollection has a job read the state of an hour ago every two minutes.
+func TestReadsOfThePastStopNoCollection(t *testing.T) {
+	for _, named := range []bool{false, true} {
+		h := newHolder(t, Options{})
+		if named {
+			h.elect() // a new leader has no ceiling to compare with
+			h.live(10 * time.Second)
+		}
+		for job := range uint64(5) {
+			r := kv.Hold{Timestamp: h.ago(time.Hour)}
+			if named {
+				r.Holder, r.Late = 1+job, true
+			}
+			if oldest := h.ask(r); oldest <= r.Timestamp {
+				t.Errorf("%+v is held", r)
+			}
+			h.live(2 * time.Minute)
+		}
+		if age := h.age(); age > holdSlack+5*time.Second {
+			t.Errorf("named %v: the ceiling is %v behind", named, age)
+		}
+	}
+}
+
 func TestHoldsAreFew(t *testing.T) {
 	var h holds
 	for i := range 100_000 {

@@ -89,7 +89,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.holds = holds{
 		env: &l.env, state: s, oracle: l.oracle, admin: &l.admin,
-		since: s.bound,
+		since: s.bound, named: map[uint64]namedHold{},
 	}
 	l.reports = reports{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,

@@ -164,6 +164,11 @@ func (c collector) cluster(r *running, out scrape) {
 	if t := a.Status.Time; t != nil {
 		out.gauge("kvd_cluster_time_offset_seconds", "How far cluster time is ahead of the majority of the wall clocks; negative if it is behind. Reported only by the core's leader.", t.Offset.Seconds())
 	}
+	var held int64
+	if s := a.Status; s.Held != 0 && s.Time != nil {
+		held = max(s.Time.Now.UnixMillis()-s.Held.UnixMillis(), 0)
+	}
+	out.gauge("kvd_hold_age_seconds", "Age of the oldest timestamp that a snapshot, watch or backup protects from garbage collection. Reported only by the core's leader.", float64(held)/1000)
 	if b := a.Status.Backup; b != nil {
 		if all := a.Status.ContinuousBackups; len(all) > 0 {
 			b = &all[0]

@@ -46,7 +46,14 @@ type SetKeyspace struct {
 // Hold requests a GC hold: for a limited time, no partition garbage-collects the versions that a
 // read at Timestamp needs. A client with a long-lived snapshot renews the hold periodically
 // (docs/adr/0015).
-type Hold struct{ Timestamp Timestamp }
+type Hold struct {
+	Timestamp Timestamp
+	// Holder, if set, is a random ID. The request then replaces the holder's request with a lower Sequence,
+	// and a Timestamp of 0 releases it. Leaders before release 0.5.0 ignore this and the next fields.
+	Holder, Sequence uint64
+	// Late is set if Timestamp was already older than RetentionMin when the client began to need it.
+	Late bool
+}
 
 // HoldAnswer is the response to a Hold. All timestamps from Oldest on are protected. The requested
 // timestamp is therefore protected unless it is older than Oldest.

@@ -75,7 +75,7 @@ func (svc *adminService) SetReplicas(ctx context.Context, m *kvpb.SetReplicasReq
 
 // Hold implements kvpb.AdminServer.
 func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.HoldResponse, error) {
-	q := &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp())}}
+	q := &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp()), Holder: m.GetHolder(), Sequence: m.GetSequence(), Late: m.GetLate()}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.HoldAnswer { return r.Hold }, func(a *kv.HoldAnswer) *kvpb.HoldResponse {
 		return &kvpb.HoldResponse{Oldest: uint64(a.Oldest)}
 	}))

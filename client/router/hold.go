@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -19,6 +20,8 @@ const (
 	holdCheckEvery = time.Second
 	// holdRenewTimeout limits one renewal. After a timeout, the renewal is retried at another node.
 	holdRenewTimeout = 5 * time.Second
+	// holdReleaseTimeout is how long Close waits for a release. Without one, the hold only lasts longer.
+	holdReleaseTimeout = 500 * time.Millisecond
 )
 
 // Hold protects a timestamp that is read repeatedly from garbage collection, until Release is
@@ -28,6 +31,7 @@ type Hold struct {
 	at     kv.Timestamp
 	since  time.Time
 	lost   bool // the cluster can no longer hold this timestamp
+	late   bool // see kv.Hold.Late
 }
 
 // openHolds is the set of unreleased holds. It reports the oldest one to the core.
@@ -39,6 +43,10 @@ type openHolds struct {
 	timer *time.Timer
 	armed bool
 	asked renewal
+
+	holder, sequence uint64       // see kv.Hold; holder is 0 while the core has no hold to release
+	held             kv.Timestamp // as last acknowledged; 0 if none is
+	oldest           kv.Timestamp // the core has refused timestamps below this one
 }
 
 // renewal describes the most recent hold request to the core.
@@ -54,9 +62,12 @@ type renewal struct {
 // Hold does not block.
 func (r *Router) Hold(at kv.Timestamp) *Hold {
 	h := &Hold{router: r, at: at, since: time.Now()}
+	observed, _ := r.Observed()
 	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	h.late = observed.UnixMillis()-at.UnixMillis() > kv.RetentionMin.Milliseconds()
+	h.lost = at < x.oldest
 	if x.open == nil {
 		x.open = map[*Hold]struct{}{}
 	}
@@ -76,6 +87,19 @@ func (h *Hold) Release() {
 	delete(x.open, h)
 }
 
+// Abandon is like Release, but the cluster keeps the hold for as long as that of a silent client. Another
+// process can then resume the work.
+func (h *Hold) Abandon() {
+	if h == nil {
+		return
+	}
+	x := &h.router.holds
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	delete(x.open, h)
+	x.holder = 0
+}
+
 // Holds returns the number of open holds.
 func (r *Router) Holds() int {
 	r.holds.mu.Lock()
@@ -86,7 +110,7 @@ func (r *Router) Holds() int {
 // arm schedules the next check. x.mu must be held.
 func (x *openHolds) arm() {
 	switch {
-	case x.armed || len(x.open) == 0 || x.router.stop.Err() != nil:
+	case x.armed || len(x.open) == 0 && x.holder == 0 || x.router.stop.Err() != nil:
 		return
 	case x.timer == nil:
 		x.timer = time.AfterFunc(holdCheckEvery, x.check)
@@ -96,17 +120,18 @@ func (x *openHolds) arm() {
 	x.armed = true
 }
 
-// check renews the hold on the oldest timestamp if a renewal is due.
+// check renews the hold on the oldest timestamp if a renewal is due, or releases it.
 func (x *openHolds) check() {
 	r := x.router
 	observed, _ := r.Observed()
 	now := time.Now()
 	x.mu.Lock()
 	x.armed = false
-	at := x.lowest(now, observed)
-	due := at != 0 && x.due(at, now, observed)
+	q := x.lowest(now, observed)
+	due := (q.Timestamp != 0 || x.holder != 0) && x.due(q.Timestamp, now, observed)
 	if due {
-		x.asked = renewal{inFlight: true, at: at, when: now, observed: observed}
+		x.asked = renewal{inFlight: true, at: q.Timestamp, when: now, observed: observed}
+		x.number(&q)
 	}
 	x.arm()
 	x.mu.Unlock()
@@ -116,36 +141,49 @@ func (x *openHolds) check() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.closed {
-		r.running.Go(func() { x.renew(at) })
+		r.running.Go(func() { x.send(q, holdRenewTimeout) })
 	}
 }
 
-// lowest returns the oldest timestamp that must be reported, or 0 if there is none. x.mu must be
-// held.
-func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (at kv.Timestamp) {
+// lowest returns the request for the oldest timestamp that must be reported. That is 0 if there is none.
+// x.mu must be held.
+func (x *openHolds) lowest(now time.Time, observed kv.Timestamp) (q kv.Hold) {
 	for h := range x.open {
 		old := now.Sub(h.since) >= HoldAfter || observed.UnixMillis()-h.at.UnixMillis() >= HoldAge.Milliseconds()
-		if old && !h.lost && (at == 0 || h.at < at) {
-			at = h.at
+		if old && !h.lost && (q.Timestamp == 0 || h.at < q.Timestamp) {
+			// A feed that is behind replaces its hold as it advances.
+			q = kv.Hold{Timestamp: h.at, Late: h.late && (x.held == 0 || h.at < x.held)}
 		}
 	}
-	return at
+	return q
+}
+
+// number gives a request its holder and sequence. A release is sent only once. x.mu must be held.
+func (x *openHolds) number(q *kv.Hold) {
+	if x.sequence++; x.holder == 0 {
+		x.holder = rand.Uint64()
+	}
+	if q.Holder, q.Sequence = x.holder, x.sequence; q.Timestamp == 0 {
+		x.holder, x.held = 0, 0
+	}
 }
 
 // due reports whether a renewal should be sent now. x.mu must be held.
 func (x *openHolds) due(at kv.Timestamp, now time.Time, observed kv.Timestamp) bool {
 	a := &x.asked
 	return !a.inFlight &&
-		(at < a.at || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
+		(at < a.at || a.at == 0 || now.Sub(a.when) >= HoldEvery || observed.UnixMillis()-a.observed.UnixMillis() >= HoldAge.Milliseconds())
 }
 
-// renew sends the hold to the core. A failed renewal is retried by the next check.
-func (x *openHolds) renew(at kv.Timestamp) {
-	r := x.router
-	ctx, cancel := context.WithTimeout(r.stop, holdRenewTimeout)
+// send sends a request to the core. A failed renewal is retried by the next check.
+func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
+	r, at := x.router, q.Timestamp
+	ctx, cancel := context.WithTimeout(r.stop, timeout)
 	defer cancel()
-	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})
-	r.ReportRetry("protecting open snapshots from garbage collection", err)
+	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &q})
+	if at != 0 { // a leader before release 0.5.0 rejects a release
+		r.ReportRetry("protecting open snapshots from garbage collection", err)
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.asked.inFlight = false
@@ -157,9 +195,26 @@ func (x *openHolds) renew(at kv.Timestamp) {
 	case err != nil || a.Hold == nil:
 		x.asked.when = time.Time{}
 	default:
+		if x.oldest = a.Hold.Oldest; at >= x.oldest {
+			x.held = at
+		}
 		for h := range x.open {
 			h.lost = h.lost || h.at < a.Hold.Oldest
 		}
+	}
+}
+
+// release tells the core if all holds have ended since the last check, which a short-lived process does
+// not wait for.
+func (x *openHolds) release() {
+	var q kv.Hold
+	x.mu.Lock()
+	if x.holder != 0 && len(x.open) == 0 {
+		x.number(&q)
+	}
+	x.mu.Unlock()
+	if q.Holder != 0 {
+		x.send(q, holdReleaseTimeout)
 	}
 }
 

@@ -173,6 +173,7 @@ func New(c Config) *Router {
 
 // Close fails all calls in flight and waits for the router's goroutines to exit.
 func (r *Router) Close() error {
+	r.holds.release()
 	r.shutDown()
 	r.running.Wait()
 	return nil

@@ -2697,8 +2697,14 @@ func (x *SetReplicasRequest) GetReplicas() int64 {
 }
 
 type HoldRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Timestamp uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
+	// An optional random ID. The request then replaces the holder's request with a lower sequence, and a
+	// timestamp of 0 releases it. Otherwise a hold ends five minutes after its request.
+	Holder   uint64 `protobuf:"fixed64,2,opt,name=holder,proto3" json:"holder,omitempty"`
+	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// The timestamp was already ten minutes old when the client began to need it.
+	Late          bool `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2738,6 +2744,27 @@ func (x *HoldRequest) GetTimestamp() uint64 {
 		return x.Timestamp
 	}
 	return 0
+}
+
+func (x *HoldRequest) GetHolder() uint64 {
+	if x != nil {
+		return x.Holder
+	}
+	return 0
+}
+
+func (x *HoldRequest) GetSequence() uint64 {
+	if x != nil {
+		return x.Sequence
+	}
+	return 0
+}
+
+func (x *HoldRequest) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
 }
 
 type HoldResponse struct {
@@ -7617,9 +7644,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x13SetKeyspaceResponse\"D\n" +
 	"\x12SetReplicasRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\breplicas\x18\x02 \x01(\x03R\breplicas\"+\n" +
+	"\breplicas\x18\x02 \x01(\x03R\breplicas\"s\n" +
 	"\vHoldRequest\x12\x1c\n" +
-	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"&\n" +
+	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x16\n" +
+	"\x06holder\x18\x02 \x01(\x06R\x06holder\x12\x1a\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
+	"\x04late\x18\x04 \x01(\bR\x04late\"&\n" +
 	"\fHoldResponse\x12\x16\n" +
 	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"o\n" +
 	"\x0fTopologyRequest\x12\x1a\n" +

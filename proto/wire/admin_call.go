@@ -37,7 +37,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.Hold != nil:
-		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp)}, opts...)
+		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp), Holder: q.Hold.Holder, Sequence: q.Hold.Sequence, Late: q.Hold.Late}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
 		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail, Time: q.Topology.Time}, opts...)

@@ -88,7 +88,7 @@ func Follow(ctx context.Context, r *router.Router, dest string, s Schedule, o Op
 	})
 	stop(f.sessions(running))
 	background.Wait()
-	f.hold.Release()
+	f.hold.Abandon() // for the next follower
 	if err := context.Cause(running); !errors.Is(err, errStopped) {
 		return err
 	}

@@ -96,8 +96,14 @@ func (t *taker) openBase(ctx context.Context) error {
 }
 
 // save carries out a plan.
-func (t *taker) save(ctx context.Context, m *manifest) error {
-	defer t.router.Hold(m.Timestamp).Release()
+func (t *taker) save(ctx context.Context, m *manifest) (failure error) {
+	hold := t.router.Hold(m.Timestamp)
+	defer func() {
+		if failure != nil { // the backup may be resumed
+			hold.Abandon()
+		}
+		hold.Release()
+	}()
 	m.verify = func(ctx context.Context) error {
 		_, err := t.locate(ctx, 0, t.continues, m.moment())
 		return err
