@@ -1,8 +1,11 @@
 package expiry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -64,6 +67,57 @@ func (c cluster) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 		call.Release()
 	}
 	return errs
+}
+
+// versionsTimeout keeps an unavailable partition from delaying the others for long.
+const versionsTimeout = 5 * time.Second
+
+// Versions implements sweep.VersionedCluster. It scans each key, because only a scan can omit values.
+func (c cluster) Versions(keys []kv.Key) (all []kv.Timestamp, first *kv.Error) {
+	const inFlightMax = 64
+	for part := range slices.Chunk(keys, inFlightMax) {
+		ctx, cancel := context.WithTimeout(c.ctx, versionsTimeout)
+		calls := make([]*router.ClientCall, len(part))
+		for i, k := range part {
+			calls[i] = c.options.Router.NewCall()
+			calls[i].Op = session.Op{Key: k, Request: kv.Request{Scan: &kv.Scan{Span: kv.Span{Start: k, End: k.Next()}, KeysOnly: true, Keys: 1}}}
+			calls[i].Start(ctx)
+		}
+		for _, call := range calls {
+			switch a, err := call.Finish(ctx); {
+			case err != nil:
+				first = cmp.Or(first, err)
+			case len(a.Rows) > 0 && a.Rows[0].Version != 0:
+				all = append(all, a.Rows[0].Version)
+			case len(a.Rows) > 0 || len(a.Resume) > 0:
+				first = kv.Errorf(kv.Unavailable, "a scan of one key was incomplete; try again")
+			default:
+				all = append(all, 0)
+			}
+			call.Release()
+		}
+		if cancel(); first != nil {
+			return nil, first
+		}
+	}
+	return all, nil
+}
+
+// countingStore counts the new entries that an update of the locators reads.
+type countingStore struct {
+	lifetime.Store
+	added *atomic.Int64
+}
+
+// Changes implements locator.Reader.
+func (s countingStore) Changes(spans []kv.Span, f kv.Feed, upTo kv.Timestamp) ([]kv.Changed, kv.Timestamp, *kv.Error) {
+	changes, complete, err := s.Store.Changes(spans, f, upTo)
+	for i := range changes {
+		if !changes[i].Deleted {
+			s.added.Add(1)
+		}
+	}
+	return changes, complete, err
 }
 
 // Partition returns the partition that contains k according to the router's map, or 0 if it is

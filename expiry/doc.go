@@ -20,10 +20,10 @@
 //   - A key that has been rewritten, by any kind of write, is not deleted.
 //   - A key that is written just as its lease ends is deleted soon afterwards, because the sweeper
 //     searches twice for the keys of an ended lease.
-//   - An entry is deleted after its key. A sweeper can therefore stop at any point, and several can
+//   - An entry outlives its version. A sweeper can therefore stop at any point, and several can
 //     sweep the same shard.
-//   - At most one page of entries per shard is in memory, and entries that are not due are not
-//     read.
+//   - A sweep reads only the entries that are due, a page at a time. A sweep.Pruner deletes the others
+//     once they are void, so the index follows the number of expiring keys.
 //
 // Deleted entries remain in the engine as tombstones until they are garbage-collected. To avoid
 // scanning them, a sweep starts shortly before the position where the previous one ended. An

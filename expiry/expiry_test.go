@@ -72,7 +72,7 @@ func TestExpiry(t *testing.T) {
 	late(t, c, "l/late")
 	t.Run("model", func(t *testing.T) { testModel(t, cluster, c) })
 	gone(t, c, "l/late")
-	eventually(t, "the entries that were due are gone", func() bool { return indexHolds(t, c, 1) }) // that of l/b, which is void
+	eventually(t, "the entries that were due or void are gone", func() bool { return indexHolds(t, c, 0) })
 	t.Run("lost", func(t *testing.T) { testLost(t, cluster, c) })
 	t.Run("jump", func(t *testing.T) { // the client takes the time for an hour earlier than it is
 		put(t, c, "jump", "1", client.WithTTL(time.Millisecond))

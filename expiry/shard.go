@@ -7,7 +7,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/ttl/lifetime"
+	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -20,7 +23,13 @@ type shard struct {
 	lastErrorKind kv.Kind // kind of the last sweep's error, or 0
 	log           hclog.Logger
 
-	locating atomic.Bool // an update of the locators is running
+	// swept is the kv.Timestamp before which all keys have expired; 0 if this node does not lead the shard.
+	swept atomic.Uint64
+
+	locating sync.Mutex   // held during an update of the locators
+	added    atomic.Int64 // new entries that those updates have seen, and the pruner has not
+	pruning  sync.Mutex   // guards pruner
+	pruner   sweep.Pruner
 
 	mu    sync.Mutex
 	ended sweep.Ended // leases that have ended since the last sweep started
@@ -38,6 +47,7 @@ func (x *shard) forget() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.ended.Forget()
+	x.swept.Store(0)
 }
 
 func (x *shard) take() sweep.Ended {
@@ -50,9 +60,31 @@ func (x *shard) take() sweep.Ended {
 
 // sweep processes all entries that are due, and logs a failure.
 func (x *shard) sweep(ctx context.Context, c cluster, index kv.Keyspace) {
+	x.swept.CompareAndSwap(0, uint64(c.Times().Present))
 	err := x.Sweep(c, index, x.take())
+	if err == nil {
+		x.swept.Store(uint64(x.Swept()))
+	}
 	if ctx.Err() == nil {
 		x.report(err)
+	}
+}
+
+// locate updates the shard's locators, unless an update is running. It is independent of the sweeps,
+// because the first update of a large shard takes long.
+func (x *shard) locate(c cluster, index kv.Keyspace) {
+	if r := c.options.Router; router.LocalVersion(r) >= kv.VersionLifetimes && x.locating.TryLock() {
+		defer x.locating.Unlock()
+		store := countingStore{lifetime.Store{Router: r, Context: c.ctx}, &x.added}
+		r.ReportRetry("updating the locators of expiring keys", locator.Update(store, index, x.No))
+	}
+}
+
+// prune deletes void entries, unless an earlier call still does so.
+func (x *shard) prune(c cluster, index kv.Keyspace) {
+	if x.pruning.TryLock() {
+		defer x.pruning.Unlock()
+		c.options.Router.ReportRetry("pruning the index of expiring keys", x.pruner.Prune(c, index, x.No, int(x.added.Swap(0))))
 	}
 }
 

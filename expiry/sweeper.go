@@ -9,8 +9,6 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
-	"github.com/kvd-db/kvd/internal/ttl/lifetime"
-	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -78,12 +76,19 @@ func (s *Sweeper) run(ctx context.Context) {
 			led = nil
 			if index = s.index(ctx); index.ID != 0 {
 				led = s.led(index)
+			} else {
+				for i := range s.shards {
+					s.shards[i].swept.Store(0)
+				}
 			}
 			if len(led) > 0 {
 				ended := s.leases.Follow(cluster{s, ctx})
 				for _, x := range led {
 					x.addEnded(ended)
-					s.locate(ctx, x, index)
+					s.running.Go(func() {
+						x.locate(cluster{s, ctx}, index)
+						x.prune(cluster{s, ctx}, index)
+					})
 				}
 			}
 		}
@@ -98,19 +103,6 @@ func (s *Sweeper) run(ctx context.Context) {
 			}
 		}
 	}
-}
-
-// locate starts an update of a shard's locators, unless one is running. It is independent of the
-// sweeps, because the first update of a large shard takes long.
-func (s *Sweeper) locate(ctx context.Context, x *shard, index kv.Keyspace) {
-	r := s.options.Router
-	if router.LocalVersion(r) < kv.VersionLifetimes || !x.locating.CompareAndSwap(false, true) {
-		return
-	}
-	s.running.Go(func() {
-		defer x.locating.Store(false)
-		r.ReportRetry("updating the locators of expiring keys", locator.Update(lifetime.Store{Router: r, Context: ctx}, index, x.No))
-	})
 }
 
 // led returns the shards that this node leads. It marks the other shards, so that all their leases

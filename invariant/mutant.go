@@ -290,6 +290,7 @@ const (
 	MisfiledStays    Mutant = "MisfiledStays"    // a client does not correct expiry index entries that it wrote with a wrong due time
 	MarkIgnored      Mutant = "MarkIgnored"      // a lookup trusts the locators of a shard whose mark has not passed the version
 	MovedUnlocated   Mutant = "MovedUnlocated"   // an entry that moves within the expiry index loses its locator
+	NewestPruned     Mutant = "NewestPruned"     // the expiry index entry of a key's current version is pruned
 )
 
 // Mutants of change feeds (rules W).

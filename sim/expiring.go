@@ -338,6 +338,7 @@ func expiringMutants() []MutantCase {
 		{Mutant: invariant.LeaseUnasked, Scenarios: both, Seeds: 5},
 		{Mutant: invariant.MisfiledStays, Scenarios: both, Seeds: 20},
 		{Mutant: invariant.MarkIgnored, Scenarios: []string{"expiring-found"}, Seeds: 5},
+		{Mutant: invariant.NewestPruned, Scenarios: []string{"expiring-found"}, Seeds: 5},
 		{Mutant: invariant.MovedUnlocated, Scenarios: []string{"expiring-found"}, Seeds: 20},
 	}
 }

@@ -29,8 +29,9 @@ type sweeper struct {
 
 type sweptShard struct {
 	sweep.Shard
-	busy  bool
-	ended sweep.Ended // leases that have ended since the last sweep began
+	pruner sweep.Pruner
+	busy   bool
+	ended  sweep.Ended // leases that have ended since the last sweep began
 }
 
 // startSweeper starts the sweeper of a process, if there is an index.
@@ -46,6 +47,7 @@ func (p *process) startSweeper() {
 	if p.w.cfg.Locators {
 		p.run(x.updateLocators)
 		p.run(x.findLifetimes)
+		p.run(x.prune)
 	}
 }
 
@@ -87,6 +89,23 @@ func (x *sweeper) sweep(t *script, s *sweptShard) {
 	}
 	s.busy = false
 }
+
+// prune keeps pruning the shards that the node may lead.
+func (x *sweeper) prune(t *script) {
+	for w := x.p.w; t.sleep(w.upTo(s)) && !w.phase.swept; {
+		for _, shard := range x.led() {
+			if shard.pruner.Prune(early{sweeps{x, t}}, w.spaces.expiry, shard.No, 100) == nil {
+				w.hist.counts["shards pruned"]++
+			}
+		}
+	}
+}
+
+// early hides the present from a pruner, which would leave the simulator's short TTLs to the sweep.
+type early struct{ sweeps }
+
+// Times implements sweep.Cluster.
+func (x early) Times() sweep.Times { return sweep.Times{Clock: x.sweeps.Times().Clock} }
 
 // led returns the shards that the node leads. It occasionally adds other shards, because two nodes
 // may both believe that they lead.
@@ -178,6 +197,21 @@ func (x sweeps) Commit(all [][]kv.Write, within time.Duration) []*kv.Error {
 		}
 	})
 	return errs
+}
+
+// Versions implements sweep.VersionedCluster.
+func (x sweeps) Versions(keys []kv.Key) ([]kv.Timestamp, *kv.Error) {
+	all := make([]kv.Timestamp, len(keys))
+	for i, k := range keys {
+		r, err := x.ask(k, kv.Request{Scan: &kv.Scan{Span: kv.Span{Start: k, End: k.Next()}, KeysOnly: true, Keys: 1}})
+		if err != nil {
+			return nil, err
+		}
+		if len(r.Rows) > 0 {
+			all[i] = r.Rows[0].Version
+		}
+	}
+	return all, nil
 }
 
 // Partition implements sweep.Cluster.

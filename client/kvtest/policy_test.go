@@ -49,8 +49,8 @@ func TestExpiryEntriesCountAgainstTheQuota(t *testing.T) {
 	defer cancel()
 	succeed(t, c.Admin().CreateKeyspace(ctx, "other", client.ByRange()))
 	const writes, keyBytes = 50, 1000 // each write leaves a version and an entry, and both have the key
-	for range writes {
-		_, err := c.Put(ctx, make([]byte, keyBytes), nil, client.WithTTL(time.Hour))
+	for i := range byte(writes) {
+		_, err := c.Put(ctx, append(make([]byte, keyBytes), i), nil, client.WithTTL(time.Hour))
 		succeed(t, err)
 	}
 	succeed(t, c.Admin().SetQuota(ctx, "default", 1<<30), c.Admin().SetQuota(ctx, "other", 1<<30))

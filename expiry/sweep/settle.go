@@ -99,8 +99,9 @@ func (s *sweep) clock(entries []kv.Expiry) (*kv.ClusterTime, *kv.Error) {
 
 // remove deletes each entry's key if it still has the entry's version, and returns the entries that
 // are no longer needed. It deletes all keys of a partition in one commit. If any key has changed,
-// that commit has no effect, and remove retries each half of it separately.
+// that commit has no effect, and remove retries it without that key.
 func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
+	s.known = nil // the list must be newer than the entries
 	groups, done := s.group(due)
 	for len(groups) > 0 {
 		n := min(len(groups), commitsMax)
@@ -115,8 +116,8 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 				done = append(done, g.entries...)
 				s.cluster.Removed(g.entries, now)
 			case err.Kind == kv.Expectation && len(g.entries) > 1:
-				half := len(g.entries) / 2
-				groups = append(groups, group{g.location, g.entries[:half]}, group{g.location, g.entries[half:]})
+				retry, void := s.narrow(g)
+				groups, done = append(groups, retry...), append(done, void...)
 			case err.Kind == kv.Expectation: // the key was rewritten or deleted
 				done = append(done, g.entries...)
 			default:
@@ -131,6 +132,22 @@ func (s *sweep) remove(due []kv.Expiry, now kv.Timestamp) (done []kv.Expiry) {
 		})
 	}
 	return done
+}
+
+// narrow returns smaller groups to retry after a commit has found a changed key, and the entries that are
+// void. If the versions cannot be read, the groups are the two halves.
+func (s *sweep) narrow(g group) (retry []group, void []kv.Expiry) {
+	var valid []kv.Expiry
+	if c, ok := s.cluster.(VersionedCluster); ok {
+		valid, void, _ = compare(c, g.entries)
+	}
+	switch half := len(g.entries) / 2; {
+	case len(void) == 0:
+		retry = []group{{g.location, g.entries[:half]}, {g.location, g.entries[half:]}}
+	case len(valid) > 0:
+		retry = []group{{g.location, valid}}
+	}
+	return retry, void
 }
 
 // postpone leaves the entries for the next sweep, and makes this sweep skip their partition from

@@ -55,6 +55,9 @@ func (x *Shard) Sweep(c Cluster, index kv.Keyspace, ended Ended) *kv.Error {
 	return nil
 }
 
+// Swept returns the due time before which the last complete sweep has processed all entries, or 0.
+func (x *Shard) Swept() kv.Timestamp { return x.low }
+
 // subtract returns the timestamp d before t, or 0 if that would underflow.
 func subtract(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return t - min(t, kv.MakeTimestamp(d.Milliseconds(), 0))
@@ -68,6 +71,7 @@ type sweep struct {
 	low     kv.Timestamp           // earliest due time among the entries left for a later sweep
 	failed  map[location]bool      // partitions whose keys cannot be deleted now
 	known   map[kv.KeyspaceID]bool // all existing keyspaces; nil until loaded
+	quiet   bool                   // undecodable entries are not reported
 }
 
 // all processes all index entries from start up to end.
@@ -109,7 +113,7 @@ func (s *sweep) page(start, end []byte, limit int) (entries []kv.Expiry, next []
 
 // skip reports an undecodable entry, unless it was already reported or unreadableMax is reached.
 func (s *sweep) skip(key []byte, why *kv.Error) {
-	if s.unreadable[string(key)] || len(s.unreadable) >= unreadableMax {
+	if s.quiet || s.unreadable[string(key)] || len(s.unreadable) >= unreadableMax {
 		return
 	}
 	if s.unreadable == nil {

@@ -71,6 +71,7 @@ func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) e
 	}
 	n.sweeper = expiry.Start(expiry.Options{Router: n.Server.Router(), Node: n.Host.Info().ID, Log: n.log.Named("expiry")})
 	n.Host.AddMetrics(n.sweeper.Metrics())
+	n.Host.AddCheck(n.sweeper.Problems)
 	return nil
 }
 

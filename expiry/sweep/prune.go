@@ -1,0 +1,135 @@
+package sweep
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// VersionedCluster is a Cluster that can read the versions of keys without their values.
+type VersionedCluster interface {
+	Cluster
+	// Versions returns the current version of each key, which is 0 if the key is absent.
+	Versions(keys []kv.Key) ([]kv.Timestamp, *kv.Error)
+}
+
+const (
+	// pruneEntries is how many entries a Pruner examines without a reason: every pruneIdleEvery, and at
+	// every call until it has seen the whole shard.
+	pruneEntries   = 64
+	pruneIdleEvery = 10 * time.Second
+	// pruneReward is how many further entries it examines for each that it deletes. It thus keeps going
+	// while a quarter of them are void.
+	pruneReward = 4
+	// pruneAhead leaves the entries that are nearly due to the sweep.
+	pruneAhead = 10 * time.Second
+	// droppedAfter is the age from which an entry may be pruned because its keyspace is unknown. A former
+	// leader of the core may not know a new keyspace.
+	droppedAfter = 10 * time.Second
+)
+
+// Pruner deletes the void entries of one shard before they are due (rule T12). An entry is void once its
+// key has been written again or its keyspace is gone. The Pruner goes around the shard, at a speed that
+// follows the new entries and the void ones that it finds.
+type Pruner struct {
+	next   []byte // the index key at which to continue; nil at the start of a lap
+	credit int    // entries to examine
+	lapped bool
+	idleAt kv.Instant
+}
+
+// Prune continues for at most the rest of a lap. added is the number of entries that were written to the
+// shard since the last call.
+func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added int) *kv.Error {
+	t := c.Times()
+	if p.credit += added; !p.lapped || t.Clock >= p.idleAt {
+		p.credit, p.idleAt = p.credit+pruneEntries, t.Clock.Add(pruneIdleEvery)
+	}
+	s := &sweep{Shard: &Shard{No: no}, cluster: c, index: index, failed: map[location]bool{}, quiet: true}
+	timed := kv.ExpiryDue(no, 0)
+	for p.credit >= pruneEntries {
+		if p.next == nil {
+			p.next = kv.ExpiryLease(no, 0)
+		}
+		end, after := kv.ExpiryDue(no, kv.ExpiryDueReserved), []byte(nil)
+		if slices.Compare(p.next, timed) < 0 {
+			end, after = timed, kv.ExpiryDue(no, t.Present+kv.MakeTimestamp(pruneAhead.Milliseconds(), 0))
+		}
+		entries, next, err := s.page(p.next, end, min(p.credit, pageEntries))
+		if err != nil {
+			return err
+		}
+		deleted, err := s.prune(c, entries)
+		if err != nil {
+			return err
+		}
+		if p.credit, p.next = p.credit-len(entries)+pruneReward*deleted, next; next == nil {
+			p.next = after
+		}
+		if p.next == nil {
+			p.credit, p.lapped = 0, true
+		}
+	}
+	return nil
+}
+
+// prune deletes those of the entries that are void, and returns their number. It skips the partitions
+// that do not respond.
+func (s *sweep) prune(c VersionedCluster, entries []kv.Expiry) (int, *kv.Error) {
+	s.known = nil // the list must be newer than the entries
+	var order []location
+	groups := map[location][]kv.Expiry{}
+	for _, e := range entries {
+		at := s.location(e.Key)
+		if groups[at] = append(groups[at], e); len(groups[at]) == 1 {
+			order = append(order, at)
+		}
+	}
+	var writes []kv.Write
+	for _, at := range order {
+		var void []kv.Expiry
+		if at.partition != 0 && !s.failed[at] {
+			var err *kv.Error
+			_, void, err = compare(c, groups[at])
+			s.failed[at] = err != nil
+		}
+		if s.failed[at] && s.known == nil {
+			s.loadKeyspaces()
+		}
+		if s.dropped(at.keyspace) {
+			void = slices.DeleteFunc(groups[at], func(e kv.Expiry) bool { return e.Version > subtract(c.Times().Observed, droppedAfter) })
+		}
+		for i := range void {
+			writes = append(writes, s.drop(&void[i]))
+		}
+	}
+	if len(writes) == 0 {
+		return 0, nil
+	}
+	return len(writes), c.Commit([][]kv.Write{writes}, commitTimeout)[0]
+}
+
+// compare divides entries by whether their keys still have their versions. An entry commits together with
+// its key, so a later read that finds another version proves it void for ever.
+func compare(c VersionedCluster, entries []kv.Expiry) (valid, void []kv.Expiry, _ *kv.Error) {
+	var keys []kv.Key
+	position := map[string]int{}
+	for _, e := range entries {
+		if _, ok := position[string(e.Key)]; !ok {
+			position[string(e.Key)], keys = len(keys), append(keys, e.Key)
+		}
+	}
+	versions, err := c.Versions(keys)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, e := range entries {
+		if versions[position[string(e.Key)]] == e.Version {
+			valid = append(valid, e)
+		} else {
+			void = append(void, e)
+		}
+	}
+	return valid, void, nil
+}
