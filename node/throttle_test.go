@@ -1,0 +1,75 @@
+package node
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
+	"github.com/kvd-db/kvd/replication"
+)
+
+// TestPressureOfAQuorum shows rule S21: one follower's engine slows down nobody.
+func TestPressureOfAQuorum(t *testing.T) {
+	w := newLittered(t, 0)
+	w.run(2 * time.Second)
+	leader, _ := w.leads(w.parts[0])
+	n := w.nodes[leader]
+	for engines, want := range map[[3]int]int{{0, 0, 7}: 0, {0, 2, 7}: 2, {3, 0, 0}: 3, {}: 0} {
+		for i, pressure := range engines {
+			w.nodes[(leader+i)%3].EnginePressure(w.now, pressure)
+		}
+		w.run(time.Second)
+		if got := n.requests.throttle.pressure(n.loop.replicas[w.parts[0]]); got != want {
+			t.Errorf("the leader's and the followers' engines at %v give the pressure %d, want %d", engines, got, want)
+		}
+	}
+}
+
+// TestThrottleKeepsItsRate has writers repeat a write as soon as it is let through, in simulated time.
+func TestThrottleKeepsItsRate(t *testing.T) {
+	for _, c := range []struct{ pressure, writers, bytes int }{{7, 64, 200}, {5, 1000, 200}, {3, 8, 1 << 20}, {7, 1, 100 << 10}} {
+		l, r := &loop{}, &replica{leadership: leadership{rebuilding: rebuilding{pressure: c.pressure}}}
+		x := throttle{loop: l, space: &space{retention: &retention{}}}
+		put := &kv.Request{Commit: &kv.Commit{Writes: []kv.Write{{Kind: kv.WritePut, Key: kv.MakeKey(1, nil), Value: make([]byte, c.bytes)}}}}
+		writes := 0
+		for ; l.now < kv.Instant(20*time.Second); l.now = l.now.Add(tickEvery) {
+			x.waiting = slices.DeleteFunc(x.waiting, func(w delayedWrite) bool { return w.until <= l.now })
+			for ; len(x.waiting) < c.writers; writes++ {
+				x.delay(r, 1, put)
+			}
+		}
+		if share := float64(writes*(c.bytes+throttleKeyBytes)) / 20 / float64(int(throttleBytes)>>c.pressure); share < 0.9 || share > 1.2 {
+			t.Errorf("%+v: the writers get %.2f of the rate", c, share)
+		}
+		for _, lease := range []*kv.LeaseRequest{{Renew: []kv.LeaseID{1}}, {Grant: &kv.LeaseGrant{}}} {
+			if x.delay(r, 2, &kv.Request{Revised: &kv.Revised{Lease: lease}}) {
+				t.Errorf("%+v is delayed", lease)
+			}
+		}
+	}
+}
+
+// TestRebuildOutrunsTheWriters has a learner apply a third of what unthrottled writers append.
+func TestRebuildOutrunsTheWriters(t *testing.T) {
+	var x rebuilding
+	for kept, want := range map[float64]int{0.4: 0, 0.75: 4, 1: mvcc.PressureMax} {
+		if got := x.next(replication.FollowerLog{Copying: true}, 100, kept).pressure; got != want {
+			t.Errorf("with %v of the log's limit in use, the pressure is %d, want %d", kept, got, want)
+		}
+	}
+	f, commit := replication.FollowerLog{Streaming: true, Match: 1}, kv.LogIndex(100_000)
+	for reviews := 0; f.Match < commit; reviews++ {
+		if x = x.next(f, commit, 0); reviews > 100 {
+			t.Fatalf("the learner does not catch up: %+v", x)
+		}
+		f.Match, commit = f.Match+10_000, commit+30_000>>x.pressure
+	}
+	for range mvcc.PressureMax + 2 {
+		x = x.next(f, 2*commit, 0)
+	}
+	if x.pressure != 0 {
+		t.Errorf("a learner that stands still keeps the pressure %d", x.pressure)
+	}
+}
