@@ -114,6 +114,11 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
 	c = c.bind(ctx)
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
+	if c.node != nil {
+		if err := c.node.Adopt(id); err != nil {
+			return nil, typed(kv.AsError(err))
+		}
+	}
 	var sent time.Time
 	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
 		sent = time.Now()

@@ -110,7 +110,9 @@ func (m *Machine) keepTime() {
 	o.clock, o.clockAt = min(max(m.clusterMillis(), 1), wallMax), c.now
 	if !o.running {
 		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
-		if !m.lead.time.founder { // a new cluster has no open snapshots to protect from GC
+		if m.opts.NoEarlierClients {
+			m.lead.holds.since, m.opts.NoEarlierClients = 0, false
+		} else if !m.lead.time.founder { // a new cluster has no open snapshots to protect from GC
 			m.lead.holds.restart(o.now())
 		}
 	}

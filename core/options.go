@@ -99,6 +99,9 @@ type Options struct {
 	// CompareEvery is the interval at which the replicas of each partition are compared. The default
 	// is 24 h. A negative value disables the comparisons.
 	CompareEvery time.Duration
+	// NoEarlierClients declares that all clients end with this process. Its first leadership then need not
+	// wait for them to renew their holds.
+	NoEarlierClients bool
 }
 
 func (o Options) withDefaults() Options {

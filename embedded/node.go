@@ -20,6 +20,9 @@ import (
 // flush. Tests shorten it.
 var stopTimeout = 3 * host.DrainDefault
 
+// wallClock is replaced by tests.
+var wallClock = time.Now
+
 // abandonTimeout is how long a failed node may take to stop. It has nothing to write, but a failed
 // engine may block for ever.
 const abandonTimeout = 2 * time.Second
@@ -30,6 +33,7 @@ type node struct {
 	*assembly.Node
 	config *config
 	log    *logQueue
+	upkeep *upkeep
 
 	life  context.Context // see nodeonly.Embedded.Life
 	end   context.CancelCauseFunc
@@ -49,19 +53,20 @@ func start(ctx context.Context, target string, log *slog.Logger) (*nodeonly.Embe
 		return nil, err
 	}
 	n := &node{config: c, log: startLog(log), ready: make(chan struct{}), done: make(chan struct{})}
-	c.host.Log = n.log.logger()
+	c.host.Log, c.host.Timing.Wall = n.log.logger(), wallClock
 	nodeonly.EmbedHost(&c.host)
 	if n.Node, err = assembly.Open(assembly.Options{Host: c.host}); err != nil {
 		n.log.close()
 		return nil, err
 	}
+	n.upkeep = newUpkeep(n.Node, c.host.Data)
 	n.life, n.end = context.WithCancelCause(context.Background())
 	go n.supervise()
 	select {
 	case <-n.ready:
 		return &nodeonly.Embedded{
 			Address: n.Host.ListenAddress(), Cluster: n.Host.ClusterID(), Keyspace: c.keyspace, Certs: c.certs,
-			Connect: nodeonly.InProcess(n.Host), Life: n.life, Close: n.close,
+			Connect: nodeonly.InProcess(n.Host), Life: n.life, Adopt: n.upkeep.adopt, Close: n.close,
 		}, nil
 	case <-n.done:
 		return nil, n.err
@@ -172,6 +177,9 @@ func (n *node) awaitCluster() error {
 		ctx, cancel := context.WithTimeout(n.life, checkEvery)
 		err := n.AwaitCluster(ctx)
 		if cancel(); err == nil {
+			if err := n.upkeep.catchUp(n.life); err != nil && n.life.Err() == nil {
+				n.config.host.Log.Warn("cannot catch up on the work that earlier runs have left", "error", err)
+			}
 			close(n.ready)
 			return nil
 		}

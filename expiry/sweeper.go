@@ -60,6 +60,27 @@ func (s *Sweeper) Close() {
 	s.running.Wait()
 }
 
+// Sweep sweeps every shard once, whoever leads it, and returns when that is done or ctx is. It is for a
+// process that may end before the first periodic sweep.
+func (s *Sweeper) Sweep(ctx context.Context) {
+	c, index := cluster{s, ctx}, s.index(ctx)
+	var sweeps sync.WaitGroup
+	for i := 0; index.ID != 0 && i < len(s.shards); i++ {
+		x := &s.shards[i]
+		sweeps.Go(func() {
+			select {
+			case x.busy <- struct{}{}:
+				x.sweep(ctx, c, index)
+				<-x.busy
+				x.locate(c, index)
+				x.prune(c, index)
+			case <-ctx.Done():
+			}
+		})
+	}
+	sweeps.Wait()
+}
+
 // run starts sweeps periodically, with at most one goroutine per shard.
 func (s *Sweeper) run(ctx context.Context) {
 	tick := time.NewTicker(sweepInterval)

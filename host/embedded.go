@@ -7,7 +7,9 @@ import (
 	"slices"
 	"sync"
 	"syscall"
+	"time"
 
+	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,6 +18,11 @@ func init() {
 	nodeonly.EmbedHost = func(o any) { o.(*Options).embedded = true }
 	nodeonly.InProcess = func(h any) func(context.Context, string) (net.Conn, error) { return inProcess(h.(*Host)) }
 	nodeonly.Halt = func(h any) { halt(h.(*Host)) }
+	nodeonly.Incarnation = func(h any) uint64 { return h.(*Host).dir.Current().Incarnation }
+	nodeonly.CollectFrom = func(ctx context.Context, h any, from kv.Key, within time.Duration) (kv.Key, error) {
+		return h.(*Host).collectFrom(ctx, from, within)
+	}
+	nodeonly.WriteDurably = datadir.WriteDurably
 }
 
 // portless reports whether the node is reached only from inside its process.

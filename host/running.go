@@ -219,11 +219,13 @@ func (h *Host) makeLoops(r *running, s *Store, log *wal.Log, recovered *wal.Reco
 	for _, f := range s.Founders {
 		id.Info.Core = id.Info.Core || f.ID == s.Node && f.Core
 	}
+	coreOptions := h.options.Timing.Core
+	coreOptions.NoEarlierClients = h.options.portless()
 	limits := &budget{loops: id.Loops, max: int64(h.options.Limits.RequestsMax), bytesMax: h.options.Limits.RequestBytesMax}
 	for id.Loop = range id.Loops {
 		n, err := node.New(r.clock.Now(), node.Config{
 			Replication: *h.options.params(s.Support), QuorumReads: h.options.ReadMode == ReadQuorum, Seed: rand.Uint64(),
-			Partition: h.options.partitionOptions(), Core: h.options.Timing.Core,
+			Partition: h.options.partitionOptions(), Core: coreOptions,
 			LogKeepBytes: h.options.Storage.LogKeepBytes, LogSegmentBytes: h.options.Storage.LogSegmentBytes,
 			EntryCacheBytes: h.options.Storage.EntryCacheBytes / int64(id.Loops), ReadEntry: log.Read, DataDir: h.options.Data,
 			Retention: h.options.Retention, RetainInterval: h.options.Timing.Retain, Replicas: h.options.Replicas,

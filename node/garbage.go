@@ -133,7 +133,7 @@ func (k *garbageCollection) tick() {
 			continue
 		}
 		if r.leading && r.timestamped != nil && k.loop.now >= k.horizon.until {
-			k.advance(r)
+			k.advance(r, r.sizing.found.Since, r.sizing.found.Until)
 		}
 		if r.garbage.threshold = r.applied.gc; r.garbage.threshold > r.garbage.done {
 			k.sizes.changed(r)
@@ -143,13 +143,12 @@ func (k *garbageCollection) tick() {
 
 // advance raises a partition's outcome horizon and GC threshold in steps. It raises the horizon
 // until it has passed the latest write, and the threshold until it has passed all garbage. After
-// that it proposes nothing, so the partition can sleep.
-func (k *garbageCollection) advance(r *replica) {
+// that it proposes nothing, so the partition can sleep. The garbage arose from since to until.
+func (k *garbageCollection) advance(r *replica, since, until kv.Timestamp) (raise bool) {
 	keep := k.retentionOf(r.group.Descriptor().Keyspace)
 	stride := kv.MakeTimestamp(max(keep/strides, time.Second).Milliseconds(), 0)
 	g := min(k.ago(keep), k.retention.ceiling)
-	found := &r.sizing.found
-	raise := g > r.applied.gc+stride && found.Since != 0 && found.Since <= g && found.Until > r.applied.gc
+	raise = g > r.applied.gc+stride && since <= g && until > r.applied.gc
 	if h := k.ago(kv.OutcomeHorizon); h > r.applied.horizon+stride && (raise || r.applied.horizon < r.wrote) {
 		r.timestamped.ProposeHorizon(h)
 	}
@@ -159,6 +158,26 @@ func (k *garbageCollection) advance(r *replica) {
 	if r.applied.horizon >= r.wrote {
 		r.wrote = 0
 	}
+	return raise
+}
+
+// RaiseThreshold raises a partition's GC threshold as far as its retention and the holds allow, without
+// waiting for a pass to find garbage. Call it repeatedly on the only node of a cluster until it returns
+// true.
+func (n *Node) RaiseThreshold(p kv.PartitionID) (done bool) {
+	k := &n.maintenance.garbage
+	k.horizon.refresh(k.loop)
+	switch r := n.loop.replicas[p]; {
+	case r == nil || r.timestamped == nil || n.loop.now < k.horizon.until:
+		return true
+	case k.retention.ceiling == 0:
+		n.core.reports.to = 0 // the ceiling comes in response to a complete report
+	case r.leading:
+		return !k.advance(r, 0, mvcc.MaxTimestamp)
+	default:
+		r.group.Wanted()
+	}
+	return false
 }
 
 // ago returns the timestamp d before the newest observed timestamp, or 0 if there is none.

@@ -88,6 +88,9 @@ func (n *Node) AwaitCluster(ctx context.Context) error {
 	return nil
 }
 
+// Sweep deletes the keys that have expired, until ctx is done.
+func (n *Node) Sweep(ctx context.Context) { n.sweeper.Sweep(ctx) }
+
 // FinishCalls refuses new calls, and waits until those in flight have finished or ctx is done.
 func (n *Node) FinishCalls(ctx context.Context) {
 	var pipes sync.WaitGroup
