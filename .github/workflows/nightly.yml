@@ -28,7 +28,7 @@ jobs:
           DEBIAN_FRONTEND: noninteractive
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends buildah iproute2 strace patroni postgresql python3-etcd python3-etcd3gw python3-tooz
+          apt-get install -y --no-install-recommends buildah iproute2 strace patroni postgresql prometheus python3-etcd python3-etcd3gw python3-tooz
       # The tests of the chart and of the release install packaging/environment.yml with it.
       - uses: mamba-org/setup-micromamba@v2
         with:

@@ -1,0 +1,8 @@
+// Package endurance checks that a cluster reaches a steady state. Three nodes run a checked, mixed load at
+// a fixed rate over a constant amount of live data, for many retention periods. In the first two thirds,
+// the backup and a watch are away, a node is away, and a node is replaced, in turns.
+//
+// The test fails if a request fails, a count keeps growing, a backlog does not drain, a reported size is
+// wrong, or an alert fires in the last third. It needs promtool for the alerts. `make endurance` runs it
+// with a retention of 20 s, and `make endurance-hour` on the production build.
+package endurance
