@@ -82,6 +82,7 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 	ends := map[string]end{}
 	var ks *kv.Keyspace
 	var clock *kv.ClusterTime
+	rows, retryAt := 0, 4*rowsPerLookup
 	for p, err := range c.entries(ctx, s, alive) {
 		switch kv.KindOf(err) {
 		case 0:
@@ -107,6 +108,12 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 			}
 		}
 		alive()
+		if rows++; rows == retryAt {
+			if found, ok := c.lookUpEnds(ctx, s, ks, r, rows/rowsPerLookup, alive); ok {
+				return found, nil
+			}
+			retryAt *= 2
+		}
 		e, err := kv.DecodeExpiry(p.Key, p.Value, p.Version)
 		if err != nil {
 			return nil, err
@@ -132,4 +139,28 @@ func (c *Client) ends(ctx context.Context, s *client.Snapshot, r Range, alive fu
 		ends[string(key)] = known
 	}
 	return ends, nil
+}
+
+// rowsPerLookup is about how many rows of the expiry index a scan reads in the time of one key's lookup.
+const rowsPerLookup = 256
+
+// lookUpEnds is like ends, but asks for each key, so that a small export does not pay for the TTLs of other
+// keyspaces. It returns false if the range has more than keysMax keys, or the cluster cannot answer.
+func (c *Client) lookUpEnds(ctx context.Context, s *client.Snapshot, ks *kv.Keyspace, r Range, keysMax int, alive func()) (map[string]end, bool) {
+	ends := map[string]end{}
+	for p, err := range s.Scan(ctx, client.Range{Start: r.Start, End: r.End}, client.KeysOnly(), client.Limit(keysMax+1)) {
+		if err != nil || len(ends) == keysMax {
+			return nil, false
+		}
+		ends[string(p.Key)] = end{version: p.Version}
+	}
+	for key, e := range ends {
+		q := &kv.LifetimeQuery{Key: ks.FullKey([]byte(key)), Version: e.version, At: s.Timestamp()}
+		a, err := c.Router().Admin(ctx, "", &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Lifetime: q}})
+		if alive(); err != nil || a.Lifetime == nil {
+			return nil, false
+		}
+		ends[key] = end{e.version, a.Lifetime.End, a.Lifetime.Lease != 0}
+	}
+	return ends, true
 }
