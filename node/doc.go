@@ -44,7 +44,9 @@
 //	│                    writers.go        tracks the localities of writers     │
 //	│ core.orders        coreorders.go     executes the core's orders           │
 //	│ maintenance        sizes.go          accounts for sizes, starts passes    │
-//	│                    garbage.go        garbage-collects old versions        │
+//	│                    pass.go           collects and counts one replica      │
+//	│                    garbage.go        raises the GC thresholds             │
+//	│                    throttle.go       delays writes under pressure         │
 //	│                    truncation.go     truncates the log                    │
 //	│                    checks.go         checks replicas for consistency      │
 //	│                    comparisons.go    compares them in the background      │

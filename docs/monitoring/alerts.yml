@@ -61,6 +61,22 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Old versions far outweigh the live data in a keyspace of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }}. See kvcli status."}
+      - alert: KvdBacklog
+        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort="backlogs"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "Compactions, garbage collection, expiry or a rebuild in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} cannot keep up. See kvcli status."}
+      - alert: KvdWatchBehind
+        expr: kvd_feed_lag_seconds > 300
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A watch or backup that reads from {{ $labels.instance }} is {{ $value | humanizeDuration }} behind. Check its consumer."}
+      - alert: KvdSnapshotHeld
+        # This allows for a backup that takes several hours.
+        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_hold_age_seconds) > 6 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "A snapshot, watch or backup has stopped garbage collection in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} for {{ $value | humanizeDuration }}. Close it."}
       - alert: KvdCertificateExpired
         expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort="certificates"}) > 0
         for: 0m
