@@ -13,7 +13,15 @@ import (
 
 // Find answers a query with a node's router. The caller must have authorized it.
 func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifetime, *kv.Error) {
-	switch v := router.LocalVersion(r); {
+	v := router.LocalVersion(r)
+	if v < kv.VersionLifetimes { // a node that has just joined does not know the version yet
+		a, err := r.Admin(ctx, "", &kv.AdminRequest{Status: &kv.StatusQuery{}})
+		if err != nil {
+			return nil, err
+		}
+		v = max(v, a.Status.Version)
+	}
+	switch {
 	case q.Version <= 1 || q.At < q.Version || q.Version >= kv.ExpiryDueReserved:
 		return nil, kv.Errorf(kv.Invalid, "a query for the lifetime of a key needs its version, and a timestamp at which it has that version")
 	case v < kv.VersionLifetimes:
