@@ -3,6 +3,8 @@ package sim
 import (
 	"time"
 
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
 )
@@ -39,6 +41,24 @@ func general() *Scenario {
 	c.LoopsMax, c.Process.LoopStall = 3, 6*time.Second
 	c.Process.Engine = EngineFaults{Full: 15 * time.Second, FullMax: 1500 * time.Millisecond, Fail: 25 * time.Second}
 	c.Duration = 60 * time.Second
+	return c
+}
+
+// throttled has engines report random pressures, so that leaders delay and reorder writes (rule S21).
+func throttled() *Scenario {
+	c := base("throttled", "writes wait for engines that are behind, while leaders change and clients give up")
+	c.Load.Clients, c.Load.ValueBytes, c.Load.Think, c.Duration = 24, 4000, 5*ms, 5*time.Second
+	c.Process.Transfer, c.Process.Crash = time.Second, 4*time.Second
+	c.Script.Act = func(w *World) {
+		w.regularly(100*time.Millisecond, w.phase.endOf, func() {
+			if p, pressure := w.anyMachine(false).process, min(w.rng.IntN(4*mvcc.PressureMax), mvcc.PressureMax); p != nil {
+				p.every(fromTimer, func(n *node.Node, now kv.Instant) {
+					n.EnginePressure(now, pressure)
+					w.hist.counts["writes delayed"] = max(w.hist.counts["writes delayed"], int(n.Backlogs().DelayedWrites))
+				})
+			}
+		})
+	}
 	return c
 }
 
@@ -129,7 +149,7 @@ func scenarios() []*Scenario {
 		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
 		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
 		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), shrinking(), zones(), members(), fiveReplicas(),
-		witnessed(), unsuspected(), unmounted(), batched(),
+		witnessed(), unsuspected(), unmounted(), batched(), throttled(),
 		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
 		{Name: "frame", About: "a response of an old term is sent after a new promise was given", Script: Script{Play: playFrame}},
 		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},
