@@ -480,6 +480,9 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 		return nil, figures{}, kv.Errorf(kv.Corruption, "the workload read wrong data: %s", strings.Join(r.ViolationExamples, "; "))
 	}
 	f := figuresOf(r, rate+renewed)
+	if len(beside.millis) > 0 {
+		f[scanMS] = median(beside.millis)
+	}
 	if o.Rate == 0 { // the report counts until the last response, so one straggler would lower a short round
 		f[opsPerSecond] = float64(r.Total.Ops) / o.Duration.Seconds()
 	}

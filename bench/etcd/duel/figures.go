@@ -23,6 +23,7 @@ const (
 	besidePerSecond // background scans or lease renewals
 	attemptsPerTx   // 0 without transactions
 	stageMicros     // CPU time of the busiest serial stage; only with -stages
+	scanMS          // median time of a background scan
 	residentMiB     // only trials measure this and the following metrics
 	startSeconds
 	stallMS
@@ -33,7 +34,7 @@ const (
 var metricNames = [metricCount]string{
 	"ops/s", "p50 ms", "p99 ms", "server CPU µs/op", "client CPU µs/op",
 	"dev bytes/op", "flushes/op", "others %", "background ops/s", "attempts/tx", "busiest stage µs/op",
-	"resident MiB", "start s", "longest put ms",
+	"scan p50 ms", "resident MiB", "start s", "longest put ms",
 }
 
 // figures holds the metrics of one round, or their medians over rounds. An unavailable metric is
@@ -45,7 +46,7 @@ func figuresOf(r *bench.Result, beside float64) figures {
 	if r.Total.Ops == 0 {
 		f[p50MS], f[p99MS] = math.NaN(), math.NaN()
 	}
-	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent, stageMicros} {
+	for _, m := range []metric{serverCPUMicros, clientCPUMicros, deviceBytes, deviceFlushes, othersPercent, stageMicros, scanMS} {
 		f[m] = math.NaN()
 	}
 	if u := r.Resources; u != nil && r.Total.Ops > 0 {

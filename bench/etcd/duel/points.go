@@ -40,7 +40,8 @@ type contender struct {
 	variant   variant // how the nodes are started, if the side is a build of kvd
 	space     string
 	pinned    bool          // send all requests to the leader
-	scanners  int           // background workers that scan scanRows rows
+	scanners  int           // background workers that scan ranges
+	scanRows  int           // the rows of each range; 0 means the constant scanRows
 	snapshots int           // background workers that scan a snapshot of the whole keyspace
 	across    bool          // transactions are spread over all partitions
 	workload  string        // overrides the point's workload
@@ -90,15 +91,16 @@ var (
 // The groups of points. The default is speed, or cloud if links are delayed.
 const (
 	groupSpeed        = "speed"
+	groupScans        = "scans"
 	groupTransactions = "transactions"
 	groupCloud        = "cloud"
 	groupEtcd         = "etcd"
 )
 
-var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd}
+var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd, groupScans}
 
 // points lists all points in report order.
-var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints())
+var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints(), scanPoints)
 
 var speedPoints = []point{
 	{

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -19,6 +20,7 @@ type scanners struct {
 	began   time.Time
 	done    atomic.Int64
 	failed  atomic.Int64 // scans that failed or were incomplete
+	millis  []float64    // the times of the first scanner's ranges; valid after stop
 	once    sync.Once
 	message string // description of the first failure
 }
@@ -32,7 +34,7 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 	}
 	ctx, s.cancel = context.WithCancel(ctx)
 	for i := range c.scanners {
-		s.group.Go(func() { s.scanRanges(ctx, t, i) })
+		s.group.Go(func() { s.scanRanges(ctx, t, i, cmp.Or(c.scanRows, scanRows)) })
 	}
 	for range c.snapshots {
 		s.group.Go(func() { s.snapshots(ctx, all) })
@@ -41,12 +43,16 @@ func startScanners(ctx context.Context, t bench.Target, c contender, keys int) (
 }
 
 // scanRanges scans consecutive ranges of scanRows rows until ctx ends.
-func (s *scanners) scanRanges(ctx context.Context, t bench.Target, number int) {
+func (s *scanners) scanRanges(ctx context.Context, t bench.Target, number, scanRows int) {
 	count := max(1, s.keys/scanRows)
 	for i := number; ctx.Err() == nil; i++ {
-		first := uint64(i%count) * scanRows
-		start, end := ycsb.AppendKey(nil, first, ycsb.Ordered), ycsb.AppendKey(nil, first+scanRows, ycsb.Ordered)
+		first := uint64(i % count * scanRows)
+		start, end := ycsb.AppendKey(nil, first, ycsb.Ordered), ycsb.AppendKey(nil, first+uint64(scanRows), ycsb.Ordered)
+		began := time.Now()
 		rows, err := t.Scan(ctx, start, end, scanRows)
+		if number == 0 && err == nil {
+			s.millis = append(s.millis, 1000*time.Since(began).Seconds())
+		}
 		want := min(scanRows, s.keys)
 		s.scanned(ctx, len(rows) == want, len(rows), want, err)
 	}
@@ -80,4 +86,24 @@ func (s *scanners) stop() float64 {
 	s.cancel()
 	s.group.Wait()
 	return float64(s.done.Load()) / elapsed.Seconds()
+}
+
+var scanPoints = []point{besideScans(100), besideScans(1000), besideScans(100_000)}
+
+// besideScans returns a point that measures scans and 64 writers beside each other. It needs at least as
+// many keys as a scan has rows.
+func besideScans(rows int) point {
+	what := fmt.Sprintf("scans of %d rows", rows)
+	return point{
+		group: groupScans, name: fmt.Sprint("busyscan", rows), title: "puts, 64 workers, 100 B, beside " + what, workload: "put", workers: 64,
+		contenders: []contender{
+			{label: "etcd, with scans", side: "etcd", scanners: 1, scanRows: rows},
+			{label: "kvd, with scans", side: "kvd", space: spaceRange8, scanners: 1, scanRows: rows},
+			{label: "kvd, alone", side: "kvd", space: spaceRange8},
+		},
+		comparisons: []comparison{
+			{text: "p50 in ms of " + what + " beside 64 writers", metric: scanMS, of: 1},
+			{text: "put p99 in ms beside " + what + ", against alone", metric: p99MS, of: 1, to: 2},
+		},
+	}
 }
