@@ -26,7 +26,7 @@ func (n *Node) assemble() {
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
 
 	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, draws: &n.draws}
-	n.requests.throttle = throttle{loop: l, requests: &n.requests, space: &n.health.space, log: &n.maintenance.log, engines: map[kv.NodeID]int{}}
+	n.requests.throttle = throttle{loop: l, requests: &n.requests, space: &n.health.space, log: &n.maintenance.log, snapshots: &n.lifecycle.snapshots, engines: map[kv.NodeID]int{}}
 	n.admin = admin{
 		loop: l, health: &n.health, core: replica, locator: locator, requests: &n.requests, load: &n.core.load,
 		checks: &n.maintenance.checks, changes: &n.leading.changes, creations: &n.lifecycle.creations, closedSender: closing, closedReceiver: closed,

@@ -13,10 +13,11 @@ import (
 // throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21). It only
 // delays a request before the leader sees it, as a slow network would.
 type throttle struct {
-	loop     *loop
-	requests *requests
-	space    *space
-	log      *logTruncation
+	loop      *loop
+	requests  *requests
+	space     *space
+	log       *logTruncation
+	snapshots *snapshots
 
 	engines map[kv.NodeID]int // the nodes whose engines report a pressure, including this one
 	spent   kv.Instant        // until when the writes so far have used up the rate
@@ -45,8 +46,8 @@ const (
 	throttleKeyBytes = 256
 	// throttleBurst is how far writes may run ahead of the rate. It covers the time between two ticks.
 	throttleBurst = quietTickEvery
-	// writeDelayMax leaves a request most of its default timeout, and of the 7 s that etcd allows.
-	writeDelayMax = 3 * time.Second
+	// writeDelayMax is below the first attempt timeout of the clients, whose retry would wait again.
+	writeDelayMax = 900 * time.Millisecond
 	// rebuildReviewEvery is long enough for a learner's progress to outweigh the bursts of a workload.
 	rebuildReviewEvery = 3 * time.Second
 )
@@ -138,7 +139,10 @@ func (t *throttle) reviewRebuild(r *replica) {
 		return
 	}
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
-		if n := r.group.NodeOf(f.Replica); f.Learner && n == r.change.add && t.space.of(n) >= 0 {
+		switch n := r.group.NodeOf(f.Replica); {
+		case !f.Learner || n != r.change.add || t.space.of(n) <= 0:
+		case f.Copying && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)): // slower writers would not help
+		default:
 			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
 		}
 	})
