@@ -61,12 +61,18 @@ type renewal struct {
 // cluster's maximum hold duration. The cluster is notified only if the hold stays open for long.
 // Hold does not block.
 func (r *Router) Hold(at kv.Timestamp) *Hold {
-	h := &Hold{router: r, at: at, since: time.Now()}
 	observed, _ := r.Observed()
+	return r.hold(at, observed.UnixMillis()-at.UnixMillis() > kv.RetentionMin.Milliseconds())
+}
+
+// ResumeHold is like Hold, for a timestamp that another process may have held until it abandoned it.
+func (r *Router) ResumeHold(at kv.Timestamp) *Hold { return r.hold(at, false) }
+
+func (r *Router) hold(at kv.Timestamp, late bool) *Hold {
+	h := &Hold{router: r, at: at, since: time.Now(), late: late}
 	x := &r.holds
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	h.late = observed.UnixMillis()-at.UnixMillis() > kv.RetentionMin.Milliseconds()
 	h.lost = at < x.oldest
 	if x.open == nil {
 		x.open = map[*Hold]struct{}{}
@@ -195,7 +201,7 @@ func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
 	case err != nil || a.Hold == nil:
 		x.asked.when = time.Time{}
 	default:
-		if x.oldest = a.Hold.Oldest; at >= x.oldest {
+		if x.oldest = max(x.oldest, a.Hold.Oldest); at >= a.Hold.Oldest {
 			x.held = at
 		}
 		for h := range x.open {

@@ -134,7 +134,7 @@ func (x *tail) checkHistory(ctx context.Context, tip *segment, topology *kv.Topo
 // protect keeps the changes that are not in the log from being garbage collected.
 func (x *tail) protect() {
 	before := x.hold
-	x.hold = x.router.Hold(x.scanned)
+	x.hold = x.router.ResumeHold(x.scanned)
 	before.Release()
 }
 

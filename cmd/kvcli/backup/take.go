@@ -97,7 +97,7 @@ func (t *taker) openBase(ctx context.Context) error {
 
 // save carries out a plan.
 func (t *taker) save(ctx context.Context, m *manifest) (failure error) {
-	hold := t.router.Hold(m.Timestamp)
+	hold := t.router.ResumeHold(m.Timestamp)
 	defer func() {
 		if failure != nil { // the backup may be resumed
 			hold.Abandon()
