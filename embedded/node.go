@@ -137,8 +137,9 @@ func (n *node) failure() error {
 
 // run starts the node, and returns when it is ready to be closed.
 func (n *node) run() error {
-	if err := n.Start(n.life, nil); err != nil {
-		return err
+	failed := n.Start(n.life, nil)
+	if n.upkeep.started(); failed != nil {
+		return failed
 	}
 	if nodeonly.InProcess(n.Host) != nil { // no other node or client exists
 		err := n.awaitCluster()

@@ -41,8 +41,9 @@ type ledger struct {
 	// Leases has the end of each lease that this run has found and not renewed. It is zero for a lease that
 	// a client in another process may hold (rule R13a).
 	Leases map[kv.LeaseID]time.Time
-	Round  time.Time // when the latest round of collection began
-	Next   kv.Key    // where it continues; nil if it has ended
+	Round  time.Time               // when the latest round of collection began
+	Next   kv.Key                  // where it continues; nil if it has ended
+	Pruned [kv.ExpiryShards][]byte // where the pruning of the expiry index continues
 }
 
 // upkeep does at the start of a run the background work that short runs leave undone.
@@ -61,6 +62,9 @@ func newUpkeep(n *assembly.Node, dir string) *upkeep {
 	if raw, err := os.ReadFile(filepath.Join(dir, upkeepName)); err != nil || json.Unmarshal(raw, &u.ledger) != nil {
 		u.ledger = ledger{}
 	}
+	if u.Incarnation > nodeonly.Incarnation(n.Host) { // the file is newer than the store
+		u.ledger = ledger{}
+	}
 	files, _ := os.ReadDir(filepath.Join(dir, "log")) // the node's start reports an error
 	for _, f := range files {
 		if info, err := f.Info(); err == nil && info.ModTime().After(u.ended) {
@@ -68,6 +72,15 @@ func newUpkeep(n *assembly.Node, dir string) *upkeep {
 		}
 	}
 	return u
+}
+
+// started records at once that this run has no port, because Open may yet be interrupted. If this fails,
+// catchUp tries again.
+func (u *upkeep) started() {
+	if h := u.node.Host; nodeonly.InProcess(h) != nil && u.Cluster == h.ClusterID() && u.Incarnation+1 == nodeonly.Incarnation(h) {
+		u.Incarnation++
+		_ = u.save()
+	}
 }
 
 // catchUp runs before the program's first request.
@@ -78,7 +91,7 @@ func (u *upkeep) catchUp(ctx context.Context) (err error) {
 	}
 	sweeping, cancel := context.WithTimeout(ctx, expireMax)
 	defer cancel()
-	if u.node.Sweep(sweeping); !portless {
+	if u.node.Sweeper().Sweep(sweeping, &u.Pruned); !portless {
 		return nil
 	}
 	if ran := u.ended.Sub(u.Opened); !u.Opened.IsZero() && ran < shortRun && (u.Next != nil || now.Sub(u.Round).Abs() >= collectEvery) {
@@ -112,7 +125,7 @@ func (u *upkeep) endLeases(ctx context.Context, now time.Time) error {
 	for _, l := range found.Revised.Leases {
 		end, known := was.Leases[l.ID]
 		switch {
-		case was.Cluster != u.Cluster || was.Incarnation+1 != u.Incarnation || u.ended.IsZero(): // a run in between may have had a port
+		case was.Cluster != u.Cluster || was.Incarnation != u.Incarnation || u.ended.IsZero(): // a run in between may have had a port
 			end = time.Time{}
 		case !known:
 			end = u.ended.Add(logQuietMax + l.TTL)

@@ -1,6 +1,7 @@
 package embedded
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -81,6 +82,11 @@ func TestLeasesOfEarlierRuns(t *testing.T) {
 			}
 			return count(db, 1)
 		})
+		interrupted, cancel := context.WithCancel(ctx)
+		cancel()
+		if _, err := Open(interrupted, dir); err == nil {
+			t.Fatal("Open has ignored its context")
+		}
 		files, _ := filepath.Glob(filepath.Join(dir, "log", "*"))
 		if err := os.Chtimes(files[0], time.Time{}, time.Now().Add(50*time.Minute)); err != nil {
 			t.Fatal(err)

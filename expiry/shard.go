@@ -80,11 +80,13 @@ func (x *shard) locate(c cluster, index kv.Keyspace) {
 	}
 }
 
-// prune deletes void entries, unless an earlier call still does so.
-func (x *shard) prune(c cluster, index kv.Keyspace) {
+// prune deletes void entries from next on and advances next, unless an earlier call still does so.
+func (x *shard) prune(c cluster, index kv.Keyspace, next *[]byte) {
 	if x.pruning.TryLock() {
 		defer x.pruning.Unlock()
+		x.pruner.Next = *next
 		c.options.Router.ReportRetry("pruning the index of expiring keys", x.pruner.Prune(c, index, x.No, int(x.added.Swap(0))))
+		*next = x.pruner.Next
 	}
 }
 

@@ -61,8 +61,9 @@ func (s *Sweeper) Close() {
 }
 
 // Sweep sweeps every shard once, whoever leads it, and returns when that is done or ctx is. It is for a
-// process that may end before the first periodic sweep.
-func (s *Sweeper) Sweep(ctx context.Context) {
+// process that may end before the first periodic sweep. pruned carries each shard's sweep.Pruner.Next to
+// the next such process.
+func (s *Sweeper) Sweep(ctx context.Context, pruned *[kv.ExpiryShards][]byte) {
 	c, index := cluster{s, ctx}, s.index(ctx)
 	var sweeps sync.WaitGroup
 	for i := 0; index.ID != 0 && i < len(s.shards); i++ {
@@ -73,7 +74,7 @@ func (s *Sweeper) Sweep(ctx context.Context) {
 				x.sweep(ctx, c, index)
 				<-x.busy
 				x.locate(c, index)
-				x.prune(c, index)
+				x.prune(c, index, &pruned[i])
 			case <-ctx.Done():
 			}
 		})
@@ -108,7 +109,7 @@ func (s *Sweeper) run(ctx context.Context) {
 					x.addEnded(ended)
 					s.running.Go(func() {
 						x.locate(cluster{s, ctx}, index)
-						x.prune(cluster{s, ctx}, index)
+						x.prune(cluster{s, ctx}, index, &x.pruner.Next)
 					})
 				}
 			}

@@ -33,7 +33,7 @@ const (
 // key has been written again or its keyspace is gone. The Pruner goes around the shard, at a speed that
 // follows the new entries and the void ones that it finds.
 type Pruner struct {
-	next   []byte // the index key at which to continue; nil at the start of a lap
+	Next   []byte // the index key at which to continue; nil at the start of a lap
 	credit int    // entries to examine
 	lapped bool
 	idleAt kv.Instant
@@ -49,14 +49,14 @@ func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added in
 	s := &sweep{Shard: &Shard{No: no}, cluster: c, index: index, failed: map[location]bool{}, quiet: true}
 	timed := kv.ExpiryDue(no, 0)
 	for p.credit >= pruneEntries {
-		if p.next == nil {
-			p.next = kv.ExpiryLease(no, 0)
+		if p.Next == nil {
+			p.Next = kv.ExpiryLease(no, 0)
 		}
 		end, after := kv.ExpiryDue(no, kv.ExpiryDueReserved), []byte(nil)
-		if slices.Compare(p.next, timed) < 0 {
+		if slices.Compare(p.Next, timed) < 0 {
 			end, after = timed, kv.ExpiryDue(no, t.Present+kv.MakeTimestamp(pruneAhead.Milliseconds(), 0))
 		}
-		entries, next, err := s.page(p.next, end, min(p.credit, pageEntries))
+		entries, next, err := s.page(p.Next, end, min(p.credit, pageEntries))
 		if err != nil {
 			return err
 		}
@@ -64,10 +64,10 @@ func (p *Pruner) Prune(c VersionedCluster, index kv.Keyspace, no uint8, added in
 		if err != nil {
 			return err
 		}
-		if p.credit, p.next = p.credit-len(entries)+pruneReward*deleted, next; next == nil {
-			p.next = after
+		if p.credit, p.Next = p.credit-len(entries)+pruneReward*deleted, next; next == nil {
+			p.Next = after
 		}
-		if p.next == nil {
+		if p.Next == nil {
 			p.credit, p.lapped = 0, true
 		}
 	}

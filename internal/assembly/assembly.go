@@ -88,8 +88,8 @@ func (n *Node) AwaitCluster(ctx context.Context) error {
 	return nil
 }
 
-// Sweep deletes the keys that have expired, until ctx is done.
-func (n *Node) Sweep(ctx context.Context) { n.sweeper.Sweep(ctx) }
+// Sweeper returns the sweeper of a node that has started.
+func (n *Node) Sweeper() *expiry.Sweeper { return n.sweeper }
 
 // FinishCalls refuses new calls, and waits until those in flight have finished or ctx is done.
 func (n *Node) FinishCalls(ctx context.Context) {

@@ -24,7 +24,7 @@ var (
 	InProcess func(host any) func(context.Context, string) (net.Conn, error)
 	// Halt silences a *host.Host in place of exiting the process. It never waits for the disk.
 	Halt func(host any)
-	// Incarnation returns the number of the current run of a started *host.Host.
+	// Incarnation returns the number of the latest run of a *host.Host.
 	Incarnation func(host any) uint64
 	// CollectFrom collects the garbage of a started *host.Host from a key on, for a limited time. It
 	// returns the key at which to continue, or nil at the end of the store.
