@@ -139,6 +139,9 @@ func (a *applier) ended() bool {
 // cpusPerCollector lets collection use an eighth of a large node's CPUs.
 const cpusPerCollector = 4
 
+// collectorRestMax exceeds the time of a step, unless the process was frozen or the disk stalled in it.
+const collectorRestMax = 250 * time.Millisecond
+
 // collect queues a step. The steps of one partition go to the same collector.
 func (a *applier) collect(t *node.CollectTask) {
 	a.collects[uint64(t.Partition())%uint64(len(a.collects))].put(t)
@@ -159,7 +162,7 @@ func (a *applier) collector(q *queue[*node.CollectTask]) {
 			select {
 			case <-a.end:
 				return
-			case <-time.After(time.Since(begun)):
+			case <-time.After(min(time.Since(begun), collectorRestMax)):
 			}
 		}
 	}

@@ -42,6 +42,8 @@ func (s *soak) collect(n *node) {
 	s.saw("garbage collection")
 }
 
+const deadAfter = 3 * time.Second
+
 // isolate pauses or kills a node until the others have truncated their logs. The node then collects
 // garbage and serves reads while it ingests their snapshot.
 func (s *soak) isolate(r *rand.Rand, n *node) {
@@ -52,14 +54,12 @@ func (s *soak) isolate(r *rand.Rand, n *node) {
 	s.retry("creating a keyspace", func(ctx context.Context) error {
 		return unless(kv.Exists, s.db.Admin().CreateKeyspace(ctx, "padding", client.ByRange()))
 	})
-	// A node measures its replica after a large change. If a pause interrupts that, its collector
-	// rests for as long as the pause took, and misses the snapshot.
-	time.Sleep(2 * time.Second)
 	s.readLog(n)
 	before := n.snapshots
 	s.absent.Store(n)
 	stop(s.t)
 	s.pad(fork(r))
+	time.Sleep(deadAfter + 2*time.Second) // the logs are kept until then, and checked once per second
 	resume(s.t)
 	s.absent.Store(nil)
 

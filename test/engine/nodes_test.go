@@ -47,7 +47,7 @@ func startNodes(t *testing.T, r *rand.Rand) (c *cluster.Cluster, nodes []*node) 
 	t.Log(flags)
 	c = cluster.New(t, 3, append(flags,
 		"--log-segment-bytes", "1MiB", "--log-keep-bytes", "1MiB", "--entry-cache-bytes", "1MiB", "--snapshot-bytes-per-second", "off",
-		"--retention", retention.String(), "--slow-request", "1m")...)
+		"--retention", retention.String(), "--slow-request", "1m", "--dead-after", deadAfter.String())...)
 	reconnect := grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1, MaxDelay: time.Second}, MinConnectTimeout: waitMax}
 	for i, address := range cluster.FreeAddresses(t, len(c.Nodes)) {
 		c.Nodes[i].Flags = []string{"--etcd-listen", address}
