@@ -135,20 +135,11 @@ func TestFailureDomains(t *testing.T) {
 	awaitCLI(t, c, "status", `"stops_on_loss_of":\["any node","any zone"\]`)
 }
 
-// Two partitions lose their majorities while the core keeps its own.
+// Two partitions lose their majorities in turn, while the core keeps its own.
 func TestStalledFeeds(t *testing.T) {
 	t.Parallel()
 	c, conns := withEtcd(t, 5)
 	_, voters := partitionOf(t, c, "etcd")
-	c.MustCLI(t, "keyspace", "create", "native")
-	native, has := partitionOf(t, c, "native")
-	for _, to := range voters {
-		if !slices.Contains(has, to) {
-			from := slices.IndexFunc(has, func(n *cluster.Node) bool { return !slices.Contains(voters, n) })
-			c.MustCLI(t, "move-replica", native, has[from].Address, to.Address)
-			has[from] = to
-		}
-	}
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var watching sync.WaitGroup
@@ -159,7 +150,7 @@ func TestStalledFeeds(t *testing.T) {
 	check(t, stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("k")}}}))
 	_, err = stream.Recv()
 	check(t, err)
-	events, _ := client.WatchChan(ctx, c.Client(t).In("native"), client.Range{})
+	events, _ := client.WatchChan(ctx, c.Client(t), client.Range{})
 	<-events
 	watching.Go(func() {
 		for range events {
@@ -169,6 +160,11 @@ func TestStalledFeeds(t *testing.T) {
 	voters[1].Kill(t)
 	voters[2].Kill(t)
 	awaitProblem(t, c, kv.ProblemFeeds, "the watches of its etcd port have made no progress")
+	c.Restart(t)
+	awaitHealthy(t, c)
+	native, voters := partitionOf(t, c, "default")
+	voters[1].Kill(t)
+	voters[2].Kill(t)
 	awaitProblem(t, c, kv.ProblemFeeds, "a watch of partition "+native+" has made no progress")
 	c.Restart(t)
 	awaitHealthy(t, c)
