@@ -200,7 +200,7 @@ func (h *Host) Start(ctx context.Context) error {
 	h.metrics.registry.MustRegister(collector{h}, budgetCollector{h.memory}, quotaCollector{&h.quotas})
 	h.net.mux = h.ports.openMain(h.net.listener, plain, h.serveLink)
 	h.group.Go(func() {
-		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) {
+		if err := h.net.server.Serve(h.net.mux.Graceful()); err != nil && !errors.Is(err, net.ErrClosed) && !errors.Is(err, grpc.ErrServerStopped) {
 			h.fail(kv.Errorf(kv.Internal, "failed to serve on %s: %v", h.address, err))
 		}
 	})
