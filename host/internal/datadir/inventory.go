@@ -117,6 +117,16 @@ func (l logFS) track(path string, needed bool) {
 	}
 }
 
+// Open implements wal.FS. It adds the segment again, because an overlay filesystem copies a file when
+// it is first opened for writing, and the copy may have another inode.
+func (l logFS) Open(path string) (wal.File, error) {
+	f, err := l.OSFS.Open(path)
+	if err == nil {
+		l.track(path, true)
+	}
+	return f, err
+}
+
 // Rename implements wal.FS.
 func (l logFS) Rename(from, to string) error {
 	l.track(from, false)

@@ -22,6 +22,7 @@ func TestInventory(t *testing.T) {
 		"deleted":   {func(_ wal.FS, p string) error { return os.Remove(p) }, true},
 		"truncated": {func(_ wal.FS, p string) error { return os.Truncate(p, 0) }, true},
 		"replaced":  {func(_ wal.FS, p string) error { return WriteDurably(p, []byte("records")) }, true},
+		"copied up": {copyUp, false},
 	} {
 		var v Inventory
 		dir := t.TempDir()
@@ -33,6 +34,19 @@ func TestInventory(t *testing.T) {
 			t.Errorf("a segment that was %s: %v", name, err)
 		}
 	}
+}
+
+// copyUp imitates an overlay filesystem, which replaces a file of a lower layer with a copy when it
+// is opened for writing.
+func copyUp(log wal.FS, path string) error {
+	if err := WriteDurably(path, []byte("records")); err != nil {
+		return err
+	}
+	f, err := log.Open(path)
+	if err != nil {
+		return err
+	}
+	return f.Close()
 }
 
 func TestInventoryIsCheckedInBatches(t *testing.T) {
