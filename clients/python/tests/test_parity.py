@@ -1,7 +1,9 @@
 """The same program gives the same result on both clients."""
 
+import contextlib
 import contextvars
 import functools
+import itertools
 import warnings
 from collections.abc import Callable
 from typing import Any
@@ -82,6 +84,26 @@ def test_retry_with_other_iterators(execute: Runner) -> None:
                 await db.transact(functools.partial(take, items=rows, again=1))
 
     execute(program)
+
+
+def test_retry_after_closing_an_iterator(db: kvd.Client) -> None:
+    """A retry must not take a closed iterator for one that has no more items."""
+    db.transact(put_all, ["in/a", "in/b", "in/c"], "1")
+
+    def take(tx: kvd.Transaction, items: Any, first: int, again: int) -> int:
+        if is_first := tx.get("guard") is None:
+            db.put("guard", "")
+        tx.delete("guard")
+        with contextlib.closing(items):
+            return len(list(itertools.islice(items, first if is_first else again)))
+
+    sources: list[Callable[[], Any]] = [lambda: db.scan("in/"), lambda: (x for x in "abc")]
+    for source in sources:
+        assert db.transact(take, source(), 2, 2) == 2
+        assert db.transact(take, source(), 4, 5) == 3
+        with pytest.raises(kvd.InvalidError, match="did not start over"):
+            db.transact(take, source(), 1, 2)
+        db.delete("guard")
 
 
 def test_rows(execute: Runner) -> None:

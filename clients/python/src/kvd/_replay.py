@@ -35,24 +35,40 @@ def unfinished(value: object) -> bool:
     return inspect.isgenerator(value) and value.gi_frame is not None
 
 
+def _open(value: Any) -> bool:
+    """Report whether a value is a generator or a scan that may still have items."""
+    return getattr(value, "gi_frame", None) is not None or getattr(value, "_open", False) is True
+
+
 class Attempt:
     """The items of an iterator for one attempt. Other attributes are those of the original."""
 
     def __init__(self, original: Any) -> None:
         self._original = original
         self._taken = 0
+        self._exhausted = False
 
     def __getattr__(self, name: str) -> Any:
         return getattr(object.__getattribute__(self, "_original"), name)
 
 
 class _Replayed(Attempt, Iterator[object]):
-    def __init__(self, original: object, items: Iterator[object]) -> None:
+    def __init__(self, original: object, items: Iterator[object], cut: bool) -> None:
         super().__init__(original)
         self._items = items
+        self._cut = cut  # whether an earlier attempt has closed the original before its end
 
     def __next__(self) -> object:
-        item = next(self._items)
+        try:
+            item = next(self._items)
+        except StopIteration:
+            if self._cut:
+                raise InvalidError(
+                    "the transaction ran again, but an iterator that it had closed did not start "
+                    "over, so nothing was written: use a list"
+                ) from None
+            self._exhausted = True
+            raise
         self._taken += 1
         return item
 
@@ -74,7 +90,12 @@ class Argument:
         elif isinstance(value, Rows | _Replayed) or type(value).__module__ in _PLAIN:
             # Without chain, tee would copy an iterator that can be copied, and never advance it.
             (items,) = itertools.tee(itertools.chain(value), 1)
-            self._restart = lambda: _Replayed(value, copy.copy(items))
+            was_open = _open(value)
+            self._restart = lambda: _Replayed(value, copy.copy(items), was_open and self._closed())
+
+    def _closed(self) -> bool:
+        """Report whether the iterator has ended, although no attempt has reached its end."""
+        return not (_open(self.value) or any(attempt._exhausted for attempt in self._attempts))
 
     @property
     def replayed(self) -> bool:

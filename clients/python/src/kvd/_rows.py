@@ -19,6 +19,7 @@ class Rows(Iterator[T]):
             raise ValueError(f"limit must not be negative, got {limit}")
         self._rows: Iterator[T] = itertools.islice(rows, limit)
         self._broken = False
+        self._open = True  # false after close
 
     def __next__(self) -> T:
         if self._broken:
@@ -33,3 +34,4 @@ class Rows(Iterator[T]):
     def close(self) -> None:
         """End the iteration."""
         self._rows, self._broken = iter(()), False
+        self._open = False
