@@ -46,7 +46,7 @@ type openHolds struct {
 
 	holder, sequence uint64       // see kv.Hold; holder is 0 while the core has no hold to release
 	held             kv.Timestamp // as last acknowledged; 0 if none is
-	oldest           kv.Timestamp // the core has refused timestamps below this one
+	oldest           kv.Timestamp // new holds below this timestamp are not worth a request
 }
 
 // renewal describes the most recent hold request to the core.
@@ -201,6 +201,12 @@ func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
 	case err != nil || a.Hold == nil:
 		x.asked.when = time.Time{}
 	default:
+		// If the ceiling overtakes one hold after another, give up the next few seconds as well. Otherwise
+		// every request could be refused, and the younger holds would never be reported.
+		margin := kv.MakeTimestamp(2*HoldEvery.Milliseconds(), 0)
+		if x.held == 0 && x.oldest != 0 && at < a.Hold.Oldest && a.Hold.Oldest < at+margin {
+			x.oldest = max(x.oldest, a.Hold.Oldest+margin)
+		}
 		if x.oldest = max(x.oldest, a.Hold.Oldest); at >= a.Hold.Oldest {
 			x.held = at
 		}
