@@ -105,6 +105,7 @@ func (s *Sweeper) run(ctx context.Context) {
 			}
 			if len(led) > 0 {
 				ended := s.leases.Follow(cluster{s, ctx})
+				index := index // the goroutines may outlast the next refresh
 				for _, x := range led {
 					x.addEnded(ended)
 					s.running.Go(func() {
