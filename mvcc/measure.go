@@ -60,6 +60,9 @@ func (c *Census) Step(e *Engine, end kv.Key) (done bool, err error) { return c.c
 // Until on.
 func (c *Census) DueAt(threshold kv.Timestamp) Tally { return c.ages.upTo(threshold) }
 
+// MostDueAt is like DueAt, but includes the garbage that is too close to the threshold to tell.
+func (c *Census) MostDueAt(threshold kv.Timestamp) Tally { return c.ages.begunBy(threshold) }
+
 // LargestBytes returns an upper bound on the total size of any n live versions, and so on the garbage
 // that n writes can make of them. This is the Cauchy-Schwarz inequality.
 func (c *Census) LargestBytes(n int64) int64 {

@@ -43,6 +43,11 @@ func (h *garbageAges) add(at kv.Timestamp, t Tally) {
 	}
 }
 
+// begunBy adds up the buckets that may contain garbage at or below a threshold.
+func (h *garbageAges) begunBy(threshold kv.Timestamp) Tally {
+	return h.upTo(threshold | (1<<h.shift - 1))
+}
+
 // upTo adds up the buckets that lie entirely at or below a threshold.
 func (h *garbageAges) upTo(threshold kv.Timestamp) (sum Tally) {
 	for _, b := range h.buckets {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"testing"
 	"time"
 
@@ -131,6 +132,36 @@ func TestPassesFollowChanges(t *testing.T) {
 		r.applied.Counters = mvcc.Counters{Keys: 1e6, Bytes: 1e8}
 		if m := (sizes{loop: &loop{now: kv.Instant(c.age)}, large: c.used}); m.admit(r) != c.want {
 			t.Errorf("%s: a pass starts: %v", c.name, !c.want)
+		}
+	}
+}
+
+// TestCompactionWithinABurstStartsAPass overwrites a large value many times at the end of a long history,
+// deletes it, and compacts at the current revision. The threshold then stays just below the last garbage.
+func TestCompactionWithinABurstStartsAPass(t *testing.T) {
+	e, err := mvcc.Open(mvcc.Options{FS: mvcc.NewMemFS(), Dir: "state"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	const last = 1_000_000
+	b, span := e.NewBatch(), kv.Keyspace{ID: 7}.Span()
+	for at := kv.Timestamp(1); at < last-100; at += last / 50 {
+		err = errors.Join(err, b.Put(kv.MakeKey(7, []byte("small")), at, kv.TxID{}, nil))
+	}
+	for at := kv.Timestamp(last - 100); at < last; at++ {
+		err = errors.Join(err, b.Put(kv.MakeKey(7, []byte("large")), at, kv.TxID{}, make([]byte, 100<<10)))
+	}
+	err = errors.Join(err, b.Delete(kv.MakeKey(7, []byte("large")), last, kv.TxID{}), b.Commit())
+	census := mvcc.NewCensus(span, 0)
+	if done, failed := census.Step(e, span.End); !done || err != nil || failed != nil {
+		t.Fatal(done, err, failed)
+	}
+	for threshold, want := range map[kv.Timestamp]bool{last / 2: false, last - 1: true} {
+		r := &replica{sizing: sizing{known: true, found: *census}, garbage: collecting{threshold: threshold}}
+		r.applied.Counters = mvcc.Counters{Keys: 5e5, Bytes: 1e7, Garbage: census.Garbage}
+		if m := (sizes{loop: &loop{now: kv.Instant(3 * time.Minute)}}); m.admit(r) != want {
+			t.Errorf("at threshold %d, a pass starts: %v; the debt is %+v", threshold, !want, r.debt())
 		}
 	}
 }

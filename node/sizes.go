@@ -153,7 +153,11 @@ func (m *sizes) admit(r *replica) bool {
 		used = &m.small
 		due = due || age >= min(measureInterval+kv.Instant(s.found.Examined)*measurePerVersion, measureIntervalMax)
 	}
-	maybe := share(mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.debt().Versions)})
+	most := mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.debt().Versions)}
+	if r.garbage.threshold > r.garbage.done { // it may stay within a burst of garbage that the debt omits
+		most = most.Plus(s.found.MostDueAt(r.garbage.threshold))
+	}
+	maybe := share(most)
 	if due = due || !s.known || maybe*float64(age) >= float64(maybeChangedFor); !due || *used >= measureVersionsMax {
 		return false
 	}
