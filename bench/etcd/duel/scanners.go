@@ -102,7 +102,9 @@ func besideScans(rows int) point {
 			{label: "kvd, alone", side: "kvd", space: spaceRange8},
 		},
 		comparisons: []comparison{
-			{text: "p50 in ms of " + what + " beside 64 writers", metric: scanMS, of: 1},
+			{text: "p50 in ms of " + what, metric: scanMS, of: 1},
+			{text: "puts/s beside " + what, metric: opsPerSecond, of: 1},
+			{text: "put p99 in ms beside " + what, metric: p99MS, of: 1},
 			{text: "put p99 in ms beside " + what + ", against alone", metric: p99MS, of: 1, to: 2},
 		},
 	}
