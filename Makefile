@@ -204,13 +204,16 @@ mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds
 	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
 	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) mistakes)
 
-ENDURANCE = -timeout 0 -count=1 -v ./test/endurance -picture $(abspath $(BIN))/endurance.svg
+ENDURANCE = -timeout 0 -count=1 -v ./test/endurance -run Endurance -picture $(abspath $(BIN))/endurance.svg
 endurance: ## check that nothing piles up in 30 shortened retention periods, and draw bin/endurance.svg; needs promtool
 	$(LIMITS) -bin $(BIN)/_limits -seeds 0 soak-engine
 	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES=$(abspath $(BIN))/_limits $(TEST) -overlay $(BIN)/_limits/overlay/overlay.json $(ENDURANCE) -periods 30 $(ARGS)
 
 endurance-hour: build ## the same for an hour, on the production build and a million keys; ARGS="-periods 1" only measures how a backup and a watch catch up
 	KVD_TEST_BINARIES=$(abspath $(BIN)) $(GO) test $(ENDURANCE) -periods 6 -keys 1000000 -rate 3000 $(ARGS)
+
+saturation: build ## write without limit for 15 minutes, and rebuild a node meanwhile; needs 30 GB of disk
+	KVD_TEST_BINARIES=$(abspath $(BIN)) $(GO) test -timeout 0 -count=1 -v ./test/endurance -run Saturation -saturate 15m -keys 1000000 $(ARGS)
 
 bench-queue: ## pass a queue through 200 partitions, and count those that are left once it is idle
 	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/elastic

@@ -20,10 +20,11 @@ import (
 )
 
 var (
-	periods = flag.Int("periods", 0, "run for this many retention periods; fewer than 6 only measure how backlogs drain")
-	keys    = flag.Int("keys", 120_000, "the number of small keys")
-	rate    = flag.Int("rate", 300, "overwrites of small keys per second; a third as many are read")
-	picture = flag.String("picture", "", "draw the run in this SVG file")
+	periods  = flag.Int("periods", 0, "run for this many retention periods; fewer than 6 only measure how backlogs drain")
+	keys     = flag.Int("keys", 120_000, "the number of small keys")
+	rate     = flag.Int("rate", 300, "overwrites of small keys per second; a third as many are read")
+	saturate = flag.Duration("saturate", 0, "how long TestSaturation writes")
+	picture  = flag.String("picture", "", "draw the run in this SVG file")
 )
 
 // period is the retention.
@@ -64,7 +65,7 @@ func TestEndurance(t *testing.T) {
 	r.startLoad()
 	r.startBackup()
 	r.every("sampling", period/samplesPerPeriod, r.takeSample)
-	began, faults := time.Now(), []func(){r.feedsAway, r.nodeAway, r.replaceNode}
+	began, faults := time.Now(), []func(){r.feedsAway, r.nodeAway, func() { r.replaceNode(drainTimeout) }}
 	total := time.Duration(*periods) * period
 	for i := 0; time.Since(began)+period/2 < total*2/3 && !t.Failed(); i++ {
 		faults[i%len(faults)]()
@@ -85,6 +86,9 @@ func TestEndurance(t *testing.T) {
 	r.judge()
 	r.checkAlerts(promtool, r.samples[len(r.samples)*2/3:])
 	r.cluster.Check(t)
+	if period == kv.RetentionMin && !t.Failed() {
+		r.comparePeaks()
+	}
 }
 
 func (r *run) must(err error) {
@@ -100,7 +104,7 @@ func start(t *testing.T) *run {
 	}
 	c := cluster.New(t, 3, "--retention", period.String())
 	ports := cluster.FreeAddresses(t, 6)
-	r := &run{T: t, cluster: c, etcd: ports[:3], admins: ports[3:]}
+	r := &run{T: t, ctx: t.Context(), cluster: c, etcd: ports[:3], admins: ports[3:]}
 	for i, n := range c.Nodes {
 		n.Flags = []string{"--etcd-listen", r.etcd[i], "--admin-listen", r.admins[i]}
 	}
@@ -171,10 +175,16 @@ func (r *run) feedsAway() {
 	r.watching.Unlock()
 	r.Logf("the backup and the watch have missed %d MB in %v", (r.written.Load()-before)/1e6, period/2)
 	r.must(r.backup.Signal(syscall.SIGCONT))
-	var both sync.WaitGroup
-	both.Go(func() { r.awaitDrained("the watch", r.watchAge) })
-	r.awaitDrained("the backup", r.backupAge)
-	both.Wait()
+	var all sync.WaitGroup
+	all.Go(func() { r.awaitDrained("the watch", r.watchAge) })
+	all.Go(func() { r.awaitDrained("the backup", r.backupAge) })
+	defer all.Wait()
+	for began := time.Now(); r.scrape().get("kvd_feed_lag_seconds") < period.Seconds()/4; time.Sleep(time.Second) {
+		if time.Since(began) > cluster.Patience {
+			r.Error("no node has reported the lag of the backup or the watch")
+			return
+		}
+	}
 }
 
 // Node 0 is never restarted, so that its leaks add up.
@@ -187,13 +197,13 @@ func (r *run) nodeAway() {
 	r.cluster.WaitHealthy(r)
 }
 
-func (r *run) replaceNode() {
+func (r *run) replaceNode(timeout time.Duration) {
 	n, began := r.cluster.Nodes[2], time.Now()
 	n.Kill(r)
 	n.Wipe(r)
 	n.Restart(r)
 	for s := (cluster.Status{}); !s.Healthy; s, _ = r.cluster.Status(r) {
-		if time.Sleep(time.Second); time.Since(began) > drainTimeout {
+		if time.Sleep(time.Second); time.Since(began) > timeout {
 			r.Fatalf("the node is not replaced: %v", s.Unhealthy)
 		}
 	}

@@ -43,7 +43,8 @@ var figures = []figure{
 	{title: "Stored versions, MiB", name: "kvd_stored_bytes", unit: mib, slack: 1},
 	{title: "Log, MiB", name: "kvd_log_bytes", unit: mib, slack: 8},
 	{title: "Heap with caches, MiB", name: "go_memstats_heap_alloc_bytes", unit: mib, slack: 1},
-	{title: "Goroutines", name: "go_goroutines", slack: 16}, // one for each shard of the expiry index
+	{title: "Live heap without blocks and memtables, MiB", name: "heap", unit: mib, slack: 4}, // the profile is a sample
+	{title: "Goroutines", name: "go_goroutines", slack: 16},                                   // one for each shard of the expiry index
 	{title: "File descriptors", name: "process_open_fds", slack: 1},
 	{title: "Metric series", name: "series", slack: 1},
 	{title: "Keyspace etcd, MiB", name: `kvd_keyspace_used_bytes{keyspace="etcd"}`, unit: mib, slack: 0.1},
@@ -53,10 +54,12 @@ var figures = []figure{
 	{title: "Put p99, ms", name: "latency"},
 	{title: "Backup lag, s", name: "kvd_backup_age_seconds", most: 10},
 	{title: "Watch lag, s", name: "watch", most: 10},
+	{title: "Feed lag that the nodes report, s", name: "kvd_feed_lag_seconds", most: 10},
 	{title: "Expiry backlog, s", name: "kvd_expiry_backlog_seconds", most: 10},
 	{title: "Oldest hold, s", name: "kvd_hold_age_seconds", most: period.Seconds()},
 	{title: "Garbage due, MiB", name: "kvd_garbage_due_bytes", unit: mib, slack: 32},
 	{title: "L0 sublevels", name: "kvd_engine_l0_sublevels", most: 12},
+	{title: "Write pressure", name: "kvd_write_pressure", most: 0.1},
 }
 
 func (f *figure) of(s *sample) float64 { return s.get(f.name) / max(f.unit, 1) }
@@ -68,8 +71,9 @@ func (f *figure) mean(all []sample) (sum float64) {
 	return sum / float64(len(all))
 }
 
-func (r *run) takeSample(i int) error {
-	s := sample{written: r.written.Load(), records: r.records.Load()}
+// scrape returns a sample that has only the nodes' metrics.
+func (r *run) scrape() *sample {
+	s := &sample{}
 	for n, admin := range r.admins {
 		s.nodes[n] = map[string]float64{}
 		text, _ := bodyOf(web.Get("http://" + admin + "/metrics")) // the node may be away
@@ -78,6 +82,16 @@ func (r *run) takeSample(i int) error {
 				s.nodes[n][line[:at]], _ = strconv.ParseFloat(strings.TrimSpace(line[at:]), 64)
 			}
 		}
+	}
+	return s
+}
+
+func (r *run) takeSample(i int) error {
+	s := r.scrape()
+	s.written, s.records = r.written.Load(), r.records.Load()
+	var heap int64
+	for _, admin := range r.admins {
+		heap = max(heap, liveHeap(admin))
 	}
 	rows, err := r.db.In(kv.KeyspaceExpiry).Count(r.ctx, client.All())
 	if err != nil {
@@ -105,11 +119,12 @@ func (r *run) takeSample(i int) error {
 		"bytes":  s.get(`kvd_keyspace_used_bytes{keyspace="default"}`) / float64(int64(*keys)*smallBytes+s.written-ago(1).written),
 		"keys":   float64(reported) / float64(*keys+1),
 		"watch":  r.watchAge().Seconds(),
+		"heap":   float64(heap),
 	}
 	if slices.Sort(r.latencies); len(r.latencies) > 0 {
 		s.own["latency"] = 1000 * r.latencies[len(r.latencies)*99/100].Seconds()
 	}
-	r.samples, r.latencies = append(r.samples, s), nil
+	r.samples, r.latencies = append(r.samples, *s), nil
 	return nil
 }
 

@@ -1,0 +1,85 @@
+package endurance
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kvd-db/kvd/client"
+)
+
+// Single puts are limited by the event loop, so it takes batches to outrun the storage engine.
+const (
+	batchWriters = 4
+	batchRows    = 500
+)
+
+// TestSaturation checks that writers without any limit are slowed down instead of failed, and that they
+// cannot keep a new node from getting its replicas.
+func TestSaturation(t *testing.T) {
+	if *saturate == 0 {
+		t.Skip("make saturation runs this test")
+	}
+	r := start(t)
+	r.fill()
+	ctx, stop := context.WithTimeout(t.Context(), *saturate)
+	defer r.workers.Wait()
+	defer stop()
+	var puts, rows atomic.Int64
+	serials := make([]uint32, *keys)
+	for w := range writers {
+		r.repeat(ctx, "single puts", func(i int) error {
+			puts.Add(1)
+			return r.overwrite(serials, rand.IntN(*keys/writers)*writers+w, i%10 == 0)
+		})
+	}
+	for w := range batchWriters {
+		r.repeat(ctx, "batches", func(int) error {
+			rows.Add(batchRows)
+			return r.writeBatch(w)
+		})
+	}
+	r.repeat(ctx, "sampling", func(i int) error {
+		const interval = 30 * time.Second
+		time.Sleep(interval)
+		if err := r.takeSample(i); err != nil {
+			return err
+		}
+		s := &r.samples[i]
+		r.Logf("%5.0f puts/s with a p99 of %4.0f ms, %5.0f rows/s in batches; %2.0f sublevels, pressure %.0f, engine %.0f MiB, log %.0f MiB, garbage due %.0f MiB",
+			float64(puts.Swap(0))/interval.Seconds(), s.get("latency"), float64(rows.Swap(0))/interval.Seconds(),
+			s.get("kvd_engine_l0_sublevels"), s.get("kvd_write_pressure"),
+			s.get("kvd_engine_disk_bytes")/mib, s.get("kvd_log_bytes")/mib, s.get("kvd_garbage_due_bytes")/mib)
+		return nil
+	})
+	time.Sleep(*saturate / 5)
+	r.replaceNode(*saturate * 4 / 5)
+	r.workers.Wait()
+	r.cluster.Check(t)
+}
+
+// repeat calls step in a closed loop until ctx ends. Its first failure fails the test.
+func (r *run) repeat(ctx context.Context, what string, step func(i int) error) {
+	r.workers.Go(func() {
+		for i := 0; ctx.Err() == nil; i++ {
+			if err := step(i); err != nil {
+				r.Errorf("%s, step %d at %v: %v", what, i, time.Now().UTC(), err)
+				return
+			}
+		}
+	})
+}
+
+// writeBatch writes random keys among as many as the small keys. No other writer uses them.
+func (r *run) writeBatch(writer int) error {
+	_, err := r.db.Update(r.ctx, func(_ context.Context, tx *client.Tx) error {
+		for range batchRows {
+			tx.Put(fmt.Appendf(nil, "batch/%011d", rand.IntN(*keys/batchWriters)*batchWriters+writer), value(0, valueBytes))
+		}
+		return nil
+	})
+	return err
+}
