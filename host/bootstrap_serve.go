@@ -31,6 +31,7 @@ func (b *bootstrapper) introduce(to *introduction) *introduction {
 		return in
 	}
 	in.State, in.ClusterId, in.NodeId = peerpb.StoreState_STORE_INITIALISED, s.Cluster, uint64(s.Node)
+	in.RecoveredFrom = b.recoveredFrom
 	if to.GetState() == peerpb.StoreState_STORE_EMPTY && slices.ContainsFunc(s.Founders, func(n kv.NodeInfo) bool { return n.Nonce == to.GetNonce() }) {
 		in.State = peerpb.StoreState_STORE_UNSPECIFIED
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -12,7 +11,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/recovery"
 )
 
 // isForeign reports whether a node belongs to another cluster than a store. That includes a cluster
@@ -40,15 +38,8 @@ func (h *Host) checkForeign(ctx context.Context, s *survey) error {
 
 // recoveredFrom reports whether f belongs to a cluster that this node's has replaced in a recovery.
 func (h *Host) recoveredFrom(s *Store, f respondent) bool {
-	if slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == f.GetNonce() }) {
-		return true
-	}
-	b, err := os.ReadFile(h.dir.File(recoveredName))
-	if err != nil {
-		return false
-	}
-	plan, err := recovery.DecodePlan(b)
-	return err == nil && plan.Cluster == f.GetClusterId()
+	return f.GetClusterId() == h.bootstrap.recoveredFrom ||
+		slices.ContainsFunc(s.Peers, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == f.GetNonce() })
 }
 
 // encounter holds the facts that decide whether a node gives way to another cluster.
@@ -90,7 +81,7 @@ func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter
 	e := encounter{
 		starting: !s.self.Running, moved: s.store.Address != "" && s.store.Address != h.address,
 		members: 1 + len(members), running: 1, listed: 1,
-		recovered: slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() }),
+		recovered: f.GetRecoveredFrom() == s.store.Cluster,
 		expected:  slices.ContainsFunc(h.registryOf(ctx, f), func(n kv.NodeInfo) bool { return n.Address == h.address && !n.Replaced }),
 	}
 	if r := h.running.Load(); r != nil {

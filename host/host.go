@@ -122,7 +122,7 @@ func Open(o Options) (*Host, error) {
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
 		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
-		alone: o.embedded && len(o.Join) == 0,
+		alone: o.embedded && len(o.Join) == 0, recoveredFrom: formerCluster(dir),
 	}
 	return h, nil
 }

@@ -40,6 +40,20 @@ func refuseRecovering(d *datadir.Dir) error {
 	return kv.Errorf(kv.Denied, "the recovery of the data directory %s was interrupted; run the same kvd recover command again (its plan is in %s)", d.Path(), d.File(recoveringName))
 }
 
+// formerCluster returns the cluster that a directory belonged to before its last recovery, or 0. The
+// plan is only a record, so a node also starts without it.
+func formerCluster(d *datadir.Dir) uint64 {
+	b, err := os.ReadFile(d.File(recoveredName))
+	if err != nil {
+		return 0
+	}
+	plan, err := recovery.DecodePlan(b)
+	if err != nil {
+		return 0
+	}
+	return plan.Cluster
+}
+
 // Survivor is the data directory of a stopped node, locked for recovery. Call Describe to gather
 // the input for a plan, then Check, Begin and Apply to execute the plan.
 type Survivor struct{ dir *datadir.Dir }

@@ -225,8 +225,10 @@ type Introduction struct {
 	Running           bool   `protobuf:"varint,14,opt,name=running,proto3" json:"running,omitempty"` // the node has opened its log, so its own history is up to date
 	// The incarnation of the last process that was accepted under the ID of the caller, or 0.
 	AcceptedIncarnation uint64 `protobuf:"varint,15,opt,name=accepted_incarnation,json=acceptedIncarnation,proto3" json:"accepted_incarnation,omitempty"`
-	unknownFields       protoimpl.UnknownFields
-	sizeCache           protoimpl.SizeCache
+	// The cluster that the store belonged to before its last recovery, or 0. Every caller gets it.
+	RecoveredFrom uint64 `protobuf:"varint,16,opt,name=recovered_from,json=recoveredFrom,proto3" json:"recovered_from,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Introduction) Reset() {
@@ -360,6 +362,13 @@ func (x *Introduction) GetRunning() bool {
 func (x *Introduction) GetAcceptedIncarnation() uint64 {
 	if x != nil {
 		return x.AcceptedIncarnation
+	}
+	return 0
+}
+
+func (x *Introduction) GetRecoveredFrom() uint64 {
+	if x != nil {
+		return x.RecoveredFrom
 	}
 	return 0
 }
@@ -709,7 +718,7 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\x04last\x18\x05 \x01(\bR\x04last\"9\n" +
 	"\aBulkAck\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x18\n" +
-	"\arefused\x18\x02 \x01(\tR\arefused\"\xde\x03\n" +
+	"\arefused\x18\x02 \x01(\tR\arefused\"\x85\x04\n" +
 	"\fIntroduction\x12-\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x17.kvd.peer.v1.StoreStateR\x05state\x12\x1d\n" +
 	"\n" +
@@ -727,7 +736,8 @@ const file_proto_peerpb_peerpb_proto_rawDesc = "" +
 	"\ahistory\x18\f \x01(\fR\ahistory\x12-\n" +
 	"\x12caller_incarnation\x18\r \x01(\x04R\x11callerIncarnation\x12\x18\n" +
 	"\arunning\x18\x0e \x01(\bR\arunning\x121\n" +
-	"\x14accepted_incarnation\x18\x0f \x01(\x04R\x13acceptedIncarnation\"=\n" +
+	"\x14accepted_incarnation\x18\x0f \x01(\x04R\x13acceptedIncarnation\x12%\n" +
+	"\x0erecovered_from\x18\x10 \x01(\x04R\rrecoveredFrom\"=\n" +
 	"\fHelloRequest\x12-\n" +
 	"\x04from\x18\x01 \x01(\v2\x19.kvd.peer.v1.IntroductionR\x04from\"m\n" +
 	"\n" +

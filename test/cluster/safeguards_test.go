@@ -245,3 +245,38 @@ func TestLostNodeBootsBeforeTheRecoveredOne(t *testing.T) {
 	exitsDenied(t, lost[0], foreignMessage)
 	eventuallyPrints(t, c, "", "put", "k", "recovered")
 }
+
+// TestCopyFromBeforeTheRecovery boots the survivor on the copy that the manual tells operators to make.
+// The nodes that joined after the recovery know its nonce, but must not take its cluster for the newer one.
+func TestCopyFromBeforeTheRecovery(t *testing.T) {
+	t.Parallel()
+	c := Start(t, 3)
+	c.WaitHealthy(t)
+	status, err := c.Status(t)
+	noError(t, err)
+	c.KillAll(t)
+	left, added := c.Nodes[0], c.Nodes[1:]
+	rollBack := copyData(t, left)
+	kvdRecover(t, c, 0, "", "--data", left.Data, "--confirm", status.ClusterID)
+	for _, n := range added {
+		n.Wipe(t)
+	}
+	c.Restart(t)
+	c.Eventually(t, "the repair", func() error {
+		all, err := c.Partitions(t)
+		if slices.ContainsFunc(all, func(p Partition) bool { return len(p.Replicas) < 3 }) {
+			return fmt.Errorf("the partitions are %v", all)
+		}
+		return err
+	})
+	c.WaitHealthy(t)
+	c.MustCLI(t, "put", "k", "recovered")
+	c.KillAll(t)
+
+	rollBack()
+	launchUntilUnlinked(t, left)
+	launchUntilUnlinked(t, added[0])
+	added[1].Restart(t)
+	exitsDenied(t, left, foreignMessage)
+	eventuallyPrints(t, c, "recovered", "get", "k")
+}
