@@ -98,6 +98,11 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 		return nil, err
 	}
 	defer stopped.Log.Close()
+	s.dir.Witness.Use(func(w *witness.State) {
+		started := w.Clone()
+		started.Begin(1, stopped.Log.Stats().Durable) // as in checkLog
+		d.Histories = started.Testimony()
+	})
 	err = mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {
 		stopped.Engine = e
 		outdated, err := s.outdated(stopped)
@@ -205,7 +210,21 @@ func (s *Survivor) Begin(plan *recovery.Plan) error {
 	if s.Has(plan) {
 		return nil
 	}
+	if err := s.markOldCopy(plan); err != nil {
+		return s.incompleteError(err)
+	}
 	return s.incompleteError(datadir.WriteDurably(s.dir.File(recoveringName), plan.Encode()))
+}
+
+// markOldCopy makes Apply give up the store's replicas, if the plan has found it to be an old copy.
+// It does nothing once the plan has begun, because the store may then hold the plan's new replicas.
+func (s *Survivor) markOldCopy(plan *recovery.Plan) error {
+	described, _ := plan.Survivor(s.Store().Node)
+	if begun, err := s.Begun(); err != nil || begun != nil || !described.OldCopy {
+		return err
+	}
+	s.dir.Witness.Use(func(w *witness.State) { w.RolledBack = true })
+	return s.dir.Witness.Save()
 }
 
 // Apply executes the remaining steps of the plan that Begin recorded.

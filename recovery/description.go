@@ -19,6 +19,9 @@ type Description struct {
 	Peers       []kv.NodeInfo // the last known node registry
 	Core        *core.Records // nil if the store has no state of the core
 	Replicas    []Replica     // sorted by partition
+	// Histories describes the store's log and what it has witnessed of its peers' logs, in the format
+	// of the witness file. It is empty if the store contradicts its cluster.
+	Histories []byte `json:",omitempty"`
 }
 
 // Replica is the state of one replica at the end of its log.

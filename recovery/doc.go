@@ -9,6 +9,7 @@
 //	description.go  Description, the contents of one store
 //	plan.go         Plan, the layout of the recovered cluster
 //	make.go         rebuilds the core's records: nodes, keyspaces and counters
+//	copies.go       finds the survivors whose directories are old copies
 //	partitions.go   chooses the source replica for each key range
 //	file.go         the file format of descriptions and plans
 //

@@ -54,9 +54,13 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	}
 	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]storedReplica{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
 	for _, s := range stores {
-		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content()})
-		for i := range s.Replicas {
-			p.replicas = append(p.replicas, storedReplica{&s.Replicas[i], s})
+		old := isOldCopy(s, stores)
+		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content(), OldCopy: old})
+		for _, r := range s.Replicas {
+			if old && r.Damage == "" {
+				r.Damage = oldCopyDamage
+			}
+			p.replicas = append(p.replicas, storedReplica{&r, s})
 		}
 	}
 	slices.SortStableFunc(p.replicas, bestFirst)

@@ -26,6 +26,9 @@ type Survivor struct {
 	Node        kv.NodeInfo
 	Incarnation uint64
 	Content     uint64
+	// OldCopy is set if another survivor has witnessed log records that the store lacks. Its replicas
+	// count as damaged.
+	OldCopy bool `json:",omitempty"`
 }
 
 // Action says how a partition is recovered. Every action except Keep creates a new Raft group with

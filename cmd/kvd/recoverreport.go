@@ -21,6 +21,9 @@ func printPlan(w io.Writer, plan *recovery.Plan) {
 	fmt.Fprintf(w, "RECOVERY OF CLUSTER %016x: ACKNOWLEDGED WRITES MAY BE LOST\n\n", plan.Cluster)
 	for _, s := range plan.Survivors {
 		fmt.Fprintf(w, "node %d at %s survives\n", s.Node.ID, literal.Format([]byte(s.Node.Address)))
+		if s.OldCopy {
+			fmt.Fprintf(w, "node %d has an OLD COPY of its directory: pass the newer one instead, if it still exists\n", s.Node.ID)
+		}
 	}
 	for _, n := range plan.Lost {
 		fmt.Fprintf(w, "node %d at %s is LOST, and can never return\n", n.ID, literal.Format([]byte(n.Address)))

@@ -62,7 +62,7 @@ var floors = []struct {
 	{3, "revision", []string{"kv", "kv/codec", "invariant", "mvcc", "txn", "partition/command", "partition/lead", "partition/view"}, true},
 	{3, "expiry/sweep", []string{"kv"}, true},
 	{3, "internal/ttl/locator", []string{"kv"}, true},
-	{3, "recovery", []string{"kv", "invariant", "core"}, true},
+	{3, "recovery", []string{"internal/witness", "kv", "invariant", "core"}, true},
 	{4, "node", []string{"internal/overtake", "internal/delay", "kv", "kv/codec", "proto/wire", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/lead", "partition/limits", "partition/machine", "partition/view", "recovery", "revision", "txn"}, true},
 	{4, "host/mux", []string{"internal/backoff", "certs"}, false},
 	{4, "host/door", []string{"host/mux"}, false},

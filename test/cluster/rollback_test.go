@@ -146,3 +146,34 @@ func TestForkedCluster(t *testing.T) {
 	intact.Restart(t)
 	eventuallyPrints(t, c, "forgotten", "get", "k")
 }
+
+// TestRecoveryFindsOldCopy recovers a lagging node together with an old copy whose rollback it has
+// witnessed. They are a majority by number, but the write that the lagging node has missed is lost.
+func TestRecoveryFindsOldCopy(t *testing.T) {
+	t.Parallel()
+	c := Start(t, 3)
+	c.WaitHealthy(t)
+	status, err := c.Status(t)
+	noError(t, err)
+	lost, old, behind := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	old.Stop(t)
+	rollBack := copyData(t, old)
+	restartWitnessed(t, c, old, "old")
+	old.Restart(t)
+	behind.Stop(t)
+	eventuallyPrints(t, c, "", "put", "k", "missed")
+	c.KillAll(t)
+	both := []string{"--data", old.Data, "--data", behind.Data, "--confirm", status.ClusterID}
+	kvdRecover(t, c, 0, "Nothing to recover", both...)
+
+	rollBack()
+	report := kvdRecover(t, c, 0, fmt.Sprintf("node %d has an OLD COPY", old.ID), both...)
+	if !strings.Contains(report, "0 intact but reduced to one replica, 0 intact and unchanged") {
+		t.Errorf("the report calls a partition intact:\n%s", report)
+	}
+	lost.Wipe(t)
+	c.Restart(t)
+	eventuallyPrints(t, c, "old", "get", "k")
+	c.WaitHealthy(t)
+	c.Check(t)
+}
