@@ -88,6 +88,14 @@ func (j job) String() string {
 	return strings.Join(slices.Concat([]string{"env", "-C", j.dir}, j.env, []string{j.program}, j.args), " ")
 }
 
+// legal removes the limit on claims for the scenarios that require every transaction to progress. A
+// leader without room for a claim serves the read without one, which is correct but not fair.
+func (j job) legal(values []string) []string {
+	return slices.DeleteFunc(values, func(v string) bool {
+		return strings.HasPrefix(j.name, "live-") && strings.HasPrefix(v, "partition.claimBytesMax=")
+	})
+}
+
 // jobTimeout ends a job that loops without progress, with the stacks of its goroutines. It is many
 // times the duration of a seed.
 const jobTimeout = 10 * time.Minute

@@ -71,7 +71,7 @@ func check(table *limits.Table, c checker) error {
 		if err != nil {
 			return err
 		}
-		values, began := table.Choose(seed, max(c.scale, 1)), time.Now()
+		values, began := j.legal(table.Choose(seed, max(c.scale, 1))), time.Now()
 		output, err := j.run(values, *mutant)
 		if err == nil {
 			fmt.Printf("ok   %s seed %d with %d limits in %.0f s\n", j.name, seed, len(values), time.Since(began).Seconds())
