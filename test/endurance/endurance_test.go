@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/host/child"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 	"github.com/kvd-db/kvd/test/limits/chosen"
@@ -134,7 +135,8 @@ func (r *run) every(what string, interval time.Duration, step func(i int) error)
 
 func (r *run) startBackup() {
 	cmd := exec.Command(r.cluster.Binaries.KVCLI, "--target", r.cluster.Target(), "backup", filepath.Join(r.cluster.Dir, "backup"), "--follow")
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = cluster.Environment(), r.Output(), cluster.Attributes()
+	cmd.Env, cmd.Stderr = cluster.Environment(), r.Output()
+	child.EndWithParent(cmd, syscall.SIGKILL)
 	r.must(cmd.Start())
 	r.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	r.backup = cmd.Process
