@@ -74,11 +74,16 @@ func FuzzDialects(f *testing.F) {
 	f.Add([]byte("a"), []byte(etcdHeader+`,"kvs":[`+etcdEmpty+","+etcdPair+`],"more":true}`))
 	f.Add([]byte("\xff"), []byte("["+consulPair+"]"))
 	f.Add([]byte("0"), []byte(`{"":"","flagsflagsvahue":"YmxeZQ=="}`)) // an item is skipped
+	f.Add([]byte(""), []byte("0"))
 	f.Fuzz(func(t *testing.T, key, value []byte) {
 		listed(Objects(bufio.NewReader(bytes.NewReader(value)), nil))
 		pair := map[string]any{"key": key, "create_revision": 1, "mod_revision": 1, "value": value}
+		fromEtcd := fmt.Sprintf("%s=%s ", key, value)
+		if len(key) == 0 { // neither etcd nor kvd has such a key
+			fromEtcd = " skipped: the key is empty "
+		}
 		for want, export := range map[string]any{
-			fmt.Sprintf("%s=%s ", key, value):  map[string]any{"header": map[string]int{"revision": 1}, "kvs": []any{pair}, "count": 1},
+			fromEtcd:                           map[string]any{"header": map[string]int{"revision": 1}, "kvs": []any{pair}, "count": 1},
 			fmt.Sprintf("k%x=%s ", key, value): []any{map[string]any{"key": fmt.Sprintf("k%x", key), "flags": 0, "value": value}},
 		} {
 			text, err := json.MarshalIndent(export, "", "\t")
