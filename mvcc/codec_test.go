@@ -71,6 +71,7 @@ func FuzzReplicaState(f *testing.F) {
 	f.Add(appendStateRecord(nil, &s))
 	f.Add(appendStateRecord(nil, &ReplicaState{}))
 	f.Add([]byte{stateFormat})
+	f.Add(append(appendStateRecord(nil, &ReplicaState{}), stateFrozen, 0, 0, 0, 0, 0, 0, 0, 0))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var s ReplicaState
 		if err := decodeStateRecord(b, &s); err != nil {

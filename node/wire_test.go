@@ -208,6 +208,7 @@ func FuzzDecodeBulk(f *testing.F) {
 func FuzzDecodeMessage(f *testing.F) {
 	f.Add([]byte{wireBirth, 9, 22, 0})              // a flag that is neither 0 nor 1
 	f.Add([]byte{wireHealth, 0xe8, 7, 61, 122, 28}) // the highest pressure
+	f.Add([]byte{wirePacedGrant, 52, 98, 46, 5, 0}) // no pause
 	for _, m := range samples() {
 		f.Add(AppendMessage(nil, &m))
 	}
