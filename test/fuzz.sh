@@ -20,8 +20,11 @@ fuzz() {
 	echo "=== $dir $name"
 	runs=$((runs + 1))
 	# By default, Go may spend a minute, and so the whole run, on minimizing one interesting input.
-	if ! (cd "$dir" && "$work/test" -test.run='^$' -test.fuzz="^$name\$" -test.fuzztime="${FUZZTIME:-20s}" \
-		-test.fuzzminimizetime=20x -test.fuzzcachedir="$work/corpus/$dir" "$@") 2>&1 | tee "$work/output"; then
+	local command=("$work/test" -test.run='^$' -test.fuzz="^$name\$" -test.fuzztime="${FUZZTIME:-20s}"
+		-test.fuzzminimizetime=20x -test.fuzzcachedir="$work/corpus/$dir" "$@")
+	attempt() { (cd "$dir" && "${command[@]}") 2>&1 | tee "$work/output"; }
+	# Go sometimes reports the end of the fuzzing time as a failure, without an input. That run is repeated.
+	if ! attempt && ! { grep -qx ' *context deadline exceeded' "$work/output" && attempt; }; then
 		failures+=("$dir $name")
 	elif ! grep -q 'baseline coverage' "$work/output"; then
 		failures+=("$dir $name was skipped, or ran without coverage guidance")
