@@ -266,7 +266,7 @@ func (c *client) newestPage(op *check.Op, whole, left kv.Span, held session.Held
 		case next.IsEmpty():
 			c.w.hist.counts["scan without a draw"]++
 			op.Timestamp, op.Newest = held.Until, true
-			c.finishScan(op, then)
+			c.finishScan(op, o, then)
 		default:
 			c.newestPage(op, whole, next, held, o, then)
 		}

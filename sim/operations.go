@@ -22,7 +22,11 @@ type readOpts struct {
 	stale   kv.Stale     // which replicas may respond, and how stale they may be
 	claim   kv.Age       // age of a transaction that is about to write the keys
 	alone   bool         // no further reads will use this scan's timestamp
+	limit   int          // if set, a scan goes forward and ends after this many rows
 }
+
+// reverse reports whether a scan goes backward, as those of every other client do.
+func (o readOpts) reverse(op *check.Op) bool { return op.Client%2 == 1 && o.limit == 0 }
 
 // read reads keys of one partition.
 func (c *client) read(keys []kv.Key, o readOpts, then func(*check.Op)) {
@@ -109,7 +113,7 @@ func (c *client) page(op *check.Op, whole, left kv.Span, o readOpts, then func(*
 		}
 		op.Timestamp = o.at
 		if next.IsEmpty() {
-			c.finishScan(op, then)
+			c.finishScan(op, o, then)
 			return
 		}
 		c.page(op, whole, next, o.next(c, o.at), then)
@@ -119,7 +123,7 @@ func (c *client) page(op *check.Op, whole, left kv.Span, o readOpts, then func(*
 // askPage adds one page of rows to a scan, and passes the remaining span to then. If the request
 // fails, it ends the scan.
 func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOpts, end func(*check.Op), then func(r *kv.Response, next kv.Span)) {
-	reverse := op.Client%2 == 1
+	reverse := o.reverse(op)
 	q.Span, q.Keys, q.Reverse = left, 1+c.w.rng.IntN(40), reverse
 	req := kv.Request{Scan: q}
 	target := session.Op{Key: left.Start, Request: req}
@@ -138,10 +142,19 @@ func (c *client) askPage(op *check.Op, whole, left kv.Span, q *kv.Scan, o readOp
 			c.w.violate("limits", "", "a page has %d rows, the request allows %d", len(r.Rows), q.Keys)
 		}
 		addRows(op, whole, r.Rows)
+		if seen := &op.Scanned[0]; o.limit > 0 && len(seen.Rows) >= o.limit {
+			seen.Rows = seen.Rows[:o.limit]
+			seen.Span.End = kv.Key(seen.Rows[o.limit-1].Key).Next()
+			then(r, nothingLeft)
+			return
+		}
 		then(r, rest(left, done, r.Resume, reverse))
 	}
 	c.do(target, k, c.timeout(o.timeout))
 }
+
+// nothingLeft is an empty span.
+var nothingLeft = kv.Span{Start: kv.Key{1}, End: kv.Key{0}}
 
 // rest returns the unread part of left, after a request for the span done has stopped at resume.
 func rest(left, done kv.Span, resume kv.Key, reverse bool) kv.Span {
@@ -153,7 +166,7 @@ func rest(left, done kv.Span, resume kv.Key, reverse bool) kv.Span {
 	case resume != nil:
 		return kv.Span{Start: resume, End: left.End}
 	case len(done.End) == 0:
-		return kv.Span{Start: kv.Key{1}, End: kv.Key{0}}
+		return nothingLeft
 	}
 	return kv.Span{Start: done.End, End: left.End}
 }
@@ -167,8 +180,8 @@ func addRows(op *check.Op, whole kv.Span, rows []kv.Row) {
 	}
 }
 
-func (c *client) finishScan(op *check.Op, then func(*check.Op)) {
-	if reverse := op.Client%2 == 1; reverse && len(op.Scanned) > 0 {
+func (c *client) finishScan(op *check.Op, o readOpts, then func(*check.Op)) {
+	if o.reverse(op) && len(op.Scanned) > 0 {
 		slices.Reverse(op.Scanned[0].Rows)
 	}
 	c.w.end(op, true, nil)

@@ -161,11 +161,11 @@ func (x sweeps) Scan(keys kv.Span, limit int) (rows []kv.Row, err *kv.Error) {
 	}
 	err = errEnded()
 	x.wait(func(answered func()) {
-		x.c.scan(keys, readOpts{alone: true}, func(o *check.Op) {
+		x.c.scan(keys, readOpts{alone: true, limit: limit}, func(o *check.Op) {
 			if err = nil; o.Result != check.Done {
 				err = kv.Errorf(kv.Unavailable, "the index cannot be read")
 			} else {
-				for _, r := range o.Scanned[0].Rows[:min(limit, len(o.Scanned[0].Rows))] {
+				for _, r := range o.Scanned[0].Rows {
 					rows = append(rows, kv.Row{Key: kv.Key(r.Key), Value: []byte(r.Value), Version: r.Version})
 				}
 			}
