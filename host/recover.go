@@ -101,6 +101,10 @@ func (s *Survivor) Describe() (*recovery.Description, error) {
 	s.dir.Witness.Use(func(w *witness.State) {
 		started := w.Clone()
 		started.Begin(1, stopped.Log.Stats().Durable) // as in checkLog
+		// A store that contradicts its cluster is no witness, but the others can still judge it.
+		if started.Contradiction != "" {
+			started = witness.State{Own: started.Own}
+		}
 		d.Histories = started.Testimony()
 	})
 	err = mvcc.WithScratch(s.engineOptions(), func(e *mvcc.Engine) error {

@@ -20,7 +20,7 @@ type Description struct {
 	Core        *core.Records // nil if the store has no state of the core
 	Replicas    []Replica     // sorted by partition
 	// Histories describes the store's log and what it has witnessed of its peers' logs, in the format
-	// of the witness file. It is empty if the store contradicts its cluster.
+	// of the witness file. A store that contradicts its cluster describes only its own log.
 	Histories []byte `json:",omitempty"`
 }
 

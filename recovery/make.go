@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -32,6 +33,8 @@ const replicasDefault = 3
 type storedReplica struct {
 	*Replica
 	store *Description
+	// forked is set for an old copy that has served. Its terms and indexes belong to another history.
+	forked bool
 }
 
 // planner holds the state of one call to Make.
@@ -54,13 +57,14 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	}
 	p := &planner{stores: stores, byPartition: map[kv.PartitionID][]storedReplica{}, plan: Plan{Cluster: stores[0].Cluster, ClockMargin: clockMargin}}
 	for _, s := range stores {
-		old := isOldCopy(s, stores)
+		verdict := judge(s, stores)
+		old := verdict != witness.Continues
 		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content(), OldCopy: old})
 		for _, r := range s.Replicas {
 			if old && r.Damage == "" {
 				r.Damage = oldCopyDamage
 			}
-			p.replicas = append(p.replicas, storedReplica{&r, s})
+			p.replicas = append(p.replicas, storedReplica{&r, s, verdict == witness.Forked})
 		}
 	}
 	slices.SortStableFunc(p.replicas, bestFirst)

@@ -12,6 +12,12 @@ import (
 // history of that key. A key only moves to a partition with a higher ID, and its history moves with
 // it. Replicas of one partition are ordered as in a Raft election.
 func bestFirst(a, b storedReplica) int {
+	switch {
+	case a.forked && !b.forked:
+		return 1
+	case b.forked && !a.forked:
+		return -1
+	}
 	return cmp.Or(
 		cmp.Compare(b.End.Partition, a.End.Partition), cmp.Compare(b.End.Term, a.End.Term), cmp.Compare(b.End.Index, a.End.Index),
 		cmp.Compare(len(a.Damage), len(b.Damage)),
