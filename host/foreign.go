@@ -78,11 +78,15 @@ func (e encounter) yields() bool {
 // encounter describes this node's position towards the cluster of f.
 func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter {
 	join, members := h.bootstrap.join, otherMembers(s.store)
+	registry := h.registryOf(ctx, f)
+	formerPeer := slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() })
+	// A survivor does not state this cluster's ID after a second recovery, without its plan, or in 0.4.0.
+	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == s.store.Nonce })
 	e := encounter{
 		starting: !s.self.Running, moved: s.store.Address != "" && s.store.Address != h.address,
 		members: 1 + len(members), running: 1, listed: 1,
-		recovered: f.GetRecoveredFrom() == s.store.Cluster,
-		expected:  slices.ContainsFunc(h.registryOf(ctx, f), func(n kv.NodeInfo) bool { return n.Address == h.address && !n.Replaced }),
+		recovered: formerPeer && (f.GetRecoveredFrom() == s.store.Cluster || declaredLost),
+		expected:  slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Address == h.address && !n.Replaced }),
 	}
 	if r := h.running.Load(); r != nil {
 		e.serving = h.coreSilent(r) == ""

@@ -1,6 +1,11 @@
 package host
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/witness"
+	"github.com/kvd-db/kvd/kv"
+)
 
 func TestWhoYieldsToAnotherCluster(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -53,5 +58,18 @@ func TestEmptyNodeJoinsTheLargerCluster(t *testing.T) {
 	c := v.start(t.TempDir(), "c:1", "b:1")
 	if !steps(t, c, d) || d.dir.Current().Cluster != c.dir.Current().Cluster {
 		t.Errorf("c has %v, and d has %v", c.dir.Current(), d.dir.Current())
+	}
+}
+
+// The registry has forgotten node 1, whose directory was recovered to export its writes.
+func TestRecoveredDirectoryOfForgottenNode(t *testing.T) {
+	h := &Host{address: "b:1", bootstrap: &bootstrapper{join: []string{"a:1", "b:1", "c:1"}}}
+	store := &Store{}
+	store.Cluster, store.Node, store.Nonce, store.Address = 7, 2, 102, "b:1"
+	store.Peers = []kv.NodeInfo{{ID: 2, Address: "b:1", Nonce: 102}, {ID: 3, Address: "c:1", Nonce: 103}, {ID: 4, Address: "d:1", Nonce: 104}}
+	f := respondent{introduction: &introduction{ClusterId: 9, NodeId: 1, Nonce: 101, Address: "a:1", RecoveredFrom: 7}, at: "a:1"}
+	s := &survey{store: store, self: &witness.Statement{Node: 2}, answers: map[string]*introduction{"a:1": f.introduction}}
+	if e := h.encounter(t.Context(), s, f); !h.recoveredFrom(store, f) && e.yields() {
+		t.Errorf("an intact node gives way to a removed one: %+v", e)
 	}
 }
