@@ -209,7 +209,11 @@ endurance: ## check that nothing piles up in 30 shortened retention periods, and
 	$(LIMITS) -bin $(BIN)/_limits -seeds 0 soak-engine
 	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES=$(abspath $(BIN))/_limits $(TEST) -overlay $(BIN)/_limits/overlay/overlay.json $(ENDURANCE) -periods 30 $(ARGS)
 
-endurance-hour: build ## the same for an hour, on the production build and a million keys; ARGS="-periods 1" only measures how a backup and a watch catch up
+endurance-mutants: ## check that 12 such periods find three planted bugs, which let garbage and index entries pile up
+	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant VoidEntriesKept -seeds 0 soak-engine
+	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES=$(abspath $(BIN))/_limits-mutants $(TEST) -overlay $(BIN)/_limits-mutants/overlay/overlay.json $(ENDURANCE) -picture= -periods 12 -bugs $(ARGS)
+
+endurance-hour: build ## run the load of endurance for an hour, on the production build and a million keys; ARGS="-periods 1" only measures how a backup and a watch catch up
 	KVD_TEST_BINARIES=$(abspath $(BIN)) $(GO) test $(ENDURANCE) -periods 6 -keys 1000000 -rate 3000 $(ARGS)
 
 saturation: build ## write without limit for 15 minutes, and rebuild a node meanwhile; needs 30 GB of disk
@@ -324,7 +328,7 @@ else
 endif
 
 # A failure does not stop the remaining targets. Each checker prints the seed that repeats a finding.
-NIGHTLY = scenarios sim interleavings recoveries churn soak soak-engine conformance mistakes endurance fuzz \
+NIGHTLY = scenarios sim interleavings recoveries churn soak soak-engine conformance mistakes endurance endurance-mutants fuzz \
 	differential test-openbao test-importers test-dropin test-runbooks control-plane test-kubernetes test-helm test-release test-etcd-suite mutants
 nightly: SEED = $(shell date +%s)
 nightly: ## run etcd's suite, other users of etcd, the planted bugs, the fuzz functions, and every checker on fresh seeds; DURATION and SEEDS apply to each

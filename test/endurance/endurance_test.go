@@ -25,6 +25,7 @@ var (
 	keys     = flag.Int("keys", 120_000, "the number of small keys")
 	rate     = flag.Int("rate", 300, "overwrites of small keys per second; a third as many are read")
 	saturate = flag.Duration("saturate", 0, "how long TestSaturation writes")
+	bugs     = flag.Bool("bugs", false, "enable planted bugs in the nodes, and pass only if all are found")
 	picture  = flag.String("picture", "", "draw the run in this SVG file")
 )
 
@@ -57,8 +58,13 @@ func TestEndurance(t *testing.T) {
 		t.Skip("make endurance runs this test")
 	}
 	promtool, err := exec.LookPath("promtool")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if *bugs {
+		plantBugs(t)
+	}
 	r := start(t)
-	r.must(err)
 	ctx, stop := context.WithCancel(t.Context())
 	defer r.workers.Wait()
 	defer stop()
@@ -84,7 +90,14 @@ func TestEndurance(t *testing.T) {
 	if *picture != "" {
 		r.must(os.WriteFile(*picture, draw(r.samples), 0o644))
 	}
-	r.judge()
+	outside := r.judge()
+	if *bugs {
+		r.expectBugs(outside)
+		return
+	}
+	for _, f := range outside {
+		r.Errorf("out of bounds at the end: %s", f.title)
+	}
 	r.checkAlerts(promtool, r.samples[len(r.samples)*2/3:])
 	r.cluster.Check(t)
 	if period == kv.RetentionMin && !t.Failed() {

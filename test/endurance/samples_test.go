@@ -19,7 +19,7 @@ const samplesPerPeriod = 10
 
 type sample struct {
 	nodes            [3]map[string]float64 // metrics by series; empty for a node that is down
-	own              map[string]float64    // what the test has measured itself
+	own              map[string]float64    // the figures that are not metrics
 	written, records int64
 }
 
@@ -36,7 +36,10 @@ type figure struct {
 	least, most float64 // if most is set, the range of its mean in the last sixth
 }
 
-const mib = 1 << 20
+const (
+	mib       = 1 << 20
+	etcdUsage = `kvd_keyspace_used_bytes{keyspace="etcd"}`
+)
 
 var figures = []figure{
 	{title: "Engine files, MiB", name: "kvd_engine_disk_bytes", unit: mib, slack: 1},
@@ -47,7 +50,7 @@ var figures = []figure{
 	{title: "Goroutines", name: "go_goroutines", slack: 16},                                   // one for each shard of the expiry index
 	{title: "File descriptors", name: "process_open_fds", slack: 1},
 	{title: "Metric series", name: "series", slack: 1},
-	{title: "Keyspace etcd, MiB", name: `kvd_keyspace_used_bytes{keyspace="etcd"}`, unit: mib, slack: 0.1},
+	{title: "Keyspace etcd, MiB", name: etcdUsage, unit: mib, slack: 0.1},
 	{title: "Expiry rows beside idempotency records", name: "rows", most: 1000},
 	{title: "Reported bytes / retained bytes", name: "bytes", least: 0.95, most: 1.35},
 	{title: "Reported keys / live keys", name: "keys", least: 1, most: 1},
@@ -128,16 +131,17 @@ func (r *run) takeSample(i int) error {
 	return nil
 }
 
-// judge compares the last sixth of the run with the third.
-func (r *run) judge() {
+// judge compares the last sixth of the run with the third, and returns the figures that are out of bounds.
+func (r *run) judge() (outside []figure) {
 	n := len(r.samples)
 	for _, f := range figures {
 		early, late := f.mean(r.samples[n*2/6:n*3/6]), f.mean(r.samples[n*5/6:])
 		r.Logf("%-40s %9.2f, then %9.2f", f.title, early, late)
 		if f.slack != 0 && late > 1.25*early+f.slack || f.most != 0 && (late < f.least || late > f.most) || math.IsNaN(late) {
-			r.Errorf("%s: %.2f at the end is out of bounds", f.title, late)
+			outside = append(outside, f)
 		}
 	}
+	return outside
 }
 
 // checkAlerts has promtool evaluate the shipped rules on samples, as if they were a minute apart.

@@ -92,7 +92,7 @@ func check(table *limits.Table, c checker) error {
 	}
 	fmt.Printf("%s: %d seeds from %d in %v, %d findings\n", c.name, count, *firstSeed, time.Since(start).Round(time.Second), findings)
 	switch {
-	case *mutant != "":
+	case *mutant != "" && count > 0:
 		return fmt.Errorf("%s has missed %s", c.name, *mutant)
 	case findings > 0:
 		return fmt.Errorf("%s has findings: see the reports above", c.name)
