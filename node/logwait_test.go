@@ -114,8 +114,14 @@ func TestIdleLogIsShort(t *testing.T) {
 }
 
 // TestQuietPartitionKeepsItsLog has other partitions fill the log while a node is away. The leader and the
-// follower keep the few entries that it has missed, until it counts as dead.
+// follower keep the few entries that it has missed, until it counts as dead. So does a new leader, which has
+// never heard from it.
 func TestQuietPartitionKeepsItsLog(t *testing.T) {
+	t.Run("same leader", func(t *testing.T) { quietPartitionKeepsItsLog(t, false) })
+	t.Run("new leader", func(t *testing.T) { quietPartitionKeepsItsLog(t, true) })
+}
+
+func quietPartitionKeepsItsLog(t *testing.T, newLeader bool) {
 	w, top := hashed(t, 1)
 	d := top.Partitions[0].Descriptor
 	leader, term := w.leads(d.Partition)
@@ -137,6 +143,16 @@ func TestQuietPartitionKeepsItsLog(t *testing.T) {
 	missed := n.loop.replicas[d.Partition].group.View().LastIndex() + 1
 	w.without(away, 4*time.Second)
 	write(100 << 10)
+	if newLeader {
+		w.without(away, time.Second)
+		next := w.nodes[(leader+2)%3].loop.replicas[d.Partition].group
+		if err := n.loop.replicas[d.Partition].group.Transfer(next.Replica()); err != nil {
+			t.Fatal(err)
+		}
+		if w.without(away, 3*time.Second); !next.Leads() {
+			t.Fatal("the leadership has not moved")
+		}
+	}
 	for _, deadAfter := range []time.Duration{time.Hour, time.Second} {
 		w.without(away, 2*time.Second)
 		for _, i := range []int{leader, (leader + 2) % 3} {

@@ -183,6 +183,9 @@ func (t *logTruncation) truncate(r *replica) {
 		return
 	}
 	to := min(r.applied.flushed, t.old(g.View()))
+	if to >= g.View().FirstIndex() && t.lagUnknown(g) && t.cheaperThanCopy(r) {
+		return
+	}
 	for _, f := range t.behind(r, to) {
 		g.Compact(f.Has)
 		if t.cheaperThanCopy(r) || !t.keptTooLong(r, f.Copying || f.Streaming) {
@@ -192,12 +195,18 @@ func (t *logTruncation) truncate(r *replica) {
 			t.loop.out.Warnings = append(t.loop.out.Warnings, t.outdatedWarning(r, f.Replica))
 		}
 	}
-	// A follower does not know what an absent replica lacks, and may be the leader when that returns.
-	absent := func(x kv.Replica) bool { return t.health.space.of(x.Node) < 0 }
-	if to >= g.View().FirstIndex() && !g.Leads() && slices.ContainsFunc(g.Descriptor().Replicas, absent) && t.cheaperThanCopy(r) {
-		return
-	}
 	g.Compact(to)
+}
+
+// lagUnknown reports whether another replica may lack entries without this one knowing which. A follower
+// never knows, and may be the leader when an absent replica returns. A leader knows once it has had a
+// response in its term.
+func (t *logTruncation) lagUnknown(g *replication.Group) (unknown bool) {
+	if !g.Leads() {
+		return slices.ContainsFunc(g.Descriptor().Replicas, func(x kv.Replica) bool { return t.health.space.of(x.Node) < 0 })
+	}
+	g.FollowerLogs(func(f replication.FollowerLog) { unknown = unknown || f.Match == 0 && !f.Copying })
+	return unknown
 }
 
 // logWait records since when the log of a replica has been kept from an index for another replica.
