@@ -97,7 +97,7 @@ func (r *run) takeSample(i int) error {
 		heap = max(heap, liveHeap(admin))
 	}
 	rows, err := r.db.In(kv.KeyspaceExpiry).Count(r.ctx, client.All())
-	if err != nil {
+	if err != nil && kv.KindOf(err) != kv.NotFound { // the first TTL creates the index
 		return err
 	}
 	topology, err := r.db.Admin().Topology(r.ctx, "default")
