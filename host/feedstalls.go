@@ -76,12 +76,17 @@ func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.I
 	f.tracked.Store(len(f.failing) > 0)
 }
 
-// served records how far a response leaves its feed behind. Revisions have no age, and are not counted.
+// served records how far a response leaves its feed behind. The readers report that for revisioned
+// keyspaces, whose responses have no timestamps.
 func (f *feedStalls) served(q *kv.Request, a *kv.Response) {
-	if q.Scan == nil || a == nil || a.Timestamp == 0 {
-		return
+	if q.Scan != nil && a != nil && a.Timestamp != 0 {
+		f.reached(a.Timestamp, a.Heard)
 	}
-	if lag := time.Duration(a.Heard.UnixMillis()-a.Timestamp.UnixMillis()) * time.Millisecond; lag >= time.Second {
+}
+
+// reached records that a feed has read the changes up to at.
+func (f *feedStalls) reached(at, now kv.Timestamp) {
+	if lag := time.Duration(now.UnixMillis()-at.UnixMillis()) * time.Millisecond; lag >= time.Second {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		f.lag[0] = max(f.lag[0], lag)

@@ -33,6 +33,7 @@ type readers struct {
 	comparer  *comparer
 	pacing    *pace.Controller
 	searching func(kv.PartitionID) // called for each read that enters laneFeed
+	reached   func(kv.Timestamp)   // called with each view.Result.Reached that is set
 
 	mu     sync.Mutex
 	queues [lanes][]readWork
@@ -269,6 +270,9 @@ func (w *worker) run(r *readers) {
 				r.awaitMemory(*x, m.want)
 			}
 			continue
+		}
+		if result := x.read.Result; result != nil && result.Reached != 0 {
+			r.reached(result.Reached)
 		}
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {

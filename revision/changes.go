@@ -115,10 +115,14 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 			p.changes[i].Position = command.PositionOf(found[i].ID)
 		}
 	}
+	result := &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
 	if x.q.Previous {
-		return (&previousLook{q: x.q, page: p, compacted: x.compacted}).Execute(t, r)
+		result = (&previousLook{q: x.q, page: p, compacted: x.compacted}).Execute(t, r)
 	}
-	return &view.Result{Response: &kv.Response{Term: t.Term, Revised: p.answer(x.compacted)}}
+	if len(found) > 0 && p.upTo < x.upTo {
+		result.Reached = command.ObservedOf(found[len(found)-1].ID)
+	}
+	return result
 }
 
 // find returns the stored versions for one page of changes. It also returns that page, complete

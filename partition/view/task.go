@@ -90,6 +90,9 @@ type Result struct {
 	Encoded   []byte      // result of an Ahead task: the encoded writes
 	Locks     []mvcc.Lock // locks that a follower read encountered, in key order
 	Found     any         // result of a Look with Serve unset
+	// Reached is about when the last change of a page was written, if the page leaves a watcher of a
+	// revisioned keyspace behind. It is an estimate for metrics, and must not be observed as a timestamp.
+	Reached kv.Timestamp
 
 	moreLocks bool // Locks is incomplete
 }
