@@ -29,6 +29,7 @@ var published = []publishedTable{
 	{"native", publishedTurns + "-points put64,put1,onekey,get64,scan100,tx2one,tx2cross,view10,follower64,ycsb-a,ycsb-b,ycsb-c,ycsb-d,ycsb-e,ycsb-f"},
 	{"postgres", publishedTurns + "-points bank100,bank5"},
 	{"etcd", publishedTurns + "-scale 0.05 -points etcd-put64,etcd-put256,etcd-get64,etcd-update64,etcd-watched64,etcd-put1,etcd-scan100,etcd-watch,etcd-put64-16k,etcd-list,etcd-store"},
+	{"scans", "-rounds 3 -seconds 5 -rest 0s -keys 100000 -points busyscan100,busyscan1000,busyscan100000"},
 	{"bad-day", "-bad-day -parallel -rounds 1 -seconds 20 -stops 5"},
 	{"bounds", "-bounds -rounds 1 -seconds 12 -limits 512MiB -rows commits,get,listings,watches,observers,all"},
 	{"growth", "-growth -rounds 3 -seconds 1 -scale 0.2"},
