@@ -99,7 +99,7 @@ func TestEndurance(t *testing.T) {
 		r.Errorf("out of bounds at the end: %s", f.title)
 	}
 	r.checkAlerts(promtool, r.samples[len(r.samples)*2/3:])
-	r.cluster.Check(t)
+	r.checkReplicas()
 	if period == kv.RetentionMin && !t.Failed() {
 		r.comparePeaks()
 	}
@@ -146,10 +146,25 @@ func (r *run) every(what string, interval time.Duration, step func(i int) error)
 	})
 }
 
-func (r *run) startBackup() {
-	cmd := exec.Command(r.cluster.Binaries.KVCLI, "--target", r.cluster.Target(), "backup", filepath.Join(r.cluster.Dir, "backup"), "--follow")
+// kvcli returns a command that may run for longer than cluster.Patience.
+func (r *run) kvcli(args ...string) *exec.Cmd {
+	cmd := exec.Command(r.cluster.Binaries.KVCLI, append([]string{"--target", r.cluster.Target()}, args...)...)
 	cmd.Env, cmd.Stderr = cluster.Environment(), r.Output()
 	child.EndWithParent(cmd, syscall.SIGKILL)
+	return cmd
+}
+
+// checkReplicas compares the replicas, of which one may have gigabytes of versions.
+func (r *run) checkReplicas() {
+	began := time.Now()
+	if out, err := r.kvcli("--timeout", drainTimeout.String(), "check").Output(); err != nil {
+		r.Errorf("kvcli check: %v\n%s", err, out)
+	}
+	r.Logf("the replicas were compared in %.1f s", time.Since(began).Seconds())
+}
+
+func (r *run) startBackup() {
+	cmd := r.kvcli("backup", filepath.Join(r.cluster.Dir, "backup"), "--follow")
 	r.must(cmd.Start())
 	r.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	r.backup = cmd.Process

@@ -43,22 +43,22 @@ func TestSaturation(t *testing.T) {
 		})
 	}
 	r.repeat(ctx, "sampling", func(i int) error {
-		const interval = 30 * time.Second
+		interval := *saturate / 30
 		time.Sleep(interval)
 		if err := r.takeSample(i); err != nil {
 			return err
 		}
 		s := &r.samples[i]
-		r.Logf("%5.0f puts/s with a p99 of %4.0f ms, %5.0f rows/s in batches; %2.0f sublevels, pressure %.0f, engine %.0f MiB, log %.0f MiB, garbage due %.0f MiB",
+		r.Logf("%5.0f puts/s with a p99 of %4.0f ms, %5.0f rows/s in batches; %2.0f sublevels, pressure %.0f, engine %.0f MiB, log %.0f MiB, versions %.0f MiB, garbage due %.0f MiB",
 			float64(puts.Swap(0))/interval.Seconds(), s.get("latency"), float64(rows.Swap(0))/interval.Seconds(),
 			s.get("kvd_engine_l0_sublevels"), s.get("kvd_write_pressure"),
-			s.get("kvd_engine_disk_bytes")/mib, s.get("kvd_log_bytes")/mib, s.get("kvd_garbage_due_bytes")/mib)
+			s.get("kvd_engine_disk_bytes")/mib, s.get("kvd_log_bytes")/mib, s.get("kvd_stored_bytes")/mib, s.get("kvd_garbage_due_bytes")/mib)
 		return nil
 	})
 	time.Sleep(*saturate / 5)
 	r.replaceNode(*saturate * 4 / 5)
 	r.workers.Wait()
-	r.cluster.Check(t)
+	r.checkReplicas()
 }
 
 // repeat calls step in a closed loop until ctx ends. Its first failure fails the test.
