@@ -103,25 +103,21 @@ func (e *Engine) collectOnce(a GCArgs) (GCResult, error) {
 	return g.res, nil
 }
 
-// collector runs one step of garbage collection. One iterator finds the keys with garbage, and
-// another deletes their versions.
+// collector runs one step of garbage collection.
 type collector struct {
 	r      *Reader
 	a      GCArgs
 	b      *Batch
 	res    GCResult
-	prefix []byte
+	prefix []byte // of the current key
 }
 
 func (g *collector) run() error {
-	lo, hi := spanBounds(kindData, g.a.Span)
-	it, err := g.r.clone(&pebble.IterOptions{LowerBound: lo, UpperBound: hi})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = it.Close() }()
-	for ok := it.First(); ok; {
-		k, _, err := splitDataKey(it.Key())
+	g.r.setBounds(spanBounds(kindData, g.a.Span))
+	it := g.r.it
+	for ok := it.First(); ok; ok = it.Valid() {
+		ek := it.Key()
+		k, _, err := splitDataKey(ek)
 		if err != nil {
 			return err
 		}
@@ -129,112 +125,81 @@ func (g *collector) run() error {
 			g.res.Resume = slices.Clone(k)
 			return nil
 		}
-		ek := it.Key()
 		g.prefix = append(g.prefix[:0], ek[:splitKey(ek)]...)
-		garbage, err := g.hasGarbage(it)
+		done, err := g.collect(it)
 		if err != nil {
 			return err
 		}
-		if garbage {
-			more, err := g.collect()
-			if err != nil {
-				return err
-			}
-			if !more {
-				g.res.Resume = slices.Clone(g.prefix[1 : len(g.prefix)-1])
-				return nil
-			}
-		}
-		// hasGarbage may already have advanced to the next key.
-		if ok = it.Valid(); ok && samePrefix(it.Key(), g.prefix) {
-			ok = it.NextPrefix()
+		if !done {
+			g.res.Resume = slices.Clone(g.prefix[1 : len(g.prefix)-1])
+			return nil
 		}
 	}
 	return wrapError("scanning for garbage", it.Error())
 }
 
-// hasGarbage reports whether the iterator shows garbage for its current key: two versions at or
-// below the threshold, or a tombstone at or below it.
-func (g *collector) hasGarbage(it *pebble.Iterator) (bool, error) {
-	for steps := 0; ; steps++ {
+// atKey reports whether the iterator is at a version of the current key.
+func (g *collector) atKey(it *pebble.Iterator) bool {
+	return it.Valid() && samePrefix(it.Key(), g.prefix)
+}
+
+// skipRetained moves the iterator past the current key's versions above the threshold, and reports
+// whether there were any.
+func (g *collector) skipRetained(it *pebble.Iterator) (skipped bool, err error) {
+	for steps := 0; g.atKey(it); steps++ {
 		_, ts, err := splitDataKey(it.Key())
-		if err != nil {
-			return false, err
-		}
-		g.res.Examined++
-		if ts <= g.a.Threshold {
-			break
+		if g.res.Examined++; err != nil || ts <= g.a.Threshold {
+			return steps > 0, err
 		}
 		if steps < versionStepsMax {
 			it.Next()
 		} else {
-			g.prefix = appendVersion(g.prefix, g.a.Threshold)
-			it.SeekGE(g.prefix)
-			g.prefix = g.prefix[:len(g.prefix)-versionSuffixBytes]
-		}
-		if !it.Valid() || !samePrefix(it.Key(), g.prefix) {
-			return false, nil
+			g.r.key = appendVersion(append(g.r.key[:0], g.prefix...), g.a.Threshold)
+			it.SeekGE(g.r.key)
 		}
 	}
-	if deleted, err := atTombstone(it); deleted || err != nil {
-		return deleted, err
-	}
-	return it.Next() && samePrefix(it.Key(), g.prefix), nil
+	return true, nil
 }
 
-// collect deletes the garbage of the current key. It returns false if it reached the step's limit
-// first, in which case the next step resumes at the same key.
-func (g *collector) collect() (more bool, err error) {
-	g.r.key = append(g.r.key[:0], g.prefix...)
-	g.r.key = appendVersion(g.r.key, g.a.Threshold)
-	if !g.r.seekPrefix() {
-		return true, wrapError("collecting garbage", g.r.it.Error())
+// collect deletes the garbage of the current key, and moves the iterator to the next key. It returns
+// false if it reached the step's limit first, in which case the next step resumes at the same key.
+func (g *collector) collect(it *pebble.Iterator) (done bool, err error) {
+	newer, err := g.skipRetained(it)
+	if err != nil || !g.atKey(it) {
+		return true, err
 	}
-	newest, _, err := g.r.version()
+	deleted, err := atTombstone(it)
 	if err != nil {
 		return false, err
 	}
-	newestKey := slices.Clone(g.r.it.Key())
-	newestLen := storedLen(newest.ID, newest.Value)
-	for older := 0; g.r.it.Next(); older++ {
+	var tombstoneKey []byte
+	newest := it.LazyValue()
+	newestLen := newest.Len()
+	if deleted {
+		tombstoneKey = slices.Clone(it.Key())
+	}
+	for older := 0; it.Next() && g.atKey(it); older++ {
 		if g.res.Versions >= g.a.Deleted {
 			return false, nil
 		}
-		lv := g.r.it.LazyValue()
-		if err := g.delete(g.r.it.Key(), lv.Len()); err != nil {
+		value := it.LazyValue()
+		if err := g.delete(it.Key(), value.Len()); err != nil {
 			return false, err
 		}
 		// A few deletions behind a live version hardly slow down a scan, and need no early flush.
-		if newest.Tombstone || older >= versionStepsMax {
+		if deleted || older >= versionStepsMax {
 			g.b.deletes++
 		}
 	}
-	if err := g.r.it.Error(); err != nil {
-		return false, wrapError("collecting garbage", err)
-	}
-	if !newest.Tombstone {
-		return true, nil
-	}
-	newer, err := g.newerThanThreshold()
-	if err != nil {
-		return false, err
+	// The tombstone goes last, and only if no error has hidden an older version.
+	if err := it.Error(); err != nil || !deleted {
+		return true, wrapError("collecting garbage", err)
 	}
 	if !newer {
 		g.res.Keys++
 	}
 	g.b.deletes++
-	return true, g.delete(newestKey, newestLen)
-}
-
-// newerThanThreshold reports whether the current key has a version above the threshold.
-func (g *collector) newerThanThreshold() (bool, error) {
-	g.r.key = append(g.r.key[:0], g.prefix...)
-	g.r.key = appendVersion(g.r.key, MaxTimestamp)
-	if !g.r.seekPrefix() {
-		return false, wrapError("collecting garbage", g.r.it.Error())
-	}
-	_, ts, err := splitDataKey(g.r.it.Key())
-	return ts > g.a.Threshold, err
+	return true, g.delete(tombstoneKey, newestLen)
 }
 
 func (g *collector) delete(ek []byte, storedBytes int) error {
