@@ -148,7 +148,7 @@ func (a *applier) collect(t *node.CollectTask) {
 }
 
 // collector deletes old versions in bounded steps. It pauses after each step for as long as the
-// step took, so it uses at most half a CPU.
+// step took, so it uses at most half a CPU, unless collection is behind.
 func (a *applier) collector(q *queue[*node.CollectTask]) {
 	for {
 		tasks, ok := q.take(nil)
@@ -158,11 +158,15 @@ func (a *applier) collector(q *queue[*node.CollectTask]) {
 		for _, t := range tasks {
 			begun := time.Now()
 			t.Run(a.engine)
+			rest := min(time.Since(begun), collectorRestMax)
+			if t.Behind() {
+				rest = 0
+			}
 			a.collected(t)
 			select {
 			case <-a.end:
 				return
-			case <-time.After(min(time.Since(begun), collectorRestMax)):
+			case <-time.After(rest):
 			}
 		}
 	}

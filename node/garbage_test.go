@@ -252,3 +252,33 @@ func TestStepKeepsOutcomes(t *testing.T) {
 		t.Error("the horizon still waits ten minutes after a step")
 	}
 }
+
+// TestCollectorRestsUnlessBehind checks which steps of a pass are marked as behind, and that the reported
+// debt falls while the pass runs.
+func TestCollectorRestsUnlessBehind(t *testing.T) {
+	w := newLittered(t, kv.RetentionMin)
+	p := w.parts[0]
+	w.commit(p, w.space, 100, kv.WritePut)
+	w.commit(p, w.space, 100, kv.WritePut)
+	w.run(3 * time.Second)
+	n := w.nodes[0]
+	r, m := n.loop.replicas[p], &n.maintenance.sizes
+	r.garbage.threshold = r.sizing.found.Until
+	debt := r.debt()
+	if debt.Versions != 100 {
+		t.Fatalf("the debt is %+v", debt)
+	}
+	behind := func(keys, liveBytes int64) bool {
+		r.applied.Keys, r.applied.Bytes = keys, liveBytes
+		m.begin(r)
+		return n.loop.out.Collects[len(n.loop.out.Collects)-1].Behind()
+	}
+	if behind(100, debt.Bytes) || behind(2*smallVersions, 10*debt.Bytes) || !behind(2*smallVersions, 3*debt.Bytes) {
+		t.Error("only a large replica of which a fifth is due should be behind")
+	}
+	r.sizing.pass.freed = 1000
+	m.stepped(r, n.loop.out.Collects[len(n.loop.out.Collects)-1])
+	if got := n.Backlogs().GarbageBytes; got != debt.Bytes-1000 {
+		t.Errorf("%d of %d bytes are due after a step has freed 1000", got, debt.Bytes)
+	}
+}

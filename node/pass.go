@@ -13,11 +13,15 @@ type CollectTask struct {
 	rep       *replica
 	pass      *pass
 	middle    *middle // if set, the task searches for a split key
+	behind    bool
 	err       error
 }
 
 // Partition returns the partition that the task works on.
 func (t *CollectTask) Partition() kv.PartitionID { return t.partition }
+
+// Behind reports whether so much garbage is due that the task should not leave CPU time to other work.
+func (t *CollectTask) Behind() bool { return t.behind }
 
 // Run executes the task. Call it outside the event loop.
 func (t *CollectTask) Run(e *mvcc.Engine) {

@@ -52,6 +52,7 @@ type sizing struct {
 	stale  bool       // the replica is in sizes.stale
 	urgent bool       // its next pass must not wait
 	pass   *pass      // nil if none is running
+	freed  int64      // bytes that it has deleted so far
 	passed kv.Instant // when the last one ended
 
 	known bool        // the replica has been counted since it started
@@ -72,6 +73,11 @@ func (r *replica) stored() int64 { return r.sizing.stored + r.sizing.leaseBytes 
 
 // versions returns the number of versions in a replica at its last count.
 func (r *replica) versions() int64 { return r.applied.Keys + r.applied.Garbage }
+
+// share returns the part of a replica that t makes up, by versions or by bytes.
+func (r *replica) share(t mvcc.Tally) float64 {
+	return max(float64(t.Versions)/float64(r.versions()+1), float64(t.Bytes)/float64(r.applied.Bytes+r.sizing.found.OldBytes+1))
+}
 
 // changed makes a replica a candidate for a pass.
 func (m *sizes) changed(r *replica) {
@@ -140,10 +146,7 @@ func (m *sizes) tick() {
 // admit reports whether a pass should start now. It charges one that could wait to its allowance.
 func (m *sizes) admit(r *replica) bool {
 	s, age := &r.sizing, m.loop.now-r.sizing.passed
-	share := func(t mvcc.Tally) float64 {
-		return max(float64(t.Versions)/float64(r.versions()+1), float64(t.Bytes)/float64(r.applied.Bytes+s.found.OldBytes+1))
-	}
-	changed := max(share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), share(r.debt()))
+	changed := max(r.share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), r.share(r.debt()))
 	due := changed*float64(age) >= float64(changedFor)
 	if s.urgent || due && changed*neededShare >= 1 {
 		return true
@@ -157,7 +160,7 @@ func (m *sizes) admit(r *replica) bool {
 	if r.garbage.threshold > r.garbage.done { // it may stay within a burst of garbage that the debt omits
 		most = most.Plus(s.found.MostDueAt(r.garbage.threshold))
 	}
-	maybe := share(most)
+	maybe := r.share(most)
 	if due = due || !s.known || maybe*float64(age) >= float64(maybeChangedFor); !due || *used >= measureVersionsMax {
 		return false
 	}
@@ -171,7 +174,14 @@ func (m *sizes) begin(r *replica) {
 	s.urgent, s.written, s.logged = false, mvcc.Tally{}, 0
 	s.pass = newPass(r.group.Partition(), span, r.garbage)
 	s.pass.charged = m.retention.charges(r)
-	m.loop.out.Collects = append(m.loop.out.Collects, &CollectTask{partition: r.group.Partition(), rep: r, pass: s.pass})
+	m.step(&CollectTask{partition: r.group.Partition(), rep: r, pass: s.pass})
+}
+
+// step has the next step of a pass run.
+func (m *sizes) step(t *CollectTask) {
+	r := t.rep
+	t.behind = r.versions() > smallVersions && r.share(r.debt())*neededShare >= 1
+	m.loop.out.Collects = append(m.loop.out.Collects, t)
 }
 
 // stepped handles a completed step of a pass, and starts the next one.
@@ -180,12 +190,12 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 	if s.pass != p {
 		return
 	}
-	s.stored = max(s.stored-p.freed, 0)
+	s.stored, s.freed = max(s.stored-p.freed, 0), s.freed+p.freed
 	if t.err == nil && !p.done {
-		m.loop.out.Collects = append(m.loop.out.Collects, t)
+		m.step(t)
 		return
 	}
-	s.pass, s.passed = nil, m.loop.now
+	s.pass, s.freed, s.passed = nil, 0, m.loop.now
 	if t.err != nil {
 		s.known = false // the next pass must not wait for further writes
 		m.changed(r)

@@ -40,7 +40,7 @@ type rebuilding struct {
 
 const (
 	// A loop admits throttleBytes per second, halved for each level of pressure. The first level is about
-	// what one loop can write, and the last is 512 KiB.
+	// the peak throughput of a loop, and the last is 512 KiB.
 	throttleBytes = 64 << 20
 	// throttleKeyBytes is added for each key, whose cost in compactions does not depend on its size.
 	throttleKeyBytes = 256
@@ -179,7 +179,7 @@ func (n *Node) Backlogs() Backlogs {
 	for _, g := range n.loop.groups.Groups() {
 		r := n.loop.replicas[g.Partition()]
 		b.StoredBytes += r.stored()
-		b.GarbageBytes += r.debt().Bytes
+		b.GarbageBytes += max(r.debt().Bytes-r.sizing.freed, 0)
 		if r.leading && r.server != nil {
 			b.Pressure = max(b.Pressure, t.pressure(r))
 		}
