@@ -101,6 +101,8 @@ const (
 	checksMax    = 64                                 // maximum number of concurrent checks
 	attemptPause = kv.Instant(500 * time.Millisecond) // delay before the first retry
 	checkTimeout = kv.Instant(60 * time.Second)
+	// checkBytesPerSecond extends checkTimeout for a large replica. It is below the speed of a busy node.
+	checkBytesPerSecond = 8 << 20
 	// checkSilenceMin is how long a checksum may follow the others, plus four times what they took.
 	checkSilenceMin = kv.Instant(10 * time.Second)
 	// checkDownTimeout replaces checkTimeout if all replicas that have not sent a checksum were
@@ -135,7 +137,8 @@ func (s *checks) begin(r *replica, id RequestID) {
 		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable, "too many consistency checks in progress (limit %d); try again", checksMax))
 		return
 	}
-	c := &check{request: id, rep: r, term: r.term, desc: r.group.Descriptor(), begun: s.loop.now, until: s.loop.now + checkTimeout}
+	until := s.loop.now.Add(time.Duration(r.stored()/checkBytesPerSecond)*time.Second) + checkTimeout
+	c := &check{request: id, rep: r, term: r.term, desc: r.group.Descriptor(), begun: s.loop.now, until: until}
 	s.open = append(s.open, c)
 	s.ask(c)
 }

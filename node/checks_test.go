@@ -2,6 +2,7 @@ package node
 
 import (
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -71,5 +72,17 @@ func TestEqualIsSaidOfAll(t *testing.T) {
 		if a := n.loop.out.AdminReplies[0].Response.Check; a.Equal != (answered == 3) || len(a.Digests) != 3 {
 			t.Errorf("%d of 3 replicas answered: %+v", answered, a)
 		}
+	}
+}
+
+// TestCheckWaitsForALargeReplica checks that the time for the checksums grows with the stored versions.
+func TestCheckWaitsForALargeReplica(t *testing.T) {
+	f := newFollowed(t)
+	n := f.nodes[f.leader]
+	r := n.loop.replicas[f.p]
+	r.sizing.stored = 8 << 30
+	n.maintenance.checks.begin(r, 1000)
+	if left := time.Duration(n.maintenance.checks.open[0].until - n.loop.now); left < 10*time.Minute {
+		t.Errorf("the check of 8 GiB ends after %v", left)
 	}
 }
