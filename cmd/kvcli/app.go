@@ -240,13 +240,20 @@ func (c *invocation) timeoutError() error {
 	return kv.Errorf(kv.Timeout, "no response within %v", c.globals.timeout)
 }
 
+// distantDeadline is longer than any command runs.
+const distantDeadline = 30 * 24 * time.Hour
+
 // idle returns a context for a command that may run for as long as it makes progress. The context
 // is canceled when touch has not been called for --timeout.
 func (c *invocation) idle(ctx context.Context) (idle context.Context, touch func(), cancel context.CancelFunc) {
+	release := func() {}
+	if c.globals.timeout > kv.RequestTimeoutDefault { // the client gives up after that, unless there is a deadline
+		ctx, release = context.WithTimeout(ctx, distantDeadline)
+	}
 	idle, end := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(c.globals.timeout, func() { end(c.timeoutError()) })
 	touch = func() { timer.Reset(c.globals.timeout) }
-	return idle, touch, func() { timer.Stop(); end(nil) }
+	return idle, touch, func() { timer.Stop(); end(nil); release() }
 }
 
 // cause returns the timeout error that ended ctx if err only reports that ctx ended. Otherwise it
