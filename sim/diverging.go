@@ -159,6 +159,11 @@ func (d *divergence) divergeNext() {
 // node, where it becomes a copy of the leader's.
 func (d *divergence) dispute() {
 	w, move := d.w, &kv.ChangeReplicas{Partition: kv.SystemPartition}
+	// Otherwise a majority may already have computed its checksums for a comparison, and rightly win it.
+	if !w.coreAppliedEqually() {
+		w.after(ms, d.dispute)
+		return
+	}
 	d.disputed = true
 	for _, m := range w.machines {
 		if r, ok := m.process.applier.engine.Replica(kv.SystemPartition); ok {
@@ -173,6 +178,21 @@ func (d *divergence) dispute() {
 			w.askCore(&kv.AdminRequest{ChangeReplicas: move})
 		}
 	})
+}
+
+// coreAppliedEqually reports whether all machines run, and the core's replicas have the same applied index.
+func (w *World) coreAppliedEqually() bool {
+	var applied []kv.LogIndex
+	for _, m := range w.machines {
+		p := m.alive()
+		if p == nil {
+			return false
+		}
+		if r, ok, _ := p.applier.engine.ReplicaState(kv.SystemPartition); ok {
+			applied = append(applied, r.Applied)
+		}
+	}
+	return len(slices.Compact(applied)) == 1
 }
 
 // explains reports whether an injected divergence is the reason why a node has stopped a replica. It

@@ -46,6 +46,7 @@ var regressions = []struct {
 	{"a node whose replica of the core was removed behind its back finds the next leader", "live-removed", 0, 0, 5, 0, plantedAs("RemovedTrusted")},
 	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second, plantedAs("TimeRequestsPileUp")},
 	{"a plan moves no leader to a node that has begun to rest since its snapshot", "gray-one-disk", 0, 0, 1798832137, 0, movesLeadersTwiceAtMost},
+	{"a dispute is not injected between the checksums of one comparison", "disputed", 0, 0, 1798891112, 2 * time.Second, disputes},
 }
 
 // proof fails unless the case of a regression is still tested. It receives the seed's run.
@@ -81,6 +82,13 @@ func plantedAs(bug string) proof {
 func movesLeadersTwiceAtMost(t *testing.T, _ Config, r *Result) {
 	if n := r.Counts["most leader changes"]; n < 1 || n > 2 {
 		t.Errorf("a partition has had %d new leaders", n)
+	}
+}
+
+// disputes requires that every replica of the core was made to differ.
+func disputes(t *testing.T, _ Config, r *Result) {
+	if n := r.Counts["divergence"]; n != 3 {
+		t.Errorf("%d replicas have diverged", n)
 	}
 }
 
