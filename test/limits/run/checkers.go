@@ -88,12 +88,22 @@ func (j job) String() string {
 	return strings.Join(slices.Concat([]string{"env", "-C", j.dir}, j.env, []string{j.program}, j.args), " ")
 }
 
-// legal removes the limit on claims for the scenarios that require every transaction to progress. A
-// leader without room for a claim serves the read without one, which is correct but not fair.
+// needed lists the limits that keep their production values in the scenarios with a given prefix, because
+// those check the very benefit that the limit provides.
+var needed = []struct{ scenarios, limit string }{
+	{"live-", "partition.claimBytesMax"}, // a read without a claim is correct, but not fair
+	{"returning", "node.recentEntries"},  // a snapshot is correct, but the scenario allows none
+	{"returning", "node.recentSegments"},
+}
+
+// legal removes the values that the job's scenario does not allow.
 func (j job) legal(values []string) []string {
-	return slices.DeleteFunc(values, func(v string) bool {
-		return strings.HasPrefix(j.name, "live-") && strings.HasPrefix(v, "partition.claimBytesMax=")
-	})
+	for _, n := range needed {
+		if strings.HasPrefix(j.name, n.scenarios) {
+			values = slices.DeleteFunc(values, func(v string) bool { return strings.HasPrefix(v, n.limit+"=") })
+		}
+	}
+	return values
 }
 
 // jobTimeout ends a job that loops without progress, with the stacks of its goroutines. It is many
