@@ -16,12 +16,29 @@ func judge(s *Description, all []*Description) (verdict witness.Verdict) {
 	if err != nil { // described by a release before 0.5.0
 		return witness.Continues
 	}
-	// A copy that has grown knows another node by this ID (rule L99).
-	namesake := func(n kv.NodeInfo) bool { return n.ID == s.Node.ID && n.Nonce != 0 && n.Nonce != s.Node.Nonce }
 	for _, other := range all {
-		if w, err := witness.Decode(other.Histories); err == nil && !slices.ContainsFunc(other.Peers, namesake) {
+		if w, err := witness.Decode(other.Histories); err == nil && !knowsNamesake(other, s) {
 			verdict = max(verdict, w.Judge(s.Node.ID, own.Own))
 		}
 	}
 	return verdict
+}
+
+// knowsNamesake reports whether w knows another node by the ID of s. One of the two then belongs to a
+// cluster that has grown from a copy (rule L99).
+func knowsNamesake(w, s *Description) bool {
+	return s.Node.Nonce != 0 && slices.ContainsFunc(w.Peers, func(n kv.NodeInfo) bool {
+		return n.ID == s.Node.ID && n.Nonce != 0 && n.Nonce != s.Node.Nonce
+	})
+}
+
+// checkNamesakes refuses a survivor that joined another history than w, which is no old copy. Their logs
+// cannot be compared, and no witness can tell which history is wanted.
+func checkNamesakes(w *Description, all []*Description) error {
+	for _, s := range all {
+		if knowsNamesake(w, s) {
+			return kv.Errorf(kv.Denied, "node %d knows another node %d than the one that was given, so one of them belongs to a cluster that has grown from a copy: pass only the survivors of one of the two", w.Node.ID, s.Node.ID)
+		}
+	}
+	return nil
 }

@@ -67,3 +67,15 @@ func TestGrownCopyAccusesNobody(t *testing.T) {
 		}
 	}
 }
+
+// TestNodeThatJoinedACopyIsRefused passes a node 2 that has joined the copy together with the intact node 3.
+func TestNodeThatJoinedACopyIsRefused(t *testing.T) {
+	stores, _ := servedCopy()
+	stores[2].Peers[1].Nonce = stores[1].Node.Nonce
+	stores[1].Node.Nonce = 202
+	for _, given := range [][]*Description{stores, stores[1:]} {
+		if _, err := Make(given, ClockMarginDefault); kv.KindOf(err) != kv.Denied {
+			t.Errorf("with %d survivors: %v", len(given), err)
+		}
+	}
+}

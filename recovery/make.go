@@ -59,6 +59,9 @@ func Make(stores []*Description, clockMargin time.Duration) (*Plan, error) {
 	for _, s := range stores {
 		verdict := judge(s, stores)
 		old := verdict != witness.Continues
+		if err := checkNamesakes(s, stores); err != nil && !old {
+			return nil, err
+		}
 		p.plan.Survivors = append(p.plan.Survivors, Survivor{Node: s.Node, Incarnation: s.Incarnation, Content: s.Content(), OldCopy: old})
 		for _, r := range s.Replicas {
 			if old && r.Damage == "" {
