@@ -79,7 +79,8 @@ func (e encounter) yields() bool {
 func (h *Host) encounter(ctx context.Context, s *survey, f respondent) encounter {
 	join, members := h.bootstrap.join, otherMembers(s.store)
 	registry := h.registryOf(ctx, f)
-	formerPeer := slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() })
+	// A node that is alone may be a copy from before the survivor joined.
+	formerPeer := len(members) == 0 || slices.ContainsFunc(s.store.Peers, func(n kv.NodeInfo) bool { return n.Nonce == f.GetNonce() })
 	// A survivor does not state this cluster's ID after a second recovery, without its plan, or in 0.4.0.
 	declaredLost := slices.ContainsFunc(registry, func(n kv.NodeInfo) bool { return n.Replaced && n.Nonce == s.store.Nonce })
 	e := encounter{

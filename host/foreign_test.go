@@ -61,6 +61,19 @@ func TestEmptyNodeJoinsTheLargerCluster(t *testing.T) {
 	}
 }
 
+// TestLoneCopyYieldsToTheRecoveredCluster starts a directory from before the survivor, node 2, had joined.
+func TestLoneCopyYieldsToTheRecoveredCluster(t *testing.T) {
+	h := &Host{address: "a:1", bootstrap: &bootstrapper{join: []string{"a:1", "b:1", "c:1"}}}
+	store := &Store{}
+	store.Cluster, store.Node, store.Nonce, store.Address = 7, 1, 101, "a:1"
+	store.Peers = []kv.NodeInfo{{ID: 1, Address: "a:1", Nonce: 101}}
+	f := respondent{introduction: &introduction{ClusterId: 9, NodeId: 2, Nonce: 102, Address: "b:1", RecoveredFrom: 7}, at: "b:1"}
+	s := &survey{store: store, self: &witness.Statement{Node: 1}, answers: map[string]*introduction{"b:1": f.introduction}}
+	if e := h.encounter(t.Context(), s, f); !e.yields() {
+		t.Errorf("the copy starts: %+v", e)
+	}
+}
+
 // The registry has forgotten node 1, whose directory was recovered to export its writes.
 func TestRecoveredDirectoryOfForgottenNode(t *testing.T) {
 	h := &Host{address: "b:1", bootstrap: &bootstrapper{join: []string{"a:1", "b:1", "c:1"}}}
