@@ -119,7 +119,8 @@ func (x *changesLook) Execute(t *view.Task, r *mvcc.Reader) *view.Result {
 	if x.q.Previous {
 		result = (&previousLook{q: x.q, page: p, compacted: x.compacted}).Execute(t, r)
 	}
-	if len(found) > 0 && p.upTo < x.upTo {
+	// A request with Before reads a history for a backup, however old that is.
+	if len(found) > 0 && x.q.Before == 0 && result.Err == nil && result.Response.Revised.Revision < x.upTo {
 		result.Reached = command.ObservedOf(found[len(found)-1].ID)
 	}
 	return result
