@@ -128,6 +128,6 @@ func interleavedMutants() []MutantCase {
 		{Mutant: invariant.ScanCacheLate, Scenarios: lists, Seeds: 10},
 		{Mutant: invariant.AtHandLate, Scenarios: lists, Seeds: 10},
 		{Mutant: invariant.ReadOnSuccessor, Scenarios: []string{"interleaved-moving"}, Seeds: 60},
-		{Mutant: invariant.CollectAcrossIngest, Scenarios: []string{"interleaved-snapshots"}, Seeds: 40},
+		{Mutant: invariant.CollectAcrossIngest, Scenarios: []string{"interleaved-snapshots"}, Seeds: 80},
 	}
 }
