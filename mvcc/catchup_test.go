@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -62,6 +63,47 @@ func backlogsChangeNoPage(t testing.TB) {
 		}
 		if scans > pages/3 || cache.bytes != 0 {
 			t.Errorf("seed %d: %d of %d pages needed a scan, and %d bytes stay cached", seed, scans, pages, cache.bytes)
+		}
+		must(t, e.Close())
+	}
+}
+
+// TestBacklogsServeUnlistedRevisions pages through revisions without change lists, as a snapshot leaves
+// them. Listed revisions follow them or not.
+func TestBacklogsServeUnlistedRevisions(t *testing.T) {
+	const unlisted = 2000
+	for _, listed := range []int{0, 100} {
+		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true, BlockBytes: 512})
+		e.versionCache.backlogs.bytesMax = 1 << 20
+		keys := rand.New(rand.NewPCG(1, 1)).Perm(unlisted + listed)
+		key := func(ts kv.Timestamp) kv.Key { return kv.MakeKey(indexedKeyspace, fmt.Append(nil, keys[ts-1]%500)) }
+		newest := kv.Timestamp(len(keys))
+		for ts := kv.Timestamp(1); ts <= newest; ts++ {
+			if ts > unlisted {
+				e.EnableIndexes()
+			}
+			b := e.NewBatch()
+			must(t, b.Put(key(ts), ts, kv.TxID{}, []byte("v")))
+			must(t, b.Commit())
+		}
+		r, err := e.NewReader()
+		must(t, err)
+		at, looked := kv.Timestamp(0), 0
+		for at < newest {
+			c := changeScan{r: r, after: at, bytes: 200}
+			page, complete, err := c.read(indexedSpan, newest)
+			must(t, err)
+			for _, x := range page {
+				if at++; x.Timestamp != at || !bytes.Equal(x.Key, key(at)) {
+					t.Fatalf("revision %d: got %q at %d", at, x.Key, x.Timestamp)
+				}
+			}
+			if looked += c.looked; len(page) == 0 || complete != at {
+				t.Fatalf("a page of %d changes ends at %d, but is complete up to %d", len(page), at, complete)
+			}
+		}
+		if looked > 2*len(keys) {
+			t.Errorf("the pages scanned %d versions of %d", looked, len(keys))
 		}
 		must(t, e.Close())
 	}

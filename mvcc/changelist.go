@@ -184,7 +184,7 @@ func (c *changeScan) findListed(s kv.Span) error {
 	if err := x.lookUp(); err != nil || c.dropped || c.after >= upTo {
 		return err
 	}
-	return c.find()
+	return c.findBehind(s)
 }
 
 // The versions that the lists name are looked up in batches, in key order. Consecutive lookups then
@@ -209,7 +209,7 @@ type listedScan struct {
 }
 
 // takeList adds the versions of the list at the iterator's position to the batch. It first scans for
-// the versions between the previous list and this one, if there is a gap.
+// the versions between the previous list and this one, if there is a gap. A snapshot leaves a long one.
 func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 	c := x.c
 	value, err := lists.ValueAndErr()
@@ -225,7 +225,7 @@ func (x *listedScan) takeList(lists *pebble.Iterator, upTo kv.Timestamp) error {
 			return err
 		}
 		c.upTo = min(l.after, upTo)
-		if err := c.find(); err != nil || c.dropped {
+		if err := c.findBehind(x.span); err != nil || c.dropped {
 			return err
 		}
 		c.upTo = upTo
