@@ -59,7 +59,7 @@ type hub struct {
 const (
 	// pollWait is how long the store waits for a change before it returns an empty response.
 	pollWait = time.Second
-	// pollGrace is added to pollWait to give the timeout of a poll.
+	// pollGrace is added to pollWait to give the shortest timeout of a poll.
 	pollGrace = time.Second
 	// pollRetry is the delay before a retry after an error.
 	pollRetry = 20 * time.Millisecond
@@ -131,8 +131,9 @@ func (h *hub) remove(w *watcher) {
 // poll requests changes from the store until no streams or waiting calls remain.
 func (h *hub) poll() {
 	h.health.polled(nil)
+	timeout := pageTimeout{least: pollWait + pollGrace}
 	for started := false; h.wanted(); {
-		ctx, cancel := context.WithTimeout(h.stop, pollWait+pollGrace)
+		ctx, cancel := timeout.begin(h.stop)
 		var err *kv.Error
 		if started {
 			err = h.follow(ctx, cancel)
@@ -141,6 +142,7 @@ func (h *hub) poll() {
 		}
 		interrupted := errors.Is(ctx.Err(), context.Canceled)
 		cancel()
+		timeout.end()
 		h.health.polled(err)
 		switch {
 		case err == nil:

@@ -75,15 +75,16 @@ const nearAttemptTimeout = time.Second
 
 // attemptTimeout returns the timeout of the current attempt.
 func (c *ClientCall) attemptTimeout() time.Duration {
+	wait := c.memoryWait()
 	switch q := c.Op.Request.Revised; {
 	case c.retrier.Brief():
 		return nearAttemptTimeout
 	case c.retrier.Once(): // there will be no retry
 		return time.Until(c.end.at)
 	case q != nil && q.Changes != nil:
-		return attemptTimeoutMin + min(q.Changes.Wait, kv.ChangesWaitMax)
+		wait = min(q.Changes.Wait, kv.ChangesWaitMax)
 	}
-	return c.memoryWait() + attemptTimeoutMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
+	return wait + attemptTimeoutMin<<min(max(c.retrier.Stats().Sends-1-c.retrier.NearTries(), 0), 6)
 }
 
 // delivery is the result of one attempt.

@@ -257,6 +257,31 @@ func TestAnywhereIfOld(t *testing.T) {
 	}
 }
 
+// TestSlowChangesGetMoreTime checks that a page of changes which exceeds one attempt's timeout can arrive.
+func TestSlowChangesGetMoreTime(t *testing.T) {
+	r := routerIn(t, "region=b,zone=2")
+	d := threeZones().Descriptor
+	d.Span = kv.Span{Start: kv.Key("a"), End: kv.Key("z")}
+	r.session.Map.LearnDescriptor(d)
+	c := &ClientCall{router: r}
+	c.Op = session.Op{Key: kv.Key("k"), Request: kv.Request{Revised: &kv.Revised{Changes: &kv.Changes{Wait: time.Second}}}}
+	for a, want := c.retrier.Begin(r.session, c.Op), attemptTimeoutMin; want <= 4*attemptTimeoutMin; {
+		switch a.Kind {
+		case session.Send:
+			if got := c.attemptTimeout(); got != time.Second+want {
+				t.Fatalf("the attempt is given %v, want %v", got, time.Second+want)
+			}
+			a, want = c.retrier.Lost(&kv.Error{Kind: kv.Unavailable}), 2*want
+		case session.Wait:
+			a = c.retrier.Woke()
+		case session.Refresh:
+			a = c.retrier.Refreshed(nil)
+		default:
+			t.Fatalf("after a lost attempt: %+v", a)
+		}
+	}
+}
+
 // TestPatience: a near replica is waited for briefly, and near tries do not make the waits after them longer.
 func TestPatience(t *testing.T) {
 	r := routerIn(t, "region=b,zone=2")
