@@ -1,7 +1,6 @@
 """Makes the calls of the conformance suite with a Python client. See ../call_test.go."""
 
 import asyncio
-import http.client
 import inspect
 import itertools
 import json
@@ -15,26 +14,30 @@ from typing import Any, cast
 
 import kvd
 from kvd import _client
+from kvd._transport import Connection
 
 Json = dict[str, Any]
 
 
 class Network:
-    """Loses the responses to writes, after the node has sent them."""
+    """Loses the responses to writes, after the node has sent them.
+
+    The responses to GET requests arrive. A client that cannot identify its cluster sends no write.
+    """
 
     def __init__(self) -> None:
         self.losses = 0
-        receive = http.client.HTTPConnection.getresponse
+        exchange = Connection._exchange
 
-        def lossy(connection: http.client.HTTPConnection) -> http.client.HTTPResponse:
-            response = receive(connection)
-            if self.losses > 0:
+        def lossy(connection: Connection, method: str, target: str, body: bytes | None) -> Any:
+            response = exchange(connection, method, target, body)
+            if self.losses > 0 and method != "GET":
                 self.losses -= 1
                 response.close()
                 raise ConnectionResetError("the response was lost")
             return response
 
-        http.client.HTTPConnection.getresponse = lossy  # type: ignore[method-assign, assignment]
+        Connection._exchange = lossy  # type: ignore[method-assign, assignment]
 
 
 class Managed:
