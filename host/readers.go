@@ -23,6 +23,7 @@ const readChunkMax = 64 // maximum number of short reads that share one engine v
 //     encodings of large commits, which hold latches.
 //   - laneScan and laneListing are throttled, each to its own share.
 //   - laneFeed is for feeds that are behind. They have the share of scans, but one read can take seconds.
+//     A read of one timestamp's changes, by which a call finds a key's TTL, is a scan instead.
 //   - laneLarge is for reads that began as short ones, but whose values exceed shortBytesMax. They
 //     start again in this lane, where a pacer throttles them.
 type readers struct {
@@ -147,7 +148,7 @@ func (w *readWork) lane() lane {
 	case view.Listing:
 		return laneListing
 	case view.Scan:
-		if q := w.read.Task.Scan; q != nil && q.Feed != nil {
+		if t := w.read.Task; t.Scan != nil && t.Scan.Feed != nil && t.At > t.Scan.Feed.After+1 {
 			return laneFeed
 		}
 		return laneScan

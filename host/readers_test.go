@@ -86,3 +86,14 @@ func TestScansYieldOnlyInMidlife(t *testing.T) {
 		}
 	}
 }
+
+// TestLookupsPassFeedsThatAreBehind checks that a call which needs a key's TTL does not wait in the lane
+// whose reads can take seconds.
+func TestLookupsPassFeedsThatAreBehind(t *testing.T) {
+	for after, want := range map[kv.Timestamp]lane{99: laneScan, 98: laneFeed} {
+		w := readWork{read: &node.Read{Task: &view.Task{At: 100, Scan: &kv.Scan{Feed: &kv.Feed{After: after}}}}}
+		if got := w.lane(); got != want {
+			t.Errorf("the changes in (%d, 100] are read in lane %d, want %d", after, got, want)
+		}
+	}
+}
