@@ -67,6 +67,8 @@ type keyspace struct {
 	Partitions []kv.PartitionID `json:"partitions,omitempty"`
 	Quota      int64            `json:"quota,omitempty"`
 	Etcd       *kv.EtcdAuth     `json:"etcd_auth,omitempty"`
+	// LookedUp is set for an expiry index whose entries were found through their keys. It has one range.
+	LookedUp bool `json:"looked_up,omitempty"`
 	// After is the base's timestamp or revision if the files hold only the changes since then.
 	After   uint64   `json:"after,string,omitempty"`
 	History *history `json:"history,omitempty"` // revisioned keyspaces only

@@ -162,7 +162,9 @@ func (t *taker) plan(ctx context.Context, dir blob.Dir) (*manifest, error) {
 		if index.CheckReadAt(t.At) != nil {
 			return nil, kv.Errorf(kv.TooOld, "the key expiry times of %v were dropped: back up a later timestamp, or add --without-expiry", t.At)
 		}
-		m.Index = describe(index, t.topology)
+		if m.Index = describe(index, t.topology); t.Keyspace != "" && t.prefersLookups(ctx, m) {
+			m.Index.LookedUp, m.Index.Bounds, m.Index.Partitions = true, nil, nil
+		}
 	}
 	return m, nil
 }

@@ -3,6 +3,7 @@ package backup
 import (
 	"context"
 	"iter"
+	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/client/router"
@@ -238,6 +239,9 @@ func (t *taker) copy(ctx context.Context, x *task) (err error) {
 // encrypted, so it finds the key at which they end by counting the keys in the cluster.
 func (t *taker) copyRange(ctx context.Context, x *task) error {
 	w := &writer{layer: x.layer, limit: t.fileBytes, file: file{Range: x.number}}
+	if x.LookedUp { // an earlier release that resumes the backup must find all of these entries or none
+		w.limit = math.MaxInt64
+	}
 	defer func() { x.files = w.done }()
 	var saved int64
 	for {
@@ -258,7 +262,7 @@ func (t *taker) copyRange(ctx context.Context, x *task) error {
 		return err
 	}
 	w.file.Start = rest.Start
-	for records, err := range t.scan(ctx, x, kv.Scan{Span: fullSpan(x.ID, rest)}) {
+	for records, err := range t.scan(ctx, x, rest, false) {
 		var size int64
 		for i := 0; i < len(records) && err == nil; i++ {
 			err = w.add(ctx, &records[i])
@@ -277,7 +281,7 @@ func (t *taker) skip(ctx context.Context, x *task, n int64) (kv.Span, error) {
 	if n == 0 {
 		return x.span, nil
 	}
-	for records, err := range t.scan(ctx, x, kv.Scan{Span: fullSpan(x.ID, x.span), KeysOnly: x.keyspace != x.backup.Index}) {
+	for records, err := range t.scan(ctx, x, x.span, x.keyspace != x.backup.Index) {
 		if err != nil {
 			return kv.Span{}, err
 		}
@@ -289,10 +293,13 @@ func (t *taker) skip(ctx context.Context, x *task, n int64) (kv.Span, error) {
 	return kv.Span{}, kv.Errorf(kv.Invalid, "the unfinished backup has more keys of keyspace %q than the cluster: run the command again to start over", x.Name)
 }
 
-// scan returns the records that a task saves from the span of q, a page at a time.
-func (t *taker) scan(ctx context.Context, x *task, q kv.Scan) iter.Seq2[[]record, error] {
+// scan returns the records that a task saves from a span, a page at a time.
+func (t *taker) scan(ctx context.Context, x *task, span kv.Span, keysOnly bool) iter.Seq2[[]record, error] {
 	m := x.backup
-	q.Timestamp, q.After = m.Timestamp, kv.Timestamp(x.After)
+	if x.LookedUp {
+		return t.lookedUp(ctx, m, span)
+	}
+	q := kv.Scan{Span: fullSpan(x.ID, span), Timestamp: m.Timestamp, After: kv.Timestamp(x.After), KeysOnly: keysOnly}
 	return func(yield func([]record, error) bool) {
 		var records []record
 		for rows, err := range t.pages(ctx, q) {
