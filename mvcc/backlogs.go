@@ -8,15 +8,16 @@ import (
 )
 
 // backlogCache serves the feeds that are behind (rule S20). Versions are stored in key order, so each
-// page of changes would scan its whole span. Instead, one scan lists the timestamps and keys for many
-// pages.
+// page of changes would scan its whole span. Instead, one scan lists the timestamps, keys and short
+// values for many pages.
 //
 // A backlog is announced after a wasteful scan, and listed by the next read of it. Writes are tracked
-// from the announcement on, so none can fall between the listing's view and the tracking.
+// from the announcement on, so none can fall between the listing's view and the tracking. A read beyond the
+// listed part lists the next part.
 //
 // Invariant: in a view that includes a listed backlog's batch, the backlog names every version of its
-// span in (after, upTo]. A write lowers upTo before it is visible. The backlog may name versions that GC
-// has deleted since.
+// span in (after, min(upTo, listedTo)]. A write lowers upTo before it is visible. The backlog may have
+// versions that GC has deleted since.
 type backlogCache struct {
 	bytesMax int
 	reserve  func(bytes int) (release func()) // takes memory from the block cache
@@ -32,7 +33,9 @@ type backlog struct {
 	span        kv.Span
 	after, upTo kv.Timestamp
 	batch       uint64 // views that include this batch may use the backlog
+	scanned     int    // versions that the scan before the announcement has passed
 	listed      bool
+	listedTo    kv.Timestamp
 	versions    []backlogVersion // by timestamp; immutable once listed
 	bytes       int
 	release     func()
@@ -47,14 +50,17 @@ const (
 	backlogIdleMax = 12
 )
 
-// announce starts to track the writes to a span, for a feed that is at after. upTo may be raised,
-// because a backup asks for its backlog in short intervals.
-func (c *backlogCache) announce(s kv.Span, after, upTo kv.Timestamp) {
+// announce starts to track the writes to a span, for a feed that is at after. A timestamp upTo may be raised,
+// because a backup asks for its backlog in short intervals. A revision is not: change lists follow it.
+func (c *backlogCache) announce(s kv.Span, after, upTo kv.Timestamp, scanned int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if upTo = max(upTo, c.newest); after < upTo && c.bytesMax > 0 && len(c.all) < backlogsMax && c.find(s, after) == nil {
+	if !s.Start.Keyspace().Revisioned() {
+		upTo = max(upTo, c.newest)
+	}
+	if after < upTo && c.bytesMax > 0 && len(c.all) < backlogsMax && c.find(s, after) == nil {
 		own := kv.Span{Start: slices.Clone(s.Start), End: slices.Clone(s.End)}
-		c.all = append(c.all, &backlog{span: own, after: after, upTo: upTo, batch: c.batch, release: func() {}})
+		c.all = append(c.all, &backlog{span: own, after: after, upTo: upTo, batch: c.batch, scanned: scanned, release: func() {}})
 	}
 }
 
@@ -67,15 +73,19 @@ func (c *backlogCache) find(s kv.Span, after kv.Timestamp) *backlog {
 	return nil
 }
 
-// use returns the backlog that continues at after for a view, and a copy of its state. If that is not
-// listed, the caller must list at most its bytes, and call publish or drop.
-func (c *backlogCache) use(s kv.Span, after kv.Timestamp, seen uint64) (b *backlog, state backlog) {
+// use returns the backlog for a view's page that begins at after and has reached at, and a copy of its state.
+// If that is not listed, the caller must list at most its bytes, and call publish or drop.
+func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *backlog, state backlog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if b = c.find(s, after); b == nil || b.batch > seen {
 		return nil, state
 	}
-	if b.idle = 0; !b.listed {
+	if b.idle = 0; b.listed && at >= b.listedTo && after > b.after {
+		b.listed, b.versions = false, nil
+		c.resize(b, 0)
+	}
+	if !b.listed {
 		share := c.bytesMax / max(len(c.all), 2)
 		c.makeRoom(share)
 		if c.bytes+share > c.bytesMax {
@@ -97,7 +107,7 @@ func (c *backlogCache) publish(b *backlog, listing *backlog) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if slices.Contains(c.all, b) {
-		b.listed, b.versions, b.upTo = true, listing.versions, min(b.upTo, listing.upTo)
+		b.listed, b.versions, b.listedTo = true, listing.versions, listing.listedTo
 		b.batch = c.batch // an older view may have versions that GC had deleted from the listing's view
 		c.resize(b, listing.bytes)
 	}

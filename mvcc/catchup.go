@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sort"
@@ -13,24 +14,40 @@ import (
 
 // This file reads changes with the help of the backlog cache.
 
-// backlogVersion names a version in a backlog.
+// backlogVersion names a version in a backlog, and may have a copy of its value.
 type backlogVersion struct {
-	ts   kv.Timestamp
-	key  string
-	size int // of the key and the stored value
+	ts       kv.Timestamp
+	data     []byte // the key, and then the stored value if it was copied
+	keyBytes int32
+	size     int32 // of the key and the stored value
 }
 
-// memory includes the spare capacity of the slice, and the rounding of the key's allocation.
-func (v *backlogVersion) memory() int { return 48 + len(v.key) }
+func (v *backlogVersion) key() kv.Key { return v.data[:v.keyBytes:v.keyBytes] }
 
-// scannedPerLookup is about how many versions a scan passes in the time of one lookup.
-const scannedPerLookup = 16
+func (v *backlogVersion) copied() bool { return len(v.data) > int(v.keyBytes) }
 
-// findBehind is like find, but takes the oldest versions from a backlog if there is one.
+// memory includes the spare capacity of the slice of versions.
+func (v *backlogVersion) memory() int { return 56 + cap(v.data) }
+
+const (
+	// scannedPerLookup is about how many versions a scan passes in the time of one lookup, and
+	// scannedPerColdLookup in that of one that loads a block.
+	scannedPerLookup     = 16
+	scannedPerColdLookup = 64
+	// pageLookupsMax ends a page after a fraction of a second, so that it does not outlast its request.
+	pageLookupsMax = 2048
+)
+
+// findBehind is like find, but takes the oldest versions from a backlog if there is one. A new
+// backlog or listing includes this page, which the client asks for again if the scan has taken too long.
 func (c *changeScan) findBehind(s kv.Span) error {
-	cache, asked := &c.r.e.versionCache.backlogs, c.upTo
+	cache, from, asked := &c.r.e.versionCache.backlogs, c.after, c.upTo
 	c.r.e.opts.Interleave.At(interleave.Reading)
-	if b, state := cache.use(s, c.after, c.r.lastBatch); b != nil {
+	for {
+		b, state := cache.use(s, from, c.after, c.r.lastBatch)
+		if b == nil {
+			break
+		}
 		if !state.listed {
 			if err := c.list(&state); err != nil {
 				cache.drop(b)
@@ -39,23 +56,30 @@ func (c *changeScan) findBehind(s kv.Span) error {
 			c.r.e.opts.Interleave.At(interleave.Reading)
 			cache.publish(b, &state)
 		}
-		if err := c.takeBacklog(&state); err != nil || c.upTo <= state.upTo {
+		covered := max(min(state.upTo, state.listedTo), c.after)
+		if err := c.takeBacklog(state.between(c.after, min(c.upTo, covered))); err != nil || c.upTo <= covered {
 			return err
 		}
-		cache.drop(b)
-		c.after = state.upTo
+		if covered >= state.upTo || covered == c.after { // the backlog has ended, or cannot hold the page
+			cache.drop(b)
+			c.after = covered
+			break
+		}
+		c.after = covered
 	}
 	if err := c.find(); err != nil {
 		return err
 	}
-	// The backlog includes this page, which the client asks for again if the scan has taken too long.
 	if c.drop(); c.looked > scannedPerLookup*(len(c.found)+1) {
-		cache.announce(s, c.after, asked)
+		cache.announce(s, from, asked, c.looked)
 	}
 	return nil
 }
 
-// list fills in the oldest versions of a backlog, and lowers its upTo so that they fit in its bytes.
+// list fills in the oldest versions of a backlog that fit in its bytes.
+//
+// A copied value takes the place of other versions, and so costs its share of another scan. It is copied
+// where that is cheaper than a lookup, which after random writes loads a block for each version.
 func (c *changeScan) list(b *backlog) error {
 	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(b.after, b.upTo))})
 	if err != nil {
@@ -64,7 +88,8 @@ func (c *changeScan) list(b *backlog) error {
 	defer func() { _ = it.Close() }() // the iterator's error is checked below
 	byTime := func(x, y backlogVersion) int { return cmp.Compare(x.ts, y.ts) }
 	bytesMax := b.bytes
-	b.bytes = 0
+	copiedMax := min(scannedPerColdLookup*bytesMax/b.scanned, BlobValueBytesDefault-1)
+	b.bytes, b.listedTo = 0, b.upTo
 	for ok, looked := it.First(), 1; ok; ok, looked = it.Next(), looked+1 {
 		if looked%yieldEvery == 0 && c.r.yield != nil {
 			c.r.yield()
@@ -73,16 +98,22 @@ func (c *changeScan) list(b *backlog) error {
 		if err != nil {
 			return err
 		}
-		if ts <= b.after || ts > b.upTo {
+		if ts <= b.after || ts > b.listedTo {
 			continue
 		}
+		var stored []byte
 		value := it.LazyValue()
-		v := backlogVersion{ts, string(k), len(k) + value.Len()}
+		if value.Len() <= copiedMax {
+			if stored, err = it.ValueAndErr(); err != nil {
+				return wrapError("reading a value", err)
+			}
+		}
+		v := backlogVersion{ts, slices.Concat(k, stored), int32(len(k)), int32(len(k) + value.Len())}
 		b.versions, b.bytes = append(b.versions, v), b.bytes+v.memory()
 		for b.bytes > bytesMax { // give up the newest third
 			slices.SortFunc(b.versions, byTime)
-			b.upTo = b.versions[len(b.versions)*2/3].ts - 1
-			n := b.countUpTo(b.upTo)
+			b.listedTo = b.versions[len(b.versions)*2/3].ts - 1
+			n := len(b.between(b.after, b.listedTo))
 			for _, v := range b.versions[n:] {
 				b.bytes -= v.memory()
 			}
@@ -93,43 +124,59 @@ func (c *changeScan) list(b *backlog) error {
 	return wrapError("listing changes", it.Error())
 }
 
-func (b *backlog) countUpTo(ts kv.Timestamp) int {
-	return sort.Search(len(b.versions), func(i int) bool { return b.versions[i].ts > ts })
+// between returns the listed versions in (after, upTo].
+func (b *backlog) between(after, upTo kv.Timestamp) []backlogVersion {
+	count := func(ts kv.Timestamp) int {
+		return sort.Search(len(b.versions), func(i int) bool { return b.versions[i].ts > ts })
+	}
+	return b.versions[count(after):count(upTo)]
 }
 
-// takeBacklog keeps the versions that a backlog names, until the page is full.
-func (c *changeScan) takeBacklog(b *backlog) error {
-	for next := b.countUpTo(c.after); ; c.drop() {
-		first, end := next, b.countUpTo(min(c.upTo, b.upTo))
-		for size := 0; next < end && size <= max(c.bytes-c.size, c.size-c.bytes); next++ {
-			size += b.versions[next].size + c.overhead
+// takeBacklog keeps the oldest of the versions from a backlog, until the page is full.
+func (c *changeScan) takeBacklog(rest []backlogVersion) error {
+	for lookups := 0; len(rest) > 0 && rest[0].ts <= c.upTo; c.drop() {
+		var named []backlogVersion
+		room := max(c.bytes-c.size, c.size-c.bytes)
+		for ; len(rest) > 0 && rest[0].ts <= c.upTo && room >= 0; rest = rest[1:] {
+			v := &rest[0]
+			if room -= int(v.size) + c.overhead; v.copied() {
+				if _, err := c.keepStored(v.key(), v.ts, v.data[v.keyBytes:]); err != nil {
+					return err
+				}
+				continue
+			}
+			named = append(named, *v)
+			if lookups++; lookups == pageLookupsMax && v.ts < c.upTo {
+				c.upTo, c.dropped = v.ts, true
+			}
 		}
-		if next == first {
-			return nil
-		}
-		if err := c.takeVersions(slices.Clone(b.versions[first:next])); err != nil {
+		if err := c.lookUpNamed(named); err != nil {
 			return err
 		}
 	}
+	return nil
 }
 
-// takeVersions looks up versions, which are sorted by timestamp. It does so in key order, so that it
+// lookUpNamed looks up versions, which are sorted by timestamp. It does so in key order, so that it
 // reads no block twice.
-func (c *changeScan) takeVersions(all []backlogVersion) error {
+func (c *changeScan) lookUpNamed(all []backlogVersion) error {
+	if len(all) == 0 {
+		return nil
+	}
 	it, err := c.r.clone(&pebble.IterOptions{LowerBound: c.lo, UpperBound: c.hi, PointKeyFilters: filters(versionsBetween(all[0].ts-1, all[len(all)-1].ts))})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = it.Close() }() // the iterator's error is checked below
-	slices.SortFunc(all, func(x, y backlogVersion) int { return cmp.Or(cmp.Compare(x.key, y.key), cmp.Compare(y.ts, x.ts)) })
+	slices.SortFunc(all, func(x, y backlogVersion) int { return cmp.Or(bytes.Compare(x.data, y.data), cmp.Compare(y.ts, x.ts)) })
 	var ek []byte
 	for _, v := range all {
 		if c.r.yield != nil {
 			c.r.yield()
 		}
-		ek = appendDataKey(ek[:0], kv.Key(v.key), v.ts)
+		ek = appendDataKey(ek[:0], v.key(), v.ts)
 		if v.ts <= c.upTo && it.SeekGE(ek) && compareKeys(it.Key(), ek) == 0 {
-			_, err = c.keep(it, kv.Key(v.key), v.ts)
+			_, err = c.keep(it, v.key(), v.ts)
 		}
 		if err = cmp.Or(err, wrapError("reading changes", it.Error())); err != nil {
 			return err

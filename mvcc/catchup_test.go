@@ -11,7 +11,8 @@ import (
 )
 
 // TestBacklogsChangeNoPage shows rule S20. Two feeds page through old and new views, while locks resolve
-// late and garbage is collected. Every page must equal that of a plain scan of the same view.
+// late and garbage is collected. Every page must equal that of a plain scan of the same view. Only below
+// the GC threshold, where feeds are rejected, may a backlog still have copies of deleted versions.
 func TestBacklogsChangeNoPage(t *testing.T) { backlogsChangeNoPage(t) }
 
 func backlogsChangeNoPage(t testing.TB) {
@@ -25,7 +26,7 @@ func backlogsChangeNoPage(t testing.TB) {
 			b := e.NewBatch()
 			for range n {
 				k, ts := kv.MakeKey(7, fmt.Append(nil, rng.IntN(300))), threshold+1+kv.Timestamp(rng.IntN(newest))
-				must(t, b.PutResolved(k, ts, kv.TxID{}, make([]byte, rng.IntN(40)), rng.IntN(9) == 0))
+				must(t, b.PutResolved(k, ts, kv.TxID{}, make([]byte, rng.IntN(40)<<(6*(rng.IntN(8)/7))), rng.IntN(9) == 0))
 			}
 			must(t, b.Commit())
 		}
@@ -53,7 +54,7 @@ func backlogsChangeNoPage(t testing.TB) {
 			cache.all = nil
 			want, wantComplete, err := plain.read(span, upTo)
 			cache.all = all
-			if err != nil || complete != wantComplete || !reflect.DeepEqual(got, want) || cache.bytes > cache.bytesMax {
+			if same := complete == wantComplete && reflect.DeepEqual(got, want); err != nil || !same && *feed >= threshold || cache.bytes > cache.bytesMax {
 				t.Fatalf("seed %d, after %d: %v up to %d with %d cached bytes; want %v up to %d, %v", seed, *feed, got, complete, cache.bytes, want, wantComplete, err)
 			}
 			*feed, scans = complete, scans+min(cached.looked, 1)
@@ -104,6 +105,47 @@ func TestBacklogsServeUnlistedRevisions(t *testing.T) {
 		}
 		if looked > 2*len(keys) {
 			t.Errorf("the pages scanned %d versions of %d", looked, len(keys))
+		}
+		must(t, e.Close())
+	}
+}
+
+// TestBacklogsBoundTheWorkOfAPage pages through a backlog that takes several listings, and asks for each page
+// twice, as after a timeout. No page may scan the span, or look up more than pageLookupsMax versions.
+func TestBacklogsBoundTheWorkOfAPage(t *testing.T) {
+	const versions = 3 * pageLookupsMax * scannedPerLookup / 2
+	for _, c := range []struct{ valueBytes, cacheBytes, pageVersions, wantVersions int }{
+		{20, 1 << 20, 500, 500},
+		{BlobValueBytesDefault, 1 << 20, pageLookupsMax * 5 / 4, pageLookupsMax},
+	} {
+		e := openTest(t, Options{FS: NewMemFS(), Deterministic: true})
+		e.versionCache.backlogs.bytesMax = c.cacheBytes
+		b := e.NewBatch()
+		for i, k := range rand.New(rand.NewPCG(1, 1)).Perm(versions) {
+			// Only the oldest versions are read, so the others can be empty.
+			value := make([]byte, c.valueBytes*(1-min(i/(4*pageLookupsMax), 1)))
+			must(t, b.PutResolved(kv.MakeKey(7, fmt.Appendf(nil, "%06d", k)), kv.Timestamp(i+1), kv.TxID{}, value, false))
+		}
+		must(t, b.Commit())
+		must(t, e.Flush())
+		r, err := e.NewReader()
+		must(t, err)
+		read := func(after kv.Timestamp) (n, looked int) {
+			x := changeScan{r: r, after: after, bytes: c.pageVersions * (kv.KeyspacePrefixBytes + 6 + c.valueBytes + 1)}
+			page, complete, err := x.read(measureSpan(), versions)
+			if must(t, err); complete != after+kv.Timestamp(len(page)) {
+				t.Fatalf("%d changes after %d are complete up to %d", len(page), after, complete)
+			}
+			return len(page), x.looked
+		}
+		read(0) // announces the backlog
+		for at := kv.Timestamp(0); at < 2*pageLookupsMax+1000; {
+			first, looked := read(at)
+			n, again := read(at)
+			if looked+again > 0 || n != first || n < c.wantVersions || n > c.wantVersions*11/10 {
+				t.Fatalf("values of %d bytes, after %d: pages of %d and %d versions scanned %d", c.valueBytes, at, first, n, looked+again)
+			}
+			at += kv.Timestamp(n)
 		}
 		must(t, e.Close())
 	}
