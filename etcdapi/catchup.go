@@ -272,10 +272,10 @@ func (s *watchStream) read(w *watcher, q *kv.Changes) (events []*event, _ *kv.Re
 	case <-s.ctx.Done(): // the store call below reports the cancellation
 	}
 	q.After, q.Previous = w.next-1, w.previous
-	ctx, cancel := s.timeout.begin(s.ctx)
+	ctx, cancel := w.timeout.begin(s.ctx, kv.RequestTimeoutDefault)
 	defer cancel()
-	defer s.timeout.end()
 	a, err := s.server.leaderFirst(ctx, &kv.Revised{Changes: q})
+	w.timeout.end(err)
 	if err != nil {
 		return nil, nil, err
 	}

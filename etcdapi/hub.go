@@ -131,9 +131,9 @@ func (h *hub) remove(w *watcher) {
 // poll requests changes from the store until no streams or waiting calls remain.
 func (h *hub) poll() {
 	h.health.polled(nil)
-	timeout := pageTimeout{least: pollWait + pollGrace}
+	var timeout pageTimeout
 	for started := false; h.wanted(); {
-		ctx, cancel := timeout.begin(h.stop)
+		ctx, cancel := timeout.begin(h.stop, pollWait+pollGrace)
 		var err *kv.Error
 		if started {
 			err = h.follow(ctx, cancel)
@@ -142,7 +142,7 @@ func (h *hub) poll() {
 		}
 		interrupted := errors.Is(ctx.Err(), context.Canceled)
 		cancel()
-		timeout.end()
+		timeout.end(err)
 		h.health.polled(err)
 		switch {
 		case err == nil:

@@ -31,6 +31,7 @@ type watcher struct {
 	past    bool // starts at a past revision, which may be compacted
 	yielded int  // times yielded before reading a large revision
 	needs   int  // size of the next message, if memory for it was unavailable; else 0
+	timeout pageTimeout
 
 	// The following fields are guarded by the hub's mu. While the watcher is behind, next is owned
 	// by the stream's fetcher.

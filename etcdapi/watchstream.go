@@ -33,8 +33,7 @@ type watchStream struct {
 
 	sending sync.Mutex // held while sending a message or all its fragments; acquired before the hub's mu
 	fetcher sync.WaitGroup
-	page    int         // size of the next read, in bytes; owned by the fetcher
-	timeout pageTimeout // owned by the fetcher
+	page    int // size of the next read, in bytes; owned by the fetcher
 
 	mu           sync.Mutex
 	change       sync.Cond // signaled when the queue has space or the stream ends
@@ -61,7 +60,6 @@ const (
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
 	w := &watchStream{server: s, outlet: outlet{grpc: g}, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1), page: pageBytesMin}
 	w.ctx, w.cancel = context.WithCancel(g.Context())
-	w.timeout.least = kv.RequestTimeoutDefault
 	w.change.L, w.user = &w.mu, userCallOf(g.Context())
 	return w
 }
