@@ -64,9 +64,10 @@ func (c *backlogCache) announce(s kv.Span, after, upTo kv.Timestamp, scanned int
 	}
 }
 
+// find returns the backlog of a feed. One that is far ahead of a listing does not take it from its feed.
 func (c *backlogCache) find(s kv.Span, after kv.Timestamp) *backlog {
 	for _, b := range c.all {
-		if b.after <= after && after < b.upTo && b.span.ContainsSpan(s) && s.ContainsSpan(b.span) {
+		if b.after <= after && after < b.upTo && (!b.listed || after <= b.listedTo) && b.span.ContainsSpan(s) && s.ContainsSpan(b.span) {
 			return b
 		}
 	}
@@ -86,8 +87,7 @@ func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *b
 		c.resize(b, 0)
 	}
 	if !b.listed {
-		share := c.bytesMax / max(len(c.all), 2)
-		c.makeRoom(share)
+		share := c.makeRoom(b)
 		if c.bytes+share > c.bytesMax {
 			return nil, state
 		}
@@ -97,9 +97,22 @@ func (c *backlogCache) use(s kv.Span, after, at kv.Timestamp, seen uint64) (b *b
 	return b, *b
 }
 
-// makeRoom evicts backlogs that were listed when there were fewer, until another share fits.
-func (c *backlogCache) makeRoom(share int) {
-	c.remove(func(b *backlog) bool { return c.bytes+share > c.bytesMax && b.listed && b.bytes > share })
+// makeRoom returns the share of a backlog that is about to be listed, and evicts those that have more than
+// theirs until it fits. A share is at most half. It follows the cost of a scan, so that the feeds of small
+// partitions do not make that of a large one scan for every page.
+func (c *backlogCache) makeRoom(next *backlog) (share int) {
+	scanned := next.scanned
+	for _, b := range c.all {
+		if b.bytes > 0 {
+			scanned += b.scanned
+		}
+	}
+	shareOf := func(b *backlog) int {
+		return int(int64(c.bytesMax) * int64(b.scanned) / int64(max(scanned, 2*b.scanned)))
+	}
+	share = shareOf(next)
+	c.remove(func(b *backlog) bool { return c.bytes+share > c.bytesMax && b.listed && b.bytes > shareOf(b) })
+	return share
 }
 
 // publish stores a listing, unless its backlog was dropped meanwhile.

@@ -89,6 +89,9 @@ func (c *changeScan) list(b *backlog) error {
 	byTime := func(x, y backlogVersion) int { return cmp.Compare(x.ts, y.ts) }
 	bytesMax := b.bytes
 	copiedMax := min(scannedPerColdLookup*bytesMax/b.scanned, BlobValueBytesDefault-1)
+	if bytesMax < 3*c.bytes { // the part that is kept might not fill a page
+		copiedMax = 0
+	}
 	b.bytes, b.listedTo = 0, b.upTo
 	for ok, looked := it.First(), 1; ok; ok, looked = it.Next(), looked+1 {
 		if looked%yieldEvery == 0 && c.r.yield != nil {

@@ -150,3 +150,21 @@ func TestBacklogsBoundTheWorkOfAPage(t *testing.T) {
 		must(t, e.Close())
 	}
 }
+
+// TestSmallBacklogsLeaveRoom checks that the feeds of the expiry index, or announcements that nobody uses, do not
+// shrink the listing of a large partition.
+func TestSmallBacklogsLeaveRoom(t *testing.T) {
+	c := backlogCache{bytesMax: 64 << 20, reserve: func(int) func() { return func() {} }}
+	span := func(i int) kv.Span { return kv.Keyspace{ID: kv.KeyspaceID(i + 1)}.Span() }
+	for i := range 20 {
+		if c.announce(span(i), 1, 9, []int{100, 1_000_000}[i/16]); i >= 18 {
+			continue
+		}
+		b, state := c.use(span(i), 1, 1, 0)
+		if b == nil || i >= 16 && state.bytes < c.bytesMax*49/100 {
+			t.Fatalf("backlog %d gets %d of %d bytes", i, state.bytes, c.bytesMax)
+		}
+		state.bytes, state.listedTo = min(state.bytes, 64*state.scanned), 9
+		c.publish(b, &state)
+	}
+}

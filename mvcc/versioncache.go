@@ -68,7 +68,7 @@ func newVersionCache(maxBytes int64) *versionCache {
 		return c
 	}
 	c.scans.max, c.dead.keysMin = int(maxBytes/scanCacheShare), deadRunKeysMin
-	c.backlogs.bytesMax = int(maxBytes)
+	c.backlogs.bytesMax = 2 * int(maxBytes) // most of the blocks, which the scans of a lagging feed would evict anyway
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2
