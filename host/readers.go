@@ -234,7 +234,7 @@ func (w *worker) work(r *readers) {
 }
 
 // run executes a chunk against one view of the engine. It responds to requests directly if the
-// lease holds at a clock reading taken after the reads (L17).
+// lease holds at a clock reading taken after the view was opened (L17).
 func (w *worker) run(r *readers) {
 	w.reads = w.reads[:0]
 	done := make([]readDone, 0, len(w.chunk))
@@ -250,7 +250,9 @@ func (w *worker) run(r *readers) {
 		case x.refused:
 		default:
 			w.meters[i].begin(r.memory, x, w.pace)
-			x.read.Meter = &w.meters[i]
+			if x.read.Meter = &w.meters[i]; x.lane() != laneShort {
+				x.read.Clock = r.now
+			}
 			w.reads = append(w.reads, x.read)
 		}
 	}

@@ -129,7 +129,11 @@ type Read struct {
 	Bare   bool // no lease check is needed: ReadIndex confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter mvcc.Meter
+	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading it. The
+	// host sets it for a read that may outlast the lease, and would then have to run again (L17).
+	Clock func() kv.Instant
 
+	leased  bool         // the lease has held after the snapshot was opened
 	replica kv.ReplicaID // the replica that admitted a Bare read; 0 means any
 }
 
@@ -175,6 +179,12 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	defer r.Close()
 	r.SetYield(yield)
 	for _, x := range reads {
+		if x.Clock != nil && x.Task.Serve && !x.Bare {
+			if x.leased = x.Guard.Holds(x.Clock()); !x.leased {
+				x.Result = view.Failed(errLeaseExpired)
+				continue
+			}
+		}
 		r.SetMeter(x.Meter)
 		if clock == nil || !x.Task.Timed() {
 			x.Result = x.execute(r)
@@ -188,6 +198,9 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 		}
 	}
 }
+
+// errLeaseExpired is the result of a read that was not executed. ReadDone starts that read again.
+var errLeaseExpired = kv.Errorf(kv.Unavailable, "the leader's lease expired while the read was queued; try again")
 
 // ResultMeter is an optional interface of Read.Meter.
 type ResultMeter interface {
@@ -207,7 +220,7 @@ func (x *Read) RunAtHand(n mvcc.Newest) (ok bool) {
 // read after Run or RunAtHand. If Finish returns false, the host must pass the read to ReadDone
 // instead.
 func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
-	if !x.Task.Serve || !x.Bare && !x.Guard.Holds(fresh) {
+	if !x.Task.Serve || !x.Bare && !x.leased && !x.Guard.Holds(fresh) {
 		return Reply{}, false
 	}
 	if x.Task.Unanswered(x.Result) {

@@ -373,3 +373,30 @@ func TestReadsAreCheckedAfterwards(t *testing.T) {
 		t.Errorf("answered in another term: %+v", r.Response)
 	}
 }
+
+// TestLongReadsAreCheckedFirst checks that a read with a clock is not repeated if it outlasts its lease, and is not
+// executed if the lease has expired in its queue (L17).
+func TestLongReadsAreCheckedFirst(t *testing.T) {
+	f := newFollowed(t)
+	f.put("v")
+	n := f.nodes[f.leader]
+	for id, inTime := range map[RequestID]bool{900: true, 901: false} {
+		n.Request(f.now, id, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}}})
+		reads := n.Flush(f.now).Reads
+		x, began := reads[0], reads[0].Guard.Until
+		if inTime {
+			began--
+		}
+		x.Clock = func() kv.Instant { return began }
+		RunReads(f.engines[f.leader], reads, nil, nil)
+		if r, ok := x.Finish(began.Add(time.Hour)); ok != inTime || (x.Result.Response != nil) != inTime || ok && len(r.Response.Rows) != 1 {
+			t.Errorf("in time %t: got %t, %+v", inTime, ok, x.Result)
+		}
+		if !inTime {
+			n.ReadDone(f.now, reads)
+		}
+	}
+	if f.run(time.Second); f.replies[901].Response == nil || len(f.replies[901].Response.Rows) != 1 {
+		t.Errorf("the late read was not started again: %+v", f.replies[901])
+	}
+}
