@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"iter"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -16,6 +17,9 @@ const (
 	indexBytesPerLookup = 16 << 10
 	// lookupsMax bounds the one file that holds the entries, and the lookups to a few seconds.
 	lookupsMax = 1024
+	// probeTimeout limits a trial lookup. That fails in a cluster that is too old, or that does not retain
+	// the index so far back. It is slow if the node must scan the index, as it does before it has locators.
+	probeTimeout = time.Second
 )
 
 // prefersLookups reports whether the cluster can look up the lifetimes of the keys of a one-keyspace backup,
@@ -32,19 +36,21 @@ func (t *taker) prefersLookups(ctx context.Context, m *manifest) bool {
 		}
 	}
 	allowed := int(min(indexBytes/indexBytesPerLookup, lookupsMax))
-	var last kv.Row
+	var oldest kv.Row
 	for row, err := range t.rows(ctx, kv.Scan{Span: k.definition().Span(), Timestamp: m.Timestamp, After: kv.Timestamp(k.After), KeysOnly: true, Keys: allowed + 1}) {
 		if allowed--; err != nil || allowed < 0 {
 			return false
 		}
-		if row.Version != 0 {
-			last = row
+		if row.Version != 0 && (oldest.Version == 0 || row.Version < oldest.Version) {
+			oldest = row
 		}
 	}
-	if last.Version == 0 {
+	if oldest.Version == 0 {
 		return true
 	}
-	_, err := t.lookUp(ctx, &last, m.Timestamp) // the cluster may be too old, or may not retain the index that far back
+	probe, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	_, err := t.lookUp(probe, &oldest, m.Timestamp)
 	return err == nil
 }
 
@@ -64,6 +70,14 @@ func (t *taker) lookedUp(ctx context.Context, m *manifest, span kv.Span) iter.Se
 			if !yield(entry, err) {
 				return
 			}
+		}
+		// Without an index, every key looks permanent.
+		now, err := t.cluster.topology(ctx, "")
+		if err == nil && named(now, kv.KeyspaceExpiry).ID != m.Index.ID {
+			err = kv.Errorf(kv.NotFound, "the key expiry times were dropped during the backup: run the command again to save the keys without them")
+		}
+		if err != nil {
+			yield(nil, err)
 		}
 	}
 }

@@ -35,9 +35,8 @@ func TestSmallKeyspaceReadsNoIndex(t *testing.T) {
 	w.put("small", "second", "", client.WithTTL(3*time.Hour))
 	_, err = w.In("small").Delete(w.ctx, []byte("deleted"))
 	must(t, err)
-	if !lookedUp(What{Keyspace: "small", Since: dir}) {
-		t.Error("the incremental backup read the index")
-	}
+	base := dir
+	w.eventually("an incremental backup reads no index", func() bool { return lookedUp(What{Keyspace: "small", Since: base}) })
 
 	must(t, w.restore(dir, "small", "copy", small))
 	w.has("copy", map[string]string{"leased": "", "first": "", "stays": "", "second": ""})
