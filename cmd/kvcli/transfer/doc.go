@@ -1,8 +1,9 @@
 // Package transfer imports and exports keys in bulk, as a directory tree, JSON or CSV, and verifies
 // stored keys against such a source.
 //
-//	walk / lines ──► items ──► workers ──► Put, retried until it is known to have succeeded
-//	                  │ at most BytesInFlight held       └──► Get and compare (Verify)
+//	walk / lines ──► items ──► batches by partition ──► workers ──► commit, retried until it is
+//	                  │  └────────────────────────────────┤           known to have succeeded
+//	                  │ at most BytesInFlight held        └───────► Get and compare (Verify)
 //	                  └ skipped: too long, or not a regular file
 //
 // In a tree, a key is a file's slash-separated path relative to the root, and the value is the

@@ -8,7 +8,7 @@ import (
 // Options configures a transfer. A zero field selects its default.
 type Options struct {
 	Workers       int           // concurrent operations; default 32
-	BytesInFlight int64         // value bytes in memory, plus one value per worker; default 64 MiB
+	BytesInFlight int64         // key and value bytes in memory, plus one value per worker; default 64 MiB
 	RetryFor      time.Duration // how long to retry one key; default 60 s
 	OpTimeout     time.Duration // timeout per attempt; default 10 s
 	// Repeats means that the source may repeat keys. Import then counts the repeats, and Verify

@@ -2,7 +2,8 @@ package transfer
 
 import "sync"
 
-// waitingMax is the maximum number of items queued behind other items with the same key.
+// waitingMax is the maximum number of items queued behind other items with the same key, unless items
+// are batched.
 const waitingMax = 1024
 
 // order serializes items with the same key, so that the last one wins. The worker that has the

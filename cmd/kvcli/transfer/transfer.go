@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"sync"
 	"time"
 
@@ -13,30 +14,6 @@ import (
 	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/kv"
 )
-
-// Writer is the subset of a store that Import uses.
-type Writer interface {
-	Put(ctx context.Context, key, value []byte) (store.Commit, error)
-	PutFor(ctx context.Context, key, value []byte, l store.Lifetime) (store.Commit, error)
-	Outcome(ctx context.Context, id kv.TxID) (kv.Outcome, error)
-}
-
-// Import writes all items. It stops at the first item that cannot be written.
-func Import(ctx context.Context, w Writer, items iter.Seq2[Item, error], o Options) (Summary, error) {
-	r, written := newRunner(o), newRepeats(repeatsTrackedMax)
-	sum, err := r.run(ctx, items, func(ctx context.Context, j *job) error {
-		err := r.write(ctx, w, &j.item, j.value)
-		if err == nil {
-			r.meter.success(len(j.value))
-			if o.Repeats {
-				written.add(j.item.Key)
-			}
-		}
-		return err
-	})
-	sum.Replaced = written.found
-	return sum, err
-}
 
 // runner distributes items to workers.
 type runner struct {
@@ -53,10 +30,7 @@ type runner struct {
 
 func newRunner(o Options) *runner {
 	o = o.withDefaults()
-	return &runner{
-		options: o, budget: newBudget(o.BytesInFlight, o.Workers+waitingMax),
-		order: order{busy: map[string][]job{}}, suspects: suspects{all: map[string]suspect{}},
-	}
+	return &runner{options: o, order: order{busy: map[string][]job{}}, suspects: suspects{all: map[string]suspect{}}}
 }
 
 // job is an item in progress. held is the number of bytes that it reserved from the budget.
@@ -67,43 +41,83 @@ type job struct {
 	held  int64
 }
 
-// run calls do for each item on the workers. Items with the same key run sequentially in source
+// handler processes jobs. batch and partition are both nil, or both set.
+type handler struct {
+	one func(context.Context, *job) error
+	// batch processes jobs with different keys. After an error, it returns how many precede the failed one.
+	batch     func(context.Context, []job) (done int, _ error)
+	partition func(key []byte) kv.PartitionID
+}
+
+// errDivide is returned for a batch that one of its jobs may have caused to fail. The jobs then run one by
+// one, so that the error names its key, and the items before it are written.
+var errDivide = errors.New("the batch was rejected")
+
+// run passes each item to h on the workers. Items with the same key run sequentially in source
 // order, and all other items run concurrently.
-func (r *runner) run(ctx context.Context, items iter.Seq2[Item, error], do func(context.Context, *job) error) (Summary, error) {
-	jobs := make(chan job)
+func (r *runner) run(ctx context.Context, items iter.Seq2[Item, error], h handler) (Summary, error) {
+	batches := make(chan []job)
 	var workers sync.WaitGroup
 	for range r.options.Workers {
 		workers.Go(func() {
-			for j := range jobs {
-				for more := true; more; j, more = r.order.next(j.item.Key) {
-					r.work(ctx, &j, do)
-					r.budget.give(j.held)
+			for batch := range batches {
+				for ; len(batch) > 0; batch = r.release(batch) {
+					r.work(ctx, batch, h)
 				}
 			}
 		})
 	}
 	stop := r.reportProgress()
-	r.feed(ctx, items, jobs)
-	close(jobs)
+	if h.batch == nil {
+		r.budget = newBudget(r.options.BytesInFlight, r.options.Workers+waitingMax)
+		r.feed(ctx, items, func(j job) { batches <- []job{j} })
+	} else {
+		r.budget = newBudget(r.options.BytesInFlight, batchedItemsMax)
+		b := startBatcher(h.partition, batches)
+		r.feed(ctx, items, b.add)
+		b.close()
+	}
+	close(batches)
 	workers.Wait()
 	stop()
 	r.reportSuspect()
 	return r.meter.finish(r.firstErr != nil), r.firstErr
 }
 
-// work runs a job, unless an earlier item has already failed.
-func (r *runner) work(ctx context.Context, j *job, do func(context.Context, *job) error) {
-	if r.failedBefore(j.index) {
-		return
+// work runs the jobs of a batch that no failed item precedes. They must be in source order.
+func (r *runner) work(ctx context.Context, batch []job, h handler) {
+	for len(batch) > 0 && r.failedBefore(batch[len(batch)-1].index) {
+		batch = batch[:len(batch)-1]
 	}
-	if err := do(ctx, j); err != nil {
-		r.fail(j.index, err)
+	if len(batch) > 1 {
+		done, err := h.batch(ctx, batch)
+		if batch = batch[done:]; err != nil && err != errDivide {
+			r.fail(batch[0].index, err)
+			return
+		}
 	}
+	for i := 0; i < len(batch) && !r.failedBefore(batch[i].index); i++ {
+		if err := h.one(ctx, &batch[i]); err != nil {
+			r.fail(batch[i].index, err)
+		}
+	}
+}
+
+// release ends the jobs of a batch, and returns those that have waited for their keys, in source order.
+func (r *runner) release(batch []job) (next []job) {
+	for i := range batch {
+		if j, ok := r.order.next(batch[i].item.Key); ok {
+			next = append(next, j)
+		}
+		r.budget.give(batch[i].held)
+	}
+	slices.SortFunc(next, func(a, b job) int { return a.index - b.index })
+	return next
 }
 
 // feed reads items in order and dispatches them until one fails. All items before the failed one
 // have been dispatched by then, so the first failure in source order is always found.
-func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], jobs chan<- job) {
+func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], dispatch func(job)) {
 	index := 0
 	for item, err := range items {
 		index++
@@ -122,7 +136,7 @@ func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], jobs ch
 			r.options.Skipped(item.Key, item.Skip)
 			continue
 		}
-		j := job{index: index, item: item, held: item.Bytes}
+		j := job{index: index, item: item, held: item.Bytes + int64(len(item.Key))}
 		r.budget.take(j.held)
 		if j.value, err = item.Read(); err != nil {
 			r.budget.give(j.held)
@@ -131,7 +145,7 @@ func (r *runner) feed(ctx context.Context, items iter.Seq2[Item, error], jobs ch
 		}
 		r.meter.start()
 		if r.order.enter(j) {
-			jobs <- j
+			dispatch(j)
 		}
 	}
 }
@@ -154,15 +168,20 @@ func (r *runner) reportProgress() (stop func()) {
 	if r.options.Progress == nil {
 		return func() {}
 	}
+	return every(progressInterval, func() { r.options.Progress(r.meter.progress()) })
+}
+
+// every calls f at an interval, in a goroutine, until stop is called.
+func every(interval time.Duration, f func()) (stop func()) {
 	quit := make(chan struct{})
 	var done sync.WaitGroup
 	done.Go(func() {
-		tick := time.NewTicker(progressInterval)
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		for {
 			select {
 			case <-tick.C:
-				r.options.Progress(r.meter.progress())
+				f()
 			case <-quit:
 				return
 			}
@@ -198,61 +217,6 @@ func (r *runner) wait(ctx context.Context, p *retries) bool {
 	}
 }
 
-// write puts a key, retrying until the write is known to have succeeded.
-func (r *runner) write(ctx context.Context, w Writer, item *Item, value []byte) error {
-	key := item.Key
-	p := retries{until: time.Now().Add(r.options.RetryFor)}
-	for {
-		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			if item.Expires.IsZero() {
-				_, err = w.Put(ctx, key, value)
-			} else {
-				_, err = w.PutFor(ctx, key, value, store.Lifetime{TTL: max(time.Until(item.Expires), time.Millisecond)})
-			}
-			return err
-		})
-		if err == nil {
-			return nil
-		}
-		if kv.KindOf(err) == kv.Ambiguous {
-			outcome := r.resolve(ctx, w, err, &p)
-			if outcome == kv.OutcomeCommitted {
-				return nil
-			}
-			if outcome == kv.OutcomeUnknown {
-				return named(key, err)
-			}
-		} else if !retryable(err) {
-			return named(key, err)
-		}
-		if !r.wait(ctx, &p) {
-			return named(key, err)
-		}
-	}
-}
-
-// resolve queries the outcome of a write whose response was lost, retrying until it is known. The
-// query makes the outcome final, so an aborted write can safely be resent.
-func (r *runner) resolve(ctx context.Context, w Writer, ambiguous error, p *retries) kv.Outcome {
-	id := kv.AsError(ambiguous).ID
-	if id.IsZero() {
-		return kv.OutcomeUnknown
-	}
-	for {
-		outcome := kv.OutcomeUnknown
-		err := r.attempt(ctx, func(ctx context.Context) (err error) {
-			outcome, err = w.Outcome(ctx, id)
-			return err
-		})
-		if err == nil && outcome != kv.OutcomeUnknown {
-			return outcome
-		}
-		if err != nil && !retryable(err) || !r.wait(ctx, p) {
-			return kv.OutcomeUnknown
-		}
-	}
-}
-
 func (r *runner) attempt(ctx context.Context, do func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, r.options.OpTimeout)
 	defer cancel()
@@ -274,13 +238,15 @@ func retryable(err error) bool {
 }
 
 // named prefixes an error's message with the key and preserves its kind.
-func named(key []byte, err error) error {
+func named(key []byte, err error) error { return prefixed(literal.Format(key), err) }
+
+func prefixed(keys string, err error) error {
 	var e *kv.Error
 	if !errors.As(err, &e) {
-		return fmt.Errorf("%s: %w", literal.Format(key), err)
+		return fmt.Errorf("%s: %w", keys, err)
 	}
 	c := *e
-	c.Message = literal.Format(key) + ": " + e.Message
+	c.Message = keys + ": " + e.Message
 	var ambiguous *store.AmbiguousError
 	if errors.As(err, &ambiguous) {
 		return &store.AmbiguousError{Cause: &c, Token: ambiguous.Token}

@@ -22,7 +22,7 @@ type Reader interface {
 // last one must match. A mismatch is returned as a *Difference.
 func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Options) (Summary, error) {
 	r := newRunner(o)
-	return r.run(ctx, items, func(ctx context.Context, j *job) error {
+	return r.run(ctx, items, handler{one: func(ctx context.Context, j *job) error {
 		err := r.compare(ctx, rd, j.item.Key, j.value)
 		var d *Difference
 		switch {
@@ -33,7 +33,7 @@ func Verify(ctx context.Context, rd Reader, items iter.Seq2[Item, error], o Opti
 			return r.suspects.add(j.index, d)
 		}
 		return err
-	})
+	}})
 }
 
 // Difference describes a key whose stored value does not match the source.
