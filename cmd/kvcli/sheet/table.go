@@ -68,8 +68,12 @@ func (t *Table) Next() (p Pair, err error) {
 	switch {
 	case r.width > t.width:
 		return p, refuse(r.line, "the row has %d cells (%s), but the table has %d columns: a cell that contains %q must be quoted", r.width, r, t.width, t.separator)
+	case len(r.cells) <= max(t.key, t.value) && t.header.line != 0:
+		return p, refuse(r.line, "the row (%s) has no column %d, as it has fewer cells than the header: pad it with %q for each empty cell, or quote a cell that has a line break",
+			r, max(t.key, t.value)+1, t.separator)
 	case len(r.cells) <= max(t.key, t.value):
-		return p, refuse(r.line, "the row (%s) has no column %d: a cell with a line break must be quoted; use --skip-lines to skip a title", r, max(t.key, t.value)+1)
+		return p, refuse(r.line, "the row (%s) has no column %d: pad a short row with %q, quote a cell that has a line break, or skip a title with --skip-lines",
+			r, max(t.key, t.value)+1, t.separator)
 	}
 	p.Header = slices.EqualFunc(r.cells, t.header.cells, func(a, b string) bool { return strings.TrimPrefix(a, "\ufeff") == b })
 	if p.Key, err = t.data(t.key); err == nil && t.wholeRow {

@@ -11,7 +11,7 @@ import (
 // The JSON dialects use the same field names, but differ in which fields are base64.
 const (
 	DialectPlain  = "plain"  // keys and values are text, or {"b64": ...}
-	DialectConsul = "consul" // consul kv export: values are base64
+	DialectConsul = "consul" // consul kv export, or GET /v1/kv: values are base64
 	DialectEtcd   = "etcd"   // etcdctl get -w json: keys and values are base64
 )
 
@@ -31,13 +31,22 @@ type JSONOptions struct {
 // for "value".
 type fields map[string]json.RawMessage
 
+func (f fields) isNumber(name string) bool {
+	return f[name] != nil && json.Unmarshal(f[name], new(json.Number)) == nil
+}
+
+// isConsulEntry reports whether f is from a response of Consul's HTTP API, whose fields differ from those
+// of its export.
+func (f fields) isConsulEntry() bool {
+	return f["Key"] != nil && f["Value"] != nil && f.isNumber("CreateIndex") && f.isNumber("ModifyIndex") && f.isNumber("Flags")
+}
+
 // dialect detects an object's dialect from the fields that Consul and etcd always write.
 func (f fields) dialect() string {
-	isNumber := func(name string) bool { return json.Unmarshal(f[name], new(json.Number)) == nil }
 	switch {
-	case isNumber("create_revision") && isNumber("mod_revision"):
+	case f.isNumber("create_revision") && f.isNumber("mod_revision"):
 		return DialectEtcd
-	case !isNumber("flags") || f["value"] == nil:
+	case !f.isNumber("flags") || f["value"] == nil:
 		return DialectPlain
 	}
 	for name := range f {
@@ -119,6 +128,9 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 	switch {
 	case d.KeyField != "":
 		d.noteExpiry(f, expiresField)
+		if f.isConsulEntry() {
+			d.note("the records are from Consul, and their field Value stays in base64: omit --key-field and --value-field to decode it")
+		}
 		item, err := d.recordItem(f, text)
 		return []Item{item}, err
 	case d.Dialect == DialectMap:
@@ -131,6 +143,12 @@ func (d *decoder) decode(text []byte) ([]Item, error) {
 			d.note("etcd had more keys than this file contains: it was exported with --limit")
 		}
 		return nil, nil
+	}
+	if f.isConsulEntry() && f["key"] == nil {
+		if f.isSet("Session") {
+			d.note("some keys were locked by a session in Consul, but have no lease in kvd")
+		}
+		f = fields{"key": f["Key"], "value": f["Value"], "flags": f["Flags"]}
 	}
 	dialect := d.Dialect
 	if dialect == "" {

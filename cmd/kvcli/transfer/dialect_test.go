@@ -36,6 +36,8 @@ func listed(items iter.Seq2[Item, error]) (text string) {
 func TestDialects(t *testing.T) {
 	for _, c := range []struct{ name, dialect, text, want, note string }{
 		{"consul", "", "[" + consulPair + `,{"key":"dir/","flags":3,"value":""}]`, "a=blue dir/= ", "flags in Consul"},
+		{"consul's API", "", `[{"LockIndex":0,"Key":"a","Flags":0,"Value":"Ymx1ZQ==","CreateIndex":6,"ModifyIndex":6},` +
+			`{"LockIndex":1,"Key":"dir/","Flags":0,"Value":null,"Session":"5f","CreateIndex":7,"ModifyIndex":8}]`, "a=blue dir/= ", "locked by a session"},
 		{"consul in lines", "", consulPair + "\n", "a=blue ", "export of Consul"},
 		{"consul as it is", DialectPlain, consulPair, "a=Ymx1ZQ== ", ""},
 		{"consul without flags", DialectConsul, `{"key":"a","value":"Ymx1ZQ=="}`, "a=blue ", ""},

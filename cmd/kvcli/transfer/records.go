@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 )
@@ -22,6 +23,9 @@ import (
 // whose only field is "b64" for binary data. Any other value is stored as JSON without white space,
 // with the digits of its numbers and the order of its fields unchanged.
 func valueOf(text json.RawMessage) ([]byte, error) {
+	if b, ok := plainString(text); ok {
+		return b, nil
+	}
 	var f fields
 	if text[0] == '"' || text[0] == '{' && json.Unmarshal(text, &f) == nil && len(f) == 1 && f["b64"] != nil {
 		var b output.Bytes
@@ -33,10 +37,22 @@ func valueOf(text json.RawMessage) ([]byte, error) {
 	return b.Bytes(), err
 }
 
+// plainString returns the content of valid JSON if that is a string without escapes. Decoding it would
+// take most of the time of an import.
+func plainString(text json.RawMessage) ([]byte, bool) {
+	if text[0] != '"' || bytes.IndexByte(text, '\\') >= 0 || !utf8.Valid(text) {
+		return nil, false
+	}
+	return text[1 : len(text)-1], true
+}
+
 // keyOf is like valueOf, but accepts only strings, numbers and binary data.
 func keyOf(text json.RawMessage) ([]byte, error) {
 	if text[0] == '-' || '0' <= text[0] && text[0] <= '9' {
 		return text, nil
+	}
+	if b, ok := plainString(text); ok {
+		return b, nil
 	}
 	var b output.Bytes
 	if err := json.Unmarshal(text, &b); err != nil {

@@ -25,7 +25,9 @@ func TestShapesOfJSON(t *testing.T) {
 	}{
 		{`[{"key":"a","value":{"z": [1, true], "a": "<x y>"}},{"key":7,"value":12345678901234567890.10}]`, `a={"z":[1,true],"a":"<x y>"} 7=12345678901234567890.10 `, o{}},
 		{`{"key":"a","value":{"b64":"eA==","type":"png"}}`, `a={"b64":"eA==","type":"png"} `, o{}},
-		{`{"key":"a","value":null}`, "error: both", o{}},
+		{`{"key":"a","value":null}`, "error: the value is null", o{}},
+		{`{"key":null,"value":"a"}`, "error: the key is null", o{}},
+		{`{"key":"a"}`, "error: both", o{}},
 		{`[{"id":1},{"id":2}]`, `error: fields ["id"]: pass --key-field`, o{}},
 		{`{"id":1} {"id":2}`, "error: --key-field", o{}},
 		{`{"Key":"a","Value":"b"}`, "error: --dialect map", o{}},

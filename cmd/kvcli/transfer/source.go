@@ -101,7 +101,12 @@ const LineBytesMax = 6*(kv.ValueBytesMax+kv.KeyBytesMax) + 1024
 
 // plainItem converts an object in DialectPlain to an item.
 func (f fields) plainItem(prefix []byte) (Item, error) {
-	if f.at("key") == nil || f.at("value") == nil {
+	switch {
+	case string(f["key"]) == "null" && f["value"] != nil:
+		return Item{}, errors.New("the key is null: give the pair a key, or remove it")
+	case string(f["value"]) == "null" && f["key"] != nil:
+		return Item{}, errors.New(`the value is null, which cannot be stored: write "" for an empty value, or remove the pair`)
+	case f["key"] == nil || f["value"] == nil:
 		return Item{}, fmt.Errorf(`a pair must have both "key" and "value", but this object has the fields %v: `+
 			`pass --key-field NAME if it is a record, or --dialect map if its field names are the keys`, f)
 	}
