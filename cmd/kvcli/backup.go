@@ -277,7 +277,7 @@ func (c *invocation) endImport(mode backup.Revisions, retryFor time.Duration) fu
 }
 
 func (b *backupCommand) show(p backup.Progress) {
-	if time.Since(b.shown) < 200*time.Millisecond {
+	if time.Since(b.shown) < progressEvery {
 		return
 	}
 	b.shown = time.Now()
@@ -285,7 +285,11 @@ func (b *backupCommand) show(p backup.Progress) {
 	if p.Total > p.Bytes {
 		line += fmt.Sprintf(" of about %.1f", float64(p.Total)/1e6)
 	}
-	fmt.Fprintf(b.app.err, "%s, %v", line, p.Elapsed.Round(time.Second))
+	line += fmt.Sprintf(", %v", p.Elapsed.Round(time.Second))
+	if p.Elapsed >= time.Second {
+		line += fmt.Sprintf(", %.0f keys/s", float64(p.Keys)/p.Elapsed.Seconds())
+	}
+	fmt.Fprint(b.app.err, line+timeLeft(p.Elapsed, p.Bytes, p.Total))
 }
 
 func (b *backupCommand) router(ctx context.Context) (*router.Router, error) {

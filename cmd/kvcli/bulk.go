@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"time"
 
@@ -26,6 +25,7 @@ func newImport(c *invocation) *cobra.Command {
 		Use:   "import (--from-dir DIR | --jsonl FILE | --json FILE | --csv FILE | --etcd-snapshot FILE)",
 		Short: "Import keys from files or from an etcd snapshot",
 		Long: `import writes one key for each file in a directory tree, each JSON object, or each CSV row (see kvcli help formats).
+A file may be compressed with gzip or zstd. Up to 1,000 keys of a partition share a commit, whatever their order.
 It retries each write until the write is known to have succeeded, and never applies a write twice.
 Files that cannot be values, such as links and oversized files, are skipped, counted and listed on standard error.
 
@@ -96,6 +96,7 @@ func (c *invocation) transfer(cmd *cobra.Command, source *sourceFlags, verb stri
 		return err
 	}
 	meter := c.progressMeter(verb)
+	meter.source = source.position
 	expiring := int64(0)
 	counted := func(yield func(transfer.Item, error) bool) {
 		all(func(item transfer.Item, err error) bool {
@@ -166,38 +167,6 @@ func summaryRecord(s transfer.Summary, verb string) output.Record {
 	return append(r, output.Field{Name: "longest_write_gap", Value: s.LongestGap}, output.Field{Name: "replaced", Value: s.Replaced.Rows})
 }
 
-// progressMeter shows progress by repeatedly overwriting one terminal line.
-type progressMeter struct {
-	w    io.Writer // nil if standard error is not a terminal
-	verb string
-}
-
-func (c *invocation) progressMeter(verb string) *progressMeter {
-	if !c.app.errTTY {
-		return &progressMeter{}
-	}
-	return &progressMeter{w: c.app.err, verb: verb}
-}
-
-const eraseLine = "\r\x1b[K"
-
-func (m *progressMeter) show(p transfer.Progress) {
-	if m.w == nil || p.Elapsed == 0 {
-		return
-	}
-	line := fmt.Sprintf("%s%s %d keys, %.1f MB, %.0f keys/s", eraseLine, m.verb, p.Keys, float64(p.Bytes)/1e6, float64(p.Keys)/p.Elapsed.Seconds())
-	if p.SinceLast > time.Second {
-		line += fmt.Sprintf(", no progress for %.1f s", p.SinceLast.Seconds())
-	}
-	fmt.Fprint(m.w, line)
-}
-
-func (m *progressMeter) clear() {
-	if m.w != nil {
-		fmt.Fprint(m.w, eraseLine)
-	}
-}
-
 func newExport(c *invocation) *cobra.Command {
 	var flags rangeFlags
 	var lines, table, withoutExpiry bool
@@ -249,10 +218,22 @@ func (c *invocation) export(pairs iter.Seq2[store.Lasting, error], dir string, t
 			warnf(c, "leases are not exported, so %s will outlive the lease once imported", plural(leased, "key"))
 		}
 	}()
+	meter := c.progressMeter("exported")
+	if dir == "" && c.app.outTTY { // the keys themselves show the progress
+		meter = &progressMeter{}
+	}
 	touched := func(yield func(store.Lasting, error) bool) {
+		defer meter.clear()
+		var done transfer.Progress
+		began := time.Now()
 		for p, err := range pairs {
 			if touch(); p.Leased {
 				leased++
+			}
+			done.Keys, done.Bytes = done.Keys+1, done.Bytes+int64(len(p.Value))
+			if meter.w != nil && time.Since(began)-done.Elapsed >= progressEvery {
+				done.Elapsed = time.Since(began)
+				meter.show(done)
 			}
 			if !yield(p, err) {
 				return

@@ -28,6 +28,8 @@ type sourceFlags struct {
 	workers                     int
 	retryFor                    time.Duration
 	strict                      bool
+
+	position *position // in the file, once it is open; nil for a directory
 }
 
 // csvFlags lists the flags that apply only to --csv.
@@ -56,8 +58,8 @@ func (s *sourceFlags) add(c *invocation, cmd *cobra.Command) {
 	f.IntVar(&s.table.SkipLines, "skip-lines", 0, "`N` number of lines to skip at the start of the CSV file")
 	f.StringVar(&s.table.Cells, "cells", "", "notation of CSV cells: text (plain text, the default) or words (kvcli's notation, as printed by -o csv)")
 	f.StringVar(&s.prefix, "prefix", "", "`KEY` prefix to prepend to every key")
-	f.IntVar(&s.workers, "workers", 32, "number of concurrent operations")
-	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long to retry one key before the command fails")
+	f.IntVar(&s.workers, "workers", 32, "number of concurrent operations; with 1, import commits each key by itself, in the order of the source")
+	f.DurationVar(&s.retryFor, "retry-for", time.Minute, "how long to retry one operation before the command fails")
 	f.BoolVar(&s.strict, "strict", false, "exit with code 1 if any key was skipped")
 	c.mustComplete(cmd, "encoding", charset.Common())
 	c.mustComplete(cmd, "separator", []string{"comma", "semicolon", "tab", "bar"})
@@ -128,7 +130,7 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
 	s.objects.KeyField, s.objects.ValueField = c.text(s.objects.KeyField), c.text(s.objects.ValueField)
-	read := func() items { return s.read(in, encoding, prefix) }
+	read := func() items { return s.read(unpacked(in), encoding, prefix) }
 	if s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
 		if err := validateInput(cmd.Context(), in, read); err != nil {
 			closer()
@@ -137,7 +139,8 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	s.table.Note = func(note string) { fmt.Fprintln(c.app.err, note) }
 	s.objects.Note = s.table.Note
-	return read(), closer, nil
+	s.position = newPosition(in)
+	return s.read(unpacked(s.position), encoding, prefix), closer, nil
 }
 
 func (s *sourceFlags) read(in io.Reader, e charset.Encoding, prefix []byte) items {

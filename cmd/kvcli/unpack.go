@@ -1,0 +1,57 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"compress/gzip"
+	"io"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// zstdWindowMax bounds the memory of a zstd file. It is the limit of the zstd command, and allows --long.
+const zstdWindowMax = 128 << 20
+
+// unpacker reads a file whose first bytes may show that it is compressed with gzip or zstd.
+type unpacker struct {
+	in     *bufio.Reader
+	format string    // empty if the file is not compressed
+	out    io.Reader // nil before the first read, because opening a pipe must not wait for its data
+	err    error     // every read repeats it, as the parsers expect
+}
+
+func unpacked(in io.Reader) io.Reader { return &unpacker{in: bufio.NewReader(in)} }
+
+func (u *unpacker) Read(b []byte) (n int, err error) {
+	if u.err != nil {
+		return 0, u.err
+	}
+	if u.out == nil {
+		err = u.open()
+	}
+	if err == nil {
+		n, err = u.out.Read(b)
+	}
+	if err != nil && err != io.EOF && u.format != "" {
+		err = kv.Errorf(kv.Invalid, "cannot unpack the %s file, which may be truncated or damaged: %v", u.format, err)
+	}
+	u.err = err
+	return n, err
+}
+
+func (u *unpacker) open() (err error) {
+	head, err := u.in.Peek(4)
+	switch {
+	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
+		u.format = "gzip"
+		u.out, err = gzip.NewReader(u.in)
+	case string(head) == "\x28\xb5\x2f\xfd", string(head) == "\x50\x2a\x4d\x18": // pzstd starts with a skippable frame
+		u.format = "zstd"
+		u.out, err = zstd.NewReader(u.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindowMax)) // starts no goroutine
+	case err == nil, err == io.EOF:
+		u.out, err = u.in, nil
+	}
+	return err
+}

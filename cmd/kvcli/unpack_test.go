@@ -1,0 +1,53 @@
+package main
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+func TestCompressedSources(t *testing.T) {
+	packers := map[string]func(io.Writer) io.WriteCloser{
+		"gzip": func(w io.Writer) io.WriteCloser { z := gzip.NewWriter(w); z.Name = "table.csv"; return z },
+		"zstd": func(w io.Writer) io.WriteCloser { z, _ := zstd.NewWriter(w); return z },
+	}
+	for format, packer := range packers {
+		// Each part is a member or frame of its own, as after cat.
+		pack := func(parts ...string) string {
+			var b bytes.Buffer
+			for _, part := range parts {
+				w := packer(&b)
+				if _, err := io.WriteString(w, part); err != nil || w.Close() != nil {
+					t.Fatal(err)
+				}
+			}
+			return b.String()
+		}
+		lines := pack(`{"key":"a","value":"1"}`+"\n", `{"key":"b","value":"2"}`)
+		if got := newTestApp(lines).must(t, "import", "--jsonl", "-"); !strings.Contains(got, `"imported":2`) {
+			t.Errorf("%s from a pipe: %s", format, got)
+		}
+		first, second := pack("key,value\na,1\n"), pack("b,22222222\n")
+		table, path := first+second, filepath.Join(t.TempDir(), "table")
+		for cut := range len(table) - 4 { // shorter files do not show their format
+			if cut == len(second) {
+				continue
+			}
+			if err := os.WriteFile(path, []byte(table[:len(table)-cut]), 0o666); err != nil {
+				t.Fatal(err)
+			}
+			a := newTestApp("")
+			out, talk, code := a.run("import", "--csv", path)
+			if cut == 0 && !strings.Contains(out, `"imported":2`) || cut > 0 && (code == 0 || a.fake.Writes() > 0 || !strings.Contains(talk, fmt.Sprint("unpack the ", format))) {
+				t.Errorf("%s without its last %d bytes: %d, %s%s", format, cut, code, out, talk)
+			}
+		}
+	}
+}
