@@ -354,6 +354,12 @@ func (d *duel) load(ctx context.Context, p point, c contender) error {
 		return err
 	}
 	began := time.Now()
+	if p.group == groupLarge {
+		if err = d.loadLarge(ctx, s.(bulkLoader), c); err == nil {
+			d.loaded[name] = time.Now()
+		}
+		return err
+	}
 	if p.objects > 0 {
 		if err := t.(*etcdPool).fill(ctx, 0, d.scaled(p.objects), p.valueBytes); err != nil {
 			return fmt.Errorf("%s: %w", c.side, err)

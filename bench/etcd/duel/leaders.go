@@ -22,10 +22,10 @@ const (
 // gathers them itself, because kvd would need about 20 s of writes for that.
 //
 // Paired comparisons and -regions have their own placement, and points with a watcher write too
-// little for kvd to gather their leaders.
+// little for kvd to gather their leaders. The group large leaves them where kvd puts them.
 func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
-	if !ok || c.connections > 0 || c.watchers > 0 || d.paired() || d.network.regions != nil {
+	if !ok || c.connections > 0 || c.watchers > 0 || c.variant == variantLarge || d.paired() || d.network.regions != nil {
 		return nil
 	}
 	if c.variant == variantSpread || slices.Contains(environmentOf(d.kvdFlags), "KVD_LEADERS=spread") {

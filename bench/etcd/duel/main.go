@@ -390,10 +390,16 @@ func startSide(ctx context.Context, s settings, name string, out io.Writer) (sta
 		}
 		return k, nil
 	case "postgres":
-		p, err := startPostgres(ctx, s.network, s.postgres, s.dir)
+		var p *postgresSide
+		if s.variant == variantStandbys {
+			p, err = startReplicatedPostgres(ctx, s.network, s.postgres, s.dir)
+		} else {
+			p, err = startPostgres(ctx, s.network, s.postgres, s.dir)
+		}
 		if err != nil {
 			return nil, err
 		}
+		p.cluster.side = s.variant.cluster(name)
 		fmt.Fprintf(out, "  postgres is process %d, listens on %s\n", p.cluster.processes[0].pid(), p.address)
 		return p, nil
 	}

@@ -37,7 +37,7 @@ type point struct {
 type contender struct {
 	label     string
 	side      string
-	variant   variant // how the nodes are started, if the side is a build of kvd
+	variant   variant // how the servers are started
 	space     string
 	pinned    bool          // send all requests to the leader
 	scanners  int           // background workers that scan ranges
@@ -95,12 +95,13 @@ const (
 	groupTransactions = "transactions"
 	groupCloud        = "cloud"
 	groupEtcd         = "etcd"
+	groupLarge        = "large"
 )
 
-var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd, groupScans}
+var groups = []string{groupSpeed, groupTransactions, groupCloud, groupEtcd, groupScans, groupLarge}
 
 // points lists all points in report order.
-var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints(), scanPoints)
+var points = slices.Concat(speedPoints, transactionPoints(), cloudPoints, etcdPoints(), scanPoints, largePoints())
 
 var speedPoints = []point{
 	{

@@ -30,12 +30,17 @@ type postgresSide struct {
 }
 
 // startPostgres creates a database under dir and starts its server.
-func startPostgres(ctx context.Context, g *network, binary, dir string, settings ...string) (*postgresSide, error) {
+func startPostgres(ctx context.Context, g *network, binary, dir string) (*postgresSide, error) {
+	return startPostgresAs(ctx, g, binary, dir, "postgres", nil)
+}
+
+// startPostgresAs is like startPostgres for a server with its own name and settings.
+func startPostgresAs(ctx context.Context, g *network, binary, dir, name string, settings []string) (*postgresSide, error) {
 	as, err := postgresUser(dir)
 	if err != nil {
 		return nil, err
 	}
-	data := filepath.Join(dir, "postgres")
+	data := filepath.Join(dir, name)
 	if err := initPostgres(ctx, binary, data, as, "initdb", "--no-locale", "--encoding=UTF8", "--auth=trust", "--username=kvd"); err != nil {
 		return nil, err
 	}

@@ -19,7 +19,7 @@ var replicatedSettings = []string{
 
 // startReplicatedPostgres starts a primary with two streaming standbys.
 func startReplicatedPostgres(ctx context.Context, g *network, binary, dir string) (*postgresSide, error) {
-	s, err := startPostgres(ctx, g, binary, dir, replicatedSettings...)
+	s, err := startPostgresAs(ctx, g, binary, dir, "primary", replicatedSettings)
 	if err != nil {
 		return nil, err
 	}

@@ -15,6 +15,7 @@ const (
 	spaceHash64 = "hash64"
 	spaceHash16 = "hash16"
 	spaceRange8 = "range8"
+	spaceRange  = "range" // splits as it grows
 )
 
 // schemeOf returns the partitioning scheme for a keyspace that holds the records 0..keys-1.
@@ -24,6 +25,9 @@ func schemeOf(space string, keys int) (client.Scheme, error) {
 	}
 	if n := bucketsOf(space); n > 0 {
 		return client.ByHash(n), nil
+	}
+	if space == spaceRange {
+		return client.ByRange(), nil
 	}
 	if space == spaceRange8 {
 		return client.ByRange(evenSplits(8, keys)...), nil

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 )
 
-// variant is a way to start kvd's nodes. The zero value is kvd start with its defaults. Each variant
+// variant is a way to start a side's servers. The zero value is kvd start with its defaults. Each variant
 // in a run has its own cluster.
 type variant string
 
@@ -16,6 +16,9 @@ const (
 	variantSpread variant = "spread" // kvd start --leaders spread
 	variantEtcd   variant = "etcd"   // kvd etcd with its defaults, which include quorum reads
 	variantLease  variant = "lease"  // kvd etcd with lease reads
+	variantLarge  variant = "large"  // kvd start, with no other data beside that of the group large
+
+	variantStandbys variant = "standbys" // PostgreSQL with two standbys
 )
 
 func (v variant) asEtcd() bool { return v == variantEtcd || v == variantLease }

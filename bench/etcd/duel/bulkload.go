@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kvd-db/kvd/bench"
+	"github.com/kvd-db/kvd/bench/ycsb"
+	"github.com/kvd-db/kvd/client"
+)
+
+// bulkLoader is a side that can load millions of records, in the way that its users would.
+type bulkLoader interface {
+	side
+	bulkLoad(ctx context.Context, space string, records int) error
+	// tidy does what the system's manual recommends after a load.
+	tidy(ctx context.Context) error
+}
+
+const (
+	bulkWorkers = 8
+	bulkRows    = 1000 // per commit
+	// A cluster has settled once it uses a tenth of a CPU for settledFor, which outlasts the pauses between
+	// compactions.
+	settledFor = 3 * time.Second
+	settledMax = 15 * time.Minute
+)
+
+// record returns a key and its value in the format of package bench.
+func record(i int) (key, value []byte) {
+	key = ycsb.AppendKey(nil, uint64(i), ycsb.Ordered)
+	return key, bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i) + 1}, largeValueBytes)
+}
+
+// loadLarge loads the records, waits for the background work that follows, and prints the rate and the
+// space that one server then uses.
+func (d *duel) loadLarge(ctx context.Context, s bulkLoader, c contender) error {
+	began := time.Now()
+	if err := s.bulkLoad(ctx, c.space, d.keys); err != nil {
+		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
+	}
+	took := time.Since(began)
+	if err := s.tidy(ctx); err != nil {
+		return err
+	}
+	for used := settledFor; used > settledFor/10; {
+		var err error
+		if used, err = cpuDuring(s.processes(), func() error { pause(ctx, settledFor); return ctx.Err() }); err != nil {
+			return err
+		}
+		if time.Since(began) > took+settledMax {
+			return fmt.Errorf("%s is still busy %v after it was loaded", c.side, settledMax)
+		}
+	}
+	size, err := fileBytes(filepath.Join(d.dir, s.processes().processes[0].name))
+	fmt.Fprintf(d.out, "  loaded %d keys into %s at %.0f per second; it settled %.0f s later, and one server has %d MiB of files\n",
+		d.keys, c.place(), float64(d.keys)/took.Seconds(), (time.Since(began) - took).Seconds(), size>>20)
+	return err
+}
+
+// fileBytes returns the size of the files under the directory of a running server.
+func fileBytes(dir string) (sum int64, _ error) {
+	err := filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = e.Info()
+		}
+		if err == nil {
+			sum += info.Size()
+		} else if errors.Is(err, fs.ErrNotExist) { // the server has removed it meanwhile
+			return nil
+		}
+		return err
+	})
+	return sum, err
+}
+
+func (s *kvdSide) bulkLoad(ctx context.Context, space string, records int) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var next atomic.Int64
+	var all sync.WaitGroup
+	for range bulkWorkers {
+		all.Go(func() {
+			for end := int(next.Add(bulkRows)); end-bulkRows < records && ctx.Err() == nil; end = int(next.Add(bulkRows)) {
+				if _, err := s.client.In(space).Update(ctx, func(_ context.Context, tx *client.Tx) error {
+					for i := end - bulkRows; i < min(end, records); i++ {
+						tx.Put(record(i))
+					}
+					return nil
+				}); err != nil {
+					cancel(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	return context.Cause(ctx)
+}
+
+func (s *kvdSide) tidy(context.Context) error { return nil }
+
+func (s *postgresSide) bulkLoad(ctx context.Context, _ string, records int) error {
+	_, err := s.pool.CopyFrom(ctx, pgx.Identifier{"accounts"}, []string{"key", "value"}, pgx.CopyFromSlice(records, func(i int) ([]any, error) {
+		key, value := record(i)
+		return []any{key, value}, nil
+	}))
+	return err
+}
+
+func (s *postgresSide) tidy(ctx context.Context) error {
+	for _, statement := range []string{"vacuum (freeze, analyze) accounts", "checkpoint"} {
+		if _, err := s.pool.Exec(ctx, statement); err != nil {
+			return fmt.Errorf("%s: %w", statement, err)
+		}
+	}
+	for behind := 1; behind > 0; pause(ctx, 100*time.Millisecond) {
+		const lagging = "select count(*) from pg_stat_replication where replay_lsn < pg_current_wal_flush_lsn()"
+		if err := s.pool.QueryRow(ctx, lagging).Scan(&behind); err != nil {
+			return err
+		}
+	}
+	return nil
+}
