@@ -267,7 +267,8 @@ func (c *Cluster) MoveLeader(keyspace string, key []byte, to int) {
 	}
 }
 
-// FailNextCommit fails the next commit from any client, once.
+// FailNextCommit fails the next commit from any client, once. After a TTL, a lease or an idempotency key
+// has been used, that may be a commit with which a node maintains the expiry index.
 func (c *Cluster) FailNextCommit(when When) { c.faults.next.Store(int32(when)) }
 
 // Advance moves the wall clocks of all nodes forward by d, and with them the timestamps of later

@@ -18,6 +18,29 @@ func recreate(t testing.TB, c *client.Client) {
 	succeed(t, c.Admin().CreateKeyspace(t.Context(), c.Keyspace(), client.ByRange()))
 }
 
+// loseResponse makes a put whose caller gives up when its response is lost. It tries again if a commit of the
+// node's sweeper has taken the fault.
+func loseResponse(t testing.TB, nodes *kvtest.Cluster, keyspace string) *client.AmbiguousError {
+	t.Helper()
+	brief, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	impatient := nodes.Client(client.WithHooks(client.Hooks{TxRetry: func(_ context.Context, _ client.TxID, _ int, why error, _ time.Duration) {
+		if errors.Is(why, client.ErrAmbiguous) {
+			cancel()
+		}
+	}}))
+	var err error
+	for try := 0; try < 10 && err == nil; try++ {
+		nodes.FailNextCommit(kvtest.AfterCommitPoint)
+		_, err = impatient.In(keyspace).Put(brief, []byte("k"), nil)
+	}
+	lost, ok := errors.AsType[*client.AmbiguousError](err)
+	if !ok {
+		t.Fatalf("the response was not lost: %v", err)
+	}
+	return lost
+}
+
 func TestOutcomeStaysWithItsKeyspace(t *testing.T) { outcomeStaysWithItsKeyspace(t) }
 
 func outcomeStaysWithItsKeyspace(t testing.TB) {
@@ -26,19 +49,7 @@ func outcomeStaysWithItsKeyspace(t testing.TB) {
 	succeed(t, c.Admin().CreateKeyspace(ctx, "jobs", client.ByRange()))
 	for range 2 { // in the second round, the other client has cached the first keyspace
 		putKeys(t, c, "k")
-		brief, cancel := context.WithCancel(ctx)
-		impatient := nodes.Client(client.WithHooks(client.Hooks{TxRetry: func(_ context.Context, _ client.TxID, _ int, why error, _ time.Duration) {
-			if errors.Is(why, client.ErrAmbiguous) {
-				cancel()
-			}
-		}}))
-		nodes.FailNextCommit(kvtest.AfterCommitPoint)
-		_, err := impatient.In("jobs").Put(brief, []byte("k"), nil)
-		cancel()
-		lost, ok := errors.AsType[*client.AmbiguousError](err)
-		if !ok {
-			t.Fatalf("the response was not lost: %v", err)
-		}
+		lost := loseResponse(t, nodes, "jobs")
 		askAsKey := func(want int) {
 			a, err := http.Post("http://"+nodes.Target()+"/v1/_outcome?idempotency_key="+lost.Token, "", nil)
 			succeed(t, err)
