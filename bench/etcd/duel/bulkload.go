@@ -37,7 +37,7 @@ const (
 // record returns a key and its value in the format of package bench.
 func record(i int) (key, value []byte) {
 	key = ycsb.AppendKey(nil, uint64(i), ycsb.Ordered)
-	return key, bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i) + 1}, largeValueBytes)
+	return key, bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i) + 1}, bulkValueBytes)
 }
 
 // loadLarge loads the records, waits for the background work that follows, and prints the rate and the

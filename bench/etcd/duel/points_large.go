@@ -2,8 +2,8 @@ package main
 
 import "fmt"
 
-// largeValueBytes is the size of the values in the group large.
-const largeValueBytes = 200
+// bulkValueBytes is the size of the values in the group large.
+const bulkValueBytes = 200
 
 // largePoints returns the points for data that needs partitions. kvd gets a range keyspace without split
 // keys, as a new user would. PostgreSQL's commits wait for one of two standbys.
@@ -11,7 +11,7 @@ func largePoints() (all []point) {
 	add := func(name, workload, text string, workers int) {
 		text = fmt.Sprintf("%s, %d workers", text, workers)
 		all = append(all, point{
-			group: groupLarge, name: "large-" + name, title: text + ", 200 B; PostgreSQL with two standbys", workload: workload, workers: workers, valueBytes: largeValueBytes,
+			group: groupLarge, name: "large-" + name, title: text + ", 200 B; PostgreSQL with two standbys", workload: workload, workers: workers, valueBytes: bulkValueBytes,
 			contenders: []contender{
 				{label: "postgres", side: "postgres", variant: variantStandbys},
 				{label: "kvd", side: "kvd", space: spaceRange, variant: variantLarge},
