@@ -101,6 +101,9 @@ func startReaders(r *readers) {
 	}
 }
 
+// Now returns the time by which leases are checked. It implements node.Read.Clock.
+func (r *readers) Now() kv.Instant { return r.now() }
+
 // urgency implements pace.Pacer.Urgency for a read that entered a lane at the given time.
 func (r *readers) urgency(l lane, asked kv.Instant) float64 {
 	if age := time.Duration(r.now() - asked); l == laneScan && age < unpacedFor || l != laneLarge && age > overdueAfter {
@@ -251,7 +254,7 @@ func (w *worker) run(r *readers) {
 		default:
 			w.meters[i].begin(r.memory, x, w.pace)
 			if x.read.Meter = &w.meters[i]; x.lane() != laneShort {
-				x.read.Clock = r.now
+				x.read.Clock = r
 			}
 			w.reads = append(w.reads, x.read)
 		}

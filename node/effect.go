@@ -131,7 +131,7 @@ type Read struct {
 	Meter mvcc.Meter
 	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading it. The
 	// host sets it for a read that may outlast the lease, and would then have to run again (L17).
-	Clock func() kv.Instant
+	Clock interface{ Now() kv.Instant }
 
 	leased  bool         // the lease has held after the snapshot was opened
 	replica kv.ReplicaID // the replica that admitted a Bare read; 0 means any
@@ -180,7 +180,7 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	r.SetYield(yield)
 	for _, x := range reads {
 		if x.Clock != nil && x.Task.Serve && !x.Bare {
-			if x.leased = x.Guard.Holds(x.Clock()); !x.leased {
+			if x.leased = x.Guard.Holds(x.Clock.Now()); !x.leased {
 				x.Result = view.Failed(errLeaseExpired)
 				continue
 			}

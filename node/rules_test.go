@@ -374,6 +374,10 @@ func TestReadsAreCheckedAfterwards(t *testing.T) {
 	}
 }
 
+type stoppedClock kv.Instant
+
+func (c stoppedClock) Now() kv.Instant { return kv.Instant(c) }
+
 // TestLongReadsAreCheckedFirst checks that a read with a clock is not repeated if it outlasts its lease, and is not
 // executed if the lease has expired in its queue (L17).
 func TestLongReadsAreCheckedFirst(t *testing.T) {
@@ -387,7 +391,7 @@ func TestLongReadsAreCheckedFirst(t *testing.T) {
 		if inTime {
 			began--
 		}
-		x.Clock = func() kv.Instant { return began }
+		x.Clock = stoppedClock(began)
 		RunReads(f.engines[f.leader], reads, nil, nil)
 		if r, ok := x.Finish(began.Add(time.Hour)); ok != inTime || (x.Result.Response != nil) != inTime || ok && len(r.Response.Rows) != 1 {
 			t.Errorf("in time %t: got %t, %+v", inTime, ok, x.Result)
