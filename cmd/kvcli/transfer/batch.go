@@ -8,14 +8,14 @@ import (
 )
 
 const (
-	// A batch is complete at batchItems or batchBytes. Larger commits load no faster, and delay the other
-	// clients of their partition for longer.
+	// A batch is complete at batchItems or batchBytes. Larger commits would delay the other clients of
+	// their partition for longer.
 	batchItems = 1000
 	batchBytes = 512 << 10
 	// batchEvery is the interval at which incomplete batches are sent. A slow source, such as a pipe, and
 	// the items that wait for a key or for the budget are delayed by at most this long.
 	batchEvery = 200 * time.Millisecond
-	// batchedItemsMax bounds the items in memory, which take about 300 bytes each beside their keys and
+	// batchedItemsMax bounds the number of items in memory, because the budget counts only their keys and
 	// values. It is twice what the default number of workers has in flight.
 	batchedItemsMax = 2 * workersDefault * batchItems
 )
