@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/target"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
@@ -117,10 +118,10 @@ func absolute(dir string) (string, error) {
 // divideMemory gives half of the memory to requests, and less than a quarter to the caches and the
 // memtables. The rest is for garbage.
 func divideMemory(o *host.Options, bytes int64) {
-	memTable := min(max(bytes/128, 2<<20), 64<<20)
+	c := sizing.Embedded(bytes)
 	o.Limits.MemoryBytes = bytes / 2
 	o.Storage = host.Storage{
-		CacheBytes: bytes / 8, MemTableBytes: memTable, EntryCacheBytes: memTable,
-		LogKeepBytes: 4 * memTable, LogSegmentBytes: segmentBytes, ReserveBytes: segmentBytes,
+		CacheBytes: c.Engine, MemTableBytes: c.MemTable, EntryCacheBytes: c.Entries,
+		LogKeepBytes: 4 * c.MemTable, LogSegmentBytes: segmentBytes, ReserveBytes: segmentBytes,
 	}
 }

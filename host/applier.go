@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -57,7 +58,7 @@ func startApplier(a *applier, loops int) {
 	}
 	a.group.Go(a.planner)
 	a.group.Go(a.flusher)
-	for range (runtime.GOMAXPROCS(0) + cpusPerCollector - 1) / cpusPerCollector {
+	for range sizing.ForCPUs(runtime.GOMAXPROCS(0)).Collectors {
 		q := newQueue[*node.CollectTask]()
 		a.collects = append(a.collects, q)
 		a.group.Go(func() { a.collector(q) })
@@ -135,9 +136,6 @@ func (a *applier) ended() bool {
 		return false
 	}
 }
-
-// cpusPerCollector lets collection use an eighth of a large node's CPUs.
-const cpusPerCollector = 4
 
 // collectorRestMax exceeds the time of a step, unless the process was frozen or the disk stalled in it.
 const collectorRestMax = 250 * time.Millisecond

@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/relay"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -34,7 +35,7 @@ type fileShares struct {
 // the log and for outgoing connections. Clients get the remainder.
 func divideFiles(files int) fileShares {
 	const linksWanted = 256
-	engine := min(max(files/4, 100), 1000)
+	engine := sizing.EngineFilesMax(files)
 	rest := max(files-engine, 0)
 	s := fileShares{
 		engine:    engine,

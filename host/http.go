@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -40,7 +41,7 @@ func startHTTP(h *Host, listener net.Listener) *http.Server {
 		mux.Handle("/{$}", c)
 		mux.Handle("/console/", c)
 	}
-	if onLoopback(listener.Addr().String()) {
+	if hostname.OnLoopback(listener.Addr().String()) {
 		mux.Handle("/debug/pprof/", h.profiles())
 	}
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, ReadTimeout: 30 * time.Second, WriteTimeout: 30 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: headerBytesMax}

@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/partition"
@@ -129,8 +130,7 @@ type Limits struct {
 
 // Storage sets the sizes of a node's caches and files, in bytes.
 type Storage struct {
-	// CacheBytes is the total size of the engine's caches: a quarter for the newest versions, an
-	// eighth for short scans, and the rest for blocks.
+	// CacheBytes is the total size of the engine's caches of blocks, newest versions and short scans.
 	CacheBytes      int64
 	MemTableBytes   int64
 	EntryCacheBytes int64 // in-memory cache of the newest log entries
@@ -264,23 +264,10 @@ func (n *Network) CheckListen(name, address string) error {
 	if _, _, err := net.SplitHostPort(address); err != nil || len(address) > kv.AddressBytesMax {
 		return kv.Errorf(kv.Invalid, "--%s %q must have the form HOST:PORT and be at most %d bytes long", name, address, kv.AddressBytesMax)
 	}
-	if n.Certs == nil && !n.Insecure && !onLoopback(address) {
+	if n.Certs == nil && !n.Insecure && !hostname.OnLoopback(address) {
 		return kv.Errorf(kv.Invalid, "--%s %s is reachable from other machines; use --certs (create them with kvd cert), listen on 127.0.0.1, or pass --insecure if the network is trusted", name, address)
 	}
 	return nil
-}
-
-// onLoopback reports whether only this machine can reach the address.
-func onLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	if host == "localhost" {
-		return true
-	}
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
 }
 
 func (o *Options) validateLocality() error {

@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/internal/durable"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -158,7 +159,7 @@ func (s *Survivor) openLog(files wal.FS) (*node.Stopped, error) {
 }
 
 func (s *Survivor) engineOptions() mvcc.Options {
-	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: divideFiles(filesMax()).engine}
+	return mvcc.Options{Dir: s.dir.File(datadir.StateDirName), FilesMax: sizing.EngineFiles(filesMax(), mvcc.CacheBytesDefault)}
 }
 
 // Begun returns the plan that was begun but not finished in this directory, or nil if there is

@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -71,7 +72,7 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 	clock := NewClock()
 	engine, err := mvcc.Open(mvcc.Options{
 		Dir: h.dir.File(datadir.StateDirName), CacheBytes: h.options.Storage.CacheBytes, MemTableBytes: int(h.options.Storage.MemTableBytes),
-		FilesMax: divideFiles(filesMax()).engine, Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: engineFiles.Track,
+		FilesMax: sizing.EngineFiles(filesMax(), h.options.Storage.CacheBytes), Pace: paceEngine(h.pacing), CompactionBytes: h.compactionBytes(), Track: engineFiles.Track,
 		Logger: logging.Engine{To: h.options.Log.Named("engine"), Fail: h.fail},
 		Waits:  func(forSpace bool) { logEngineWait(h.options.Log, h.options.Data, forSpace) },
 	})

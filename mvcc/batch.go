@@ -357,6 +357,7 @@ func (b *Batch) SetApplied(p kv.PartitionID, index kv.LogIndex, term kv.Term) er
 
 // SetCounters writes the size estimates of a partition.
 func (b *Batch) SetCounters(p kv.PartitionID, c Counters) error {
+	b.e.keys.set(p, c)
 	op := b.b.SetDeferred(stateKeyBytes, countersBytes)
 	appendStateKey(op.Key[:0], p, stateCounters)
 	appendCounters(op.Value[:0], c)
@@ -368,6 +369,7 @@ func (b *Batch) SetCounters(p kv.PartitionID, c Counters) error {
 // slightly until the next flush.
 func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 	b.changeReplica(p, Retained{})
+	b.e.keys.set(p, Counters{})
 	for _, sub := range [...]byte{stateRecord, stateApplied, stateCounters} {
 		if err := b.b.Delete(appendStateKey(nil, p, sub), nil); err != nil {
 			return wrapError("deleting the state of a replica", err)

@@ -39,6 +39,7 @@ type Engine struct {
 // caches holds in-memory state that would otherwise have to be read from Pebble.
 type caches struct {
 	retained       retained
+	keys           keyCounts
 	frozen         frozen
 	unflushed      unflushed
 	uncheckedBytes atomic.Int64 // bytes committed since the last successful capacity check
@@ -75,6 +76,7 @@ func Open(opts Options) (*Engine, error) {
 	e.closing, e.beginClosing = context.WithCancel(context.Background())
 	e.readers = map[*Reader]struct{}{}
 	e.retained.byPartition = map[kv.PartitionID]retainedEntry{}
+	e.keys.byPartition = map[kv.PartitionID]int64{}
 	// Remove partially received snapshots left by a crash. They were never part of the store.
 	if err := fs.RemoveAll(e.staging); err != nil {
 		return nil, wrapError("removing "+e.staging, err)

@@ -15,12 +15,12 @@ type frozen struct {
 	it      *pebble.Iterator // nil outside an ingestion
 }
 
-// open returns an iterator for a new view. Views with options read only flushed replica states, which
+// open returns an iterator for a new view. A view of the flushed state reads only replica states, which
 // are never excised.
 func (f *frozen) open(db *pebble.DB, o *pebble.IterOptions) (*pebble.Iterator, error) {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	if f.it == nil || o != nil {
+	if f.it == nil || o.OnlyReadGuaranteedDurable {
 		return db.NewIter(o)
 	}
 	f.cloning.Lock()

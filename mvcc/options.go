@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/sizing"
 )
 
 // Default values for Options, in bytes.
@@ -31,7 +32,7 @@ type Logger interface {
 type Options struct {
 	Dir           string
 	FS            FS    // nil means the operating system's filesystem
-	CacheBytes    int64 // 1/4 version cache, 1/8 scan cache, the rest block cache
+	CacheBytes    int64 // sum of the version, scan and block caches
 	MemTableBytes int
 	// BlobValueBytes is the minimum size of a value that is stored in a blob file. A negative value
 	// disables value separation.
@@ -90,24 +91,28 @@ func (o *Options) setDefaults() {
 }
 
 // versionCacheBytes returns the share of CacheBytes that the version cache uses.
-func (o *Options) versionCacheBytes() int64 { return o.CacheBytes / 4 }
+func (o *Options) versionCacheBytes() int64 { return sizing.Versions(o.CacheBytes) }
+
+// blockCacheBytes returns the share of CacheBytes that holds Pebble's blocks.
+func (o *Options) blockCacheBytes() int64 { return sizing.Blocks(o.CacheBytes) }
 
 // pebbleCacheBytes returns the size of Pebble's cache. Pebble charges its memtables to that cache,
 // and a busy store always has two: the mutable one, and one that is being flushed or kept for reuse.
 // They are added, so that they do not take the blocks' share of CacheBytes. A deterministic store
 // does without that, so that its reads reach the simulated disk and its faults.
 func (o *Options) pebbleCacheBytes() int64 {
-	blocks := o.CacheBytes - o.versionCacheBytes() - o.versionCacheBytes()/scanCacheShare
 	if o.Deterministic {
-		return blocks
+		return o.blockCacheBytes()
 	}
-	return blocks + 2*int64(o.MemTableBytes)
+	return o.blockCacheBytes() + 2*int64(o.MemTableBytes)
 }
 
-// Pebble tuning parameters. The block sizes suit columnar blocks.
+// Pebble tuning parameters.
 const (
-	dataBlockBytes  = 32 << 10
-	indexBlockBytes = 256 << 10
+	// A lookup that misses the cache reads, checks and allocates a whole block. Blocks of 4 KiB make scans
+	// slower, and those of 32 KiB nearly double the cost of such a lookup (BenchmarkColdRead).
+	dataBlockBytes  = 8 << 10
+	indexBlockBytes = 32 << 10
 	bloomBitsPerKey = 10
 	// tableBytesMin is the minimum target file size. Pebble's default starts at 2 MiB and doubles
 	// with each level. Values in blob files count toward the target, so a 2 MiB target produced
@@ -124,9 +129,8 @@ const (
 	// waitForCapacity. At Pebble's threshold, all operations that need its locks block for as long
 	// as the disk is full.
 	memTablesSlack = 4
-	// l0SublevelsCompacted is the number of L0 sublevels that triggers a compaction. In a test with
-	// 5,000,000 small overwrites of 50,000 keys, a threshold of 2 compacted one to two thirds more
-	// data and used 10% more CPU per put.
+	// l0SublevelsCompacted is the number of L0 sublevels that triggers a compaction. Fewer would rewrite
+	// the next level more often, and more would slow down reads.
 	l0SublevelsCompacted = 4
 	// l0SublevelsMax is the number of L0 sublevels at which all writes of the node stall. It is
 	// reached only if the disk cannot keep up with compactions for a long time. Reads slow down
@@ -157,6 +161,8 @@ const pebbleFormat = pebble.FormatValueSeparation
 // them.
 func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	h.waits = o.Waits
+	cpus := runtime.GOMAXPROCS(0)
+	workers := sizing.ForCPUs(cpus)
 	p := &pebble.Options{
 		Cache:                       pebble.NewCache(o.pebbleCacheBytes()),
 		Comparer:                    &comparer,
@@ -164,11 +170,10 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		DisableWAL:                  true,
 		MemTableSize:                uint64(o.MemTableBytes),
 		MemTableStopWritesThreshold: memTablesQueuedMax + memTablesSlack,
-		L0CompactionThreshold:       l0SublevelsCompacted,
 		L0StopWritesThreshold:       2 * l0SublevelsMax,
 		BlockPropertyCollectors:     blockProperties,
 		FlushDelayDeleteRange:       flushDeleteRangeDelay,
-		CompactionConcurrencyRange:  func() (int, int) { return max(1, runtime.GOMAXPROCS(0)/8), max(2, runtime.GOMAXPROCS(0)/2) },
+		CompactionConcurrencyRange:  func() (int, int) { return workers.Compactions, workers.CompactionsMax },
 		EventListener:               h.listener(o.Logger),
 		Logger:                      o.Logger,
 		MaxOpenFiles:                o.FilesMax,
@@ -183,6 +188,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 			p.TargetFileSizes[i] = min(p.TargetFileSizes[i], max(o.CompactionBytes/tablesPerCompaction, 256<<10))
 		}
 	}
+	o.sizeLevels(p)
 	p.Experimental.L0CompactionConcurrency = l0SublevelsCompacted // one more compaction for this many sublevels
 	// Without Pebble's WAL, an ingestion that is queued as a flushable would be lost in a crash.
 	// Rule 50 requires an ingested snapshot to be durable on return.
@@ -204,6 +210,17 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	}
 	p.EnsureDefaults()
 	return p
+}
+
+// sizeLevels makes the level below L0 as large as the memtables that one compaction merges into it. If the
+// disk may lack the space to rewrite both, Pebble's smaller defaults apply.
+func (o *Options) sizeLevels(p *pebble.Options) {
+	const baseBytesMin = 64 << 20 // Pebble's default
+	merged := l0SublevelsCompacted * int64(o.MemTableBytes)
+	if o.CompactionBytes == 0 || o.CompactionBytes >= 2*merged {
+		p.L0CompactionThreshold = 2 * l0SublevelsCompacted // Pebble counts each sublevel twice
+		p.LBaseMaxBytes = max(merged, baseBytesMin)
+	}
 }
 
 // makeDeterministic disables the Pebble features through which goroutine scheduling could affect

@@ -32,7 +32,9 @@ type Reader struct {
 const readerKeyBytes = 96
 
 // NewReader returns a view of the store's current state.
-func (e *Engine) NewReader() (*Reader, error) { return e.newReader(nil) }
+func (e *Engine) NewReader() (*Reader, error) {
+	return e.newReader(&pebble.IterOptions{UseL6Filters: e.filtersFit()})
+}
 
 func (e *Engine) newReader(o *pebble.IterOptions) (*Reader, error) {
 	lastBatch := e.versionCache.visible.Load() // must be loaded before the iterator is opened

@@ -120,6 +120,7 @@ func (e *Engine) loadRetained() error {
 	}
 	for i := range states {
 		e.retained.set(states[i].Descriptor.Partition, retainedOf(&states[i]), 0)
+		e.keys.set(states[i].Descriptor.Partition, states[i].Counters)
 	}
 	return nil
 }

@@ -39,7 +39,6 @@ type cachedSpan struct {
 }
 
 const (
-	scanCacheShare     = 2        // ratio of version cache size to scan cache size
 	cachedScanKeysMax  = 128      // scans with a higher key limit bypass the cache
 	cachedSpanBytesMax = 16 << 10 // maximum size of cachedSpan.rows
 	cachedSpanOverhead = 128      // bytes charged per span in addition to its bounds and rows

@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/kvd-db/kvd/internal/interleave"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -67,8 +68,8 @@ func newVersionCache(maxBytes int64) *versionCache {
 	if maxBytes <= 0 {
 		return c
 	}
-	c.scans.max, c.dead.keysMin = int(maxBytes/scanCacheShare), deadRunKeysMin
-	c.backlogs.bytesMax = 2 * int(maxBytes) // most of the blocks, which the scans of a lagging feed would evict anyway
+	c.scans.max, c.dead.keysMin = int(maxBytes/sizing.VersionsPerScans), deadRunKeysMin
+	c.backlogs.bytesMax = 2 * int(maxBytes) // taken from the blocks, which the scans of a lagging feed would evict anyway
 	n := 1
 	for n < shardsMax && int64(2*n)*shardBytes <= maxBytes {
 		n *= 2

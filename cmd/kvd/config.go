@@ -123,7 +123,7 @@ func loadLayers(flags *pflag.FlagSet, environ []string) (*layers, error) {
 	if err := l.load(given, "flag"); err != nil {
 		return nil, err
 	}
-	return l, l.applyMemoryLimit()
+	return l, l.deriveSizes()
 }
 
 // load merges one source over the sources loaded before it.

@@ -44,7 +44,7 @@ func TestLaterSourcesWin(t *testing.T) {
 	if c.host.Data != "/file" || c.host.Listen != "127.0.0.1:3" || c.logLevel != "debug" || c.host.Limits.RequestsMax != 7 || !reflect.DeepEqual(c.host.Join, []string{"a:1", "b:2"}) {
 		t.Errorf("got %+v", c)
 	}
-	if c.host.Timing.Drain != 10*time.Second || c.gcPercent != gcPercentDefault || c.host.Storage.CacheBytes != 256<<20 {
+	if c.host.Timing.Drain != 10*time.Second || c.gcPercent != gcPercentDefault || c.host.Storage.LogKeepBytes != 256<<20 {
 		t.Errorf("defaults are %+v", c)
 	}
 	for key, want := range map[string]string{"listen": "flag", "log-level": "environment", "data": "file", "locality": "default"} {

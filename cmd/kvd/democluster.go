@@ -82,7 +82,7 @@ func (c *demoCluster) restart(ctx context.Context, n *demoNode) error {
 
 // launch starts the process of a node.
 func (c *demoCluster) launch(n *demoNode) error {
-	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", c.targets())
+	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--cache-bytes", "128MiB", "--join", c.targets())
 	cmd.Env = append(os.Environ(), "KVD_CERTS=") // the demo runs without TLS
 	p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.dir, n.name+".log"), Orphaned: syscall.SIGTERM})
 	if err == nil {

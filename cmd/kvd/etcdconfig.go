@@ -49,6 +49,9 @@ func etcdConfig(e *etcdflags.Config, environ []string) (*config, error) {
 	if err := l.load(own, "etcd's settings"); err != nil {
 		return nil, err
 	}
+	if err := l.deriveSizes(); err != nil { // they depend on the listen address
+		return nil, err
+	}
 	c, err := l.build()
 	if err != nil {
 		return nil, err

@@ -7,7 +7,10 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/internal/cgroup"
+	"github.com/kvd-db/kvd/internal/hostname"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/units"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -22,56 +25,49 @@ const (
 	// programBytes is the part of memoryBase that the Go runtime does not account for, which is the
 	// executable's own pages.
 	programBytes = 32 << 20
-	// memTablesMax is the number of memtables that exist when the disk cannot keep up with writes.
-	memTablesMax = 4
+	// fromMachine is the source of a setting that is derived from the machine's memory.
+	fromMachine = "machine"
 )
-
-// budgetMin is reserved for the memory budget before the memory limit is divided among the caches,
-// so that a small node can still serve large requests. At most half of the limit is reserved.
-const budgetMin = 256 << 20
-
-// memoryShares lists the settings that are derived from the memory limit. Each value is the divisor
-// that gives the setting's share.
-var memoryShares = map[string]int64{
-	"cache-bytes":       4,
-	"memtable-bytes":    4 * memTablesMax,
-	"entry-cache-bytes": 16,
-	"request-bytes-max": 8,
-	"log-segment-bytes": 6, // startup reads up to three segments into memory at once
-}
 
 // requestBytesMin is enough for the largest commit plus some small requests.
 const requestBytesMin = kv.CommitBytesMax + 32<<20
 
-// applyMemoryLimit lowers the settings that were not set explicitly, so that they fit the memory
-// limit. It never raises a setting. If no limit is set, it uses that of the cgroup.
-func (l *layers) applyMemoryLimit() error {
-	if n := cgroup.Self().Memory(); n > 0 && l.source[memoryLimit] == "default" {
+// deriveSizes fits the settings that were not set explicitly to the memory limit, which defaults to that of
+// the cgroup. Without a limit, it fits them to the machine. It may be called again after further settings
+// have been loaded.
+func (l *layers) deriveSizes() error {
+	own := cgroup.Self()
+	if n := own.Memory(); n > 0 && l.source[memoryLimit] == "default" {
 		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, "cgroup"); err != nil {
 			return err
 		}
 	}
+	return l.deriveSizesOn(own.MachineMemory())
+}
+
+func (l *layers) deriveSizesOn(machine int64) error {
 	limit, err := units.ParseBytes(l.merged.String(memoryLimit))
-	if err != nil || limit == 0 {
+	if err != nil {
 		return nil // an invalid limit is reported later, by layers.build
 	}
-	limit -= min(budgetMin, limit/2)
-	smaller := map[string]any{}
-	for key, part := range memoryShares {
-		usual, err := units.ParseBytes(settingOf(key).def)
-		if err != nil {
-			return err
-		}
-		free := l.source[key] == "default" || l.merged.String(key) == "0"
-		share := max(limit/part>>20, 1) << 20
-		if key == "request-bytes-max" {
-			share = max(share, requestBytesMin)
-		}
-		if free && share < usual {
-			smaller[key] = kv.FormatBytes(share)
+	memory, source := min(limit, machine), memoryLimit
+	if limit == 0 {
+		memory, source = sizing.Unlimited(machine, hostname.OnLoopback(l.merged.String("listen"))), fromMachine
+	}
+	c := sizing.Server(memory)
+	sizes := map[string]int64{"cache-bytes": c.Engine, "memtable-bytes": c.MemTable, "entry-cache-bytes": c.Entries, "log-segment-bytes": c.LogSegment}
+	if limit > 0 {
+		sizes["request-bytes-max"] = min(max(sizing.Share(limit, 8), requestBytesMin), host.RequestBytesMaxDefault)
+	}
+	derived := map[string]any{}
+	for key, size := range sizes {
+		current, err := units.ParseBytes(l.merged.String(key))
+		free := l.source[key] == "default" || l.source[key] == source || err == nil && current == 0
+		if free && size != current {
+			derived[key] = kv.FormatBytes(size)
 		}
 	}
-	return l.load(smaller, memoryLimit)
+	return l.load(derived, source)
 }
 
 // engineBytes returns the memory that the engine allocates for blocks and memtables. It comes from
@@ -79,12 +75,13 @@ func (l *layers) applyMemoryLimit() error {
 // always on the Go heap.
 func engineBytes(c *config) int64 {
 	s := &c.host.Storage
-	return s.CacheBytes*5/8 + memTablesMax*s.MemTableBytes
+	return sizing.Blocks(s.CacheBytes) + sizing.MemTablesMax*s.MemTableBytes
 }
 
 // ownBytes returns the memory that a node with full caches uses in addition to engineBytes.
 func ownBytes(c *config) int64 {
-	return memoryBase + c.host.Storage.CacheBytes*3/8 + c.host.Storage.EntryCacheBytes
+	s := &c.host.Storage
+	return memoryBase + s.CacheBytes - sizing.Blocks(s.CacheBytes) + s.EntryCacheBytes
 }
 
 // budgetBytes returns the size of the memory budget: the memory limit, minus the caches and a tenth
@@ -93,12 +90,12 @@ func ownBytes(c *config) int64 {
 func budgetBytes(c *config) int64 {
 	const oneValue = 64 << 20
 	if c.memoryLimit == 0 {
-		return max(cgroup.Self().MachineMemory()/2, 2*budgetMin)
+		return max(cgroup.Self().MachineMemory()/2, 2*sizing.BudgetMin)
 	}
 	return max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
 }
 
-// gcPercent returns the value for debug.SetGCPercent. Blocks and memtables cause the collector no
+// gcPercent returns the value for debug.SetGCPercent. Blocks and memtables cause the collector little
 // work, so the allowance for garbage must not grow with them. If they are on the Go heap, the
 // percentage is scaled so that it applies to ownBytes only.
 func gcPercent(c *config) int {

@@ -9,29 +9,54 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestCachesFollowTheMemoryLimit: what nobody has set fits under the limit, and nothing else changes.
-func TestCachesFollowTheMemoryLimit(t *testing.T) {
-	usual, err := layersOf(t, "", nil, "--data", "d")
+// configOn returns the configuration of a node on a machine with the given memory.
+func configOn(t *testing.T, machine int64, args ...string) *config {
+	t.Helper()
+	l, err := layersOf(t, "", nil, append([]string{"--data", "d", "--insecure"}, args...)...)
+	if err == nil {
+		err = l.deriveSizesOn(machine)
+	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, limit := range []string{"160MiB", "400MiB", "1GiB", "1000000001", "64GiB"} {
-		l, err := layersOf(t, "", nil, "--data", "d", "--memory-limit", limit)
-		if err != nil {
-			t.Fatal(err)
+	c, err := l.build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// The caches and the budget fit under each limit, and a higher limit makes none of them smaller.
+func TestCachesFollowTheMemoryLimit(t *testing.T) {
+	var last *config
+	for _, limit := range []string{"160MiB", "256MiB", "400MiB", "1000000001", "1GiB", "2GiB", "8GiB", "64GiB", "256GiB"} {
+		c := configOn(t, 1<<40, "--memory-limit", limit)
+		need := ownBytes(c) + engineBytes(c)
+		if last != nil { // under the lowest limit, the budget's minimum of one value does not fit
+			need += budgetBytes(c)
 		}
-		c, err := l.build()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if need := ownBytes(c) + engineBytes(c); need > c.memoryLimit {
+		if need > c.memoryLimit {
 			t.Errorf("with a limit of %s a node takes %s", limit, kv.FormatBytes(need))
 		}
-		for _, s := range settings {
-			was, is := usual.merged.String(s.key), l.merged.String(s.key)
-			if _, follows := memoryShares[s.key]; s.key != memoryLimit && was != is && (!follows || limit == "64GiB" || l.source[s.key] != memoryLimit) {
-				t.Errorf("with a limit of %s %s is %s, from %s; it was %s", limit, s.key, is, l.source[s.key], was)
-			}
+		if last != nil && (c.host.Storage.CacheBytes <= last.host.Storage.CacheBytes || budgetBytes(c) < budgetBytes(last)) {
+			t.Errorf("a limit of %s leaves a budget of %d, and %+v", limit, budgetBytes(c), c.host.Storage)
+		}
+		last = c
+	}
+}
+
+func TestCachesFollowTheMachine(t *testing.T) {
+	const machine = 32 << 30
+	for args, want := range map[string]int64{
+		"--listen 192.0.2.1:7411":                     4032 << 20,
+		"--listen localhost:7411":                     960 << 20,
+		"--listen [::1]:7411 --cache-bytes 0MiB":      960 << 20,
+		"--listen 192.0.2.1:7411 --cache-bytes 10MiB": 10 << 20,
+		"--memory-limit 8GiB":                         1984 << 20,
+		"--memory-limit 1TiB":                         8128 << 20,
+	} {
+		if got := configOn(t, machine, strings.Fields("--memory-limit 0 "+args)...).host.Storage.CacheBytes; got != want {
+			t.Errorf("%s: the cache has %s, want %s", args, kv.FormatBytes(got), kv.FormatBytes(want))
 		}
 	}
 }

@@ -38,3 +38,9 @@ func bare(address string) string {
 	}
 	return strings.ToLower(strings.TrimSuffix(strings.Trim(address, "[]"), "."))
 }
+
+// OnLoopback reports whether only this machine can reach an address of the form HOST:PORT.
+func OnLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
+}
