@@ -8,17 +8,23 @@ import (
 
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-const readChunkMax = 64 // maximum number of short reads that share one engine view
+const (
+	readChunkMax = 64 // maximum number of short reads that share one engine view
+	// readChunkTime is how long a chunk should take. Reads that wait for the disk are thus spread over many
+	// workers, while those from memory share a worker's wakeup and its view.
+	readChunkTime = time.Millisecond
+)
 
 // readers is the goroutine pool that reads the engine outside the event loops. It has six lanes:
-//   - laneShort is for short reads. One worker serves only this lane, so short reads never wait for
-//     long ones.
+//   - laneShort is for short reads. Its workers outnumber the CPUs, so that they can wait for the disk
+//     together.
 //   - laneLong is for long work that is not throttled: digests, and the span evaluations and
 //     encodings of large commits, which hold latches.
 //   - laneScan and laneListing are throttled, each to its own share.
@@ -36,13 +42,14 @@ type readers struct {
 	searching func(kv.PartitionID) // called for each read that enters laneFeed
 	reached   func(kv.Timestamp)   // called with each view.Result.Reached that is set
 
-	mu     sync.Mutex
-	queues [lanes][]readWork
-	filled [lanes]sync.Cond // signals work in a lane; laneLong uses that of laneShort
-	closed bool
-	ending context.Context // canceled by close; interrupts sleeps and waits for memory
-	end    context.CancelFunc
-	group  sync.WaitGroup
+	mu       sync.Mutex
+	queues   [lanes][]readWork
+	filled   [lanes]sync.Cond // signals work in a lane
+	closed   bool
+	readTime time.Duration   // moving average of a short read's duration
+	ending   context.Context // canceled by close; interrupts sleeps and waits for memory
+	end      context.CancelFunc
+	group    sync.WaitGroup
 }
 
 type lane int
@@ -84,17 +91,16 @@ func startReaders(r *readers) {
 		r.filled[l].L = &r.mu
 	}
 	r.ending, r.end = context.WithCancel(context.Background())
-	n := max(runtime.GOMAXPROCS(0), 2)
-	for i := range n {
-		w := &worker{lanes: []lane{laneShort, laneLong}}
-		if i == 0 {
-			w.lanes = w.lanes[:1]
+	n := sizing.ForCPUs(runtime.GOMAXPROCS(0))
+	for l, workers := range map[lane]int{laneShort: n.DiskReaders, laneLong: n.Readers} {
+		for range workers {
+			w := &worker{lane: l}
+			r.group.Go(func() { w.work(r) })
 		}
-		r.group.Go(func() { w.work(r) })
 	}
 	for l, class := range map[lane]pace.Class{laneScan: pace.Scan, laneFeed: pace.Scan, laneListing: pace.Listing, laneLarge: pace.Listing} {
-		for range n - 1 {
-			w := &worker{lanes: []lane{l}, pace: r.pacing.Pacer(class, r.ending.Done())}
+		for range n.Readers {
+			w := &worker{lane: l, pace: r.pacing.Pacer(class, r.ending.Done())}
 			w.pace.Urgency = func(kv.Instant) float64 { return r.urgency(l, w.asked) }
 			r.group.Go(func() { w.work(r) })
 		}
@@ -128,12 +134,10 @@ func (r *readers) put(work []readWork) {
 		r.queues[l] = append(r.queues[l], w)
 		added[l]++
 	}
-	if added[laneLong] > 0 {
-		r.filled[laneShort].Broadcast() // Signal might wake only the worker for short reads
-	} else if added[laneShort] > 0 {
+	if added[laneShort] > 0 {
 		r.filled[laneShort].Signal()
 	}
-	for l := laneScan; l < lanes; l++ {
+	for l := laneLong; l < lanes; l++ {
 		if added[l] > 0 {
 			r.filled[l].Broadcast()
 		}
@@ -178,16 +182,17 @@ func (r *readers) close() {
 func (r *readers) take(chunk []readWork, w *worker) []readWork {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if w.lane == laneShort && w.readTime > 0 {
+		r.readTime += (min(w.readTime, readChunkTime) - r.readTime) / 8
+	}
 	for {
-		for _, l := range w.lanes {
-			if chunk = r.dequeue(chunk, l); len(chunk) > 0 {
-				return chunk
-			}
+		if chunk = r.dequeue(chunk, w.lane); len(chunk) > 0 {
+			return chunk
 		}
 		if r.closed {
 			return nil
 		}
-		r.filled[w.lanes[0]].Wait()
+		r.filled[w.lane].Wait()
 	}
 }
 
@@ -197,11 +202,11 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 	switch {
 	case len(q) == 0:
 	case l == laneShort:
-		n := min(len(q), readChunkMax)
+		n := min(len(q), readChunkMax, int(readChunkTime/max(r.readTime, 1)))
 		chunk = append(chunk, q[:n]...)
-		left := copy(q, q[n:])
-		clear(q[left:])
-		if r.queues[l] = q[:left]; left > 0 {
+		clear(q[:n])
+		if r.queues[l] = q[:0]; n < len(q) {
+			r.queues[l] = q[n:]
 			r.filled[laneShort].Signal()
 		}
 	default:
@@ -214,11 +219,12 @@ func (r *readers) dequeue(chunk []readWork, l lane) []readWork {
 	return chunk
 }
 
-// worker is one goroutine of the pool. It serves its lanes in order of priority.
+// worker is one goroutine of the pool.
 type worker struct {
-	lanes []lane
-	asked kv.Instant  // readWork.at of the current read
-	pace  *pace.Pacer // nil if the worker is not throttled
+	lane     lane
+	readTime time.Duration // mean duration of the reads in its last chunk
+	asked    kv.Instant    // readWork.at of the current read
+	pace     *pace.Pacer   // nil if the worker is not throttled
 
 	chunk  []readWork // reused buffer
 	reads  []*node.Read
@@ -306,7 +312,9 @@ func (w *worker) run(r *readers) {
 
 func (w *worker) read(r *readers) {
 	if w.pace == nil {
+		began := stopwatch()
 		node.RunReads(r.engine, w.reads, stopwatch, nil)
+		w.readTime = time.Duration(stopwatch()-began) / time.Duration(len(w.reads))
 		return
 	}
 	w.pace.Resume()

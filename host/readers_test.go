@@ -97,3 +97,21 @@ func TestLookupsPassFeedsThatAreBehind(t *testing.T) {
 		}
 	}
 }
+
+// Reads that wait for the disk are divided among the workers, and fast ones share a chunk again.
+func TestChunksFollowTheDurationOfReads(t *testing.T) {
+	r := &readers{}
+	for _, c := range []struct {
+		each time.Duration
+		want int
+	}{{time.Microsecond, readChunkMax}, {300 * time.Microsecond, 3}, {time.Hour, 1}, {time.Microsecond, readChunkMax}} {
+		var chunk []readWork
+		for range 50 {
+			r.queues[laneShort] = make([]readWork, 100)
+			chunk = r.take(nil, &worker{readTime: c.each})
+		}
+		if left := len(r.queues[laneShort]); len(chunk) != c.want || left != 100-c.want {
+			t.Errorf("after reads of %v, a worker takes %d and leaves %d; want it to take %d", c.each, len(chunk), left, c.want)
+		}
+	}
+}
