@@ -76,7 +76,7 @@ func One(w io.Writer, f Format, r Record) error {
 }
 
 func writeJSON(w io.Writer, r Record, indent bool) error {
-	b, err := marshal(r)
+	b, err := r.MarshalJSON()
 	if err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (l *List) jsonRow(r Record) error {
 	if l.rows == 1 {
 		before = "[\n  "
 	}
-	b, err := marshal(r)
+	b, err := r.MarshalJSON()
 	if err != nil {
 		return err
 	}

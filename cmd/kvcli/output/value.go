@@ -22,11 +22,13 @@ type inBase64 struct {
 }
 
 // MarshalJSON encodes b as a string, or as an object with base64 if b is not valid UTF-8.
-func (b Bytes) MarshalJSON() ([]byte, error) {
+func (b Bytes) MarshalJSON() ([]byte, error) { return marshal(b.plain()) }
+
+func (b Bytes) plain() any {
 	if utf8.Valid(b) {
-		return marshal(string(b))
+		return string(b)
 	}
-	return marshal(inBase64{b})
+	return inBase64{b}
 }
 
 // UnmarshalJSON decodes the output of MarshalJSON.
@@ -60,18 +62,23 @@ type Record []Field
 // MarshalJSON encodes r as an object, preserving the order of the fields.
 func (r Record) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
 	b.WriteByte('{')
 	for i, f := range r {
 		if i > 0 {
 			b.WriteByte(',')
 		}
 		name, value := f.plain()
-		fmt.Fprintf(&b, "%q:", name)
-		text, err := marshal(value)
-		if err != nil {
+		if v, ok := value.(Bytes); ok {
+			value = v.plain() // the encoder would parse the output of MarshalJSON again
+		}
+		b.Write(strconv.AppendQuote(b.AvailableBuffer(), name))
+		b.WriteByte(':')
+		if err := e.Encode(value); err != nil {
 			return nil, err
 		}
-		b.Write(text)
+		b.Truncate(b.Len() - 1) // the encoder's line feed
 	}
 	b.WriteByte('}')
 	return b.Bytes(), nil

@@ -31,6 +31,13 @@ type JSONOptions struct {
 // for "value".
 type fields map[string]json.RawMessage
 
+func parseFields(text []byte) (f fields, err error) {
+	if f = simplePair(text); f == nil {
+		err = json.Unmarshal(text, &f)
+	}
+	return f, err
+}
+
 func (f fields) isNumber(name string) bool {
 	return f[name] != nil && json.Unmarshal(f[name], new(json.Number)) == nil
 }
@@ -115,11 +122,11 @@ func (d *decoder) note(text string) {
 
 // decode processes one object and returns the items that are ready.
 func (d *decoder) decode(text []byte) ([]Item, error) {
-	var f fields
 	if err := checkText(text); err != nil {
 		return nil, err
 	}
-	if err := json.Unmarshal(text, &f); err != nil {
+	f, err := parseFields(text)
+	if err != nil {
 		if d.KeyField == "" && d.Dialect != DialectMap {
 			err = errNoPair(err)
 		}
