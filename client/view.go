@@ -161,10 +161,14 @@ func (v *view) read(ctx context.Context, do func(at Timestamp) (Timestamp, *kv.E
 	case <-ctx.Done():
 		return ended(ctx)
 	}
-	defer func() { <-v.drawing }()
+	release := sync.OnceFunc(func() { <-v.drawing })
+	defer release()
 	at, err := v.settle(ctx) // another read may have chosen the timestamp by now
 	if err != nil {
 		return err
+	}
+	if at != 0 {
+		release() // the reads that have waited for the timestamp run concurrently
 	}
 	drawn, err := do(at)
 	if err == nil {
