@@ -129,7 +129,7 @@ func TestKilledInTheMiddle(t *testing.T) {
 
 // BenchmarkAgainstExport runs the two in turns, into files on one disk. Only the backup syncs its files.
 func BenchmarkAgainstExport(b *testing.B) {
-	c := startAsUsersDo(b)
+	c := startAsUsersDo(b, 3)
 	load(b, c, 8, *megabytes*1e6 / *valueBytes, *valueBytes)
 	timed := func(args ...string) float64 {
 		cmd := command(b, c, args...)

@@ -27,11 +27,11 @@ var (
 	ttlKeys = flag.Int("ttl-keys", 1_000_000, "in the larger of the two runs that measure memory")
 )
 
-func startAsUsersDo(b *testing.B) *cluster.Cluster {
+func startAsUsersDo(b *testing.B, nodes int) *cluster.Cluster {
 	small := cluster.SmallFlags
 	cluster.SmallFlags = nil
 	defer func() { cluster.SmallFlags = small }()
-	return cluster.Start(b, 3)
+	return cluster.Start(b, nodes)
 }
 
 // newKey returns the flags that encrypt and decrypt a backup.
@@ -60,7 +60,7 @@ func puts(b *testing.B, c *cluster.Cluster, args ...string) float64 {
 // BenchmarkS3Follower compares the throughput with and without a follower, and measures how long
 // after its commit a write is in S3.
 func BenchmarkS3Follower(b *testing.B) {
-	w, c := startWeed(b), startAsUsersDo(b)
+	w, c := startWeed(b), startAsUsersDo(b, 3)
 	encrypt, _ := newKey(b, c)
 	puts(b, c, "--duration", "1s") // loads the keys
 	var ratios []float64
@@ -159,7 +159,7 @@ func measure(b *testing.B, c *cluster.Cluster, args ...string) (x cost) {
 func roundTrips(b *testing.B, w *weed, keys, size int, opts ...client.WriteOption) (backup, restore cost) {
 	const patient = "--retry-for=10m" // reads wait until the nodes have applied the load
 	var backups, restores []cost
-	c := startAsUsersDo(b)
+	c := startAsUsersDo(b, 3)
 	destroy := func() {
 		c.KillAll(b)
 		for _, n := range c.Nodes {
@@ -175,7 +175,7 @@ func roundTrips(b *testing.B, w *weed, keys, size int, opts ...client.WriteOptio
 	}
 	destroy()
 	for range *rounds {
-		c = startAsUsersDo(b)
+		c = startAsUsersDo(b, 3)
 		restores = append(restores, measure(b, c, "restore", "s3://backups/trip", decrypt, patient))
 		destroy()
 	}
