@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -13,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kvd-db/kvd/bench"
+	"github.com/kvd-db/kvd/bench/machine"
 	"github.com/kvd-db/kvd/bench/ycsb"
 	"github.com/kvd-db/kvd/client"
 )
@@ -23,14 +25,16 @@ type bulkLoader interface {
 	bulkLoad(ctx context.Context, space string, records int) error
 	// tidy does what the system's manual recommends after a load.
 	tidy(ctx context.Context) error
+	// connect starts the servers and a client.
+	connect(ctx context.Context) error
 }
 
 const (
 	bulkWorkers = 8
 	bulkRows    = 1000 // per commit
 	// A cluster has settled once it uses a tenth of a CPU for settledFor, which outlasts the pauses between
-	// compactions.
-	settledFor = 3 * time.Second
+	// compactions and between passes.
+	settledFor = 10 * time.Second
 	settledMax = 15 * time.Minute
 )
 
@@ -40,30 +44,51 @@ func record(i int) (key, value []byte) {
 	return key, bench.AppendValue(nil, key, bench.Stamp{Sequence: uint64(i) + 1}, bulkValueBytes)
 }
 
-// loadLarge loads the records, waits for the background work that follows, and prints the rate and the
-// space that one server then uses.
+var loadCostNames = []string{"Rows loaded per second", "MiB on one server after the load, with its log", "Bytes that a server writes to disk for each loaded byte"}
+
+// loadLarge loads the records, waits for the background work that follows, and records the costs.
 func (d *duel) loadLarge(ctx context.Context, s bulkLoader, c contender) error {
-	began := time.Now()
-	if err := s.bulkLoad(ctx, c.space, d.keys); err != nil {
-		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
+	keys, before, began := d.keysOf(c), d.deviceWritten(), time.Now()
+	if err := s.bulkLoad(ctx, c.space, keys); err != nil {
+		return fmt.Errorf("%s: loading %d keys: %w", c.side, keys, err)
 	}
 	took := time.Since(began)
 	if err := s.tidy(ctx); err != nil {
 		return err
 	}
-	for used := settledFor; used > settledFor/10; {
-		var err error
-		if used, err = cpuDuring(s.processes(), func() error { pause(ctx, settledFor); return ctx.Err() }); err != nil {
-			return err
-		}
-		if time.Since(began) > took+settledMax {
-			return fmt.Errorf("%s is still busy %v after it was loaded", c.side, settledMax)
-		}
+	if err := awaitSettled(ctx, s.processes()); err != nil {
+		return err
 	}
 	size, err := fileBytes(filepath.Join(d.dir, s.processes().processes[0].name))
-	fmt.Fprintf(d.out, "  loaded %d keys into %s at %.0f per second; it settled %.0f s later, and one server has %d MiB of files\n",
-		d.keys, c.place(), float64(d.keys)/took.Seconds(), (time.Since(began) - took).Seconds(), size>>20)
+	key, value := record(0)
+	rate, amplification := float64(keys)/took.Seconds(), (d.deviceWritten()-before)/nodes/float64(keys*(len(key)+len(value)))
+	if d.loadCosts != nil {
+		d.loadCosts[c.variant] = []float64{rate, float64(size >> 20), amplification}
+	}
+	fmt.Fprintf(d.out, "  loaded %d keys into %s at %.0f per second; it settled %.0f s later; one server has %d MiB, and wrote each byte %.2f times\n",
+		keys, c.place(), rate, (time.Since(began) - took).Seconds(), size>>20, amplification)
 	return err
+}
+
+// deviceWritten returns the bytes that have been written to the servers' disk, or NaN if they are unknown.
+func (d *duel) deviceWritten() float64 {
+	writeBack()
+	written, _, err := machine.DiskCounters(machine.DiskPath(d.dir))
+	if err != nil {
+		return math.NaN()
+	}
+	return float64(written)
+}
+
+// awaitSettled waits until a cluster's background work has ended.
+func awaitSettled(ctx context.Context, c *cluster) error {
+	for began := time.Now(); time.Since(began) < settledMax; {
+		used, err := cpuDuring(c, func() error { pause(ctx, settledFor); return ctx.Err() })
+		if err != nil || used <= settledFor/10 {
+			return err
+		}
+	}
+	return fmt.Errorf("%s is still busy after %v without requests", c.side, settledMax)
 }
 
 // fileBytes returns the size of the files under the directory of a running server.

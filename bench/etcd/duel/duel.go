@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"time"
 
@@ -88,6 +89,9 @@ type duel struct {
 	etcds  connections
 	errors errorCounts
 
+	loadCosts    map[variant][]float64 // indexed like loadCostNames
+	memoryGroups []string              // directories of the control groups to remove
+
 	profiles []*profile.Profile // taken so far, for -profile
 }
 
@@ -155,12 +159,18 @@ func (d *duel) stop() {
 		}
 		s.stop()
 	}
+	for _, dir := range d.memoryGroups {
+		if err := os.Remove(dir); err != nil {
+			fmt.Fprintln(d.out, "a control group is left:", err)
+		}
+	}
 }
 
 // run measures all chosen points. It continues after a failed point, but stops if a server has
 // died.
 func (d *duel) run(ctx context.Context, chosen []point) ([]outcome, error) {
 	d.loaded, d.errors, d.etcds = map[string]time.Time{}, errorCounts{}, connections{}
+	d.loadCosts = map[variant][]float64{}
 	var all []outcome
 	var errs []error
 	for i, p := range chosen {
@@ -216,7 +226,10 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 	}
 	fmt.Fprintf(d.out, "\n%s: %s\n", p.name, p.title)
 	for _, c := range p.contenders {
-		if o.failure = d.load(ctx, p, c); o.failure != nil {
+		if o.failure = d.load(ctx, p, c); o.failure == nil && p.memory > 0 {
+			o.failure = d.restartWithin(ctx, c, p.memory)
+		}
+		if o.failure != nil {
 			return o
 		}
 	}
@@ -240,7 +253,7 @@ func (d *duel) measure(ctx context.Context, p point) outcome {
 // suspends reports whether clusters are suspended between their turns. Otherwise they stay idle,
 // because a resumed cluster elects new leaders, which takes longer than a short turn.
 func (s settings) suspends() bool {
-	return !s.network.delayed() && !s.paired() && s.tables == "" && !s.contention && !s.orders
+	return !s.network.delayed() && !s.paired() && (s.tables == "" || s.points == groupLarge) && !s.contention && !s.orders
 }
 
 // awaitIdle lets the flushes and compactions of earlier turns finish, so that a cluster that is not
@@ -330,73 +343,6 @@ func (d *duel) stale(ctx context.Context, c contender, t bench.Target) (bench.Ta
 // because kvd measures staleness from the newest timestamp that its client knows.
 const staleMargin = time.Second
 
-// load creates the contender's keyspace and writes all keys, once per run. The bank workload loads
-// its own accounts.
-func (d *duel) load(ctx context.Context, p point, c contender) error {
-	name := c.place()
-	if _, ok := d.loaded[name]; ok {
-		return nil
-	}
-	s, err := d.start(ctx, c)
-	if err != nil {
-		return err
-	}
-	d.alone(s)
-	s.processes().resume()
-	if err := d.makeSpace(ctx, s, c.space); err != nil {
-		return fmt.Errorf("%s: keyspace %s: %w", c.side, c.space, err)
-	}
-	if p.workload == workloadBank {
-		return nil
-	}
-	_, t, err := d.turn(ctx, c)
-	if err != nil {
-		return err
-	}
-	began := time.Now()
-	if p.group == groupLarge {
-		if err = d.loadLarge(ctx, s.(bulkLoader), c); err == nil {
-			d.loaded[name] = time.Now()
-		}
-		return err
-	}
-	if p.objects > 0 {
-		if err := t.(*etcdPool).fill(ctx, 0, d.scaled(p.objects), p.valueBytes); err != nil {
-			return fmt.Errorf("%s: %w", c.side, err)
-		}
-		fmt.Fprintf(d.out, "  loaded %d objects of %d bytes into %s in %.1f s\n", d.scaled(p.objects), p.valueBytes, name, time.Since(began).Seconds())
-		d.loaded[name] = time.Now()
-		return nil
-	}
-	if _, err := bench.Run(ctx, t, bench.Options{Workload: "get", Workers: 1, Keys: d.keys, Duration: time.Millisecond, Warmup: -1}); err != nil {
-		return fmt.Errorf("%s: loading %d keys: %w", c.side, d.keys, err)
-	}
-	fmt.Fprintf(d.out, "  loaded %d keys into %s in %.1f s\n", d.keys, name, time.Since(began).Seconds())
-	if d.network.delayed() && d.paired() {
-		if err := d.follow(ctx, s, c.space); err != nil {
-			return err
-		}
-	}
-	d.loaded[name] = time.Now()
-	return nil
-}
-
-// makeSpace creates a keyspace, with retries because the cluster may still be electing leaders.
-func (d *duel) makeSpace(ctx context.Context, s side, space string) error {
-	const attempts = 5
-	var err error
-	for range attempts {
-		opCtx, cancel := context.WithTimeout(ctx, openMax)
-		err = s.makeSpace(opCtx, space, d.keys)
-		cancel()
-		if err == nil || kv.KindOf(err) == kv.Exists || ctx.Err() != nil {
-			return ctx.Err()
-		}
-		pause(ctx, time.Second)
-	}
-	return err
-}
-
 func warmupOf(measured time.Duration) time.Duration { return min(measured/4, 3*time.Second) }
 
 // round measures one contender once, and counts its errors.
@@ -429,6 +375,9 @@ func (d *duel) drive(ctx context.Context, p point, c contender, number int) (*be
 	}
 	if err := d.awaitIdle(ctx); err != nil {
 		return nil, figures{}, err
+	}
+	if p.absent {
+		t = absentTarget{t}
 	}
 	return d.work(ctx, p, c, t, d.options(p, c, number, s))
 }
@@ -500,7 +449,7 @@ func (d *duel) work(ctx context.Context, p point, c contender, t bench.Target, o
 func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 	measured := time.Duration(d.seconds*float64(time.Second)) * time.Duration(max(p.longer, 1))
 	o := bench.Options{
-		Workload: cmp.Or(c.workload, p.workload), Workers: p.workers, Keys: min(d.keys, cmp.Or(p.keys, d.keys)), ValueBytes: cmp.Or(p.valueBytes, 100),
+		Workload: cmp.Or(c.workload, p.workload), Workers: p.workers, Keys: min(d.keysOf(c), cmp.Or(p.keys, d.keys)), ValueBytes: cmp.Or(p.valueBytes, 100),
 		SkipLoad: p.workload != workloadBank, Duration: measured, Warmup: warmupOf(measured), Seed: uint64(number) + 1, Ordered: true,
 		Tx: p.txOptions(c), Rate: p.rate,
 		Bank:    bench.BankOptions{StaleBy: -1, Accounts: p.accounts, Unread: c.unread}, // PostgreSQL keeps no older state that an audit could read

@@ -25,7 +25,7 @@ const (
 // little for kvd to gather their leaders. The group large leaves them where kvd puts them.
 func (d *duel) awaitLeaders(ctx context.Context, s side, c contender) error {
 	k, ok := s.(*kvdSide)
-	if !ok || c.connections > 0 || c.watchers > 0 || c.variant == variantLarge || d.paired() || d.network.regions != nil {
+	if !ok || c.connections > 0 || c.watchers > 0 || c.space == spaceRange || d.paired() || d.network.regions != nil {
 		return nil
 	}
 	if c.variant == variantSpread || slices.Contains(environmentOf(d.kvdFlags), "KVD_LEADERS=spread") {

@@ -356,7 +356,7 @@ func runDuel(ctx context.Context, s settings, about string, chosen []point, out 
 		d.writeEnd(all)
 		err = errors.Join(err, writeFile(s.markdown, d.markdownText(about, all)))
 	}
-	return comparisonTable(all), err
+	return d.summary(all), err
 }
 
 // needed returns the sides that the points use.
@@ -370,47 +370,6 @@ func (s settings) needed(chosen []point) []string {
 		}
 	}
 	return names
-}
-
-// startSide starts the processes of a side.
-func startSide(ctx context.Context, s settings, name string, out io.Writer) (started side, err error) {
-	defer func() {
-		if err != nil {
-			started, err = nil, fmt.Errorf("starting %s: %w", name, err)
-		}
-	}()
-	switch name {
-	case "kvd", sideBaseline:
-		k, err := startKvd(ctx, s, name)
-		if err != nil {
-			return nil, err
-		}
-		for i, m := range k.members {
-			fmt.Fprintf(out, "  node %d is process %d, listens on %s, %s\n", m.Node, k.cluster.processes[i].pid(), m.Address, s.network.profiles(k.cluster.processes[i].pid(), m.Admin))
-		}
-		return k, nil
-	case "postgres":
-		var p *postgresSide
-		if s.variant == variantStandbys {
-			p, err = startReplicatedPostgres(ctx, s.network, s.postgres, s.dir)
-		} else {
-			p, err = startPostgres(ctx, s.network, s.postgres, s.dir)
-		}
-		if err != nil {
-			return nil, err
-		}
-		p.cluster.side = s.variant.cluster(name)
-		fmt.Fprintf(out, "  postgres is process %d, listens on %s\n", p.cluster.processes[0].pid(), p.address)
-		return p, nil
-	}
-	e, err := startEtcd(ctx, s)
-	if err != nil {
-		return nil, err
-	}
-	for i, p := range e.cluster.processes {
-		fmt.Fprintf(out, "  %s is process %d, listens on %s\n", p.name, p.pid(), e.endpoints[i])
-	}
-	return e, nil
 }
 
 // binaries checks that the server binaries exist, and builds etcdnode unless -etcdnode is given.

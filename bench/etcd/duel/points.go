@@ -27,6 +27,8 @@ type point struct {
 	accounts    int             // for the bank workload; 0 means 100
 	objects     int             // number of objects for a trial, each of valueBytes
 	dedicated   bool            // the point has its own clusters
+	absent      bool            // gets ask for keys that do not exist
+	memory      int64           // limit for each server in bytes, including the page cache; 0 means none
 	tx          bench.TxOptions // for the tx workload
 	contenders  []contender
 	comparisons []comparison

@@ -204,6 +204,17 @@ func comparisonTable(all []outcome) table {
 	return t
 }
 
+// summary is comparisonTable, preceded by the cost of loading if both kvd and PostgreSQL have large data.
+func (d *duel) summary(all []outcome) table {
+	t := comparisonTable(all)
+	ours, theirs := d.loadCosts[variantLarge], d.loadCosts[variantStandbys]
+	for i := range min(len(ours), len(theirs)) {
+		t.head[2] = "PostgreSQL"
+		t.rows = slices.Insert(t.rows, i, []string{loadCostNames[i], format(ours[i]), format(theirs[i]), format(ratio(ours[i], theirs[i])), "-", ""})
+	}
+	return t
+}
+
 func capitalize(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
 // describeObjects formats the size of a data set.
@@ -234,7 +245,7 @@ func oneLine(s string) string {
 // writeEnd prints the final summary of comparisons and errors.
 func (d *duel) writeEnd(all []outcome) {
 	fmt.Fprintf(d.out, "\nmedians of %d rounds of %v s\n", d.rounds, d.seconds)
-	comparisonTable(all).writeText(d.out)
+	d.summary(all).writeText(d.out)
 	if t := errorTable(d.errors); len(t.rows) > 0 {
 		fmt.Fprintln(d.out, "\nerrors")
 		t.writeText(d.out)
@@ -246,7 +257,7 @@ func (d *duel) markdownText(about string, all []outcome) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# kvd compared with etcd\n\n%s\nbench/etcd/README.md describes the method.\n\n", about)
 	fmt.Fprintf(&b, "## Summary (medians of %d rounds of %v s, %d keys)\n\n", d.rounds, d.seconds, d.keys)
-	comparisonTable(all).writeMarkdown(&b)
+	d.summary(all).writeMarkdown(&b)
 	for _, o := range all {
 		fmt.Fprintf(&b, "## %s: %s\n\n", o.point.name, o.point.title)
 		if o.failure != nil {

@@ -106,10 +106,16 @@ func (g *cpuGroups) limit(dir string, cpus float64) error {
 }
 
 // confine makes a process start in a new child, so that it sees its limit from the beginning.
-func (g *cpuGroups) confine(p *process, cpus float64) (err error) {
-	p.group, err = g.add(cpus)
-	p.path, p.args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, p.group, p.path}, p.args...)
+func (g *cpuGroups) confine(p *process, cpus float64) error {
+	group, err := g.add(cpus)
+	p.startIn(group)
 	return err
+}
+
+// startIn makes a process enter a control group before it runs its program.
+func (p *process) startIn(group string) {
+	p.group = group
+	p.path, p.args = "sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, p.group, p.path}, p.args...)
 }
 
 // close returns this process to its group, and removes the new groups. The servers must have exited.

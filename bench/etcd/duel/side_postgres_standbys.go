@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 )
 
 // replicatedSettings make a commit wait until two of three servers have flushed it, as in kvd, and
@@ -17,20 +18,22 @@ var replicatedSettings = []string{
 	"max_pred_locks_per_transaction=2048", "max_pred_locks_per_page=64",
 }
 
-// startReplicatedPostgres starts a primary with two streaming standbys.
-func startReplicatedPostgres(ctx context.Context, g *network, binary, dir string) (*postgresSide, error) {
-	s, err := startPostgresAs(ctx, g, binary, dir, "primary", replicatedSettings)
+// startReplicatedPostgres starts a primary with two streaming standbys. The given settings override
+// replicatedSettings.
+func startReplicatedPostgres(ctx context.Context, g *network, binary, dir string, settings ...string) (*postgresSide, error) {
+	settings = slices.Concat(replicatedSettings, settings)
+	s, err := startPostgresAs(ctx, g, binary, dir, "primary", settings)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.addStandbys(ctx, g, dir); err != nil {
+	if err := s.addStandbys(ctx, g, dir, settings); err != nil {
 		s.stop()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *postgresSide) addStandbys(ctx context.Context, g *network, dir string) error {
+func (s *postgresSide) addStandbys(ctx context.Context, g *network, dir string, settings []string) error {
 	addresses, err := g.addresses(nodes)
 	if err != nil {
 		return err
@@ -44,7 +47,7 @@ func (s *postgresSide) addStandbys(ctx context.Context, g *network, dir string) 
 		if err != nil {
 			return err
 		}
-		p := postgresProcess(primary.path, data, addresses[i], replicatedSettings)
+		p := postgresProcess(primary.path, data, addresses[i], settings)
 		p.as, p.host = primary.as, g.host(i)
 		if err := p.start(); err != nil {
 			return err

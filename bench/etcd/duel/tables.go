@@ -26,6 +26,7 @@ const publishedTurns = "-rounds 3 -seconds 1.5 -rest 0s -keys 10000 "
 // published lists the tables in the order of measurement. Those with a delay come last, because
 // this process cannot return from a simulated host.
 var published = []publishedTable{
+	{"large", "-rounds 3 -seconds 30 -rest 0s -keys 10000000 -points large"},
 	{"native", publishedTurns + "-points put64,put1,onekey,get64,scan100,tx2one,tx2cross,view10,follower64,ycsb-a,ycsb-b,ycsb-c,ycsb-d,ycsb-e,ycsb-f"},
 	{"postgres", publishedTurns + "-points bank100,bank5"},
 	{"etcd", publishedTurns + "-scale 0.05 -points etcd-put64,etcd-put256,etcd-get64,etcd-update64,etcd-watched64,etcd-put1,etcd-scan100,etcd-watch,etcd-put64-16k,etcd-list,etcd-store"},
@@ -106,12 +107,12 @@ func (t publishedTable) regenerate(ctx context.Context, given settings, out io.W
 }
 
 // againstOtherSystems drops the contenders that serve only to compare kvd with itself, and the
-// longer rounds that such comparisons need.
+// longer rounds that such comparisons need. It keeps the comparison of large data with small data.
 func againstOtherSystems(chosen []point) (kept []point) {
 	for _, p := range chosen {
 		p = p.only(func(i int) bool {
 			return slices.ContainsFunc(p.comparisons, func(v comparison) bool {
-				return p.contenders[v.to].side != "kvd" && (v.of == i || v.to == i)
+				return (p.contenders[v.to].side != "kvd" || p.group == groupLarge) && (v.of == i || v.to == i)
 			})
 		})
 		if p.longer = 0; len(p.contenders) > 0 {

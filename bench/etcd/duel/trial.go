@@ -73,12 +73,19 @@ func unknown() (f figures) {
 
 // serverCPU returns the total CPU time that the cluster's servers have used so far.
 func serverCPU(c *cluster) (sum time.Duration, err error) {
-	for _, pid := range c.pids() {
-		p, err := machine.ReadProcess(pid)
+	for _, server := range c.processes {
+		p, err := machine.ReadProcess(server.pid())
 		if err != nil {
 			return 0, err
 		}
-		sum += p.CPU
+		sum += p.CPU + p.ReapedCPU
+		if server.family {
+			for _, x := range machine.Processes() {
+				if x.Parent == server.pid() {
+					sum += x.CPU
+				}
+			}
+		}
 	}
 	return sum, nil
 }

@@ -17,6 +17,7 @@ const (
 	variantEtcd   variant = "etcd"   // kvd etcd with its defaults, which include quorum reads
 	variantLease  variant = "lease"  // kvd etcd with lease reads
 	variantLarge  variant = "large"  // kvd start, with no other data beside that of the group large
+	variantSmall  variant = "small"  // the same with smallDataKeys
 
 	variantStandbys variant = "standbys" // PostgreSQL with two standbys
 )
