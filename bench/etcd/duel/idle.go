@@ -2,10 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/kvd-db/kvd/bench/machine"
@@ -37,25 +39,81 @@ func (f idleFigures) bytesPerReplica() float64 {
 	return ratio(float64(f.residentBytes)-float64(f.baseBytes), float64(f.replicas))
 }
 
-// runIdle measures the sides one after the other.
+// idleSide holds a running cluster and its measurements.
+type idleSide struct {
+	name    string
+	started side
+	figures []idleFigures // by node
+	rounds  []float64     // percent of one CPU that all nodes used, by round
+}
+
+// runIdle measures all sides at the same time, because the cost of a wake-up varies with the state of
+// the machine.
 func runIdle(ctx context.Context, s settings, about string, out io.Writer) error {
-	t := table{head: []string{"node", "replicas", "leaders", "sleeping leaders", "CPU % of a core", "RSS MiB", "RSS before MiB", "RSS bytes/replica", "live heap MiB"}}
+	var sides []*idleSide
 	for _, name := range s.sides {
-		figures, err := idleOf(ctx, s, name, out)
+		fmt.Fprintf(out, "\n%s\n", name)
+		started, err := startSide(ctx, s, name, out)
 		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return err
 		}
-		for _, f := range figures {
+		defer started.stop()
+		sides = append(sides, &idleSide{name: name, started: started, figures: make([]idleFigures, nodes)})
+	}
+	pause(ctx, idleRest)
+	for _, step := range []func(*idleSide) error{
+		func(x *idleSide) error { return x.prepare(ctx, s.idle, out) },
+		func(x *idleSide) error { return x.measure(ctx, s.rounds, s.seconds) },
+		func(x *idleSide) error { return x.measureHeaps(ctx) },
+	} {
+		if err := onIdleSides(sides, step); err != nil {
+			return err
+		}
+	}
+	t := table{head: []string{"node", "replicas", "leaders", "sleeping leaders", "CPU % of a core", "RSS MiB", "RSS before MiB", "RSS bytes/replica", "live heap MiB"}}
+	cpu := map[string][]float64{}
+	for _, x := range sides {
+		cpu[x.name] = x.rounds
+		for _, f := range x.figures {
 			t.rows = append(t.rows, f.row())
 		}
 	}
+	comparison := compareIdle(cpu["kvd"], cpu["etcd"])
 	fmt.Fprintln(out)
 	t.writeText(out)
+	fmt.Fprint(out, comparison)
 	var b strings.Builder
-	fmt.Fprintf(&b, "# %d idle partitions\n\n%s\nMeasured for %v s without requests. The resident size includes memory that the garbage collector has not released. "+
-		"The size per replica is the growth since before the partitions were created. etcd has one idle group.\n\n", s.idle, about, s.seconds)
+	fmt.Fprintf(&b, "# %d idle partitions\n\n%s\nMeasured for %d rounds of %v s without requests. The resident size includes memory that the garbage collector has not released. "+
+		"The size per replica is the growth since before the partitions were created. etcd has one idle group.\n\n", s.idle, about, s.rounds, s.seconds)
 	t.writeMarkdown(&b)
-	return writeFile(s.markdown, b.String())
+	return writeFile(s.markdown, b.String()+comparison)
+}
+
+// onIdleSides runs a step on all sides concurrently.
+func onIdleSides(sides []*idleSide, step func(*idleSide) error) error {
+	errs := make([]error, len(sides))
+	var group sync.WaitGroup
+	for i, x := range sides {
+		group.Go(func() {
+			if err := step(x); err != nil {
+				errs[i] = fmt.Errorf("%s: %w", x.name, err)
+			}
+		})
+	}
+	group.Wait()
+	return errors.Join(errs...)
+}
+
+// compareIdle reports the CPU use of each round and the median ratio, or nothing if a side is missing.
+func compareIdle(kvd, etcd []float64) string {
+	if len(kvd) == 0 || len(etcd) == 0 {
+		return ""
+	}
+	ratios := make([]float64, len(kvd))
+	for i := range ratios {
+		ratios[i] = ratio(kvd[i], etcd[i])
+	}
+	return fmt.Sprintf("\nCPU %% of a core for all nodes, by round: kvd %.2f, etcd %.2f.\nIdle CPU against etcd, median of the rounds: %.2f\n", kvd, etcd, median(ratios))
 }
 
 func (f idleFigures) row() []string {
@@ -72,38 +130,45 @@ func (f idleFigures) row() []string {
 	}
 }
 
-func idleOf(ctx context.Context, s settings, name string, out io.Writer) ([]idleFigures, error) {
-	fmt.Fprintf(out, "\n%s\n", name)
-	started, err := startSide(ctx, s, name, out)
+// prepare records the initial resident sizes, and creates kvd's partitions.
+func (x *idleSide) prepare(ctx context.Context, partitions int, out io.Writer) error {
+	c := x.started.processes()
+	base, err := useOf(c)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer started.stop()
-	pause(ctx, idleRest)
-	figures := make([]idleFigures, nodes)
-	base, err := useOf(started.processes())
-	if err != nil {
-		return nil, err
+	for i := range x.figures {
+		x.figures[i] = idleFigures{name: c.processes[i].name, baseBytes: base[i].residentBytes, heapBytes: -1}
 	}
-	k, isKvd := started.(*kvdSide)
-	if isKvd {
-		if err := k.createIdle(ctx, s.idle, figures, out); err != nil {
-			return nil, err
+	if k, ok := x.started.(*kvdSide); ok {
+		return k.createIdle(ctx, partitions, x.figures, out)
+	}
+	return nil
+}
+
+// measure runs the rounds. The CPU use of a single node is its mean over all of them.
+func (x *idleSide) measure(ctx context.Context, rounds int, seconds float64) error {
+	x.rounds = make([]float64, rounds)
+	for round := range rounds {
+		used := make([]idleFigures, nodes)
+		if err := watchIdle(ctx, x.started.processes(), seconds, used); err != nil {
+			return err
+		}
+		for i, f := range used {
+			x.rounds[round] += f.cpuPercent
+			x.figures[i].cpuPercent += f.cpuPercent / float64(rounds)
+			x.figures[i].residentBytes = f.residentBytes
 		}
 	}
-	if err := watchIdle(ctx, started.processes(), s.seconds, figures); err != nil {
-		return nil, err
+	return nil
+}
+
+func (x *idleSide) measureHeaps(ctx context.Context) (err error) {
+	k, ok := x.started.(*kvdSide)
+	for i := 0; ok && err == nil && i < len(x.figures); i++ {
+		x.figures[i].heapBytes, err = liveHeap(ctx, k.certs, k.members[i].Admin)
 	}
-	for i := range figures {
-		figures[i].baseBytes, figures[i].heapBytes = base[i].residentBytes, -1
-		if !isKvd {
-			continue
-		}
-		if figures[i].heapBytes, err = liveHeap(ctx, k.certs, k.members[i].Admin); err != nil {
-			return nil, err
-		}
-	}
-	return figures, nil
+	return err
 }
 
 // processUse holds the cumulative CPU time and current resident size of a process.
@@ -142,7 +207,6 @@ func watchIdle(ctx context.Context, c *cluster, seconds float64, into []idleFigu
 	}
 	elapsed := time.Since(began).Seconds()
 	for i := range after {
-		into[i].name = c.processes[i].name
 		into[i].cpuPercent = 100 * (after[i].cpu - before[i].cpu).Seconds() / elapsed
 		into[i].residentBytes = after[i].residentBytes
 	}
