@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry/sweep"
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -84,15 +85,13 @@ func (s *Sweeper) Sweep(ctx context.Context, pruned *[kv.ExpiryShards][]byte) {
 
 // run starts sweeps periodically, with at most one goroutine per shard.
 func (s *Sweeper) run(ctx context.Context) {
-	tick := time.NewTicker(sweepInterval)
-	defer tick.Stop()
 	var index kv.Keyspace
 	var led []*shard
 	for rounds := 0; ; rounds++ {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-cadence.Next(sweepInterval):
 		}
 		if rounds%refreshRounds == 0 {
 			led = nil

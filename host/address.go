@@ -9,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/internal/backoff"
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -22,7 +23,7 @@ type addresses struct {
 	registry atomic.Pointer[[]kv.NodeInfo] // latest registry received since startup, or nil
 }
 
-const registerCheckEvery = 200 * time.Millisecond // interval between checks of this node's registry entry
+const registerCheckEvery = 250 * time.Millisecond // interval between checks of this node's registry entry
 
 var (
 	// peerSearch is the pause between rounds of --join queries.
@@ -37,11 +38,11 @@ func (h *Host) findMissingPeers(ctx context.Context, r *running) {
 	pause := peerSearch.Min
 	for !h.options.portless() && sleep(ctx, pause) {
 		if len(r.peers.Missing()) == 0 {
-			pause = peerSearch.Min
+			pause = cadence.Until(peerSearch.Min)
 			continue
 		}
 		h.bootstrap.hello(ctx)
-		pause = peerSearch.Next(pause)
+		pause = peerSearch.Next(max(pause, peerSearch.Min))
 	}
 }
 
@@ -99,7 +100,7 @@ func addressIn(registry []kv.NodeInfo, id kv.NodeID) string {
 func (h *Host) registerAddress(ctx context.Context, r *running) {
 	r.peers.AwaitLink(ctx) // a second process with this node's ID exits before this returns
 	pause, next, said := registerBackoff.Min, time.Now(), ""
-	for ; sleep(ctx, registerCheckEvery); r.disk.lull.wait(ctx.Done()) {
+	for cadence.Wait(ctx, registerCheckEvery) {
 		before := h.registeredAddress()
 		if before == "" || before == h.address || time.Now().Before(next) {
 			continue

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/core"
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
@@ -196,8 +197,6 @@ func (a *applier) flush() {
 // by itself, it tells the node how far the log may be truncated.
 func (a *applier) flusher() {
 	const pollInterval = time.Second
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	known, healthLogger := int64(-1), healthLog{logger: a.logger}
 	for {
 		asked := false
@@ -209,7 +208,7 @@ func (a *applier) flusher() {
 			if err := a.engine.Flush(); err != nil && !isTransient(err) { // healthLogger logs transient errors
 				a.logger.Error("failed to flush the storage engine", "error", err)
 			}
-		case <-tick.C:
+		case <-cadence.Next(pollInterval):
 			a.measureDisk()
 		}
 		if !a.usable() {

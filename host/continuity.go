@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -166,9 +167,12 @@ func (c *continuity) receive(from kv.NodeID, messages []node.Message) []node.Mes
 
 // announce reports the progress of this node's log to its peers until ctx is done.
 func (c *continuity) announce(ctx context.Context, r *running) {
-	for ; sleep(ctx, progressEvery); r.disk.lull.wait(ctx.Done()) {
+	for idle := progressEvery; cadence.WaitFor(ctx.Done(), r.disk.advanced, progressEvery, idle); {
 		var m node.Message
 		end, serves := r.disk.log.Stats().Durable, r.coreAnswered() != 0 && r.clock.Now() > r.votesFrom && !c.halted.Load()
+		if serves {
+			idle = r.disk.lull.longest() // from now on, only a write changes the progress
+		}
 		c.dir.Witness.Use(func(s *witness.State) {
 			began := serves && s.Serve()
 			if began {
@@ -193,7 +197,7 @@ func (c *continuity) persist(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-c.save:
-		case <-time.After(witnessSaveEvery):
+		case <-cadence.Next(witnessSaveEvery):
 		}
 		err := c.dir.Witness.Save()
 		if err != nil && !failed {

@@ -35,7 +35,8 @@ type disk struct {
 	fail      func(error)
 	logger    hclog.Logger
 	probeFile wal.File
-	lull      *lull // may be nil
+	lull      lull
+	advanced  chan struct{} // signals a completed log write; capacity 1
 
 	line    overtake.Line[diskWork]
 	staging staging
@@ -90,6 +91,7 @@ func startDisk(d *disk, probePath string) error {
 	}
 	d.probeFile, d.work, d.end = f, newSizedQueue(diskWork.bytes, diskBatchBytesMax), make(chan struct{})
 	d.line = overtake.Line[diskWork]{Classify: d.classify, Size: diskWork.bytes}
+	d.advanced = make(chan struct{}, 1)
 	d.health.started = time.Now()
 	d.group.Go(d.run)
 	d.group.Go(d.watch)
@@ -171,6 +173,7 @@ func (d *disk) written(appends []*replication.Append, positions [][]wal.Position
 		return false
 	}
 	d.lull.wrote(appends)
+	signal(d.advanced)
 	d.stored(stored{appends: appends, positions: positions})
 	d.reportGrowth(newestSegment(positions))
 	return true
@@ -261,8 +264,7 @@ func (d *disk) probe() bool {
 // prepare creates a zero-filled segment before the log needs it, and recreates the reserve file
 // once space is available again.
 func (d *disk) prepare() {
-	tick := time.NewTicker(100 * time.Millisecond)
-	defer tick.Stop()
+	const prepareEvery = 100 * time.Millisecond
 	ready := uint64(0) // log segment for which the next one is already prepared
 	for {
 		if s := d.log.Stats().Segment; s != ready {
@@ -280,11 +282,8 @@ func (d *disk) prepare() {
 				d.logger.Info("disk space available again")
 			}
 		}
-		d.lull.wait(d.end)
-		select {
-		case <-d.end:
+		if !d.lull.wait(d.end, prepareEvery) {
 			return
-		case <-tick.C:
 		}
 	}
 }

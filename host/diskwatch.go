@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -15,6 +16,7 @@ const (
 	syncSlow       = 300 * time.Millisecond // a small write that takes longer is logged as stalled
 	probeAfter     = 500 * time.Millisecond // time without a sync after which the disk is probed
 	diskWatchEvery = 50 * time.Millisecond
+	diskWatchIdle  = 250 * time.Millisecond // below syncSlow, so a write is seen before it is stalled
 	fullRetry      = 100 * time.Millisecond
 	reserveRetry   = 5 * time.Second
 )
@@ -134,18 +136,28 @@ func (h *diskHealth) hanging() (w *writing, took time.Duration) {
 	return w, took
 }
 
+// watchPause returns the time until the disk must be checked again.
+func (h *diskHealth) watchPause(now time.Duration) time.Duration {
+	untilProbe := time.Duration(h.lastSync.Load()) + probeAfter - now
+	if h.writing.Load() != nil || untilProbe < 0 {
+		return diskWatchEvery
+	}
+	// The core writes about once per probeAfter. The extra time lets that write replace the probe.
+	return min(cadence.Until(diskWatchIdle), untilProbe+diskWatchEvery)
+}
+
 // watch logs stalled writes, and probes an idle disk so that its latency figures stay current.
 func (d *disk) watch() {
-	tick := time.NewTicker(diskWatchEvery)
-	defer tick.Stop()
 	var hung *writing // stalled write that was logged, or nil
 	asked := d.health.now()
 	for {
-		d.lull.wait(d.end)
+		if d.lull.portless {
+			d.lull.wait(d.end, diskWatchEvery)
+		}
 		select {
 		case <-d.end:
 			return
-		case <-tick.C:
+		case <-time.After(d.health.watchPause(d.health.now())):
 		}
 		w, took := d.health.hanging()
 		if (w != nil) != (hung != nil) {

@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// roomEvery is the interval between measurements of free space. It matches the interval of the
-// heartbeats that carry the result.
+// roomEvery is the interval between measurements of free space while data is written. It matches the
+// interval of the heartbeats that carry the result.
 const roomEvery = 100 * time.Millisecond
 
 // headroom returns how many bytes of a disk new data must leave free. The space is needed for the
@@ -74,8 +74,7 @@ func (h *Host) watchRoom(ctx context.Context, r *running) {
 			told = u.room
 			r.loops.every(func(n *node.Node, now kv.Instant) { n.Room(now, u.room) })
 		}
-		r.disk.lull.wait(ctx.Done())
-		if !sleep(ctx, roomEvery) {
+		if !r.disk.lull.wait(ctx.Done(), roomEvery) {
 			return
 		}
 	}

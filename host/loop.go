@@ -162,16 +162,24 @@ func (l *loop) iterate(now kv.Instant) {
 	l.published.open.Store(int64(l.requests.open))
 }
 
-// pace adjusts the ticker to the period that the node asks for. A shorter period takes effect
-// immediately, a longer one only after a tick.
+// pace adjusts the ticker to the period that the node asks for.
 func (l *loop) pace(ticked bool) {
 	every := l.node.TickEvery()
-	if every > tickInterval && l.requests.open == 0 && l.executors.disk.lull != nil {
+	if every > tickInterval && l.requests.open == 0 && l.executors.disk.lull.portless {
 		every = lullTick
 	}
-	if every < l.tickEvery || ticked && every > l.tickEvery {
-		l.tickEvery = every
-		l.ticker.Reset(every)
+	l.setPeriod(every, ticked)
+}
+
+// setPeriod applies a shorter period immediately, and a longer one only after a tick.
+//
+// An idle loop counts the period from its last tick, even if a message caused that tick. That saves
+// wake-ups by the ticker. It also brings idle nodes into step, so that each wakes once for the
+// heartbeats of all.
+func (t *tickTimer) setPeriod(every time.Duration, ticked bool) {
+	if every < t.tickEvery || ticked && (every > t.tickEvery || every > tickInterval) {
+		t.tickEvery = every
+		t.ticker.Reset(every)
 	}
 }
 

@@ -3,33 +3,42 @@ package host
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
 )
 
 const (
 	// lullMax is the longest pause of a periodic check, and so bounds the time until an idle node
-	// notices that its disk is stalled or has space again.
-	lullMax = 2 * time.Second
-	// lullTick is the tick interval of an idle loop. The core takes a gap of 200 ms for a pause.
+	// notices that another program has filled its disk.
+	lullMax = 500 * time.Millisecond
+	// portlessLullMax replaces lullMax on a node without a port, since no peer depends on its
+	// heartbeats and measurements.
+	portlessLullMax = 2 * time.Second
+	// lullTick is the tick interval of such a node's idle loop. The core takes a gap of 200 ms for a
+	// pause.
 	lullTick = 125 * time.Millisecond
 )
 
 // lull pauses periodic checks while no data is written, because wakeups are most of the cost of an
-// idle node. Only a node without a port has one, since no peer depends on its heartbeats and
-// measurements. A nil lull never pauses.
+// idle node. The zero value is ready to use.
 type lull struct {
+	portless bool
+	writes   atomic.Uint64 // log writes that held data
+
 	mu     sync.Mutex
 	resume chan struct{} // closed at the next write; nil if nothing has waited since the last one
 }
 
 // wrote resumes the checks after a log write, unless it is the core's, which writes even when idle.
 func (l *lull) wrote(appends []*replication.Append) {
-	if l == nil || !slices.ContainsFunc(appends, func(a *replication.Append) bool { return a.Partition() != kv.SystemPartition }) {
+	if !slices.ContainsFunc(appends, func(a *replication.Append) bool { return a.Partition() != kv.SystemPartition }) {
 		return
 	}
+	l.writes.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.resume != nil {
@@ -38,20 +47,25 @@ func (l *lull) wrote(appends []*replication.Append) {
 	}
 }
 
-// wait returns after the next write of data, when done is closed, or after lullMax.
-func (l *lull) wait(done <-chan struct{}) {
-	if l == nil {
-		return
-	}
+// nextWrite returns a channel that is closed at the next write of data.
+func (l *lull) nextWrite() <-chan struct{} {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	if l.resume == nil {
 		l.resume = make(chan struct{})
 	}
-	resume := l.resume
-	l.mu.Unlock()
-	select {
-	case <-resume:
-	case <-done:
-	case <-time.After(lullMax):
+	return l.resume
+}
+
+func (l *lull) longest() time.Duration {
+	if l.portless {
+		return portlessLullMax
 	}
+	return lullMax
+}
+
+// wait blocks until the next run of a check that has the given period while data is written. It
+// returns false if done is closed first.
+func (l *lull) wait(done <-chan struct{}, period time.Duration) bool {
+	return cadence.WaitFor(done, l.nextWrite(), period, l.longest())
 }

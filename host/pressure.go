@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
 	"github.com/kvd-db/kvd/node"
@@ -15,7 +16,7 @@ const garbageBytesHealthy = 1 << 30
 // watchBacklogs tells the loops how far the engine is behind (rule S21), and gathers their backlogs for
 // the metrics and the health checks, until ctx is done.
 func (h *Host) watchBacklogs(ctx context.Context, r *running) {
-	for sleep(ctx, checkEvery) {
+	for cadence.Wait(ctx, checkEvery) {
 		pressure, found := r.engine.Pressure(), make(chan node.Backlogs, len(r.loops))
 		r.loops.every(func(n *node.Node, now kv.Instant) {
 			n.EnginePressure(now, pressure)

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -34,13 +35,11 @@ func (c *checks) add(check func() []kv.Problem) {
 // watch runs the health checks until ctx is done. The node forwards the results to the
 // core's leader.
 func (c *checks) watch(ctx context.Context, r *running) {
-	tick := time.NewTicker(checkEvery)
-	defer tick.Stop()
 	for had := false; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case <-cadence.Next(checkEvery):
 		}
 		found := slices.Concat(r.use.Load().problems(), r.lastBacklogs().Problems, c.problems())
 		if had || len(found) > 0 {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -71,7 +72,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 		}
 		h.readiness.waits.Store(&waits)
 		if waits == "" {
-			wasReady, pause = true, readyCheckMax // only the core's silence remains to be checked
+			wasReady, pause = true, cadence.Until(readyCheckMax) // only the core's silence remains to be checked
 			h.readiness.markJoined(h.dir)
 		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
 			logged = time.Now()

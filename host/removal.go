@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -20,7 +21,7 @@ const (
 // to a removed node, so AwaitRemoval polls. Call it after Start.
 func (h *Host) AwaitRemoval(ctx context.Context) error {
 	for pause := removalCheckEvery; sleep(ctx, pause); {
-		pause = removalCheckEvery
+		pause = cadence.Until(removalCheckEvery)
 		r := h.running.Load()
 		if r == nil {
 			continue

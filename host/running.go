@@ -45,8 +45,8 @@ type running struct {
 	backlogs  atomic.Pointer[node.Backlogs]
 	sizing    chan struct{} // semaphore that allows one engine size query at a time
 
-	checkFiles      func() error // fails once a file that the next start needs is gone
-	backlogBytesMax int64        // limit on the disk backlog; equals Limits.RequestBytesMax
+	checkFiles      func(idle bool) error // fails once a file that the next start needs is gone
+	backlogBytesMax int64                 // limit on the disk backlog; equals Limits.RequestBytesMax
 }
 
 // startNode consults the peers, recovers the node from its disk and starts it. The order is fixed by
@@ -82,11 +82,14 @@ func (h *Host) startNode(ctx context.Context) (*running, error) {
 	}
 	r := &running{engine: engine, pacing: h.pacing, clock: clock, ended: make(chan struct{}), sizing: make(chan struct{}, 1), backlogBytesMax: h.options.Limits.RequestBytesMax}
 	inPlace := h.dir.PlaceCheck()
-	r.checkFiles = func() error { return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check()) }
-	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
-	if h.options.portless() {
-		r.disk.lull = &lull{}
+	r.checkFiles = func(idle bool) error {
+		if idle {
+			return cmp.Or(inPlace(), logFiles.CheckFew(), engineFiles.CheckFew())
+		}
+		return cmp.Or(inPlace(), logFiles.Check(), engineFiles.Check())
 	}
+	r.disk = &disk{log: log, pacing: h.pacing, fail: h.fail, logger: h.options.Log.Named("disk"), metrics: &h.metrics.disk}
+	r.disk.lull.portless = h.options.portless()
 	if err := h.assemble(r, log, recovered); err != nil {
 		_ = engine.Abandon()
 		_ = log.Close()

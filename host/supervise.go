@@ -63,8 +63,10 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 // Otherwise it would acknowledge writes that the next start cannot find.
 func (h *Host) watchDirectory(ctx context.Context, r *running) {
 	const checkEvery = time.Second
-	for ; sleep(ctx, checkEvery); r.disk.lull.wait(ctx.Done()) {
-		if err := r.checkFiles(); err != nil {
+	for writes := uint64(0); r.disk.lull.wait(ctx.Done(), checkEvery); {
+		before := writes
+		writes = r.disk.lull.writes.Load()
+		if err := r.checkFiles(writes == before); err != nil {
 			h.fail(err)
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -37,7 +38,7 @@ func (s *Server) trackCluster() *tracker {
 		for pause := trackIntervalFirst; s.router.Wait(ctx, pause); {
 			if status, t := s.fetchCluster(ctx); t != nil {
 				to.Remember(status, t)
-				pause = max(trackIntervalMin, trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
+				pause = max(cadence.Until(trackIntervalMin), trackPerPartition*time.Duration(len(t.Partitions)*len(t.Nodes)))
 			}
 		}
 	})

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -54,7 +55,7 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enfor
 		case <-f.wake:
 		case <-time.After(pause):
 		}
-		pause = policyInterval
+		pause = cadence.Until(policyInterval)
 		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry

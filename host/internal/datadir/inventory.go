@@ -17,13 +17,16 @@ import (
 // checkFilesMax is the number of files that one Check examines, which takes a few milliseconds.
 const checkFilesMax = 1024
 
+// checkFilesFew is the number of files that one CheckFew examines.
+const checkFilesFew = 64
+
 // Inventory lists the files that the next start will need (rule S8). Reads and writes of an open file
 // succeed after its deletion, so only its name can tell. The zero value is empty.
 type Inventory struct {
 	mu    sync.Mutex
 	files map[string]fs.FileInfo
 
-	unchecked []string // the rest of the current pass; used only by Check
+	unchecked []string // the rest of the current pass; used only by check
 }
 
 // Track adds a file after it was created, or drops it before it is renamed or removed. It is safe for
@@ -63,13 +66,18 @@ func (v *Inventory) refresh(path string, before, now fs.FileInfo) {
 // Check examines the next checkFilesMax files. It fails if one is gone, is another file, or is shorter
 // than when it was last seen: neither the log nor the engine shortens a file. Repeated calls cover
 // all files, and must not overlap.
-func (v *Inventory) Check() error {
+func (v *Inventory) Check() error { return v.check(checkFilesMax) }
+
+// CheckFew is Check for an idle node, whose CPU time must not grow with its data.
+func (v *Inventory) CheckFew() error { return v.check(checkFilesFew) }
+
+func (v *Inventory) check(files int) error {
 	if len(v.unchecked) == 0 {
 		v.mu.Lock()
 		v.unchecked = slices.Collect(maps.Keys(v.files))
 		v.mu.Unlock()
 	}
-	batch := v.unchecked[:min(len(v.unchecked), checkFilesMax)]
+	batch := v.unchecked[:min(len(v.unchecked), files)]
 	v.unchecked = v.unchecked[len(batch):]
 	for _, path := range batch {
 		before := v.lookUp(path)

@@ -67,6 +67,15 @@ func TestInventoryIsCheckedInBatches(t *testing.T) {
 			t.Fatalf("pass %d must report the file once: %v, %v", pass, first, second)
 		}
 	}
+	reports := 0
+	for range 2 * checkFilesMax / checkFilesFew {
+		if v.CheckFew() != nil {
+			reports++
+		}
+	}
+	if reports != 1 {
+		t.Fatalf("a pass of an idle node reported the file %d times", reports)
+	}
 }
 
 // TestInventoryFollowsGrowth covers files that are empty when they are added, like a manifest.
