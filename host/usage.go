@@ -8,7 +8,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-const usageEvery = 500 * time.Millisecond
+const (
+	usageEvery = 500 * time.Millisecond
+	// Below idleShare thousandths of utilization, throttling never counts as frequent, and the files
+	// with the CPU limits are read only once per idleLimitsEvery.
+	idleShare       = 50
+	idleLimitsEvery = 5 * time.Second
+)
 
 // usage measures CPU utilization as seen by one event loop. A loop can use only one CPU, so the
 // result is the larger of the process's utilization and the fraction of time that the loop was
@@ -22,7 +28,8 @@ type usage struct {
 	woke  time.Time      // when the loop last woke up
 	cpus  func() float64 // returns the number of CPUs that the process may use now
 
-	capacity   int // thousandths of a CPU at the last measurement
+	limitsAt   kv.Instant // when the limits were last read
+	capacity   int        // thousandths of a CPU at the last measurement
 	throttling throttling
 }
 
@@ -77,6 +84,14 @@ func (u *usage) measure(now kv.Instant) (share int, ok bool) {
 	cpu := time.Duration(r.Utime.Nano() + r.Stime.Nano())
 	u.sleep() // count the busy time up to now
 	u.wake()
+	if u.capacity > 0 && now < u.limitsAt.Add(idleLimitsEvery) {
+		process := (cpu - u.cpu) * 1000 / time.Duration(u.capacity)
+		if share = int(1000 * max(process, u.awake) / span); share < idleShare {
+			u.at, u.cpu, u.awake = now, cpu, 0
+			return share, true
+		}
+	}
+	u.limitsAt = now
 	cpus := u.cpus()
 	process := time.Duration(float64(cpu-u.cpu) / cpus)
 	first := u.at == 0

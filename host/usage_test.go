@@ -38,6 +38,22 @@ func TestUsageKnowsTheLimit(t *testing.T) {
 	}
 }
 
+func TestIdleUsageSeldomReadsTheLimits(t *testing.T) {
+	reads := 0
+	u := usage{embedded: true, cpus: func() float64 { reads++; return 2 }}
+	now := kv.Instant(time.Hour)
+	for i, step := range []struct {
+		after, cpu time.Duration
+		reads      int
+	}{{0, 0, 1}, {usageEvery, 0, 1}, {usageEvery, usageEvery, 2}, {usageEvery, 0, 2}, {idleLimitsEvery, 0, 3}} {
+		now, u.cpu = now.Add(step.after), -step.cpu
+		u.woke = time.Now().Add(time.Hour) // the time that the test takes must not count
+		if u.measure(now); reads != step.reads {
+			t.Errorf("step %d: the limits were read %d times, want %d", i, reads, step.reads)
+		}
+	}
+}
+
 func TestOnlySustainedThrottlingCounts(t *testing.T) {
 	periods, throttled := int64(1000), int64(1000) // before the process started
 	x := throttling{read: func() (int64, int64) { return periods, throttled }}

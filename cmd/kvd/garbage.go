@@ -6,6 +6,8 @@ import (
 	"runtime/metrics"
 	"sync"
 	"time"
+
+	"github.com/kvd-db/kvd/internal/cadence"
 )
 
 // garbageCheckEvery is the interval at which followLiveHeap looks at the heap. Caches take much
@@ -44,14 +46,12 @@ func every(interval time.Duration, f func()) (stop func()) {
 	done := make(chan struct{})
 	var calling sync.WaitGroup
 	calling.Go(func() {
-		tick := time.NewTicker(interval)
-		defer tick.Stop()
 		for {
 			f()
 			select {
 			case <-done:
 				return
-			case <-tick.C:
+			case <-cadence.Next(interval):
 			}
 		}
 	})
