@@ -56,8 +56,10 @@ func (e *election) noteStatus(was, now raftStatus) {
 	}
 	switch {
 	case now.lostSince(was) && now.role == Follower && now.leader == 0:
-		// The pre-vote of this campaign frees our former followers to vote again (L33).
-		e.at, e.led = s.env.Now().Add(s.params.CampaignWait), now.term
+		// The pre-vote of this campaign frees our former followers to vote again (L33). If a vote
+		// request has ended the term, noteCandidate has planned a later campaign. An earlier one would
+		// depose a successor that is still collecting its votes.
+		e.at, e.led = max(e.at, s.env.Now().Add(s.params.CampaignWait)), now.term
 	case now.wonSince(was):
 		e.cancel()
 	case now.role == Candidate && !now.pre && (was.role != Candidate || was.pre):

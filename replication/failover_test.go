@@ -197,3 +197,31 @@ func TestStopEndsAWaitingTransfer(t *testing.T) {
 		t.Error("the node leads after it was ready to stop")
 	}
 }
+
+// TestFormerLeaderAwaitsItsSuccessor delays the votes for a busy successor. The former leader must not
+// win the leadership back in the meantime (L33).
+func TestFormerLeaderAwaitsItsSuccessor(t *testing.T) { formerLeaderAwaitsItsSuccessor(t) }
+
+func formerLeaderAwaitsItsSuccessor(t testing.TB) {
+	w, leader, successor, _ := beforeFailover(t)
+	var delayed []*raftpb.Message
+	w.drop = func(to kv.NodeID, m *raftpb.Message) bool {
+		busy := to == successor.id && m.GetType() != raftpb.MsgTimeoutNow
+		if busy {
+			delayed = append(delayed, m)
+		}
+		return busy
+	}
+	if err := leader.set.Group(1).Transfer(successor.set.Group(1).Replica()); err != nil {
+		t.Fatal(err)
+	}
+	w.run(leader.set.params.CandidateRetry - 10*time.Millisecond)
+	w.drop = nil
+	for _, m := range delayed {
+		w.nodes[m.GetFrom()-1].Send(successor.id, Frame{Partition: 1, Message: m})
+	}
+	w.run(time.Second)
+	if w.leader(1) != successor {
+		t.Error("the successor does not lead")
+	}
+}

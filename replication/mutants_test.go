@@ -16,6 +16,7 @@ func TestTestsShowMutants(t *testing.T) {
 		invariant.EarlyVoteDropped: earlyPreVoteIsKept,
 		invariant.ToTheStopping:    stoppingNodesKeepTheirLeader,
 		invariant.StopsTooSoon:     stopWaitsForARestartedSuccessor,
+		invariant.SuccessorDeposed: formerLeaderAwaitsItsSuccessor,
 		invariant.TurnAwaited:      shorterLogYieldsItsTurn,
 
 		invariant.TransferForgotten:    transferAwaitsTheApplier,
