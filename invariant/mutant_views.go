@@ -9,5 +9,6 @@ const (
 	ReadOnSuccessor     Mutant = "ReadOnSuccessor"     // a read runs on a later replica than the one that admitted it
 	CollectAcrossIngest Mutant = "CollectAcrossIngest" // garbage collection commits deletions that it chose before an ingestion
 	IngestOvertakes     Mutant = "IngestOvertakes"     // an ingestion does not wait for a batch that is being committed
+	CreateOvertakes     Mutant = "CreateOvertakes"     // a new replica is durable before the batch that has freed its keys
 	SplitOvertakes      Mutant = "SplitOvertakes"      // the first log record of a split's new replica overtakes the parent's commit index
 )

@@ -459,6 +459,9 @@ func (b *Batch) Commit() error {
 	if b.e.isLarge(b.Len(), b.pause) {
 		b.e.health.large.committed.Add(int64(size)) // in advance, because the commit starts the flush
 	}
+	if b.e.changesOwnership(b.replicas) {
+		defer b.e.ownership.committed.Add(1) // afterward, so that a flush that sees the count includes the batch
+	}
 	err := b.e.changeReplicas(b.replicas, func() error { return b.e.versionCache.commit(b) })
 	if err == nil {
 		b.e.recent.committed(&b.locks)

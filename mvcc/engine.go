@@ -42,6 +42,7 @@ type caches struct {
 	keys           keyCounts
 	frozen         frozen
 	unflushed      unflushed
+	ownership      ownership
 	uncheckedBytes atomic.Int64 // bytes committed since the last successful capacity check
 	recent         recentLocks
 	versionCache   *versionCache

@@ -40,6 +40,7 @@ func (f *flushing) begin(e *Engine) (done <-chan struct{}, all bool, err error) 
 // instead of waiting.
 func (e *Engine) Flush() error {
 	defer e.pace.suspendPacing()()
+	owned := e.ownership.committed.Load()
 	for all := false; !all; {
 		failed := e.health.nextFailure()
 		// Open the barrier, which blocks file creation after a failed flush, before this flush starts.
@@ -54,6 +55,7 @@ func (e *Engine) Flush() error {
 			return err
 		}
 	}
+	e.ownership.flushed.Store(owned)
 	if !e.opts.Deterministic {
 		return nil
 	}

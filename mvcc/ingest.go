@@ -160,9 +160,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 	if state.Descriptor.Partition != s.args.Partition {
 		return kv.Errorf(kv.Internal, "snapshot of partition %d ingested with the state of partition %d; report this as a bug", s.args.Partition, state.Descriptor.Partition)
 	}
-	// Flush first. If the sstables overlapped a memtable, Pebble would flush it while blocking all
-	// commits.
-	if err := s.e.Flush(); err != nil {
+	if err := s.e.flushBeforeIngest(s.args.Partition); err != nil {
 		return err
 	}
 	was, indexWas := s.tables.received(), s.index.received()

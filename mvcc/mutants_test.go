@@ -26,6 +26,7 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 
 	invariant.BacklogStale: backlogsChangeNoPage,
 
+	invariant.CreateOvertakes: formerOwnersStayAway,
 	invariant.IngestOvertakes: collectionBesideIngestion,
 
 	invariant.ShortRowsStay: recordsReplaced,

@@ -18,7 +18,7 @@ type applyKind uint8
 
 const (
 	applyEntries applyKind = iota
-	applyCreate            // write and flush the initial state of a new replica
+	applyCreate            // durably write the initial state of a new replica
 	applyInstall           // replace the replica's state with a snapshot
 	applyDestroy           // delete the replica's data and state
 	applyClaim             // reserve the key span of a replica before it is created
@@ -262,8 +262,7 @@ func (r *runner) run(a *Apply) error {
 		r.flush = true
 		return r.open().PutSystem(outvotedKey(a.Partition(), a.state.Replica), []byte{1})
 	case applyCreate:
-		r.flush = true
-		return r.open().SetReplicaState(a.state.Descriptor.Partition, a.state)
+		return r.create(a)
 	case applyInstall:
 		if err := r.commit(); err != nil {
 			return err

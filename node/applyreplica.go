@@ -32,6 +32,20 @@ func (r *runner) claim(a *Apply) error {
 	})
 }
 
+// create durably writes the state of a new replica. The replicas of a new keyspace share one flush.
+// Learners arrive one at a time, so each would need its own (rule S22).
+func (r *runner) create(a *Apply) error {
+	if a.state.Applied != 0 {
+		r.flush = true
+		return r.open().SetReplicaState(a.Partition(), a.state)
+	}
+	if err := r.commit(); err != nil {
+		return err
+	}
+	r.from = r.at + 1
+	return r.withRetry(func() error { return r.engine.CreateReplica(a.state) })
+}
+
 // adopt reads the state that a split wrote for a new replica from the engine, if it exists.
 func (r *runner) adopt(a *Apply) error {
 	if err := r.commit(); err != nil {

@@ -41,7 +41,7 @@ type creations struct {
 }
 
 // creation is a replica that is being created. Its key span is reserved first, then it is recorded
-// in the log, and then it is written to the engine and flushed. Only then is the replica opened and
+// in the log, and then it is written durably to the engine. Only then is the replica opened and
 // the core's order acknowledged.
 type creation struct {
 	desc      *kv.Descriptor
