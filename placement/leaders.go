@@ -17,9 +17,30 @@ func (p *planner) drain() {
 			continue
 		}
 		if to := cmp.Or(part.successor(part.mayLead), part.successor(part.canLead)); to != nil {
-			p.moveLeader(part, to, ForDrain, fmt.Sprintf("its leader is on node %d, which is draining", from.Node))
+			if part.lingers = p.mayLinger(part, to); !part.lingers {
+				p.drainLeader(part, to)
+			}
 		}
 	}
+}
+
+func (p *planner) drainLeader(part *partition, to *Node) {
+	p.moveLeader(part, to, ForDrain, fmt.Sprintf("its leader is on node %d, which is draining", part.leader.Node))
+}
+
+// mayLinger reports whether a leader stays on its leaving node until its replica is due to move,
+// because the successor has no room for its work (rule Z13).
+func (p *planner) mayLinger(part *partition, successor *Node) bool {
+	return part.leader.Leaving && !part.system() && part.healthy && part.changeable() &&
+		!p.tolerates(part.leader, successor, part.Load.LeaderWork) && p.target(part, part.leaving(), ForLeaving) != nil
+}
+
+// idlestSuccessor returns the voter with the lowest level that can lead, preferably one that is not
+// resting. The partition must have a voter that can lead.
+func (part *partition) idlestSuccessor() *Node {
+	return slices.MinFunc(part.voters, func(a, b *Node) int {
+		return cmp.Or(compareFlags(!part.canLead(a), !part.canLead(b)), compareFlags(a.Resting, b.Resting), cmp.Compare(a.level(), b.level()))
+	})
 }
 
 // balanceLeaders moves the leaders of healthy partitions from the nodes with the most leaders to

@@ -13,21 +13,31 @@ import (
 const triesMax = 1024
 
 // evacuate moves replicas off leaving nodes. If the leader is on a leaving node and another voter
-// can lead, evacuate waits for drain to move the leader first.
+// can lead, evacuate waits for drain to move the leader first, unless the leader lingers.
 func (p *planner) evacuate() {
 	var all []*partition
 	for _, part := range p.parts {
-		if part.leaving() != nil && part.healthy && part.changeable() && (!part.leader.Leaving || part.successor(part.canLead) == nil) {
+		if part.leaving() != nil && part.healthy && part.changeable() && (!part.leader.Leaving || part.lingers || part.successor(part.canLead) == nil) {
 			all = append(all, part)
 		}
 	}
-	for part := range window(all, p.view.Round, p.view.RepairsMax+triesMax) {
+	// The most written partitions move last, so that the leaving nodes do that work during the other
+	// copies (rule Z13).
+	leastWork := func(a, b *partition) int { return cmp.Compare(a.Load.ReplicaWork, b.Load.ReplicaWork) }
+	for _, part := range slices.SortedStableFunc(window(all, p.view.Round, p.view.RepairsMax+triesMax), leastWork) {
 		if p.used.evacuations >= p.view.RepairsMax {
 			return
 		}
 		from := part.leaving()
-		if to := p.target(part, from, ForLeaving); to != nil && p.mayEvacuateTo(to) {
+		switch to := p.target(part, from, ForLeaving); {
+		case to == nil || !p.mayEvacuateTo(to):
+		case !part.lingers || from != part.leader:
 			p.emit(part, evacuation(from, to.Node))
+		case p.used.drains < p.view.DrainMovesMax:
+			p.drainLeader(part, part.idlestSuccessor())
+			// The copy follows in the next plan, so other leaders and balancing keep waiting.
+			to.incoming++
+			p.used.evacuations++
 		}
 	}
 }

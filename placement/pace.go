@@ -22,8 +22,11 @@ func (p *planner) mayBalance() bool {
 
 // mayEvacuateTo reports whether a node may receive another replica from a leaving node now.
 func (p *planner) mayEvacuateTo(n *Node) bool {
-	return !p.saturated(n, ForLeaving) && (!n.Load.Lasting || n.incoming == 0)
+	return !p.saturated(n, ForLeaving) && !n.occupied()
 }
+
+// occupied reports whether a node is overloaded and already receives a replica.
+func (n *Node) occupied() bool { return n.Load.Lasting && n.incoming > 0 }
 
 // maySplitByWork requires many requests, because a node that others starve of CPU is overloaded too.
 func (p *planner) maySplitByWork(part *partition) bool {

@@ -76,6 +76,7 @@ type partition struct {
 	learners   int
 	healthy    bool // the target number of voters, all live, and no other replicas
 	touched    bool // has an operator in this plan
+	lingers    bool // drain has left its leader on a leaving node, for evacuate to move
 }
 
 func (part *partition) system() bool { return part.id == kv.SystemPartition }

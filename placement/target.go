@@ -89,7 +89,8 @@ func (part *partition) crowding(n, without *Node) uint64 {
 // target returns the best node for a new replica, or nil if no node can take it. old is the node
 // whose replica is replaced, or nil. The criteria are, in order: failure domains, free disk space,
 // and load. The result may be saturated for the given cause, in which case the move waits. Only a
-// node that is saturated even for repairs is passed over in favor of a more loaded node.
+// node that is saturated even for repairs, or occupied during an evacuation, is passed over in favor
+// of a more loaded node.
 func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	var least uint64
 	for i := range p.nodes {
@@ -102,6 +103,7 @@ func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 			cmp.Compare(c, least),
 			compareFlags(n.spare(part.Partition) < 0, best.spare(part.Partition) < 0),
 			compareFlags(p.saturated(n, ForRepair), p.saturated(best, ForRepair)),
+			compareFlags(cause == ForLeaving && n.occupied(), cause == ForLeaving && best.occupied()),
 			cmp.Compare(p.weight(n), p.weight(best)),
 		) < 0 {
 			best, least = n, c

@@ -45,7 +45,7 @@ func percent(level int64) int64 { return level / (10 * levelPerCPU) }
 
 // weigh computes the nodes' levels. It must precede the accounting of running operators.
 func (p *planner) weigh(all []partition) {
-	var total, replicas, used, capacity int64
+	var total, leaving, replicas, used, capacity int64
 	add := func(n *Node, work int64) {
 		if n != nil {
 			n.work, total = n.work+work, total+work
@@ -67,6 +67,9 @@ func (p *planner) weigh(all []partition) {
 		if n.Liveness == kv.NodeLive {
 			used += int64(n.Load.CPU) * int64(n.Load.Capacity)
 		}
+		if n.Leaving {
+			leaving += n.work
+		}
 		if n.eligible() {
 			capacity += int64(n.Load.Capacity)
 		}
@@ -80,6 +83,11 @@ func (p *planner) weigh(all []partition) {
 		}
 	}
 	p.load = workload{mean: levelPerCPU * used / capacity, negligible: total / replicas / negligibleShare}
+	// Work that is still on leaving nodes would raise the mean above every remaining node, and hide
+	// the differences between them.
+	if leaving > 0 {
+		p.load.mean = max(1, int64(float64(p.load.mean)*float64(total-leaving)/float64(total)))
+	}
 	if p.oracle != nil {
 		p.weighGathering(all)
 	}
