@@ -176,6 +176,7 @@ func (s *SnapshotSink) Ingest(state *ReplicaState) error {
 		err = s.e.checkExcise(s.excise)
 	}
 	if err == nil {
+		s.e.keys.set(s.args.Partition, state.Counters)
 		err = s.e.changeReplicas(replicaChanges{s.args.Partition: retainedOf(state)}, s.ingestTables)
 	}
 	if err != nil {
