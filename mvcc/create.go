@@ -42,7 +42,12 @@ func (e *Engine) flushOwnership() error {
 
 // flushBeforeIngest flushes the store if the memtables may have keys of partition p, because Pebble
 // would flush them while blocking all commits. A replica that has applied nothing has no such keys.
+// It also completes a flush that is running, because the ingestion would cancel that one, and a series of
+// snapshots could then keep it from ever finishing.
 func (e *Engine) flushBeforeIngest(p kv.PartitionID) error {
+	if !e.opts.Deterministic && e.pebbleMetrics.newest(e).Flush.NumInProgress > 0 {
+		return e.Flush()
+	}
 	// An unreadable state is no obstacle, because the snapshot replaces it.
 	if s, ok, err := e.ReplicaState(p); err == nil && ok && s.Applied == 0 {
 		return e.flushOwnership()

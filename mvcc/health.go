@@ -56,6 +56,9 @@ func (h *health) flushError() error {
 func (h *health) listener(log Logger) *pebble.EventListener {
 	l := &pebble.EventListener{
 		BackgroundError: func(err error) {
+			if errors.Is(err, pebble.ErrCancelledCompaction) {
+				return // an excise has canceled a flush, which Pebble restarts at once
+			}
 			e := wrapError("background flush or compaction", err)
 			switch kv.KindOf(e) {
 			case kv.DiskFull, kv.Corruption, kv.Unavailable:
