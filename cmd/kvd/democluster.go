@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -82,8 +83,9 @@ func (c *demoCluster) restart(ctx context.Context, n *demoNode) error {
 
 // launch starts the process of a node.
 func (c *demoCluster) launch(n *demoNode) error {
-	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--cache-bytes", "128MiB", "--join", c.targets())
-	cmd.Env = append(os.Environ(), "KVD_CERTS=") // the demo runs without TLS
+	cmd := exec.Command(c.kvd, "start", "--data", filepath.Join(c.dir, n.name), "--listen", n.Address, "--admin-listen", "127.0.0.1:0", "--console-data", "local", "--join", c.targets())
+	// The demo runs without TLS, and has small caches unless the user's environment says otherwise.
+	cmd.Env = slices.Concat([]string{"KVD_CACHE_BYTES=128MiB"}, os.Environ(), []string{"KVD_CERTS="})
 	p, err := child.Start(cmd, child.Options{Log: filepath.Join(c.dir, n.name+".log"), Orphaned: syscall.SIGTERM})
 	if err == nil {
 		n.process = p
