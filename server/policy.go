@@ -55,8 +55,9 @@ func (f *policyFollower) run(ctx context.Context, s *Server, to capability.Enfor
 		case <-f.wake:
 		case <-time.After(pause):
 		}
+		err := f.fetch(ctx, s, to)
 		pause = cadence.Until(policyInterval)
-		if err := f.fetch(ctx, s, to); err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
+		if err != nil && kv.KindOf(err) != kv.TooNew { // TooNew: no users at this version
 			s.router.ReportRetry("fetching users and grants", kv.AsError(err))
 			pause = policyRetry
 		}
