@@ -27,7 +27,7 @@ const (
 )
 
 // scalingRows names the parts of -scaling, each of which saves one file per round.
-var scalingRows = []string{"kvd", "etcd", "grow"}
+var scalingRows = []string{"kvd", "etcd", "grow", "shrink"}
 
 // scalingResult is one round of one part.
 type scalingResult struct {
@@ -35,6 +35,7 @@ type scalingResult struct {
 	Quota      float64
 	Sizes      []sizeResult `json:",omitempty"`
 	Growth     *growResult  `json:",omitempty"`
+	Removal    *growResult  `json:",omitempty"`
 }
 
 // sizeResult is one workload on one cluster.
@@ -103,7 +104,9 @@ func measureScaling(ctx context.Context, s settings, row, about string, out io.W
 	r.Conditions, _, _ = strings.Cut(s.conditions(about), ";")
 	switch row {
 	case "grow":
-		r.Growth, err = measureGrowth(ctx, s, out)
+		r.Growth, err = measureSkewed(ctx, s, out, nodes, (*growRun).phases)
+	case "shrink":
+		r.Removal, err = measureSkewed(ctx, s, out, scalingNodes, (*growRun).shrinkPhases)
 	case "etcd":
 		err = r.measureSizes(ctx, s, row, out, 3, 5)
 	default:

@@ -95,7 +95,7 @@ func (c *skewedCluster) prepare(ctx context.Context) error {
 	return err
 }
 
-// growRun is the part "grow" in progress.
+// growRun is the part "grow" or "shrink" in progress.
 type growRun struct {
 	growResult
 	// The control keeps three nodes under the same load. The speed of a shared CPU changes too much
@@ -108,7 +108,8 @@ type growRun struct {
 	failures         atomic.Int64
 }
 
-func measureGrowth(ctx context.Context, s settings, out io.Writer) (_ *growResult, err error) {
+// measureSkewed loads a cluster of three or nine nodes and its control, and runs the phases.
+func measureSkewed(ctx context.Context, s settings, out io.Writer, size int, phases func(*growRun, context.Context) error) (_ *growResult, err error) {
 	g := &growRun{out: out}
 	both := []*skewedCluster{&g.cluster, &g.control}
 	for _, c := range both {
@@ -117,10 +118,16 @@ func measureGrowth(ctx context.Context, s settings, out io.Writer) (_ *growResul
 		}
 		defer c.close()
 	}
+	if g.kvd = g.cluster.side.(*kvdSide); size > nodes {
+		if err := g.join(ctx); err != nil {
+			return nil, err
+		}
+		pause(ctx, idleWindow) // new partitions are placed only on nodes that have reported
+	}
 	if err := inParallel(ctx, len(both), len(both), func(ctx context.Context, i int) error { return both[i].unlimited(ctx, both[i].prepare) }); err != nil {
 		return nil, err
 	}
-	g.kvd, g.began = g.cluster.side.(*kvdSide), time.Now()
+	g.began = time.Now()
 	running, stop := context.WithCancelCause(ctx)
 	var workers sync.WaitGroup
 	for _, c := range both {
@@ -134,7 +141,7 @@ func measureGrowth(ctx context.Context, s settings, out io.Writer) (_ *growResul
 			})
 		}
 	}
-	err = g.phases(running)
+	err = phases(g, running)
 	stop(nil)
 	if workers.Wait(); err != nil {
 		return nil, err
@@ -175,6 +182,11 @@ func (g *growRun) phases(ctx context.Context) error {
 	if err := g.until(ctx, func(now int) bool { return now >= g.settled()+growSteady }); err != nil {
 		return err
 	}
+	return g.leave(ctx)
+}
+
+// leave records the removal of the additional nodes, and the seconds after it.
+func (g *growRun) leave(ctx context.Context) error {
 	if err := g.kvd.cluster.checkAlive(); err != nil {
 		return err
 	}

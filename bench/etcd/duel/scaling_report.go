@@ -43,15 +43,19 @@ func (all scalingResults) growths() (runs []*growResult) {
 
 func (r *growResult) gain() float64 { return ratio(r.after(), r.beside()) }
 
-func (all scalingResults) summary() table {
-	t := table{head: []string{"Figure", "Median", "Each round"}}
-	add := func(text string, xs []float64) {
-		var each []string
-		for _, x := range xs {
-			each = append(each, format(x))
-		}
-		t.rows = append(t.rows, []string{text, format(median(xs)), strings.Join(each, ", ")})
+var roundsHead = []string{"Figure", "Median", "Each round"}
+
+func roundsRow(text string, xs []float64) []string {
+	var each []string
+	for _, x := range xs {
+		each = append(each, format(x))
 	}
+	return []string{text, format(median(xs)), strings.Join(each, ", ")}
+}
+
+func (all scalingResults) summary() table {
+	t := table{head: roundsHead}
+	add := func(text string, xs []float64) { t.rows = append(t.rows, roundsRow(text, xs)) }
 	for _, w := range scalingWorkloads {
 		gains := all.rounds("kvd", scalingNodes, w.name, sizeRate)
 		for i, base := range all.rounds("kvd", nodes, w.name, sizeRate) {
@@ -72,7 +76,6 @@ func (all scalingResults) summary() table {
 	grown("Skewed transfers, 9 nodes against 3", (*growResult).gain)
 	grown("Seconds from the join until settled", func(r *growResult) float64 { return float64(r.settled() - r.Joined) })
 	grown("Replica moves in the next five minutes", (*growResult).steadyMoves)
-	grown("Seconds to remove 6 nodes", func(r *growResult) float64 { return float64(r.Left - r.Leaving) })
 	grown("Failed requests while growing and shrinking", func(r *growResult) float64 { return float64(r.Failures) })
 	return t
 }
@@ -99,8 +102,12 @@ func (all scalingResults) sizes() table {
 }
 
 // publish prints the tables and draws the picture. With -markdown, it rewrites the marked tables of
-// that file, and puts the picture beside it.
+// that file, and puts the picture beside it. If only "shrink" has saved rounds, only its table changes.
 func (all scalingResults) publish(s settings, out io.Writer) error {
+	removals := slices.DeleteFunc(slices.Clone(all), func(r scalingResult) bool { return r.Removal == nil })
+	if err := removals.publishRemovals(s, out); err != nil || len(removals) == len(all) {
+		return err
+	}
 	all.summary().writeText(out)
 	all.sizes().writeText(out)
 	dir := s.scaling

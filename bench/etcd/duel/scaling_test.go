@@ -60,6 +60,27 @@ func TestSavedRoundsArePublished(t *testing.T) {
 	}
 }
 
+func TestRemovalsRewriteOnlyTheirTable(t *testing.T) {
+	const summary = "<!-- begin summary -->kept<!-- end summary -->"
+	s := settings{markdown: filepath.Join(t.TempDir(), "page.md")}
+	if err := writeFile(s.markdown, summary+"<!-- begin removal --><!-- end removal -->"); err != nil {
+		t.Fatal(err)
+	}
+	r := &growResult{
+		Commits: slices.Repeat([]float64{900, 100, 300}, 10), Control: slices.Repeat([]float64{100}, 30), Leaving: 1, Left: 3,
+		Events: []growEvent{{At: 0, Kind: "given-up"}, {At: 2, Kind: "given-up"}},
+	}
+	if err := (scalingResults{{Removal: r}}).publish(s, io.Discard); err != nil {
+		t.Fatal(err)
+	}
+	page, _ := os.ReadFile(s.markdown)
+	for _, want := range []string{summary, "against the control | 2 |", "Abandoned moves | 1 |"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page lacks %q:\n%s", want, page)
+		}
+	}
+}
+
 // An ordinary directory stands for the mount, so this checks only which files are written.
 func TestGroupFilesOfBothVersions(t *testing.T) {
 	for memberships, want := range map[string]struct{ home, file, text string }{
