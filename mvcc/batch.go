@@ -378,6 +378,7 @@ func (b *Batch) DeleteReplica(p kv.PartitionID, span kv.Span) error {
 	if span.IsEmpty() {
 		return nil
 	}
+	b.e.noteDropped(span)
 	b.locks.dropSpan(span, func(ek []byte) (kv.Key, error) {
 		k, _, _, err := splitLockKey(ek)
 		return k, err

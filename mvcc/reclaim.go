@@ -98,11 +98,21 @@ func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 	if e.opts.Deterministic {
 		return
 	}
-	if res.Resume != nil {
+	if len(res.Resume) > 0 {
 		s.End = res.Resume.Next() // overlap the next step, so that the spans merge
 	}
 	lo, hi := spanBounds(kindData, s)
 	e.reclaiming.add(freedSpan{lo: lo, hi: hi, bytes: res.Bytes})
+}
+
+// noteDropped records the span of a deleted replica for Reclaim. Pebble itself removes only the files that
+// lie entirely within a range deletion and in a lower level. That leaves all of L0, which can have
+// gigabytes after a load in key order.
+func (e *Engine) noteDropped(s kv.Span) {
+	if !e.opts.Deterministic {
+		size, _ := e.DiskBytes(s) // unreadable files could not be compacted either
+		e.noteFreed(s, GCResult{Resume: s.End, Bytes: int64(size)})
+	}
 }
 
 // Reclaim returns the space of collected garbage to the filesystem. The store's owner should call

@@ -1,0 +1,37 @@
+package mvcc
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// Deleted replicas give back their space although their files are in L0, and each is too small to be
+// compacted by itself.
+func TestDeletedReplicasAreReclaimed(t *testing.T) {
+	const replicas, each = 8, 1000 // the last replica stays
+	e := openTest(t, Options{FS: NewMemFS(), MemTableBytes: 64 << 20})
+	defer e.Close()
+	b, random, value := e.NewBatch(), rand.NewChaCha8([32]byte{}), make([]byte, 1000)
+	for i := range replicas * each {
+		_, _ = random.Read(value)
+		must(t, b.Put(benchKey(i), 1, kv.TxID{}, value))
+	}
+	must(t, b.Commit())
+	must(t, e.Flush())
+	before := e.FileBytes(kv.Span{})
+	for i := range replicas - 1 {
+		b := e.NewBatch()
+		must(t, b.DeleteReplica(kv.PartitionID(i+2), kv.Span{Start: benchKey(i * each), End: benchKey((i + 1) * each)}))
+		must(t, b.Commit())
+	}
+	must(t, e.Flush())
+	for range 3 { // the first call finds the store busy
+		must(t, e.Reclaim(t.Context()))
+	}
+	if after := e.FileBytes(kv.Span{}); after > before/4 {
+		t.Errorf("%d of %d bytes are left", after, before)
+	}
+	readCold(t, e, (replicas-1)*each, coldReads[0].read)
+}
