@@ -41,7 +41,7 @@ func divideFiles(files int) fileShares {
 		engine:    engine,
 		undecided: min(max(rest/12, 8), 4096),
 		spare:     min(max(rest/32, 4), 64),
-		links:     max(min(rest/4, max(rest/16, linksWanted), link.ConnsMax), 8),
+		links:     max(min(rest/4, max(files/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
 	}
 	// Undecided connections count twice, because as many again may be open to receive a refusal.

@@ -80,7 +80,7 @@ func EngineFiles(limit int, cacheBytes int64) int {
 
 // EngineFilesMax returns the part of a limit on open files that is reserved for the engine. Connections
 // need most of a low limit.
-func EngineFilesMax(limit int) int { return max(min(limit/4, 1000), limit/8, 100) }
+func EngineFilesMax(limit int) int { return max(min(limit/4, 1000), limit/16, 100) }
 
 // Workers holds the numbers of a node's goroutines that use the engine.
 type Workers struct {

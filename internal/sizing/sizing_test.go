@@ -44,7 +44,7 @@ func TestOpenFilesFollowTheLimitAndTheCache(t *testing.T) {
 		limit int
 		cache int64
 		want  int
-	}{{256, gib, 100}, {1024, gib, 256}, {1 << 20, 32 * mib, 1000}, {65536, 64 * gib, 8192}, {1 << 20, 8 * gib, 65536}} {
+	}{{256, gib, 100}, {1024, gib, 256}, {1 << 20, 32 * mib, 1000}, {65536, 64 * gib, 4096}, {1 << 20, 8 * gib, 65536}} {
 		if got := EngineFiles(c.limit, c.cache); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
