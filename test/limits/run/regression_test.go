@@ -14,7 +14,7 @@ var regressions = []struct {
 	seed            uint64
 	values          string
 }{
-	{"a follower's scan misses locks behind ignored ones", "parallel-followers", 7, "partition/view.FollowLocksMax=1"},
+	{"a follower's scan misses locks behind ignored ones", "parallel-scans", 2, "partition/view.FollowLocksMax=1"},
 	{"a revisioned range returns an empty page among deleted keys", "revised", 158434, "mvcc.ScanExaminedMax=1"},
 }
 
