@@ -107,3 +107,24 @@ func BenchmarkColdRead(b *testing.B) {
 		})
 	}
 }
+
+// Versions of the longest keys lie in separate blocks, so their index entries cannot be shortened. Each
+// lookup in their sstable needs its top index block, which must therefore fit in the cache.
+func TestLongKeysLeaveTheIndexCached(t *testing.T) {
+	e := coldStore(t, Options{FS: NewMemFS(), CacheBytes: 8 << 20, MemTableBytes: 4 << 20}, 1)
+	for i := range 1000 {
+		b := e.NewBatch()
+		key := append(benchKey(i/10), make([]byte, kv.KeyBytesMax-len(benchKey(0)))...)
+		must(t, b.Put(key, kv.Timestamp(i+2), kv.TxID{}, nil))
+		must(t, b.Commit())
+	}
+	must(t, e.Flush())
+	must(t, e.Compact())
+	var loaded uint64
+	for range 3 {
+		loaded = readCold(t, e, 50, coldReads[1].read)
+	}
+	if loaded > 0 {
+		t.Errorf("a repeated lookup loaded %d bytes", loaded)
+	}
+}

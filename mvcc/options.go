@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/internal/sizing"
+	"github.com/kvd-db/kvd/kv"
 )
 
 // Default values for Options, in bytes.
@@ -111,8 +112,10 @@ func (o *Options) pebbleCacheBytes() int64 {
 const (
 	// A lookup that misses the cache reads, checks and allocates a whole block. Blocks of 4 KiB make scans
 	// slower, and those of 32 KiB nearly double the cost of such a lookup (BenchmarkColdRead).
-	dataBlockBytes  = 8 << 10
-	indexBlockBytes = 32 << 10
+	dataBlockBytes = 8 << 10
+	// An sstable's top index block has a key for each other index block, and Pebble caches no block that is
+	// larger than a shard of its cache. This size keeps it near a sixteenth of a table of the longest keys.
+	indexBlockBytes = 16 * kv.KeyBytesMax
 	bloomBitsPerKey = 10
 	// tableBytesMin is the minimum target file size. Pebble's default starts at 2 MiB and doubles
 	// with each level. Values in blob files count toward the target, so a 2 MiB target produced
