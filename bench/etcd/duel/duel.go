@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"os"
 	"strings"
@@ -457,6 +458,9 @@ func (d *duel) options(p point, c contender, number int, s side) bench.Options {
 	}
 	if p.oneKey {
 		o.Keys = 1
+	}
+	if p.group == groupLarge { // with the same seed, a point would find its predecessor's keys cached
+		o.Seed += uint64(crc32.ChecksumIEEE([]byte(p.name)))
 	}
 	return o
 }
