@@ -34,9 +34,10 @@ const (
 
 // freedSpan is a span in which versions were deleted since it was last compacted.
 type freedSpan struct {
-	lo, hi []byte // engine keys
-	bytes  int64
-	age    int // calls of Reclaim since GC last visited the span
+	lo, hi  []byte // engine keys
+	bytes   int64
+	age     int  // calls of Reclaim since GC last visited the span
+	dropped bool // its replicas were deleted, so all its bytes are freed
 }
 
 // reclaiming tracks the spans that Reclaim may compact. It is not persisted. After a restart, their
@@ -44,7 +45,7 @@ type freedSpan struct {
 // or by Defragment.
 type reclaiming struct {
 	mu    sync.Mutex
-	freed []freedSpan // disjoint; at most about one for each replica
+	freed []freedSpan // disjoint among those of one kind; at most about one for each replica
 
 	compacting sync.Mutex // held during a manual compaction
 	activity   int64      // flush and compaction count at the last Reclaim; guarded by compacting
@@ -53,12 +54,12 @@ type reclaiming struct {
 	committed atomic.Int64 // bytes committed since the last call of Reclaim
 }
 
-// add records the span of a GC step and merges it with overlapping spans.
+// add records the span of a GC step and merges it with overlapping spans of its kind.
 func (r *reclaiming) add(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool {
-		if compareKeys(o.hi, f.lo) <= 0 || compareKeys(f.hi, o.lo) <= 0 {
+		if o.dropped != f.dropped || compareKeys(o.hi, f.lo) <= 0 || compareKeys(f.hi, o.lo) <= 0 {
 			return false
 		}
 		f.lo = slices.MinFunc([][]byte{f.lo, o.lo}, compareKeys)
@@ -75,7 +76,7 @@ func (r *reclaiming) add(f freedSpan) {
 func (r *reclaiming) settled() (spans []freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.freed = slices.DeleteFunc(r.freed, func(f freedSpan) bool { return f.age > 0 && f.bytes < reclaimBytesMin })
+	r.freed = slices.DeleteFunc(r.freed, func(f freedSpan) bool { return f.age > 0 && !f.dropped && f.bytes < reclaimBytesMin })
 	for i := range r.freed {
 		if r.freed[i].age++; r.freed[i].age == 2 {
 			spans = append(spans, r.freed[i])
@@ -89,7 +90,7 @@ func (r *reclaiming) settled() (spans []freedSpan) {
 func (r *reclaiming) forget(f freedSpan) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && bytes.Equal(o.lo, f.lo) })
+	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && o.dropped == f.dropped && bytes.Equal(o.lo, f.lo) })
 }
 
 // noteFreed records, for Reclaim, the part of s that one GC step covered and the bytes that it
@@ -109,10 +110,14 @@ func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 // lie entirely within a range deletion and in a lower level. That leaves all of L0, which can have
 // gigabytes after a load in key order.
 func (e *Engine) noteDropped(s kv.Span) {
-	if !e.opts.Deterministic {
-		size, _ := e.DiskBytes(s) // unreadable files could not be compacted either
-		e.noteFreed(s, GCResult{Resume: s.End, Bytes: int64(size)})
+	if e.opts.Deterministic {
+		return
 	}
+	if len(s.End) > 0 {
+		s.End = s.End.Next() // overlap the next replica, so that the spans of a keyspace merge
+	}
+	lo, hi := spanBounds(kindData, s)
+	e.reclaiming.add(freedSpan{lo: lo, hi: hi, dropped: true})
 }
 
 // Reclaim returns the space of collected garbage to the filesystem. The store's owner should call
@@ -127,7 +132,11 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 		}
 		for _, f := range e.reclaiming.settled() {
 			size, err := e.diskBytes(f.lo, f.hi)
-			if err == nil && uint64(f.bytes)*reclaimShare >= size {
+			if f.dropped {
+				e.reclaiming.forget(f)
+				f.bytes = int64(size)
+			}
+			if err == nil && f.bytes >= reclaimBytesMin && uint64(f.bytes)*reclaimShare >= size {
 				e.reclaiming.forget(f)
 				err = wrapError("reclaiming space", e.compactInSteps(ctx, f.lo, f.hi))
 			}

@@ -28,6 +28,7 @@ func TestDeletedReplicasAreReclaimed(t *testing.T) {
 	}
 	must(t, e.Flush())
 	for range 3 { // the first call finds the store busy
+		e.noteFreed(kv.Span{Start: benchKey((replicas - 1) * each)}, GCResult{}) // passes over the neighbor must not delay it
 		must(t, e.Reclaim(t.Context()))
 	}
 	if after := e.FileBytes(kv.Span{}); after > before/4 {
