@@ -3,6 +3,7 @@ package mvcc
 import (
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -126,5 +127,22 @@ func TestLongKeysLeaveTheIndexCached(t *testing.T) {
 	}
 	if loaded > 0 {
 		t.Errorf("a repeated lookup loaded %d bytes", loaded)
+	}
+}
+
+// Flushes of keys in order do not overlap, and must still leave L0.
+func TestSortedLoadLeavesLevel0(t *testing.T) {
+	e := openTest(t, Options{FS: NewMemFS()})
+	defer e.Close()
+	for i := range 3 * l0FilesCompacted {
+		b := e.NewBatch()
+		must(t, b.Put(benchKey(i), 1, kv.TxID{}, nil))
+		must(t, b.Commit())
+		must(t, e.Flush())
+	}
+	for began := time.Now(); e.db.Metrics().Levels[0].TablesCount > l0FilesCompacted; time.Sleep(10 * time.Millisecond) {
+		if time.Since(began) > time.Minute {
+			t.Fatalf("the files stay in L0:\n%s", e.db.Metrics())
+		}
 	}
 }

@@ -135,6 +135,10 @@ const (
 	// l0SublevelsCompacted is the number of L0 sublevels that triggers a compaction. Fewer would rewrite
 	// the next level more often, and more would slow down reads.
 	l0SublevelsCompacted = 4
+	// l0FilesCompacted is the number of L0 files that does so too, with memtables of the default size. Writes
+	// in key order add no sublevels. Pebble's 500 files would leave gigabytes for the next random writes to
+	// rewrite at once.
+	l0FilesCompacted = 32
 	// l0SublevelsMax is the number of L0 sublevels at which all writes of the node stall. It is
 	// reached only if the disk cannot keep up with compactions for a long time. Reads slow down
 	// earlier.
@@ -219,6 +223,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 // disk may lack the space to rewrite both, Pebble's smaller defaults apply.
 func (o *Options) sizeLevels(p *pebble.Options) {
 	const baseBytesMin = 64 << 20 // Pebble's default
+	p.L0CompactionFileThreshold = l0FilesCompacted * max(o.MemTableBytes/MemTableBytesDefault, 1)
 	merged := l0SublevelsCompacted * int64(o.MemTableBytes)
 	if o.CompactionBytes == 0 || o.CompactionBytes >= 2*merged {
 		p.L0CompactionThreshold = 2 * l0SublevelsCompacted // Pebble counts each sublevel twice

@@ -107,8 +107,7 @@ func (e *Engine) noteFreed(s kv.Span, res GCResult) {
 }
 
 // noteDropped records the span of a deleted replica for Reclaim. Pebble itself removes only the files that
-// lie entirely within a range deletion and in a lower level. That leaves all of L0, which can have
-// gigabytes after a load in key order.
+// lie entirely within a range deletion and in a lower level. That leaves all of L0.
 func (e *Engine) noteDropped(s kv.Span) {
 	if e.opts.Deterministic {
 		return
