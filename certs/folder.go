@@ -51,6 +51,7 @@ type identity struct {
 	clientCAs *x509.CertPool   // pool of cas and the CAs in ClientCAFile
 	own       tls.Certificate  // zero if there is no certificate
 	caExpires time.Time        // nodes only: expiry of the issuing CA chain
+	other     expiry           // see OtherExpiry
 	foreign   *foreignIdentity // nil unless the identity comes from Files
 }
 
@@ -103,6 +104,9 @@ func (f *Folder) Reload() (changed bool, err error) {
 	old := f.current.Load()
 	id, err := f.read(old)
 	if err == nil {
+		if id != old {
+			id.findOtherExpiry()
+		}
 		f.lastError = ""
 		f.current.Store(id)
 		return id != old, nil

@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -39,7 +40,11 @@ func (h *Host) HasCerts() bool { return h.options.Network.Certs != nil }
 
 // ReloadCerts reloads the certificates immediately instead of at the next periodic check. It may be
 // called only if HasCerts is true.
-func (h *Host) ReloadCerts() { h.tls.reload() }
+func (h *Host) ReloadCerts() { h.tls.reload(h.tls.folder, "node") }
+
+// WatchCerts makes a started host reload a further set of certificates, and report their expiry as it does
+// that of its own. name labels them in the metric, the log and the status. A second call with it has no effect.
+func (h *Host) WatchCerts(name string, f *certs.Folder) { h.tls.add(f, name, name+"-") }
 
 // certificates keeps the node's TLS certificates current, and reports their expiry.
 type certificates struct {
@@ -47,65 +52,89 @@ type certificates struct {
 	insecure bool          // plaintext connections are accepted too
 	log      hclog.Logger
 
-	acceptor *certs.Acceptor    // nil without TLS, and before start
-	cancel   context.CancelFunc // ends the watcher; nil if there is none
-	watcher  sync.WaitGroup
+	// These are set by start.
+	acceptor *certs.Acceptor // nil without TLS
+	metrics  prometheus.Registerer
+	stopped  <-chan struct{}
+	cancel   context.CancelFunc
+	watchers sync.WaitGroup
+
+	mu      sync.Mutex
+	watched []expiring
 }
 
-func (c *certificates) reload() {
-	folder, log := c.folder, c.log.Named("certs")
+// expiring is one series of the expiry metric.
+type expiring struct {
+	name   string
+	expiry func() (at time.Time, remedy string)
+}
+
+func (c *certificates) reload(folder *certs.Folder, name string) {
+	log := c.log.Named("certs")
 	if changed, err := folder.Reload(); err != nil {
-		log.Error("failed to reload certificates; keeping the old ones", "why", kv.AsError(err).Message, "error", kv.AsError(err).Message)
+		log.Error("failed to reload certificates; keeping the old ones", "why", kv.AsError(err).Message, "error", kv.AsError(err).Message, "certificate", name)
 	} else if changed {
 		own, _ := folder.Expires()
-		log.Info("loaded new certificates", "expires", own.Format(time.RFC3339))
+		log.Info("loaded new certificates", "expires", own.Format(time.RFC3339), "certificate", name)
 	}
 }
 
-// start sets up the TLS acceptor, and reloads the certificates periodically until stop is called.
+// start sets up the TLS acceptor, and watches the node's own certificates.
 func (c *certificates) start(metrics prometheus.Registerer) {
-	folder := c.folder
-	if folder == nil {
+	ctx, cancel := context.WithCancel(context.Background())
+	c.metrics, c.stopped, c.cancel = metrics, ctx.Done(), cancel
+	if c.folder == nil {
 		return
 	}
 	if c.insecure {
 		c.log.Warn("plaintext connections are also accepted and have full access; remove --insecure once all nodes and clients have certificates")
 	}
-	c.acceptor = certs.NewAcceptor(folder)
-	expiries := map[string]func() time.Time{
-		"node": func() time.Time { own, _ := folder.Expires(); return own },
-		"ca":   func() time.Time { _, ca := folder.Expires(); return ca },
-	}
-	for name, expires := range expiries {
-		metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "kvd_certificate_expires_seconds", Help: "Seconds until the certificate of this node or of its CA expires; negative once it has expired.",
-			ConstLabels: prometheus.Labels{"certificate": name},
-		}, func() float64 { return time.Until(expires()).Seconds() }))
-	}
-	ctx, stop := context.WithCancel(context.Background())
-	c.cancel = stop
-	c.watcher.Go(func() { c.watch(ctx, expiries) })
+	c.acceptor = certs.NewAcceptor(c.folder)
+	c.add(c.folder, "node", "")
 }
 
-func (c *certificates) watch(ctx context.Context, expiries map[string]func() time.Time) {
-	log, warned := c.log.Named("certs"), map[string]time.Time{}
+// add watches a folder until stop is called. prefix begins the names of all but its own certificate.
+func (c *certificates) add(f *certs.Folder, name, prefix string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.ContainsFunc(c.watched, func(x expiring) bool { return x.name == name }) {
+		return
+	}
+	all := []expiring{
+		{name, func() (time.Time, string) { own, _ := f.Expires(); return own, f.Renewal("node") }},
+		{prefix + "ca", func() (time.Time, string) { _, ca := f.Expires(); return ca, f.Renewal("ca") }},
+		{prefix + "other", f.OtherExpiry},
+	}
+	for _, x := range all {
+		c.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Name: "kvd_certificate_expires_seconds", Help: "Seconds until a certificate that this node presents or trusts expires; negative once it has expired.",
+			ConstLabels: prometheus.Labels{"certificate": x.name},
+		}, func() float64 { end, _ := x.expiry(); return time.Until(end).Seconds() }))
+	}
+	c.watched = append(c.watched, all...)
+	c.watchers.Go(func() { c.watch(f, name, all) })
+}
+
+func (c *certificates) watch(f *certs.Folder, name string, all []expiring) {
+	log, warned := c.log.Named("certs"), make([]time.Time, len(all))
 	for {
-		for name, expires := range expiries {
-			now, end := time.Now(), expires()
-			switch due := now.Sub(warned[name]) >= expiryWarnEvery; {
-			case now.After(end) && (due || warned[name].Before(end)):
-				log.Error("a certificate has expired, so new connections fail; "+c.folder.Renewal(name), "expired", end.Format(time.RFC3339))
-				warned[name] = now
+		for i, x := range all {
+			now := time.Now()
+			end, remedy := x.expiry()
+			switch due := now.Sub(warned[i]) >= expiryWarnEvery; {
+			case now.After(end) && (due || warned[i].Before(end)):
+				log.Error("a certificate has expired, so new connections fail; "+remedy, "expired", end.Format(time.RFC3339))
+				warned[i] = now
 			case end.Sub(now) < expiryWarnBefore && due:
-				log.Warn("a certificate expires soon; "+c.folder.Renewal(name), "expires", end.Format(time.RFC3339))
-				warned[name] = now
+				log.Warn("a certificate expires soon; "+remedy, "expires", end.Format(time.RFC3339))
+				warned[i] = now
 			}
 		}
 		select {
-		case <-ctx.Done():
+		case <-c.stopped:
 			return
 		case <-time.After(certsCheckEvery):
-			c.reload()
+			c.reload(f, name)
 		}
 	}
 }
@@ -115,23 +144,19 @@ func (c *certificates) stop() {
 	if c.cancel != nil {
 		c.cancel()
 	}
-	c.watcher.Wait()
+	c.watchers.Wait()
 }
 
 // expired returns a problem for each expired certificate. The report can still reach the
 // core's leader, because established connections outlive the certificate.
 func (c *certificates) expired() (found []kv.Problem) {
-	if c.folder == nil {
-		return nil
-	}
-	check := func(name string, end time.Time) {
-		if time.Now().After(end) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, x := range c.watched {
+		if end, remedy := x.expiry(); time.Now().After(end) {
 			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
-				"its %s certificate expired at %s, so new connections fail; %s", name, end.UTC().Format(time.RFC3339), c.folder.Renewal(name))})
+				"its %s certificate expired at %s, so new connections fail; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})
 		}
 	}
-	own, ca := c.folder.Expires()
-	check("node", own)
-	check("ca", ca)
 	return found
 }

@@ -71,7 +71,7 @@ func resumeMember(c *config, e *etcdflags.Config, flag []string, move *etcdmove.
 }
 
 // followMembers makes the node save the list when it has started, and returns the function that
-// keeps the list current. That also reloads dialOnly, which may be nil and which no port watches.
+// keeps the list current. The node also watches dialOnly, which may be nil and which no port uses.
 func followMembers(c *config, peers *etcdpeers.List, dialOnly *certs.Folder) func([]kv.Member, bool) {
 	var log hclog.Logger
 	var failing atomic.Bool
@@ -82,6 +82,9 @@ func followMembers(c *config, peers *etcdpeers.List, dialOnly *certs.Folder) fun
 	}
 	next := c.prepare
 	c.prepare = func(ctx context.Context, n listenerNode) error {
+		if dialOnly != nil {
+			n.host.WatchCerts("dial", dialOnly)
+		}
 		scheme := "http://"
 		if log = n.log; n.host.HasCerts() {
 			scheme = "https://"
@@ -91,9 +94,5 @@ func followMembers(c *config, peers *etcdpeers.List, dialOnly *certs.Folder) fun
 		}
 		return next(ctx, n)
 	}
-	return func(members []kv.Member, current bool) {
-		if report(peers.Note(members, current)); dialOnly != nil {
-			_, _ = dialOnly.Reload() // on error, the old certificates stay in use
-		}
-	}
+	return func(members []kv.Member, current bool) { report(peers.Note(members, current)) }
 }

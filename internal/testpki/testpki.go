@@ -3,6 +3,7 @@
 package testpki
 
 import (
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -27,9 +28,13 @@ type Pair struct {
 }
 
 // NewCA creates a CA.
-func NewCA(tb testing.TB) *Pair {
+func NewCA(tb testing.TB) *Pair { return NewCAUntil(tb, time.Time{}) }
+
+// NewCAUntil creates a CA that expires at the given time, or in a year if that is zero.
+func NewCAUntil(tb testing.TB, end time.Time) *Pair {
 	return create(tb, nil, &x509.Certificate{
 		Subject: pkix.Name{CommonName: "CA " + rand.Text()}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
+		NotAfter: end,
 	})
 }
 
@@ -68,7 +73,7 @@ func create(tb testing.TB, issuer *Pair, t *x509.Certificate) *Pair {
 	if issuer == nil {
 		issuer = p
 	}
-	t.NotBefore, t.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(1, 0, 0)
+	t.NotBefore, t.NotAfter = time.Now().Add(-time.Hour), cmp.Or(t.NotAfter, time.Now().AddDate(1, 0, 0))
 	der, err := x509.CreateCertificate(rand.Reader, t, issuer.certificate, key.Public(), issuer.key)
 	check(tb, err)
 	p.certificate, err = x509.ParseCertificate(der)

@@ -22,6 +22,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/testpki"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -193,6 +194,19 @@ func TestExpiredCertificate(t *testing.T) {
 	awaitProblem(t, c, kv.ProblemCertificates, n.Address+": its node certificate expired")
 	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true})
 	check(t, err)
+	awaitHealthy(t, c)
+}
+
+func TestExpiredCAOfEtcdClients(t *testing.T) {
+	t.Parallel()
+	c, url := cluster.New(t, 1), "https://"+cluster.FreeAddresses(t, 1)[0]
+	own, trusted := testpki.NewCA(t).Issue("server", "127.0.0.1"), testpki.NewCAUntil(t, time.Now().Add(3*time.Second))
+	c.Nodes[0].AsEtcd, c.Nodes[0].Flags = true, []string{
+		"--listen-client-urls", url, "--advertise-client-urls", url, "--cert-file", own.Cert, "--key-file", own.Key, "--trusted-ca-file", trusted.Cert,
+	}
+	c.Nodes[0].Restart(t)
+	awaitProblem(t, c, kv.ProblemCertificates, "its etcd-ca certificate expired")
+	trusted.Replace(testpki.NewCA(t))
 	awaitHealthy(t, c)
 }
 

@@ -146,7 +146,7 @@ func (p *Port) Open(n Node) {
 		p.group.Go(func() { membership{n, p.opts.OnMembers}.follow(ctx) })
 	}
 	if p.opts.Certs != nil {
-		p.group.Go(func() { p.reloadCerts(ctx, n) })
+		n.Host.WatchCerts("etcd", p.opts.Certs) // all ports share one set
 	}
 }
 

@@ -126,17 +126,3 @@ func (p *Port) serveMonitoring(ctx context.Context, n Node) {
 	<-ctx.Done()
 	_ = s.Close() // aborts the requests in flight
 }
-
-// reloadCerts picks up renewed certificate files until ctx is done.
-func (p *Port) reloadCerts(ctx context.Context, n Node) {
-	const interval = 2 * time.Second // as for the node's certificates
-	log := n.Log.Named("certs")
-	for n.Clients.Router().Wait(ctx, interval) {
-		if changed, err := p.opts.Certs.Reload(); err != nil {
-			log.Error("failed to reload the certificates of the client URLs; keeping the old ones", "error", kv.AsError(err).Message)
-		} else if changed {
-			own, _ := p.opts.Certs.Expires()
-			log.Info("loaded new certificates for the client URLs", "expires", own.Format(time.RFC3339))
-		}
-	}
-}
