@@ -421,6 +421,42 @@ async def test_concurrent_reads_share_a_timestamp(node: Cluster) -> None:
 
 
 @asynchronous
+async def test_reads_overlap_and_commit_waits(
+    node: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    original, waiting, proceed = kvd.Transaction._read, [], asyncio.Event()
+
+    def held(tx: kvd.Transaction, keys: list[bytes]) -> dict[bytes, bytes]:
+        if tx._state.timestamp is not None:
+            waiting.append(keys)
+            suspend(proceed.wait())
+        return original(tx, keys)
+
+    monkeypatch.setattr(kvd.Transaction, "_read", held)
+    async with connect(node) as db:
+        tx = await db.begin()
+        tx.put("overlap/sum", "0")
+        reads = asyncio.gather(*(tx.get(f"overlap/{i}") for i in range(5)))
+        commit = asyncio.create_task(tx.commit())
+        await until(lambda: len(waiting) == 4)
+        await db.put("overlap/4", "changed")
+        proceed.set()
+        assert set(await reads) == {None}
+        with pytest.raises(kvd.ConflictError):
+            await commit
+
+
+@asynchronous
+async def test_tasks_share_a_scan(node: Cluster) -> None:
+    async with connect(node) as db:
+        await asyncio.gather(*(db.put(f"shared/{i}", "") for i in range(3)))
+        tx = await db.begin()
+        await tx.get("k")
+        rows = tx.scan("shared/")
+        assert len(set(await asyncio.gather(*(anext(rows) for _ in range(3))))) == 3
+
+
+@asynchronous
 async def test_retry_with_a_spent_iterator(node: Cluster) -> None:
     async def source() -> AsyncIterator[str]:
         yield "item"

@@ -85,12 +85,13 @@ class Rows(AsyncIterator[T]):
     def __init__(self, source: Facade[Any], rows: Iterator[T]) -> None:
         self._turn, self._rows = source._turn, rows
         self._pause_at = math.inf
+        self._advancing = asyncio.Lock()  # tasks may share a scan
 
     async def __anext__(self) -> T:
         if time.monotonic() > self._pause_at:  # the rows of one page come without a wait
             self._pause_at = math.inf
             await asyncio.sleep(0)
-        async with self._turn:
+        async with self._turn, self._advancing:
             row = await run(lambda: next(self._rows, None))
         self._pause_at = min(self._pause_at, time.monotonic() + _TURN_MAX)
         if row is None:

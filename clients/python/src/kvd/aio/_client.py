@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import functools
 import inspect
@@ -20,6 +19,7 @@ from ._bridge import run, suspend
 from ._handles import Group, Leadership, Lease, Lock, Watch
 from ._replay import AsyncArgument
 from ._runtime import Tasks
+from ._turns import Turns
 
 P = ParamSpec("P")
 R = TypeVar("R", bound=_reader.Reader)
@@ -53,12 +53,14 @@ class Snapshot(_Reader[_reader.Snapshot]):
 class Transaction(Facade[_transaction.Transaction]):
     """An asynchronous kvd.Transaction. Its writes are buffered, so they are not awaited.
 
-    Concurrent reads take turns, because they must share one timestamp. get_many is faster.
+    Reads run concurrently once the first has returned. get_many needs fewer requests.
     """
+
+    _turn: Turns
 
     def __init__(self, inner: _transaction.Transaction, of: Transaction | None = None) -> None:
         super().__init__(inner)
-        self._turn = asyncio.Lock() if of is None else of._turn
+        self._turn = Turns(inner._state) if of is None else of._turn
 
     def keyspace(self, name: str) -> Transaction:
         return Transaction(self._inner.keyspace(name), self)
@@ -68,14 +70,20 @@ class Transaction(Facade[_transaction.Transaction]):
         return Transaction(self._inner.peek, self)
 
     get = awaited(_transaction.Transaction.get)
-    get_for_update = awaited(_transaction.Transaction.get_for_update)
     count = awaited(_transaction.Transaction.count)
     scan = iterated(_transaction.Transaction.scan)
     put = immediate(_transaction.Transaction.put)
     add = immediate(_transaction.Transaction.add)
     delete = immediate(_transaction.Transaction.delete)
     delete_range = immediate(_transaction.Transaction.delete_range)
-    commit = awaited(_transaction.Transaction.commit)
+
+    async def get_for_update(self, key: Data) -> bytes | None:
+        async with self._turn.alone():  # all claims need the retry token of the first
+            return await run(self._inner.get_for_update, key)
+
+    async def commit(self) -> int:
+        async with self._turn.alone():
+            return await run(self._inner.commit)
 
     async def get_many(self, keys: Iterable[Data] | AsyncIterable[Data]) -> list[bytes | None]:
         wanted = await collected(keys)  # before the turn, which a scan of this transaction needs
