@@ -33,6 +33,11 @@ func bulkRow(i int) (key, value []byte) {
 
 // loadPlainly is the loader that a user would write: eight workers commit 1,000 consecutive rows at a time.
 func loadPlainly(b *testing.B, db *client.Client, keys int) {
+	loadInOrder(b, db, keys, func(i int) int { return i })
+}
+
+// loadInOrder is like loadPlainly, but writes row(i) in place of row i.
+func loadInOrder(b *testing.B, db *client.Client, keys int, row func(i int) int) {
 	const workers, rows = 8, 1000
 	ctx, cancel := context.WithCancelCause(b.Context())
 	defer cancel(nil)
@@ -43,7 +48,7 @@ func loadPlainly(b *testing.B, db *client.Client, keys int) {
 			for end := int(next.Add(rows)); end-rows < keys && ctx.Err() == nil; end = int(next.Add(rows)) {
 				if _, err := db.Update(ctx, func(_ context.Context, tx *client.Tx) error {
 					for i := end - rows; i < min(end, keys); i++ {
-						tx.Put(bulkRow(i))
+						tx.Put(bulkRow(row(i)))
 					}
 					return nil
 				}); err != nil {
@@ -95,8 +100,7 @@ func mustHaveRows(b *testing.B, db *client.Client, want int, opts ...client.Scan
 func BenchmarkMove(b *testing.B) {
 	rows := rand.New(rand.NewPCG(1, 0)).Perm(*bulkKeys)
 	shuffled := writeRows(b, rows)
-	slices.Sort(rows)
-	sorted := writeRows(b, rows)
+	sorted := writeRows(b, slices.Sorted(slices.Values(rows)))
 	for b.Loop() {
 		c, saved := startAsUsersDo(b, 3), filepath.Join(b.TempDir(), "backup")
 		db := c.Client(b)
@@ -123,6 +127,10 @@ func BenchmarkMove(b *testing.B) {
 		discard(c)
 		load("sorted import", "import", "--jsonl", sorted)
 		load("shuffled import", "import", "--jsonl", shuffled)
+		c = startAsUsersDo(b, 3)
+		took := secondsOf(func() { loadInOrder(b, c.Client(b), *bulkKeys, func(i int) int { return rows[i] }) })
+		line += fmt.Sprintf(", shuffled loader %.0f (%.2f)", float64(*bulkKeys)/took, plain/took)
+		discard(c)
 		load("restore", "restore", saved)
 		b.Log(line)
 	}
