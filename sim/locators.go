@@ -40,7 +40,8 @@ func (x *sweeper) findLifetimes(t *script) {
 			continue
 		}
 		row := r.Rows[0]
-		found, err := locator.Find(index, w.spaces.expiry, &kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp})
+		guess := uint8(r.Timestamp.UnixMillis() % kv.ExpiryShards)
+		found, err := locator.Find(index, w.spaces.expiry, &kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp}, guess)
 		if err != nil {
 			continue
 		}

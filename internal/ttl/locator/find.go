@@ -2,6 +2,7 @@ package locator
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -13,50 +14,78 @@ type Found struct {
 	Lease kv.LeaseID
 }
 
-// Find returns the lifetime of the version of a key that q names. It takes two rounds of requests,
-// whatever the size of the index. Only a shard whose locators are being rebuilt may have to be
-// scanned.
-func Find(r Reader, index kv.Keyspace, q *kv.LifetimeQuery) (Found, *kv.Error) {
+// Find returns the lifetime of the version of a key that q names. It looks in the likely shards one by one,
+// and then in all others at once. Each look takes at most two rounds of requests, whatever the size of the
+// index. Only a shard whose locators are being rebuilt may have to be scanned.
+func Find(r Reader, index kv.Keyspace, q *kv.LifetimeQuery, likely ...uint8) (Found, *kv.Error) {
 	s := search{LifetimeQuery: q, index: index}
-	behind, err := s.readLocators(r)
-	if err != nil || len(behind) == 0 || s.found != (Found{}) { // a version's entries share a shard
-		return s.found, err
+	var others []shard
+	for no := range uint8(kv.ExpiryShards) {
+		if !slices.Contains(likely, no) {
+			others = append(others, shard{index, no})
+		}
 	}
-	changes, _, err := r.Changes(behind, kv.Feed{After: q.Version - 1}, q.Version)
+	var rounds [][]shard
+	for _, no := range likely {
+		rounds = append(rounds, []shard{{index, no}})
+	}
+	for _, shards := range append(rounds, others) {
+		if err := s.lookIn(r, shards); err != nil || s.done() {
+			return s.found, err
+		}
+	}
+	err := s.scanRebuilt(r)
+	return s.found, err
+}
+
+// search is one call of Find.
+type search struct {
+	*kv.LifetimeQuery
+	index   kv.Keyspace
+	found   Found
+	rebuilt []kv.Span // entries of the shards whose changes are no longer retained
+}
+
+// done reports whether an entry was found. All entries of a version share a shard.
+func (s *search) done() bool { return s.found != Found{} }
+
+func (s *search) lookIn(r Reader, shards []shard) *kv.Error {
+	behind, err := s.readLocators(r, shards)
+	if err != nil || len(behind) == 0 || s.done() {
+		return err
+	}
+	changes, _, err := r.Changes(behind, kv.Feed{After: s.Version - 1}, s.Version)
 	for i := range changes {
 		s.consider(&changes[i].Row)
 	}
 	if err == nil || err.Kind != kv.TooOld {
-		return s.found, err
+		return err
 	}
-	for _, entries := range behind {
-		err := pages(r, entries, q.At, func(rows []kv.Row) *kv.Error {
+	s.rebuilt = append(s.rebuilt, behind...)
+	return nil
+}
+
+func (s *search) scanRebuilt(r Reader) *kv.Error {
+	for _, entries := range s.rebuilt {
+		err := pages(r, entries, s.At, func(rows []kv.Row) *kv.Error {
 			for i := range rows {
 				s.consider(&rows[i])
 			}
 			return nil
 		})
 		if err != nil {
-			return Found{}, err
+			return err
 		}
 	}
-	return s.found, nil
+	return nil
 }
 
-// search is one call of Find.
-type search struct {
-	*kv.LifetimeQuery
-	index kv.Keyspace
-	found Found
-}
-
-// readLocators reads the marks and locators of all shards. It returns the entries' span of each
+// readLocators reads the marks and locators of the shards. It returns the entries' span of each
 // shard whose locators do not cover the version yet.
-func (s *search) readLocators(r Reader) (behind []kv.Span, err *kv.Error) {
+func (s *search) readLocators(r Reader, shards []shard) (behind []kv.Span, err *kv.Error) {
 	const each = 3
 	var keys []kv.Key
-	for no := range uint8(kv.ExpiryShards) {
-		x := shard{s.index, no}
+	for _, x := range shards {
 		mark, _ := x.mark(0, 0)
 		ttl, _ := x.locator(&kv.Expiry{Key: s.Key, Version: s.Version})
 		lease, _ := x.locator(&kv.Expiry{Key: s.Key, Version: s.Version, Lease: 1})
@@ -66,9 +95,8 @@ func (s *search) readLocators(r Reader) (behind []kv.Span, err *kv.Error) {
 	if err != nil {
 		return nil, err
 	}
-	for no := range uint8(kv.ExpiryShards) {
-		x := shard{s.index, no}
-		row := func(i int) kv.Expiry { return x.own(keys[int(no)*each+i], values[int(no)*each+i]) }
+	for n, x := range shards {
+		row := func(i int) kv.Expiry { return x.own(keys[n*each+i], values[n*each+i]) }
 		if row(0).Version < s.Version {
 			behind = append(behind, x.entries())
 			continue
