@@ -380,7 +380,7 @@ func (l *loop) startReads(e *node.Effects) {
 	view := l.executors.readers.engine.Newest()
 	for _, r := range e.Reads {
 		w := readWork{read: r}
-		if r.Task.Serve {
+		if r.Task.Serve && r.Task.Request&node.InboundRequest == 0 {
 			if w.request = l.requests.get(uint64(r.Task.Request)); w.request == nil {
 				continue // the request has ended
 			}

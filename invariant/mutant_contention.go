@@ -6,6 +6,7 @@ const (
 	TieUnbroken            Mutant = "TieUnbroken"            // of two attempts with equal ages, neither wounds the other
 	TieQueuedByArrival     Mutant = "TieQueuedByArrival"     // attempts with equal ages wait in the order of their arrival
 	ClaimNeverYields       Mutant = "ClaimNeverYields"       // an older request waits for a younger claim
+	ClaimNotExtended       Mutant = "ClaimNotExtended"       // an extension leaves a claim's time unchanged
 	SpansUnclaimed         Mutant = "SpansUnclaimed"         // a protected read does not claim its ranges
 	AdditionsExclude       Mutant = "AdditionsExclude"       // additions take exclusive locks
 	AddLocksEarly          Mutant = "AddLocksEarly"          // additions take add locks at any cluster version

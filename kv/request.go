@@ -45,6 +45,9 @@ type Read struct {
 	// returned. Instead, Response.Timestamp reports until when the keys stayed unchanged, at most
 	// the request's timestamp or, if that is 0, a newly allocated one (rule D12: a snapshot
 	// revalidates its earlier reads).
+	//
+	// Together with Claim and Timestamp, it validates a commit's reads instead: the read ends that
+	// transaction's claims, and fails with Conflict if a key has changed (rule K4).
 	Unchanged Timestamp
 	Stale
 	// Across, if set, makes the node read these portions instead of Keys. Rows and Found of the
@@ -61,6 +64,9 @@ type Protection struct {
 	Spans  []Span        // likewise
 	Writes []Write       // claimed exclusively; only the keys matter
 	For    time.Duration // reduced to ClaimTimeoutMax
+	// Extend makes the claims that the transaction still holds in the partition last For from now. The
+	// request then claims and reads nothing. Nodes before release 0.5.0 reject it.
+	Extend bool
 }
 
 // A claim ends if its transaction's commit has not arrived after ClaimTimeout, or after Protection.For.
@@ -68,6 +74,9 @@ type Protection struct {
 const (
 	ClaimTimeout    = 100 * time.Millisecond
 	ClaimTimeoutMax = time.Second
+	// ClaimExtendedMax limits the whole life of a claim, so that a writer that waits for it meets its
+	// default deadline.
+	ClaimExtendedMax = 8 * time.Second
 )
 
 // Stale lets a replica other than the leader serve a read, possibly from an older state.

@@ -126,8 +126,11 @@ func (q *Request) IsCommitStep() bool {
 // AllowedBetweenPartitions reports whether the leader of one partition may send q to the leader of
 // another.
 func (q *Request) AllowedBetweenPartitions() bool {
-	return q.Prepare != nil || q.Stage != nil || q.Resolve != nil || q.Outcome != nil
+	return q.Prepare != nil || q.Stage != nil || q.Resolve != nil || q.Outcome != nil || q.Read.Validates()
 }
+
+// Validates reports whether q, which may be nil, validates the reads of a commit (rule K4).
+func (q *Read) Validates() bool { return q != nil && q.Unchanged != 0 && !q.Claim.IsZero() }
 
 // IsWatch reports whether q reads changes rather than a state: a Scan with a Feed, or
 // Revised.Changes.

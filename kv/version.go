@@ -11,7 +11,7 @@ type Version uint32
 // The range of versions that this binary supports.
 const (
 	VersionOldest = 7 // the version of the first release, commit dce36af
-	VersionNewest = 10
+	VersionNewest = 11
 )
 
 // VersionRevisioned is the first version in which clusters can have keyspaces of SchemeRevisioned.
@@ -112,6 +112,9 @@ const VersionIdentities = 10
 
 // VersionAdditions is the first version in which additions take add locks.
 const VersionAdditions = 10
+
+// VersionValidation is the first version in which partitions validate reads without locks.
+const VersionValidation = 11
 
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.

@@ -220,6 +220,13 @@ func (x *Read) RunAtHand(n mvcc.Newest) (ok bool) {
 // read after Run or RunAtHand. If Finish returns false, the host must pass the read to ReadDone
 // instead.
 func (x *Read) Finish(fresh kv.Instant) (Reply, bool) {
+	if x.Task.Request&InboundRequest != 0 { // the node responds to other partitions
+		return Reply{}, false
+	}
+	return x.finish(fresh)
+}
+
+func (x *Read) finish(fresh kv.Instant) (Reply, bool) {
 	if !x.Task.Serve || !x.Bare && !x.leased && !x.Guard.Holds(fresh) {
 		return Reply{}, false
 	}

@@ -207,6 +207,7 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 
 // ReadDone reports completed reads that the host could not reply to directly, such as reads that a
 // leader needs to evaluate a write, reads whose lease had expired, and reads that found damage.
+// now must have been read after they completed, because it decides whether a lease held (rule K4).
 func (n *Node) ReadDone(now kv.Instant, reads []*Read) {
 	n.at(now)
 	for _, x := range reads {

@@ -36,7 +36,7 @@ func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	case c.Find != 0:
 		b.respond(w, nil, b.locate(c.Find, c.Key))
 	case q == nil || !q.AllowedBetweenPartitions():
-		b.respond(w, nil, kv.Errorf(kv.Invalid, "request from node %d is not a prepare, stage, resolve or outcome request", from))
+		b.respond(w, nil, kv.Errorf(kv.Invalid, "request from node %d is not a prepare, stage, resolve, outcome or validation request", from))
 	case len(b.open) >= inboundMax:
 		b.respond(w, nil, kv.Errorf(kv.Unavailable, "node %d has too many requests from other partitions in progress (limit %d); try again", b.loop.id.Node, inboundMax))
 	default:

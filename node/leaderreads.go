@@ -43,9 +43,8 @@ type indexRead struct {
 // L19).
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
-	// Other partitions only ask about transactions, and such responses need no lease (E6). A read
-	// whose result the host sends as the reply (t.Serve) is therefore always for a client.
-	invariant.Check(!t.Serve || t.Request&InboundRequest == 0, "partition %d serves no request from another partition with a serving task", t.Partition)
+	// Responses about transactions need no lease (E6), so other partitions send no reads but validations.
+	invariant.Check(!t.Serve || t.Request&InboundRequest == 0 || t.Read.Validates(), "partition %d serves only validations to other partitions", t.Partition)
 	if !t.Serve {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
 		return
@@ -176,6 +175,12 @@ func (s *leaderReads) done(x *Read) {
 		}
 		s.damage.stopIfDamaged(t.Partition, err)
 		return
+	}
+	if t.Request&InboundRequest != 0 {
+		if reply, ok := x.finish(s.loop.now); ok {
+			s.requests.reply(reply.ID, reply.Response, reply.Err)
+			return
+		}
 	}
 	r := s.loop.replicas[t.Partition]
 	switch {

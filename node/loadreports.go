@@ -96,7 +96,7 @@ func (d *demand) request(q *kv.Request) {
 		return
 	}
 	d.requests.count++
-	if q.Prepare != nil {
+	if q.Prepare != nil || q.Read.Validates() {
 		// The transaction's coordinator requests a timestamp and waits for this partition. Count
 		// that as one timestamp request, whether or not a Stage request follows.
 		d.draws.count++

@@ -48,6 +48,9 @@ type Message struct {
 // Since returns the protocol version that introduced the message. The message is not sent to peers
 // with an older version.
 func (m *Message) Since() kv.Version {
+	if q := m.RemoteRequest; q != nil && q.Request != nil && q.Request.Read != nil {
+		return kv.VersionValidation
+	}
 	if m.Checksum != nil || m.Order != nil && (m.Order.Compare != nil || m.Order.Stop != nil) {
 		return kv.VersionComparisons
 	}

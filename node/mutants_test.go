@@ -25,6 +25,8 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ClosedGhost:      closedUnderTheLease,
 	invariant.ClosedKeepsIndex: closedTable,
 
+	invariant.ValidationNoLease: validationNeedsTheLease,
+
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,
 	invariant.CheckIDShared:      sumForAnotherLeader,

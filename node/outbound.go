@@ -16,7 +16,7 @@ type RemoteRequest struct {
 	Number   uint64       // request number, unique within the requesting loop
 	Loop     int          // the requesting loop; echoed in the response
 	Observed kv.Timestamp // newest timestamp that the requesting node has observed
-	Request  *kv.Request  // a Prepare, Stage, Resolve or Outcome request
+	Request  *kv.Request  // a Prepare, Stage, Resolve or Outcome request, or a Read that validates
 	// Find asks which nodes have this partition. Loop 0 responds with a WrongPartition error that
 	// carries the descriptor known to the core.
 	Find kv.PartitionID

@@ -3,6 +3,7 @@ package partition
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/lead"
@@ -28,10 +29,10 @@ type claims struct {
 type claim struct {
 	in *claims
 	intent
-	read   *read // waits for the keys; nil once it has proceeded
-	until  kv.Instant
-	over   bool
-	ticket lead.Ticket
+	read         *read      // waits for the keys; nil once it has proceeded
+	since, until kv.Instant // set when it is granted
+	over         bool
+	ticket       lead.Ticket
 }
 
 // claimBytesMax limits the memory of a leader's claims, which outlive their requests.
@@ -92,7 +93,8 @@ func (k *claim) ready() {
 		lasts = min(p.For, kv.ClaimTimeoutMax)
 	}
 	k.in.table.Lock(&k.guard)
-	k.until = k.in.sink.Now().Add(lasts)
+	k.since = k.in.sink.Now()
+	k.until = k.since.Add(lasts)
 	k.in.held = append(k.in.held, k)
 	k.resume()
 }
@@ -146,6 +148,17 @@ func (k *claim) end() {
 func (ks *claims) release(age kv.Age) {
 	for len(ks.byAge[age]) > 0 {
 		ks.byAge[age][0].end()
+	}
+}
+
+// extend makes the claims that a transaction holds last for d from now. They stay in place, because their
+// waiters would pass a new claim.
+func (ks *claims) extend(age kv.Age, d time.Duration) {
+	until := ks.sink.Now().Add(min(d, kv.ClaimTimeoutMax))
+	for _, k := range ks.byAge[age] {
+		if k.guard.Locked() {
+			k.until = min(until, k.since.Add(kv.ClaimExtendedMax))
+		}
 	}
 }
 

@@ -19,15 +19,16 @@ type commits struct {
 	feeds    *feeds
 }
 
-// phase is the progress of a commit. It only increases.
+// phase is the progress of a commit. It only increases, unless a validation starts over.
 type phase uint8
 
 const (
-	phasePreparing phase = iota // waiting for latches, the engine or participants
-	phaseDrawing                // waiting for its timestamp
-	phaseQueued                 // has its timestamp; its command waits to be put into a log entry
-	phaseProposed               // in this term's log, which alone decides the outcome
-	phaseCommitted              // response sent; not yet applied
+	phasePreparing  phase = iota // waiting for latches, the engine or participants
+	phaseDrawing                 // waiting for its timestamp
+	phaseValidating              // has its timestamp, and waits for the partitions that it has only read
+	phaseQueued                  // has its timestamp; its command waits to be put into a log entry
+	phaseProposed                // in this term's log, which alone decides the outcome
+	phaseCommitted               // response sent; not yet applied
 	phaseOver
 )
 
@@ -372,6 +373,9 @@ func (cs *commits) kill(c *commit) *lead.Ticket {
 	if c.phase == phaseDrawing {
 		cs.timestamps.take(c.token)
 	}
+	if c.phase == phaseValidating {
+		cs.retract(c)
+	}
 	cs.over(c)
 	c.task = nil
 	cs.releaseGuard(&c.guard)
@@ -379,6 +383,12 @@ func (cs *commits) kill(c *commit) *lead.Ticket {
 		c.coordination.killed()
 	}
 	return ts
+}
+
+// retract removes the pending versions and the locks of a commit that has a timestamp, but is not queued.
+func (cs *commits) retract(c *commit) {
+	cs.table.Withdraw(&c.guard)
+	cs.timestamps.release(c.timestamp)
 }
 
 func (cs *commits) over(c *commit) {

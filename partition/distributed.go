@@ -61,6 +61,10 @@ func (ds *distributed) admit(id RequestID, req *kv.Request) bool {
 func (ds *distributed) coordinate(c *commit) coordination {
 	o := ds.coordinator.begin(c)
 	c.guard.Attempt = &o.attempt
+	if ds.coordinator.validates(c.req) {
+		o.staging = nil
+		return &validation{distributedCommit: o}
+	}
 	return o
 }
 
@@ -78,6 +82,7 @@ func (ds *distributed) tick() {
 	ds.remote.tick()
 	ds.remote.retryTick()
 	ds.participant.tick()
+	ds.coordinator.expireValidations()
 }
 
 func (ds *distributed) answered(token uint64, resp *kv.Response, err *kv.Error) (known bool) {
@@ -91,7 +96,7 @@ func (ds *distributed) answered(token uint64, resp *kv.Response, err *kv.Error) 
 }
 
 func (ds *distributed) len() int {
-	return len(ds.participant.byID) + len(ds.resolver.records) + len(ds.coordinator.undecided)
+	return len(ds.participant.byID) + len(ds.resolver.records) + len(ds.coordinator.undecided) + len(ds.coordinator.validations)
 }
 
 func (ds *distributed) blocks(id kv.TxID) bool {

@@ -25,7 +25,12 @@ type distributedCommit struct {
 }
 
 // distributedOf returns the coordinator's state for c, which must span several partitions.
-func distributedOf(c *commit) *distributedCommit { return c.coordination.(*distributedCommit) }
+func distributedOf(c *commit) *distributedCommit {
+	if v, ok := c.coordination.(*validation); ok {
+		return v.distributedCommit
+	}
+	return c.coordination.(*distributedCommit)
+}
 
 // extent returns the smallest span that covers all reads and writes of a part.
 func extent(p *kv.Part) (s kv.Span) {

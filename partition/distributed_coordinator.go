@@ -18,6 +18,9 @@ type coordinator struct {
 	// undecided holds the commit timestamps of transactions that this or an earlier leader has
 	// staged and that are not decided yet. No result depends on its iteration order.
 	undecided map[kv.TxID]kv.Timestamp
+
+	validations []*validation // those that have ended stay until the next tick
+	lockUntil   kv.Instant    // no validation begins before this time
 }
 
 func (co *coordinator) begin(c *commit) *distributedCommit {

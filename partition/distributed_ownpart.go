@@ -39,6 +39,9 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 		o.staging, c.coordination = nil, o
 		o.begin()
 	}
+	if v, ok := c.coordination.(*validation); ok {
+		v.useLocks()
+	}
 	if len(q.Parts) == 0 {
 		c.results = &results{unfolded: true}
 	}

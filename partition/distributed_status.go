@@ -93,7 +93,8 @@ func statusOf(role, state string, a *kv.Attempt, since time.Duration) kv.Transac
 }
 
 var coordinatorStates = [...]string{
-	phasePreparing: "preparing", phaseDrawing: "drawing", phaseQueued: "proposed", phaseProposed: "proposed", phaseCommitted: "committed", phaseOver: "over",
+	phasePreparing: "preparing", phaseDrawing: "drawing", phaseValidating: "preparing",
+	phaseQueued: "proposed", phaseProposed: "proposed", phaseCommitted: "committed", phaseOver: "over",
 }
 
 func (c *commit) status() kv.TransactionStatus {

@@ -8,10 +8,10 @@ import (
 )
 
 // timePart records the timing that a participant reported when it acknowledged or rejected the
-// Prepare. Late responses are ignored.
+// Prepare or the validation. Late responses are ignored.
 func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Error) {
 	t := c.timer
-	if t == nil || c.phase != phasePreparing || err != nil && retryable(err) {
+	if t == nil || c.phase != phasePreparing && c.phase != phaseValidating || err != nil && retryable(err) {
 		return
 	}
 	p := partTiming(t, c, i)

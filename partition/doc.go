@@ -72,6 +72,9 @@
 //	  logs {decide}: record COMMITTED or deleted
 //	resolver: as above
 //
+// A transaction that writes only its anchor needs neither protocol. The other partitions confirm its reads
+// at c, and log nothing (validation).
+//
 // A new leader first loads the locks and records from its disk (recoverer). A read that encounters
 // locks queries their anchors for the outcome (lockedReads). Additions to one key share a counter, and
 // folds turns them into versions (rules F10 to F16).
@@ -80,8 +83,8 @@
 //
 //   - A transaction ID commits at most once, and only in the term that it specifies (A1, A2). An ID
 //     is marked as aborted before the abort is reported.
-//   - A commit requests its timestamp after validation, while it holds all its latches (B2). The
-//     versions of a key are proposed in ascending timestamp order (B4).
+//   - A commit requests its timestamp after validation, while it holds all its latches (B2, K3).
+//     The versions of a key are proposed in ascending timestamp order (B4).
 //   - A proposed write does not block other writers, which treat it as a version (C5b). Reads wait
 //     until it is applied.
 //   - The node sends any response that reveals the state of a key under the leader lease. This

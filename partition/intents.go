@@ -180,9 +180,12 @@ func (in *intents) pendingWriter(key kv.Key) (id kv.TxID) {
 // conflict returns the error for a key that was written after the transaction read it. by is the
 // writer's ID, or zero if it is unknown.
 func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
-	id := x.owner.transaction()
-	e := limits.KeyError(kv.Conflict, key, "modified after %v, when commit %v read it; read it again and commit with a new ID", x.req.Start, id)
-	e.Partition, e.ID = in.id, by
+	return modified(in.id, key, x.req.Start, x.owner.transaction(), by)
+}
+
+func modified(p kv.PartitionID, key kv.Key, start kv.Timestamp, id, by kv.TxID) *kv.Error {
+	e := limits.KeyError(kv.Conflict, key, "modified after %v, when commit %v read it; read it again and commit with a new ID", start, id)
+	e.Partition, e.ID = p, by
 	return e
 }
 

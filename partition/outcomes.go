@@ -72,7 +72,7 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 		o.answerCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
 		o.commits.await(c, t, t.ID) // already proposed, so it can no longer be aborted; wait for it
-	case c.phase >= phaseQueued, c.phase == phaseDrawing && nonAborting:
+	case c.phase >= phaseQueued, c.phase >= phaseDrawing && nonAborting:
 		o.requests.Add(t, t.ID, c)
 		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
 	case nonAborting:

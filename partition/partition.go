@@ -182,7 +182,8 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	}
 }
 
-// stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any claim.
+// stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any claim
+// that is not extended.
 const stalledAfter = kv.ClaimTimeoutMax + 200*time.Millisecond
 
 // Tick evicts old transaction IDs from duplicate detection (rule I6), handles timeouts and retries,

@@ -39,6 +39,12 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 	}
 	r := &read{in: rs, keys: q.Keys, at: q.Timestamp, task: view.Task{Read: q, Timer: rs.newTimer(req.Trace)}}
 	switch {
+	case q.Validates():
+		rs.claims.release(q.Claim) // their waiters will commit above the validated timestamp
+		rs.askUnchanged(r, id, q.Unchanged)
+	case q.Protect != nil && q.Protect.Extend:
+		rs.claims.extend(q.Claim, q.Protect.For)
+		rs.sink.Reply(id, &kv.Response{Found: make([]bool, len(q.Keys)), Term: rs.term}, nil)
 	case !q.Claim.IsZero():
 		rs.claims.add(r, id)
 	case q.Unchanged != 0:

@@ -101,7 +101,7 @@ func (l *leader) mustPark(q *kv.Request) bool {
 	case q.Commit != nil:
 		return l.seen.Look(q.Commit.ID).Status == txn.Unknown
 	}
-	return q.Read != nil && !q.Read.Claim.IsZero()
+	return q.Read != nil && !q.Read.Claim.IsZero() && !q.Read.Validates()
 }
 
 // refuses reports whether a new Prepare must be rejected because of the split. Making it wait could

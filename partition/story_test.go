@@ -34,6 +34,7 @@ import (
 //	answered #N [ok | never | committed=TS | aborted | undecided | KIND]   the answer to a call
 //	deliver #N r=R                   a call to this partition arrives as request R
 //	protect r=R K claim=AGE          a read of K that claims its lines, as for commit, for a second
+//	extend r=R K claim=AGE           the claims of that age last for another second
 //	leads P...                       which other partitions this node leads
 //	close TS                         the node closes a timestamp that it has drawn
 //	follow r=R get K... | scan A B [keys=N] at=TS [applied=N] [replica=N]   a read at a replica that does not lead
@@ -44,6 +45,7 @@ import (
 //	snapshot                         the oldest read is executed; finish delivers it
 //	read                             both
 //	tick [now=SECONDS]               gc TS | horizon TS | digest N
+//	time SECONDS                     the clock advances without a tick
 //	collect                          what G allows is collected
 //	drain K | shut | reopen          the steps of a split at K; reopen gives it up
 //	seal [generation=1]              the core orders the seal
@@ -76,6 +78,9 @@ func newStory(t testing.TB, path string) *story {
 	s.heard = 5
 	if strings.HasPrefix(filepath.Base(path), "additions") {
 		s.version = kv.VersionAdditions
+	}
+	if strings.HasPrefix(filepath.Base(path), "unlocked") {
+		s.version = kv.VersionValidation
 	}
 	return s
 }
@@ -173,6 +178,11 @@ func (s *story) run(d *datadriven.TestData) {
 
 func (s *story) runLog(d *datadriven.TestData) {
 	switch d.Cmd {
+	case "extend":
+		p := &kv.Protection{For: time.Hour, Extend: true}
+		s.p.Request(s.request(d), &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key(s.words(d)[0])}, Claim: s.age(d, "claim"), Protect: p}})
+	case "time":
+		s.now = kv.Instant(s.atoi(d.CmdArgs[0].Key)) * kv.Instant(time.Second)
 	case "take":
 		if data := s.take(s.number(d, "max", 1<<20)); data != nil {
 			s.say("entry %s", describeEntry(data))

@@ -1,6 +1,7 @@
 package partition
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/kv"
@@ -14,6 +15,7 @@ type timestamps struct {
 	first     uint64 // token of the first request in queue
 	queue     txn.FIFO[draw]
 	closing   closing
+	withheld  []kv.Timestamp // of the commits that are validating, in ascending order
 	// answered is true once a timestamp request of this term has completed. The node's observed
 	// timestamp is then above all timestamps allocated before the term.
 	answered bool
@@ -56,9 +58,24 @@ func (s *timestamps) take(token uint64) timestampWaiter {
 	return asker
 }
 
-// below reports whether an in-flight request could still receive a timestamp at or below ts.
+// withhold keeps the closed timestamp and the GC threshold below ts, until release (rule K6).
+func (s *timestamps) withhold(ts kv.Timestamp) {
+	i, _ := slices.BinarySearch(s.withheld, ts)
+	s.withheld = slices.Insert(s.withheld, i, ts)
+}
+
+func (s *timestamps) release(ts kv.Timestamp) {
+	i := slices.Index(s.withheld, ts)
+	s.withheld = slices.Delete(s.withheld, i, i+1)
+}
+
+func (s *timestamps) withholds(ts kv.Timestamp) bool {
+	return len(s.withheld) > 0 && s.withheld[0] <= ts
+}
+
+// below reports whether a commit that is not queued yet could have a timestamp at or below ts.
 func (s *timestamps) below(ts kv.Timestamp) bool {
-	return s.queue.Len() > 0 && s.queue.At(0).heard < ts
+	return s.queue.Len() > 0 && s.queue.At(0).heard < ts || s.withholds(ts)
 }
 
 // closing tracks the advances of a term's closed timestamp, newest. Every write that commits at or
@@ -104,6 +121,9 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 func (s *timestamps) closed() {
 	c := &s.closing
 	if c.next == 0 || s.first < c.pending || c.inMemoryLocks > 0 && s.partition.sink.Now() < c.until {
+		return
+	}
+	if s.withholds(c.next) {
 		return
 	}
 	t := c.next

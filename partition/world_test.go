@@ -357,6 +357,8 @@ func describeCall(q *kv.Request) string {
 			s += " write " + string(q.Prepare.Writes[i].Key)
 		}
 		return s
+	case q.Read != nil:
+		return fmt.Sprintf("is %s unchanged from %s to %s", string(q.Read.Keys[0]), stamp(q.Read.Unchanged), stamp(q.Read.Timestamp))
 	case q.Stage != nil && q.Stage.Recover:
 		return fmt.Sprintf("is id %d staged at %s in term %d", q.Stage.ID[15], stamp(q.Stage.Commit), q.Stage.Term)
 	case q.Stage != nil:

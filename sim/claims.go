@@ -73,12 +73,24 @@ func (c *client) protect(x change, lasts time.Duration, then func(kv.Timestamp))
 			key = p.Spans[0].Start
 		}
 		c.claim(key, &kv.Protection{Reads: p.Reads, Spans: p.Spans, Writes: p.Writes, For: lasts}, x.age, func(at kv.Timestamp) {
+			c.extend(key, x.age, lasts-kv.ClaimTimeoutMax)
 			newest = max(newest, at)
 			if left--; left == 0 {
 				then(newest)
 			}
 		})
 	}
+}
+
+// extend keeps extending the claims in the partition of key for the given time, even after their commit.
+func (c *client) extend(key kv.Key, age kv.Age, left time.Duration) {
+	const every = kv.ClaimTimeoutMax / 4
+	if left <= 0 || c.w.phase.stopped {
+		return
+	}
+	c.w.after(ns(every), func() {
+		c.claim(key, &kv.Protection{For: kv.ClaimTimeoutMax, Extend: true}, age, func(kv.Timestamp) { c.extend(key, age, left-every) })
+	})
 }
 
 // claims returns the reads of a change. Those that it also writes are listed as writes.

@@ -37,6 +37,7 @@ func Mutants() []MutantCase {
 	all = append(all, usersMutants()...)
 	all = append(all, additionMutants()...)
 	all = append(all, progressMutants()...)
+	all = append(all, validationMutants()...)
 	all = append(all, gapMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)
 }

@@ -19,6 +19,9 @@ func progressScenarios() []*Scenario {
 	scans := contended("live-scans", "a slow transaction that scans keys under constant writes", 4*time.Duration(slowWork), Share{"slow-scan", 1}, Share{"hot", 2}, Share{"insert", 2}, Share{"claimer", 1})
 	scans.Load.Think, scans.Duration = 10*ms, 4*time.Second
 
+	long := contended("live-long", "a transaction that must extend its claims to finish", 4*time.Duration(longWork), Share{"long-scan", 1}, Share{"hot", 2}, Share{"insert", 2})
+	long.Load.Think, long.Duration = 50*ms, 6*time.Second
+
 	claims := contended("live-claims", "read-modify-writes that claim hot keys in any order", time.Second, Share{"claimer", 16})
 	claims.Duration = 2 * time.Second
 
@@ -26,7 +29,7 @@ func progressScenarios() []*Scenario {
 	ties.Duration = 2 * time.Second
 
 	return []*Scenario{
-		turns, additions, scans, claims, ties,
+		turns, additions, scans, long, claims, ties,
 		contended("live-wide", "a commit that overwrites all hot keys while others keep adding to them", 100*time.Millisecond, Share{"hot", 23}, Share{"wide", 1}),
 	}
 }
@@ -157,18 +160,23 @@ func insertBesideHotKeys(c *client, then func()) {
 	c.commit(change{writes: c.w.puts([]kv.Key{key})}, func(*check.Op) { then() })
 }
 
-// slowWork is the time between the reads and the commit of slowScan. It outlasts an ordinary claim.
-const slowWork = 400 * ms
+// These are times between the reads and the commit of slowScan.
+const (
+	slowWork = 400 * ms  // outlasts an ordinary claim
+	longWork = 1500 * ms // outlasts a claim that is not extended
+)
 
-// slowScan scans the hot keys of all partitions, and writes another key much later. It must commit at
-// the first attempt that protects its reads.
-func slowScan(c *client, then func()) {
-	w := c.w
-	p := plan{work: slowWork, attempts: protectedAttempt, decide: func(a *attempt) { a.put(w.key(c.somePartition(), "rep", 0), w.value()) }}
-	for i := range w.cfg.Partitions {
-		p.spans = append(p.spans, w.span(i, "hot"))
+// slowScan returns a workload that scans the hot keys of all partitions, and writes another key much later.
+// It must commit at the first attempt that protects its reads.
+func slowScan(work ns) func(*client, func()) {
+	return func(c *client, then func()) {
+		w := c.w
+		p := plan{work: work, attempts: protectedAttempt, decide: func(a *attempt) { a.put(w.key(c.somePartition(), "rep", 0), w.value()) }}
+		for i := range w.cfg.Partitions {
+			p.spans = append(p.spans, w.span(i, "hot"))
+		}
+		c.persist(p, then)
 	}
-	c.persist(p, then)
 }
 
 func progressMutants() []MutantCase {
@@ -178,6 +186,7 @@ func progressMutants() []MutantCase {
 		{Mutant: invariant.TieUnbroken, Scenarios: []string{"live-ties"}, Seeds: 3},
 		{Mutant: invariant.TieQueuedByArrival, Scenarios: []string{"live-ties"}, Seeds: 20},
 		{Mutant: invariant.SpansUnclaimed, Scenarios: []string{"live-scans"}, Seeds: 3},
+		{Mutant: invariant.ClaimNotExtended, Scenarios: []string{"live-long"}, Seeds: 3},
 		{Mutant: invariant.AdditionsExclude, Scenarios: []string{"live-additions"}, Seeds: 3},
 	}
 }

@@ -225,6 +225,15 @@ func (q *quiet) update(keys []kv.Key) {
 	q.call(session.Op{Key: c.Writes[0].Key, Split: true, Request: kv.Request{Commit: c}})
 }
 
+// consult reads keys, and writes the first.
+func (q *quiet) consult(keys []kv.Key) {
+	c := &kv.Commit{Age: q.age(), Start: q.firstRead(keys), Writes: q.w.puts(keys[:1])}
+	for _, k := range keys {
+		c.Reads = append(c.Reads, kv.ReadMark{Key: k})
+	}
+	q.call(session.Op{Key: keys[0], Split: true, Request: kv.Request{Commit: c}})
+}
+
 // revise sends a request to the revisioned keyspace.
 func (q *quiet) revise(r *kv.Revised) *kv.RevisedAnswer {
 	return q.call(session.Op{Key: q.w.spaces.revised[0].FullKey(nil), Request: kv.Request{Revised: r}})[0].Revised

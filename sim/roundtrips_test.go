@@ -46,6 +46,7 @@ var counted = []request{
 	{"transaction over 2 partitions", 0, 2, (*quiet).update},
 	{"transaction over 2 partitions, `--commit two-phase`", partition.TwoPhase, 2, (*quiet).update},
 	{"transaction over 2 partitions, `--commit parallel`", partition.Parallel, 2, (*quiet).update},
+	{"transaction that reads 2 partitions and writes 1", 0, 2, (*quiet).consult},
 	{"range of a revisioned keyspace", 0, 1, func(q *quiet, _ []kv.Key) { q.revise(&kv.Revised{Range: &kv.Range{Keys: q.w.spaces.revised[0].all()}}) }},
 	{"transaction of a revisioned keyspace", 0, 1, (*quiet).guarded},
 	{"renewal of a lease", 0, 1, (*quiet).renew},

@@ -163,6 +163,7 @@ func scenarios() []*Scenario {
 	all = append(all, timeScenarios()...)
 	all = append(all, additionScenarios()...)
 	all = append(all, progressScenarios()...)
+	all = append(all, validationScenarios()...)
 	all = append(all, usersScenario())
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
 }

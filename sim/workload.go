@@ -80,7 +80,10 @@ var workloads = map[string]workload{
 	"claimer":   claimHotKeys,
 	"tied":      commitTied,
 	"insert":    insertBesideHotKeys,
-	"slow-scan": slowScan,
+	"slow-scan": slowScan(slowWork),
+	"long-scan": slowScan(longWork),
+
+	"consult": consult,
 
 	"objects": objects,
 	"revise":  revise,

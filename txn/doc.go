@@ -13,11 +13,15 @@
 //	one partition      several partitions         additions                   claim
 //	Asked, Propose     Lock until the outcome;    Lock together with other    Lock until its commit,
 //	at c               HandOn at c                additions; folded in the    an older request or a
-//	     └─────────┬─────────┘                    order of c                  timeout
+//	     │             A partition that is only   order of c                  timeout, which its
+//	     │             read takes no guard, but                               client may extend
+//	     │             an Await at c
+//	     └─────────┬─────────┘
 //	     pending version, on which the next writer builds, until Applied
 //
 // A guard waits only for older guards and for holders that it wounds, so there is no deadlock, and the
-// oldest transaction always proceeds.
+// oldest transaction always proceeds. An Await at c waits only for lower timestamps. It replaces the
+// shared locks of a transaction that writes a single partition (rules K3 to K7).
 //
 // The main types, with the rules of docs/design/transactions.md that they implement:
 //

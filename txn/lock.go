@@ -112,7 +112,8 @@ func (t *Table) Unlock(g *Guard) {
 }
 
 // Withdraw is like Unlock for a proposed guard whose transaction was aborted by a log entry (rule
-// P8). Reads that wait for the guard move to the preceding in-flight writes.
+// P8), or never reached the log (rule K7). Reads that wait for the guard move to the preceding
+// in-flight writes.
 func (t *Table) Withdraw(g *Guard) {
 	invariant.Check(g.locks != nil && g.state == pending, "Withdraw requires a proposed guard that holds locks")
 	g.state = idle

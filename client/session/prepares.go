@@ -51,6 +51,9 @@ func (x Participant) Prepare(a Action) (Action, bool) {
 	if bytesOf(p) > earlyPrepareBytesMax {
 		return Action{}, false
 	}
+	if len(p.Writes)+len(p.Spans) == 0 { // nodes decline it, because the part may need no locks (rule K3)
+		return Action{}, false
+	}
 	attempt := kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: q.Age, Partition: a.Request.Partition, Anchor: q.Writes[0].Key}
 	return Action{Kind: Send, Node: x.Node, Request: &kv.Request{
 		Partition: p.Partition, Generation: p.Generation, Trace: a.Request.Trace,

@@ -283,7 +283,7 @@ func (l Limits) checkProtection(p *kv.Protection) *kv.Error {
 
 // checkUnchanged validates a query for how long keys have remained unchanged (rule D12).
 func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
-	if q.Follower || q.NotBefore != 0 || !q.Claim.IsZero() {
+	if q.Follower || q.NotBefore != 0 || q.Validates() && (q.Timestamp == 0 || q.Protect != nil) {
 		return kv.Errorf(kv.Invalid, "only the leader can check whether keys are unchanged; remove the staleness bound, the claim (the declared intent to write the keys) and the follower option")
 	}
 	if q.Timestamp != 0 && q.Timestamp < q.Unchanged {

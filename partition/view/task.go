@@ -154,6 +154,8 @@ func (t *Task) Execute(r *mvcc.Reader) *Result {
 		return t.Ahead.execute()
 	case t.Follow != nil:
 		return t.executeFollower(r)
+	case t.Read.Validates():
+		return t.executeValidation(r)
 	case t.Read != nil && t.Read.Unchanged != 0:
 		return t.executeUnchanged(r)
 	case t.Read != nil:
@@ -192,6 +194,8 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 		return t.Known, true
 	case t.Read != nil && t.Read.Unchanged == 0 && len(t.Read.Keys) <= AtHandKeysMax:
 		res = t.executeRead(v, nil)
+	case t.Read.Validates() && len(t.Read.Keys) <= AtHandKeysMax:
+		res = t.executeValidation(v)
 	case e != nil && len(e.Spans) == 0 && len(e.Keys)+len(e.Newest) <= AtHandKeysMax:
 		res = e.execute(v, nil)
 	default:

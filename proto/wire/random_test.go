@@ -65,7 +65,7 @@ func randomRequest(rng *rand.Rand) *kv.Request {
 			if q.Read.Claim = kv.Age(randomID(rng)); rng.IntN(2) == 0 {
 				q.Read.Protect = &kv.Protection{
 					Reads: []kv.ReadMark{{Key: kv.Key("r")}}, Spans: []kv.Span{{Start: kv.Key("a"), End: kv.Key("b")}},
-					Writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key("w")}}, For: kv.ClaimTimeout << rng.IntN(4),
+					Writes: []kv.Write{{Kind: kv.WriteDelete, Key: kv.Key("w")}}, For: kv.ClaimTimeout << rng.IntN(4), Extend: rng.IntN(2) == 0,
 				}
 			}
 		}

@@ -57,7 +57,8 @@ const (
 	readNewest    = 8
 	readUnchanged = 16 // the Read.Unchanged timestamp follows
 	readProtect   = 32 // Read.Protect follows the age; unknown before release 0.4.0
-	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged | readProtect
+	readExtend    = 64 // Protection.Extend is set; unknown before release 0.5.0
+	readFlagsAll  = readStamped | readFollower | readClaim | readNewest | readUnchanged | readProtect | readExtend
 )
 
 // Op is a decoded request with inline storage for its operation, so that a single-key read or write
@@ -125,7 +126,8 @@ func appendRead(b []byte, q *kv.Read) []byte {
 	switch {
 	case q.Stale != kv.Stale{} || !q.Claim.IsZero() || q.Newest || q.Unchanged != 0:
 		b = append(b, partReadStale, flag(q.Stamped, readStamped)|flag(q.Follower, readFollower)|flag(!q.Claim.IsZero(), readClaim)|
-			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect))
+			flag(q.Newest, readNewest)|flag(q.Unchanged != 0, readUnchanged)|flag(q.Protect != nil, readProtect)|
+			flag(q.Protect != nil && q.Protect.Extend, readExtend))
 		b = appendTimestamp(b, q.NotBefore)
 		if !q.Claim.IsZero() {
 			b = append(b, q.Claim[:]...)
@@ -287,7 +289,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 		op.decodeRead(r)
 	case partReadStale:
 		flags := r.Byte()
-		if flags&^readFlagsAll != 0 {
+		if flags&^readFlagsAll != 0 || flags&(readProtect|readExtend) == readExtend {
 			r.fail()
 		}
 		op.read.Stamped, op.read.Follower, op.read.Newest = flags&readStamped != 0, flags&readFollower != 0, flags&readNewest != 0
@@ -298,7 +300,7 @@ func (op *Op) decode(r *reader, parts uint8) *kv.Error {
 			}
 		}
 		if flags&readProtect != 0 {
-			op.decodeProtection(r)
+			op.decodeProtection(r, flags&readExtend != 0)
 		}
 		if flags&readUnchanged != 0 {
 			if op.read.Unchanged = r.timestamp(); op.read.Unchanged == 0 {
@@ -349,8 +351,8 @@ func (op *Op) decodeRead(r *reader) {
 	op.Request.Read = &op.read
 }
 
-func (op *Op) decodeProtection(r *reader) {
-	p := &kv.Protection{For: time.Duration(r.varint())}
+func (op *Op) decodeProtection(r *reader, extend bool) {
+	p := &kv.Protection{For: time.Duration(r.varint()), Extend: extend}
 	p.Reads, p.Spans, p.Writes = decodeBody(r, nil)
 	if op.read.Protect = p; op.read.Claim.IsZero() {
 		r.fail()

@@ -1,0 +1,36 @@
+package view
+
+import (
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/limits"
+)
+
+// executeValidation checks that no key has changed between a transaction's reads and its commit timestamp,
+// which is the task's (rule K4).
+func (t *Task) executeValidation(view versions) *Result {
+	start := t.Read.Unchanged
+	if err := t.checkRetained(view, start); err != nil {
+		return &Result{Err: err}
+	}
+	for _, c := range t.Candidates {
+		if c.Timestamp > start {
+			return t.changed(c.Key, c.ID)
+		}
+	}
+	for _, k := range t.Read.Keys {
+		v, ok, err := view.Get(k, t.At)
+		if err != nil {
+			return Failed(err)
+		}
+		if ok && v.Timestamp > start {
+			return t.changed(k, v.ID)
+		}
+	}
+	return &Result{Response: &kv.Response{Timestamp: t.At, Term: t.Term, Heard: t.Heard}}
+}
+
+func (t *Task) changed(key kv.Key, by kv.TxID) *Result {
+	e := limits.KeyError(kv.Conflict, key, "modified after %v; read it again", t.Read.Unchanged)
+	e.Partition, e.ID = t.Partition, by
+	return &Result{Err: e}
+}
