@@ -79,6 +79,9 @@ func (s *Server) callerOfBatch(e streamOrigin, batch []byte) (access.Caller, *kv
 // permit authorizes a request. The response must then be passed through Rights.Review.
 func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *kv.Error) {
 	p := access.Permit{Rights: rights, Request: q}
+	if q.Prepare != nil && rights.Request(q, 0) == nil && !locksEarly(rights, q.Prepare) {
+		return p, kv.Errorf(kv.Unavailable, "the Prepare was declined, because its reads are locked only at the coordinator's request; the commit proceeds without it")
+	}
 	if rights.Node() || rights.All() && !q.UsesWriteID() {
 		return p, nil
 	}
@@ -98,6 +101,17 @@ func (s *Server) permit(rights *access.Rights, q *kv.Request) (access.Permit, *k
 		return p, kv.Errorf(kv.Unavailable, "the Prepare was rejected: this node cannot confirm that partition %d holds the anchor key (the first key written) and has reached term %d", q.Prepare.Partition, q.Prepare.Term)
 	}
 	return p, nil
+}
+
+// locksEarly reports whether a client's Prepare may lock its reads before the coordinator asks (rule H10).
+// No commit need follow, so it takes the same grants as a claim. A part that only reads keys may be validated
+// without locks, and nothing would then release them.
+func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
+	if len(q.Reads) > 0 && len(q.Writes)+len(q.Spans) == 0 {
+		return false
+	}
+	claim := &kv.Read{Protect: &kv.Protection{Reads: q.Reads, Spans: q.Spans}}
+	return rights.Request(&kv.Request{Read: claim}, 0) == nil
 }
 
 // permitted is an authorized gRPC call other than Stream.

@@ -112,3 +112,26 @@ func TestPrepareAheadNeedsAnAnchorThatCanAnswer(t *testing.T) {
 		}
 	})
 }
+
+// Without a commit, a user can lock only what it may write.
+func TestEarlyPrepareLocksOnlyWritableKeys(t *testing.T) {
+	shop, guard := kv.Keyspace{ID: 1, Name: "shop", Scheme: kv.SchemeRange}, access.NewGuard(false)
+	grants := []kv.Grant{{Verb: kv.VerbRead, Keyspace: shop.ID}, {Verb: kv.VerbWrite, Keyspace: shop.ID, Prefix: []byte("own")}}
+	guard.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{shop}, Users: []kv.User{{Name: "app", Grants: grants}}})
+	rights := guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "").Rights()
+	own, other := shop.FullKey([]byte("own")), shop.FullKey([]byte("other"))
+	writes := []kv.Write{{Kind: kv.WritePut, Key: own}}
+	if !locksEarly(rights, &kv.Prepare{Reads: []kv.ReadMark{{Key: own}}, Writes: writes}) {
+		t.Error("a Prepare of the user's own key is declined")
+	}
+	for _, q := range []kv.Prepare{
+		{Reads: []kv.ReadMark{{Key: other}}, Writes: writes},
+		{Spans: []kv.Span{{Start: other, End: other.Next()}}},
+		{Reads: []kv.ReadMark{{Key: own}}},
+	} {
+		q.Ahead, q.Anchor = true, own
+		if _, err := (&Server{guard: guard}).permit(rights, &kv.Request{Prepare: &q}); err == nil || err.Kind != kv.Unavailable {
+			t.Errorf("%+v: %v", q, err)
+		}
+	}
+}
