@@ -24,6 +24,9 @@ type claims struct {
 	keys []kv.Key
 	all  *kv.Protection // if set, keys are claimed only if this is rejected
 	hot  *hot
+	// lasts is the time from WithProtection. stop, which the view's mu guards, ends the extensions of all.
+	lasts time.Duration
+	stop  context.CancelFunc
 	// found holds the values read while claiming, by full key. They are valid only if the view's
 	// timestamp equals at.
 	found     map[string]seen
@@ -46,7 +49,7 @@ func (v *view) claim(ctx context.Context, at Timestamp, asked []kv.Key) Timestam
 	c.found = nil // discard the results of an earlier read that failed
 	began := time.Now()
 	if c.all != nil {
-		at, err := router.Protect(ctx, v.router, c.all, c.age, v.meter)
+		at, err := v.protect(ctx)
 		if c.protected = err == nil; c.protected {
 			v.noteClaimed(nil, began)
 			return at

@@ -39,7 +39,7 @@ func (delegate) Losses(tx *Tx) (age kv.Age, lost int) { return tx.run.age, tx.ru
 // ClaimReads claims the reads of an attempt that has lost a conflict, for a next attempt that reads
 // elsewhere. It reports whether the losses call for claims and all of them were made.
 func (d delegate) ClaimReads(ctx context.Context, tx *Tx, readAt Timestamp) bool {
-	if keys, all := tx.run.losses.next(&d.hot); keys == nil && all == nil {
+	if keys, all := tx.run.losses.next(&d.hot, 0); keys == nil && all == nil {
 		return false
 	}
 	// The caller has worked since readAt. Either clock may lag behind the oracle, and a claim that is

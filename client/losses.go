@@ -13,16 +13,18 @@ import (
 //
 //	none      the hot keys among those of the first read
 //	one       the keys that the attempt read and wrote, if one of them is hot
-//	more      all that the attempt read
+//	more      all that the attempt read, as after any loss under WithProtection
 type losses struct {
-	count int
-	key   kv.Key        // of the last conflict
-	reads kv.Protection // of the attempt that lost it
+	count  int
+	key    kv.Key        // of the last conflict
+	reads  kv.Protection // of the attempt that lost it
+	worked time.Duration // by that attempt
 }
 
 // note records that a commit, whose attempt had worked for the given time, has lost a conflict.
 func (l *losses) note(plan *kv.Commit, key kv.Key, worked time.Duration) {
 	l.count++
+	l.worked = worked
 	l.key, l.reads = slices.Clone(key), protectionOf(plan)
 	// A further loss may mean that the claims were too short.
 	l.reads.For = min(max(2*worked, kv.ClaimTimeout)<<min(max(l.count-3, 0), 4), kv.ClaimTimeoutMax)
@@ -30,7 +32,7 @@ func (l *losses) note(plan *kv.Commit, key kv.Key, worked time.Duration) {
 
 // next returns the keys that the next attempt can claim while it reads them. If that would not be
 // enough, it also returns what to claim instead, with requests of its own.
-func (l *losses) next(h *hot) (keys []kv.Key, all *kv.Protection) {
+func (l *losses) next(h *hot, protection time.Duration) (keys []kv.Key, all *kv.Protection) {
 	p := l.reads
 	if len(p.Writes) <= claimKeysMax {
 		for i := range p.Writes {
@@ -38,6 +40,8 @@ func (l *losses) next(h *hot) (keys []kv.Key, all *kv.Protection) {
 		}
 	}
 	switch {
+	case protection > 0:
+		p.For = min(protection, kv.ClaimTimeoutMax)
 	case l.count < 2 && len(h.among(keys)) == 0:
 		return nil, nil
 	case l.count < 2, len(keys) == len(p.Reads)+len(p.Spans)+len(p.Writes) && (p.For == kv.ClaimTimeout || keys == nil):

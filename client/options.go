@@ -246,6 +246,8 @@ type txSettings struct {
 	tag         string
 	priority    Priority
 	trace       *Trace
+	protection  time.Duration
+	bad         *kv.Error // of an invalid option
 }
 
 // WithMaxAttempts makes Update give up with a *ConflictError after n attempts. The default, 0,

@@ -35,6 +35,8 @@ type attempt struct {
 	view   *view
 	run    *run
 	within context.Context // passed to the hooks as CallInfo.Within
+	// previous is the error of the attempt before this one in Update.
+	previous error
 
 	mu     sync.Mutex
 	id     TxID
@@ -71,9 +73,9 @@ func newAttempt(c *Client, r *run, id TxID, number int) *Tx {
 	a := &attempt{
 		client: c, run: r, within: r.hooked, view: newView(c, r.meter, 0), id: id, number: number, spaces: map[string]*space{},
 	}
-	a.view.claims = claims{age: r.age, hot: &c.hot, working: time.Now()}
+	a.view.claims = claims{age: r.age, hot: &c.hot, lasts: r.settings.protection, working: time.Now()}
 	if r.losses.count > 0 {
-		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot)
+		a.view.claims.keys, a.view.claims.all = r.losses.next(&c.hot, r.settings.protection)
 		a.unreleased = a.view.claims.all
 	}
 	a.view.opened = router.Keyspaces(c.router)
@@ -416,5 +418,5 @@ func (t *Tx) failed(err *kv.Error) error {
 		}
 		t.mu.Unlock()
 	}
-	return typed(err)
+	return typed(t.explain(err))
 }

@@ -249,7 +249,7 @@ func (a *attempt) commitError(err *kv.Error) error {
 		}
 		return e
 	case kv.Conflict, kv.Aborted:
-		return &ConflictError{Key: slices.Clone(err.Key), Reason: reason(err), Holder: err.ID, Attempts: a.number, cause: err}
+		return &ConflictError{Key: slices.Clone(err.Key), Reason: reason(err) + a.run.advice(), Holder: err.ID, Attempts: a.number, cause: err}
 	}
 	return typed(err)
 }

@@ -29,10 +29,15 @@ const (
 func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx) error, opts ...TxOption) (Commit, error) {
 	c = c.bind(ctx)
 	r, id := newRun(c, opts, true)
+	if r.settings.bad != nil {
+		return Commit{}, typed(r.settings.bad)
+	}
 	ctx = r.start(ctx, id)
+	var previous error
 	for {
 		r.attempts++
 		tx := newAttempt(c, r, id, r.attempts)
+		tx.previous = previous
 		done, why, err := r.try(ctx, tx, fn)
 		if why == nil {
 			return r.end(ctx, tx.attempt, done, err)
@@ -43,7 +48,7 @@ func (c *Client) Update(ctx context.Context, fn func(ctx context.Context, tx *Tx
 		if gone := r.pause(ctx, tx, err); gone != nil {
 			return r.end(ctx, tx.attempt, done, fmt.Errorf("%w: attempt %d of the transaction had failed with: %w", gone, r.attempts, err))
 		}
-		id = c.router.NewID()
+		id, previous = c.router.NewID(), err
 	}
 }
 
@@ -72,6 +77,9 @@ func (c *Client) Begin(ctx context.Context, opts ...TxOption) (*Tx, error) {
 		return nil, typed(c.errClosed())
 	}
 	r, id := newRun(c, opts, false)
+	if r.settings.bad != nil {
+		return nil, typed(r.settings.bad)
+	}
 	r.hooked = r.start(ctx, id)
 	r.attempts = 1
 	return newAttempt(c, r, id, 1), nil
@@ -165,7 +173,7 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 	if why == nil {
 		return done, nil, nil
 	}
-	err = tx.commitError(why)
+	err = tx.commitError(tx.explain(why))
 	switch why.Kind {
 	case kv.Conflict, kv.Aborted, kv.TooOld:
 		return done, why, err
@@ -174,6 +182,16 @@ func (r *run) try(whole context.Context, tx *Tx, fn func(context.Context, *Tx) e
 		why = nil
 	}
 	return done, why, err
+}
+
+// explain adds the previous attempt's failure to a timeout, which that failure has helped to cause.
+func (a *attempt) explain(err *kv.Error) *kv.Error {
+	if a.previous == nil || err.Kind != kv.Timeout && !err.Late {
+		return err
+	}
+	e := *err
+	e.Message += "; the previous attempt of the transaction had failed with: " + a.previous.Error()
+	return &e
 }
 
 // keyspaceRecreated reports whether the attempt failed because a keyspace was dropped and created

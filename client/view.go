@@ -85,6 +85,7 @@ func (v *view) close() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.closed = true
+	v.claims.stopExtending()
 	v.overlap.open.Release()
 	v.hold.Release()
 	v.hold = nil

@@ -69,7 +69,8 @@ func (r *Router) ReleaseClaims(ctx context.Context, keys []kv.Key, age kv.Age, m
 }
 
 // Protect claims p for the transaction with the given age, in all its partitions at once, and returns
-// a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead.
+// a timestamp that was allocated afterwards. If p.For is 0, it releases the claims instead. With p.Extend, it
+// only extends them, and returns no timestamp.
 func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter *Meter) (at kv.Timestamp, failure *kv.Error) {
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()
@@ -91,7 +92,9 @@ func Protect(ctx context.Context, r *Router, p *kv.Protection, age kv.Age, meter
 		}
 		c.ReadOne(From{Claim: age}, true)
 		c.Meter, c.Read.Protect = meter, &kv.Protection{}
-		if p.For > 0 {
+		if p.Extend {
+			*c.Read.Protect = kv.Protection{For: p.For, Extend: true}
+		} else if p.For > 0 {
 			*c.Read.Protect = kv.Protection{Reads: part.Reads, Spans: part.Spans, Writes: part.Writes, For: p.For}
 		}
 		c.Start(ctx)

@@ -22,11 +22,13 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-var profiles = flag.String("profiles", "", "a directory in which BenchmarkCosts stores the nodes' CPU profiles")
+var (
+	profiles = flag.String("profiles", "", "a directory in which the benchmarks store the nodes' CPU profiles")
+	costTurn = flag.Duration("turn", 2*time.Second, "the length of a benchmark's turn")
+)
 
 const (
 	costRounds     = 3
-	costTurn       = 2 * time.Second
 	costWorkers    = 64
 	costKeys       = 10_000
 	costPartitions = 8
@@ -117,7 +119,7 @@ func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.
 	var workers, profilers sync.WaitGroup
 	for range costWorkers {
 		workers.Go(func() {
-			for ; time.Since(start) < costTurn; done.Add(1) {
+			for ; time.Since(start) < *costTurn; done.Add(1) {
 				if _, err := do(b.Context()); err != nil {
 					b.Error(err)
 					return
@@ -146,7 +148,7 @@ func measureCost(b *testing.B, c *cluster.Cluster, name string, do func(context.
 }
 
 // sumMetrics sums each metric over all nodes and labels.
-func sumMetrics(b *testing.B, c *cluster.Cluster) map[string]float64 {
+func sumMetrics(b testing.TB, c *cluster.Cluster) map[string]float64 {
 	sums := map[string]float64{}
 	for _, n := range c.Nodes {
 		for line := range strings.Lines(string(adminPage(b, n, "/metrics"))) {
@@ -160,7 +162,7 @@ func sumMetrics(b *testing.B, c *cluster.Cluster) map[string]float64 {
 	return sums
 }
 
-func adminPage(b *testing.B, n *cluster.Node, path string) []byte {
+func adminPage(b testing.TB, n *cluster.Node, path string) []byte {
 	r, err := http.Get("http://" + n.Admin + path)
 	if err != nil {
 		b.Error(err)
