@@ -67,7 +67,7 @@ func (m *machine) start() {
 	fresh := m.incarnation == 0
 	m.mendEngine()
 	m.incarnation++
-	p := &process{w: w, m: m, scripts: map[*script]func(){}}
+	p := &process{w: w, m: m}
 	p.requests = clientRequests{p: p, open: map[node.RequestID]func(answer){}}
 	p.log.places = map[kv.PartitionID]wal.Position{}
 	if every := m.w.cfg.Disk.LargeEvery; every > 0 {

@@ -47,8 +47,8 @@ type process struct {
 	threads   threads
 	requests  clientRequests
 	snapshots snapshots
-	flow      replication.Flow   // the node's flow control limits
-	scripts   map[*script]func() // running scripts and their stop functions
+	flow      replication.Flow // the node's flow control limits
+	scripts   []*script        // those that are running
 	dead      bool
 }
 

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -12,6 +13,7 @@ import (
 type script struct {
 	p    *process
 	wait func(question) bool
+	stop func()
 }
 
 // question starts an asynchronous operation, and calls answered once when it completes.
@@ -24,12 +26,12 @@ func (p *process) run(code func(*script)) {
 		x.wait = yield
 		code(x)
 	})
-	p.scripts[x] = stop
+	x.stop, p.scripts = stop, append(p.scripts, x)
 	var goOn func()
 	goOn = func() {
 		ask, more := next()
 		if !more {
-			delete(p.scripts, x)
+			p.scripts = slices.DeleteFunc(p.scripts, func(o *script) bool { return o == x })
 			return
 		}
 		ask(func() { p.resume(goOn) })
@@ -39,11 +41,10 @@ func (p *process) run(code func(*script)) {
 
 // endScripts runs all scripts to completion by making their waits fail.
 func (p *process) endScripts() {
-	// Iteration order does not matter, because a stopped script has no visible effects.
-	for _, stop := range p.scripts {
-		stop()
+	for _, x := range p.scripts { // in a fixed order, because a stopped script can still draw random numbers
+		x.stop()
 	}
-	clear(p.scripts)
+	p.scripts = nil
 }
 
 // sleep waits for d on the machine's clock. It returns false if the process has ended.
