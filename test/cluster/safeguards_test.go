@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 const (
@@ -30,10 +32,12 @@ func startWithoutPeers(t *testing.T, n *Node) {
 }
 
 // grown returns a cluster that has grown from its first node, which is stopped. rollBack restores that
-// node's directory from the time when it was alone. The other nodes run the given binary, if any.
+// node's directory from the time when it was alone. The nodes run the given binary, if any.
 func grown(t *testing.T, kvd string) (c *Cluster, rollBack func()) {
 	c = New(t, 3)
-	c.Nodes[1].KVD, c.Nodes[2].KVD = kvd, kvd
+	for _, n := range c.Nodes {
+		n.KVD = kvd
+	}
 	first := c.Nodes[0]
 	startWithoutPeers(t, first)
 	eventuallyPrints(t, c, "", "put", "k", "old")
@@ -142,7 +146,9 @@ func TestCopyMeetsReleasedWitnesses(t *testing.T) {
 	old := c.Nodes[0]
 	c.KillAll(t)
 	rollBack()
+	old.KVD = ""
 	old.Restart(t)
+	eventuallyPrints(t, c, fmt.Sprintf(`"version":%d`, kv.VersionNewest), "status") // alone, it upgrades its cluster
 	c.Restart(t)
 	exitsDenied(t, old, keptMessage)
 	eventuallyPrints(t, c, "new", "get", "k")
