@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
-	lifetimes "github.com/kvd-db/kvd/internal/ttl/lifetime"
+	"github.com/kvd-db/kvd/internal/ttl/locator"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -77,7 +77,10 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 	}
 	x := &a.expiring
 	x.Expiring = session.Expiring{ID: a.id, AsOf: a.client.router.Present()}
-	x.Shard = lifetimes.Shard(a.client.router, index, anchor.FullKey(a.anchor.key), x.AsOf.UnixMillis())
+	x.Shard = a.client.expiryShard(index, anchor.FullKey(a.anchor.key), x.AsOf)
+	if key := a.view.lookedUp; key != nil {
+		x.Shard = locator.Home(key)
+	}
 	for _, s := range a.sorted() {
 		for _, b := range s.writes.in(Range{}, false) {
 			if b.life == (lifetime{}) {
@@ -106,6 +109,22 @@ func (a *attempt) expire(ctx context.Context) *kv.Error {
 		}
 	}
 	return nil
+}
+
+// shardTurnMillis is how long the commits at one node use the same shard of the expiry index.
+// Concurrent commits then share log entries, and the keys that are due within a second still lie
+// in several shards, which are swept in parallel.
+const shardTurnMillis = 128
+
+// expiryShard chooses the shard for the index entries of a commit that writes key.
+func (s *shared) expiryShard(index kv.Keyspace, key kv.Key, now Timestamp) uint8 {
+	// Nodes that lead no shard must not all choose the same one.
+	_, leader := s.router.Lookup(key)
+	turn := uint64(now.UnixMillis()/shardTurnMillis) + uint64(leader)
+	if at := index.UserKey(s.router.Beside(key, index.Span(), turn)); len(at) > 0 {
+		return at[0]
+	}
+	return 0
 }
 
 // mark creates a marker key bound to the lease. The marker is deleted when the lease ends, which

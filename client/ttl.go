@@ -181,8 +181,14 @@ const lifetimeAttemptTimeout = time.Second
 // missing key is 0.
 func (v *view) lifetimeOf(ctx context.Context, keyspace string, key []byte, version Timestamp) (kv.Lifetime, *kv.Error) {
 	ks, err := v.keyspace(ctx, keyspace)
-	if err != nil || version == 0 {
+	if err != nil {
 		return kv.Lifetime{}, err
+	}
+	v.mu.Lock()
+	v.lookedUp = ks.FullKey(key)
+	v.mu.Unlock()
+	if version == 0 {
+		return kv.Lifetime{}, nil
 	}
 	ctx, cancel := withDeadline(ctx)
 	defer cancel()

@@ -23,12 +23,13 @@ type view struct {
 	// kv.VersionRecreated, a successor of one of them would seem to be empty at the view's timestamp.
 	opened map[string]kv.Keyspace
 
-	mu      sync.Mutex
-	at      Timestamp // 0 until determined
-	stale   bool      // any replica may serve the reads
-	spaces  map[string]kv.Keyspace
-	claims  claims
-	overlap overlap
+	mu       sync.Mutex
+	at       Timestamp // 0 until determined
+	stale    bool      // any replica may serve the reads
+	spaces   map[string]kv.Keyspace
+	claims   claims
+	overlap  overlap
+	lookedUp kv.Key // the last key whose lifetime was asked for
 	holding
 }
 

@@ -40,8 +40,7 @@ func (x *sweeper) findLifetimes(t *script) {
 			continue
 		}
 		row := r.Rows[0]
-		guess := uint8(r.Timestamp.UnixMillis() % kv.ExpiryShards)
-		found, err := locator.Find(index, w.spaces.expiry, &kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp}, guess)
+		found, err := locator.Find(index, w.spaces.expiry, &kv.LifetimeQuery{Key: key, Version: row.Version, At: r.Timestamp})
 		if err != nil {
 			continue
 		}

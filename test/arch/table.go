@@ -82,7 +82,7 @@ var floors = []struct {
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},
 	{6, "client/router", []string{"internal/backoff", "internal/relay", "internal/identity", "internal/nodeonly", "internal/memory", "certs", "kv", "invariant", "proto/kvpb", "proto/wire", "client/session"}, false},
-	{6, "client", []string{"internal/ttl/lifetime", "internal/target", "internal/nodeonly", "certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
+	{6, "client", []string{"internal/ttl/locator", "internal/target", "internal/nodeonly", "certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
 	{6, "server/internal/api", []string{"internal/capability", "internal/identity", "internal/nodeonly", "internal/admission", "internal/memory", "access", "certs", "client", "client/router", "kv", "kv/codec", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
 	{6, "server/internal/httpapi", []string{"internal/identity", "internal/admission", "server/internal/api", "internal/hostname", "internal/memory", "internal/origin", "internal/units", "access", "certs", "client", "host/mux", "kv", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
 	{6, "server", []string{"internal/cadence", "internal/capability", "internal/identity", "client", "server/internal/api", "server/internal/httpapi", "internal/ttl/lifetime", "internal/pace", "internal/admission", "internal/memory", "access", "certs", "host/mux", "host/logging", "kv", "proto/kvpb", "proto/peerpb", "proto/wire", "client/session", "client/router"}, false},

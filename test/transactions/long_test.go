@@ -63,7 +63,7 @@ func TestLongTransactionFinishes(t *testing.T) {
 func TestRateLimiterSendsFewRequests(t *testing.T) {
 	c := cluster.Start(t, 3, "--leaders", "spread")
 	db := c.Client(t)
-	c.Eventually(t, "an addition finds the TTL in the likely shard", func() error { // once the leaders have settled
+	c.Eventually(t, "an addition finds the TTL in the first shard", func() error { // once the leaders have settled
 		const additions = 200
 		before := sumMetrics(t, c)["kvd_requests_total"]
 		for range additions {
@@ -72,7 +72,7 @@ func TestRateLimiterSendsFewRequests(t *testing.T) {
 			}
 		}
 		each := (sumMetrics(t, c)["kvd_requests_total"] - before) / additions
-		if t.Logf("%.1f requests, including those in the background", each); each < 2 || each > 16 {
+		if t.Logf("%.1f requests, including those in the background", each); each < 2 || each > 12 {
 			return fmt.Errorf("it took %.1f requests", each)
 		}
 		return nil

@@ -34,7 +34,7 @@ func Find(ctx context.Context, r *router.Router, q *kv.LifetimeQuery) (*kv.Lifet
 	if err != nil {
 		return nil, err
 	}
-	found, err := locator.Find(Store{Router: r, Context: ctx}, index, q, likelyShards(r, index, q)...)
+	found, err := locator.Find(Store{Router: r, Context: ctx}, index, q)
 	life := kv.Lifetime{}
 	if err == nil && found.Timed != nil {
 		var clock *kv.ClusterTime

@@ -2,7 +2,6 @@ package locator
 
 import (
 	"bytes"
-	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -14,22 +13,23 @@ type Found struct {
 	Lease kv.LeaseID
 }
 
-// Find returns the lifetime of the version of a key that q names. It looks in the likely shards one by one,
-// and then in all others at once. Each look takes at most two rounds of requests, whatever the size of the
-// index. Only a shard whose locators are being rebuilt may have to be scanned.
-func Find(r Reader, index kv.Keyspace, q *kv.LifetimeQuery, likely ...uint8) (Found, *kv.Error) {
-	s := search{LifetimeQuery: q, index: index}
+// Home returns the shard in which Find looks first for a key. A commit that has looked up a key's lifetime
+// puts its entries there, because the next one will probably do the same. Other commits choose by the
+// leaders in their own map, which no other process can repeat.
+func Home(key kv.Key) uint8 { return uint8(kv.Bucket(key, kv.ExpiryShards)) }
+
+// Find returns the lifetime of the version of a key that q names. It looks in the key's Home, and then in
+// all other shards at once. Each look takes at most two rounds of requests, whatever the size of the index.
+// Only a shard whose locators are being rebuilt may have to be scanned.
+func Find(r Reader, index kv.Keyspace, q *kv.LifetimeQuery) (Found, *kv.Error) {
+	s, home := search{LifetimeQuery: q, index: index}, shard{index, Home(q.Key)}
 	var others []shard
 	for no := range uint8(kv.ExpiryShards) {
-		if !slices.Contains(likely, no) {
+		if no != home.no {
 			others = append(others, shard{index, no})
 		}
 	}
-	var rounds [][]shard
-	for _, no := range likely {
-		rounds = append(rounds, []shard{{index, no}})
-	}
-	for _, shards := range append(rounds, others) {
+	for _, shards := range [][]shard{{home}, others} {
 		if err := s.lookIn(r, shards); err != nil || s.done() {
 			return s.found, err
 		}
