@@ -123,7 +123,11 @@ func TestHiddenChangesConflict(t *testing.T) {
 	c := cluster.Start(t, 3, "--leaders", "spread")
 	db := apart(t, c)
 	for _, commands := range [][]string{
-		{"put z 1", "del z"}, {"put z 1"}, {"del z", "put z 1"}, {"add z 0"}, {"del z"},
+		{"put z 1", "del z"},
+		{"put z 1"},
+		{"del z", "put z 1"},
+		{"add z 0"},
+		{"del z"},
 		{"split y", "put z 1"},
 	} {
 		_, err := db.Update(t.Context(), func(ctx context.Context, tx *client.Tx) error {
