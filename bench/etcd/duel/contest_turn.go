@@ -14,6 +14,9 @@ import (
 // drainMax is how long after the end of its turn a transaction may take before it fails.
 const drainMax = 10 * time.Second
 
+// contestWarmUpMax limits the warm-up of a long turn, in which connections and queues only fill.
+const contestWarmUpMax = 3 * time.Second
+
 // turnCounts describes one turn of an entrant. Only the rate is limited to the measured window,
 // because the transactions that need the most attempts tend to end after it.
 type turnCounts struct {
@@ -32,11 +35,11 @@ func (t turnCounts) String() string {
 		format(t.rate), format(t.attemptsPerCommit()), t.most, t.failures, t.drain.Seconds())
 }
 
-// run warms up for a third of the window, measures, and waits for the transactions in flight. It
-// counts the commits that end in the window. Package bench counts those that begin in it, which
-// would credit a long queue with the commits of its drain.
+// run warms up, measures, and waits for the transactions in flight. It counts the commits that end
+// in the window. Package bench counts those that begin in it, which would credit a long queue with
+// the commits of its drain.
 func (e entrant) run(ctx context.Context, round int, window time.Duration) (t turnCounts) {
-	start := time.Now().Add(window / 3)
+	start := time.Now().Add(min(window/3, contestWarmUpMax))
 	end := start.Add(window)
 	var mu sync.Mutex
 	inWindow := 0

@@ -14,6 +14,7 @@ import (
 
 var orderRows = []contest{
 	orderEntry("one", "One warehouse", 1, 10),
+	orderEntry("four", "Four warehouses", 4, 40),
 	orderEntry("ten", "Ten warehouses", 10, 40),
 }
 

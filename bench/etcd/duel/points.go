@@ -86,7 +86,7 @@ const scanRows = 10_000
 
 var (
 	etcdAll  = contender{label: "etcd", side: "etcd"}
-	postgres = contender{label: "postgres", side: "postgres"}
+	postgres = contender{label: "postgres", side: "postgres", variant: variantStandbys}
 	kvdHash  = contender{label: "kvd", side: "kvd", space: spaceHash8}
 )
 

@@ -24,7 +24,7 @@ func largePoints() (all []point) {
 		all = append(all, point{
 			group: groupLarge, name: "large-" + name, title: text + ", 200 B; PostgreSQL with two standbys", workload: workload, workers: workers, valueBytes: bulkValueBytes,
 			contenders: []contender{
-				{label: "postgres", side: "postgres", variant: variantStandbys},
+				postgres,
 				{label: "kvd", side: "kvd", space: spaceRange, variant: variantLarge},
 			},
 			comparisons: []comparison{{text: text, metric: opsPerSecond, of: 1}},

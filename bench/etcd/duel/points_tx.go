@@ -46,7 +46,7 @@ func transactionPoints() []point {
 			comparisons: []comparison{{text: "stale gets/s at any replica, 64 workers", metric: opsPerSecond, of: 1}},
 		},
 		{
-			name: "bank100", title: "bank: transfers between 100 accounts, 64 workers, with concurrent audits; PostgreSQL: one node, serializable", workload: workloadBank, workers: 64,
+			name: "bank100", title: "bank: transfers between 100 accounts, 64 workers, with concurrent audits; PostgreSQL: two standbys, serializable", workload: workloadBank, workers: 64,
 			contenders: []contender{postgres, kvdHash, kvdHash.spread()},
 			comparisons: slices.Concat(
 				gatheredAndSpread("transfers/s, 100 accounts", opsPerSecond, 1, 0),
@@ -93,7 +93,7 @@ func hotAccounts() point {
 		name: "bank5", title: "bank: transfers between 5 accounts, 16 workers, with concurrent audits", workload: workloadBank, workers: 16, accounts: 5,
 		contenders: []contender{
 			postgres, kvdHash, kvdHash.spread(),
-			{label: "postgres, no read", side: "postgres", unread: true},
+			{label: "postgres, no read", side: "postgres", variant: variantStandbys, unread: true},
 			unread, unread.spread(), adder, adder.spread(),
 			{label: "kvd, four Adders", side: "kvd", space: spaceHash8, unread: true, adders: 4},
 			{label: "kvd, no read, 1 partition", side: "kvd", space: spaceHash1, unread: true},

@@ -35,9 +35,9 @@ var published = []publishedTable{
 	{"bounds", "-bounds -rounds 1 -seconds 12 -limits 512MiB -rows commits,get,listings,watches,observers,all"},
 	{"growth", "-growth -rounds 3 -seconds 1 -scale 0.2"},
 	{"contention", "-contention -rounds 3 -seconds 3"},
-	{"orders", "-orders -rounds 3 -seconds 3 -scale 0.05"},
+	{"orders", "-orders -rounds 3 -seconds 60 -rows one,four"},
 	{"contention-network", "-contention -rounds 3 -seconds 3 -delay 0.5ms"},
-	{"orders-network", "-orders -rounds 3 -seconds 3 -scale 0.05 -delay 0.5ms"},
+	{"orders-network", "-orders -rounds 3 -seconds 60 -rows one,four -delay 0.5ms"},
 	{"network", publishedTurns + "-delay 0.5ms -points put64,put1,get64,tx2cross,etcd-put64,etcd-get64,etcd-update64,etcd-put1"},
 }
 
