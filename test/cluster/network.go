@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 )
 
 // Clients is the endpoint in a Way for all connections other than links between nodes. That
@@ -28,6 +29,9 @@ type Way struct{ From, To int }
 // A Way that is cut forwards nothing, not even the closing of a connection. Data sent in the
 // meantime is delivered after Heal. New connections are accepted, but stall.
 type Network struct {
+	// Delay is added to all traffic, in each direction. It must be set before a node starts.
+	Delay time.Duration
+
 	proxies []*net.TCPListener
 	group   sync.WaitGroup
 
@@ -225,6 +229,12 @@ func (n *Network) identify(in io.Reader) (first []byte, from int, err error) {
 func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
 	const chunkBytes = 32 << 10
 	b := append(make([]byte, 0, chunkBytes), first...)
+	source := io.Reader(from)
+	if n.Delay > 0 {
+		stop := make(chan struct{})
+		defer close(stop)
+		source = n.delayed(from, stop)
+	}
 	for err := error(nil); ; {
 		n.charge(w, len(b))
 		if !n.await(w) {
@@ -239,7 +249,7 @@ func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
 			return
 		}
 		var size int
-		size, err = from.Read(b[:chunkBytes])
+		size, err = source.Read(b[:chunkBytes])
 		b = b[:size]
 	}
 }

@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -58,6 +62,102 @@ func TestLongTransactionFinishes(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+// TestProtectionUnderFaults disturbs the first protected attempt of a transaction that moves the sum of 100
+// counters into a total. Their writers must go on, and no addition may be lost.
+func TestProtectionUnderFaults(t *testing.T) {
+	cluster.NeedStrace(t)
+	c := cluster.Start(t, 3, "--leaders", "spread")
+	db, keys := apart(t, c), [][]byte{[]byte("total")}
+	for i := range 100 {
+		keys = append(keys, fmt.Appendf(nil, "%c%d", "az"[i%2], i))
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 4*cluster.Patience)
+	var writers sync.WaitGroup
+	var added atomic.Int64
+	var stopped atomic.Bool
+	defer cancel()
+	defer writers.Wait()
+	defer stopped.Store(true)
+	for range 16 {
+		writers.Go(func() {
+			for ; !stopped.Load(); time.Sleep(50 * time.Millisecond) {
+				if _, _, err := db.Add(ctx, keys[1+rand.IntN(100)], 1); err != nil {
+					t.Errorf("a writer failed: %v", err)
+					return
+				}
+				added.Add(1)
+			}
+		})
+	}
+	collect := func(db *client.Client, work func(attempt int)) (int64, client.Commit, error) {
+		attempt := 0
+		return client.UpdateValue(ctx, db, func(ctx context.Context, tx *client.Tx) (sum int64, _ error) {
+			pairs, err := tx.GetMany(ctx, keys...)
+			for i, p := range pairs {
+				n, _ := strconv.ParseInt(string(p.Value), 10, 64)
+				sum += n
+				tx.Delete(keys[i])
+			}
+			tx.Put(keys[0], fmt.Append(nil, sum))
+			attempt++
+			work(attempt)
+			return sum, err
+		}, client.WithProtection(4*time.Second))
+	}
+	writersProceed := func(*client.Client) {
+		want := added.Load() + 32
+		c.Eventually(t, "the writers proceed", func() error {
+			if n := added.Load(); n < want {
+				return fmt.Errorf("%d of %d additions are done", n, want)
+			}
+			return nil
+		})
+	}
+	for _, fault := range []struct {
+		name string
+		do   func(*client.Client)
+	}{
+		{"a frozen leader", func(*client.Client) { c.Nodes[1].Pause(t); time.Sleep(time.Second); c.Nodes[1].Continue(t) }},
+		{"a restarted leader", func(*client.Client) { c.Nodes[0].Kill(t); c.Restart(t) }},
+		{"a stuck function", writersProceed},
+		{"a closed client", func(own *client.Client) { _ = own.Close(); writersProceed(own) }},
+		{"slow disks", func(*client.Client) {
+			for _, n := range c.Nodes {
+				n.DelaySyncs(t, 100*time.Millisecond)
+			}
+		}},
+	} {
+		own := c.Client(t).In("apart")
+		_, done, err := collect(own, func(attempt int) {
+			switch attempt {
+			case 1:
+				writersProceed(own)
+			case 2:
+				fault.do(own)
+			}
+			time.Sleep(1200 * time.Millisecond)
+		})
+		if t.Logf("%s: %d attempts", fault.name, done.Stats.Attempts); (err != nil) != (fault.name == "a closed client") {
+			t.Errorf("%s: %v", fault.name, err)
+		}
+	}
+	stopped.Store(true)
+	writers.Wait()
+	if sum, _, err := collect(db, func(int) {}); err != nil || sum != added.Load() {
+		t.Errorf("%d additions sum to %d: %v", added.Load(), sum, err)
+	}
+	_, _, err := collect(db, func(attempt int) {
+		if attempt == 1 {
+			c.MustCLI(t, "--keyspace", "apart", "add", "z1", "1")
+		} else {
+			c.CLI(t, "keyspace", "drop", "apart", "--yes")
+		}
+	})
+	if kv.KindOf(err) != kv.NotFound {
+		t.Errorf("after a drop: %v", err)
+	}
 }
 
 func TestRateLimiterSendsFewRequests(t *testing.T) {

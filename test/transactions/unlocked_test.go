@@ -143,3 +143,43 @@ func TestHiddenChangesConflict(t *testing.T) {
 		}
 	}
 }
+
+// Eight transactions each insert a key if all eight are absent. At most one may commit.
+func TestAbsentKeysAreValidated(t *testing.T) {
+	db := apart(t, cluster.Start(t, 3, "--leaders", "spread"))
+	var all int64
+	for round := range 50 {
+		var keys [][]byte
+		for i := range 8 {
+			keys = append(keys, fmt.Appendf(nil, "%c/%d/%d", "az"[i%2], round, i))
+		}
+		var commits sync.WaitGroup
+		var committed atomic.Int64
+		var open []*client.Tx
+		for _, key := range keys {
+			tx, err := db.Begin(t.Context())
+			if err == nil {
+				_, err = tx.GetMany(t.Context(), keys...)
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			tx.Put(key, nil)
+			open = append(open, tx)
+		}
+		for _, tx := range open {
+			commits.Go(func() {
+				if _, err := tx.Commit(t.Context()); err == nil {
+					committed.Add(1)
+				}
+			})
+		}
+		if commits.Wait(); committed.Load() > 1 {
+			t.Fatalf("%d transactions committed", committed.Load())
+		}
+		all += committed.Load()
+	}
+	if all == 0 {
+		t.Error("no transaction committed")
+	}
+}
