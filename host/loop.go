@@ -32,7 +32,7 @@ type loop struct {
 	carried carried // left over from the previous iteration
 	scratch scratch
 	tickTimer
-	usage     usage
+	usage     cpuUsage
 	published published
 	logger    hclog.Logger
 

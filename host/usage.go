@@ -16,10 +16,10 @@ const (
 	idleLimitsEvery = 5 * time.Second
 )
 
-// usage measures CPU utilization as seen by one event loop. A loop can use only one CPU, so the
+// cpuUsage measures CPU utilization as seen by one event loop. A loop can use only one CPU, so the
 // result is the larger of the process's utilization and the fraction of time that the loop was
 // busy.
-type usage struct {
+type cpuUsage struct {
 	embedded bool // the process's CPU time includes an application's, so only the loop counts
 
 	at    kv.Instant     // time of the last measurement
@@ -59,20 +59,20 @@ func (t *throttling) frequent(used float64) bool {
 	return share > 0.1 && 2*used >= share
 }
 
-func newUsage() usage {
+func newUsage() cpuUsage {
 	limits := cgroup.Self()
-	return usage{cpus: limits.CPUs, throttling: throttling{read: limits.Throttled}}
+	return cpuUsage{cpus: limits.CPUs, throttling: throttling{read: limits.Throttled}}
 }
 
 // wake records that the loop has started working, and sleep that it is about to block. A loop that
 // always has work calls neither, so it pays for no clock readings.
-func (u *usage) wake() { u.woke = time.Now() }
+func (u *cpuUsage) wake() { u.woke = time.Now() }
 
-func (u *usage) sleep() { u.awake += time.Since(u.woke) }
+func (u *cpuUsage) sleep() { u.awake += time.Since(u.woke) }
 
 // measure returns the utilization since the last measurement, in thousandths. ok is false for the
 // first measurement and if less than usageEvery has passed.
-func (u *usage) measure(now kv.Instant) (share int, ok bool) {
+func (u *cpuUsage) measure(now kv.Instant) (share int, ok bool) {
 	span := time.Duration(now - u.at)
 	if span < usageEvery {
 		return 0, false

@@ -28,7 +28,7 @@ func TestUsageCountsTurns(t *testing.T) {
 // TestUsageKnowsTheLimit: a node that uses all that its container may use is fully in use.
 func TestUsageKnowsTheLimit(t *testing.T) {
 	for _, cpus := range []float64{0.5, 1, 4} {
-		u := usage{cpus: func() float64 { return cpus }}
+		u := cpuUsage{cpus: func() float64 { return cpus }}
 		now := kv.Instant(time.Hour)
 		u.measure(now)
 		u.cpu -= time.Duration(cpus * float64(usageEvery)) // as if so much had been used since
@@ -40,7 +40,7 @@ func TestUsageKnowsTheLimit(t *testing.T) {
 
 func TestIdleUsageSeldomReadsTheLimits(t *testing.T) {
 	reads := 0
-	u := usage{embedded: true, cpus: func() float64 { reads++; return 2 }}
+	u := cpuUsage{embedded: true, cpus: func() float64 { reads++; return 2 }}
 	now := kv.Instant(time.Hour)
 	for i, step := range []struct {
 		after, cpu time.Duration
