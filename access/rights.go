@@ -47,6 +47,9 @@ func (l *records) has(k kv.Key) bool { return l != nil && (bytes.Equal(k, l.key)
 // User returns the caller's name, for logging.
 func (r *Rights) User() string { return r.user }
 
+// Anonymous reports whether the caller has proved no identity, whether or not it needs one.
+func (r *Rights) Anonymous() bool { return r.unknown != nil || r == plainRights || r == EtcdOpen }
+
 // All reports whether the caller may perform all client operations.
 func (r *Rights) All() bool { return r.all }
 

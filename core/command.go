@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"encoding/binary"
 	"time"
 
@@ -57,6 +58,8 @@ const (
 
 	kindSetReplicas  kind = 40 // since version 10
 	kindCreateRaised kind = 41
+
+	kindRestrict kind = 42 // since version 11
 )
 
 // command is a replicated change to the applied state.
@@ -148,16 +151,8 @@ func newCommand(k kind) command {
 		return &setDuty{}
 	case kindRetireNode:
 		return &retireNode{}
-	case kindChangeUser:
-		return &changeUser{}
-	case kindSetQuota:
-		return &setQuota{}
-	case kindSetCompaction:
-		return &setCompaction{}
 	case kindRecordBackup:
 		return &recordBackup{}
-	case kindChangeEtcdAuth:
-		return &changeEtcdAuth{}
 	case kindChangeMember:
 		return &changeMember{}
 	case kindRecordTime:
@@ -177,7 +172,7 @@ func newCommand(k kind) command {
 	case kindRecreateKeyspace:
 		return &recreateKeyspace{}
 	}
-	return newMergeCommand(k)
+	return cmp.Or(newPolicyCommand(k), newMergeCommand(k))
 }
 
 // PackCommands combines encoded commands into the data of one log entry.

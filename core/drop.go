@@ -37,12 +37,15 @@ func (*sealKeyspace) kind() kind { return kindSealKeyspace }
 
 func (c *sealKeyspace) apply(s *state) result { return s.drop(c.Keyspace, true) }
 
-// drop hides a keyspace from users, and removes its grants, etcd users, quota and compaction
+// drop hides a keyspace from users, and removes its grants, etcd users, quota, limits and compaction
 // setting. With seal, the deletion of its replicas waits for an endSealing command.
 func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	k, ok := s.keyspace(id)
 	if !ok || k.dropped() {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", id)}
+	}
+	if s.restrictions[restrictionKey("", id)].Protected {
+		return result{err: kv.Errorf(kv.Invalid, "keyspace %q is protected from a drop; to drop it anyway, first run kvcli keyspace set %s --protect=false", k.Name, k.Name)}
 	}
 	if k.Sealing = seal; !seal {
 		k.Phase = phaseDropping
@@ -52,6 +55,7 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	s.dropGrants(k.ID)
 	s.putQuota(k.ID, 0)
 	s.putCompaction(k.ID, kv.AutoCompaction{})
+	s.putRestriction(kv.Restriction{Keyspace: k.ID})
 	s.dropEtcdAuth(k.ID)
 	return result{keyspace: k.ID, touched: s.idsOf(k.Keyspace)}
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -32,14 +33,16 @@ type holds struct {
 	named   map[uint64]namedHold // by holder
 	paused  kv.Timestamp         // the ceiling does not rise until the limit has passed this
 	ceiling kv.Timestamp         // highest upper bound for GC thresholds sent so far
+	ended   kv.Timestamp         // an admin has ended the holds on this timestamp
 	waiting []waitingHold
 }
 
 // hold keeps a timestamp readable until the oracle's limit, the upper bound on the timestamps that
 // it may grant, has advanced by holdTTL.
 type hold struct {
-	from kv.Timestamp // the oracle's limit when the hold was requested, from which its TTL counts
-	at   kv.Timestamp
+	from  kv.Timestamp // the oracle's limit when the hold was requested, from which its TTL counts
+	at    kv.Timestamp
+	owner string
 }
 
 // namedHold is the latest request of a holder. A release is kept with the timestamp 0, so that a delayed
@@ -90,7 +93,7 @@ func addDuration(t kv.Timestamp, d time.Duration) kv.Timestamp {
 	return kv.MakeTimestamp(max(t.UnixMillis()+d.Milliseconds(), 0), 0)
 }
 
-func (h *holds) add(from, at kv.Timestamp) {
+func (h *holds) add(from, at kv.Timestamp, owner string) {
 	n := len(h.open)
 	if n > 0 && h.open[n-1].from == from && h.open[n-1].at <= at {
 		return // covered by a lower hold that expires at the same time
@@ -98,7 +101,7 @@ func (h *holds) add(from, at kv.Timestamp) {
 	for n > 0 && h.open[n-1].at >= at {
 		n--
 	}
-	h.open = append(h.open[:n], hold{from, at})
+	h.open = append(h.open[:n], hold{from, at, owner})
 }
 
 // oldest discards the holds that have expired at limit, and returns the one with the lowest timestamp. It
@@ -113,7 +116,7 @@ func (h *holds) oldest(limit kv.Timestamp) (first hold) {
 		case expired(x.hold):
 			delete(h.named, id)
 		case x.at == 0:
-		case first.at == 0 || x.at < first.at || x.at == first.at && x.from > first.from:
+		case first.at == 0 || cmp.Or(cmp.Compare(x.at, first.at), cmp.Compare(first.from, x.from), cmp.Compare(x.owner, first.owner)) < 0:
 			first = x.hold
 		}
 	}
@@ -178,13 +181,13 @@ func (h *holds) record(r *kv.Hold, refused bool) {
 	case known && r.Sequence < x.sequence:
 	case known || r.Holder != 0 && len(h.named) < holdersMax:
 		if x.from, x.sequence = from, r.Sequence; !refused {
-			x.at = r.Timestamp
+			x.at, x.owner = r.Timestamp, r.Owner
 		}
 		h.named[r.Holder] = x
 	case refused:
 		h.paused = addDuration(from, refusalPause)
 	case r.Timestamp != 0:
-		h.add(from, r.Timestamp)
+		h.add(from, r.Timestamp, r.Owner)
 	}
 }
 
@@ -194,12 +197,18 @@ func (h *holds) record(r *kv.Hold, refused bool) {
 func (h *holds) request(id RequestID, r *kv.Hold) {
 	o := h.oracle
 	switch {
+	case r.End:
+		h.end(id, r.Timestamp)
+		return
 	case r.Timestamp == 0 && r.Holder != 0:
 		h.record(r, false)
 		h.env.sink.Reply(id, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: h.ceiling}}, nil)
 		return
 	case r.Timestamp == 0:
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a hold must specify the timestamp to keep readable"))
+		return
+	case r.Timestamp == h.ended:
+		h.env.sink.Reply(id, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: max(h.ceiling, h.ended+1)}}, nil)
 		return
 	case r.Timestamp > h.state.bound:
 		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted by the timestamp oracle; use a timestamp that the cluster has issued", r.Timestamp))
@@ -215,6 +224,17 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 	}
 	h.waiting = append(h.waiting, waiting)
 	h.record(r, waiting.oldest != 0)
+}
+
+// end refuses to renew the oldest holds. They are not deleted, because they also cover the younger
+// snapshots of their clients, which report those after the refusal.
+func (h *holds) end(id RequestID, at kv.Timestamp) {
+	if at == 0 || at != h.ended && at != h.lowest(h.oracle.limit) {
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "timestamp %v is not the oldest that is held; kvcli status shows that as held", at))
+		return
+	}
+	h.ended = at
+	h.env.sink.Reply(id, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: max(h.ceiling, at+1)}}, nil)
 }
 
 // replyConfirmed replies to the hold requests that a newly applied bound extension of this term has

@@ -210,11 +210,27 @@ func TestReadsOfThePastStopNoCollection(t *testing.T) {
 	}
 }
 
+// A client that ignores the refusal loses its hold too, but no sooner than a silent one.
+func TestEndedHoldLapses(t *testing.T) {
+	h := newHolder(t, Options{})
+	h.at = h.ago(5 * time.Minute)
+	h.live(10 * time.Second)
+	if r := h.replies[h.admin(&kv.AdminRequest{Hold: &kv.Hold{Timestamp: h.at, End: true}})]; r.err != nil {
+		t.Fatal(r.err)
+	}
+	if h.live(holdTTL - 20*time.Second); h.oldest <= h.at || h.m.status().Held != h.at {
+		t.Errorf("the renewal of %v got %v, and %v is held", h.at, h.oldest, h.m.status().Held)
+	}
+	if h.live(time.Minute); h.retained[1].Ceiling <= h.at {
+		t.Errorf("the ceiling stays at %v", h.retained[1].Ceiling)
+	}
+}
+
 func TestHoldsAreFew(t *testing.T) {
 	var h holds
 	for i := range 100_000 {
 		now := kv.MakeTimestamp(int64(i/10)*1500, 0)
-		h.add(now, now+kv.Timestamp(i*7%10))
+		h.add(now, now+kv.Timestamp(i*7%10), "")
 		h.lowest(now)
 	}
 	if n := len(h.open); n > int(holdTTL/(1500*time.Millisecond))+2 {

@@ -47,6 +47,7 @@ const (
 
 	prefixDisplaced     = "displaced/"
 	prefixContradiction = "contradiction/"
+	prefixRestriction   = "restriction/" // followed by a keyspace's ID, or by the ID 0 and a user's name
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
@@ -155,11 +156,14 @@ func (s *state) load(key string, value []byte) error {
 	case keyTime:
 		s.time = decodeTimeRecord(d)
 	default:
-		name, ok := strings.CutPrefix(key, prefixUser)
-		if !ok {
+		switch name, isUser := strings.CutPrefix(key, prefixUser); {
+		case isUser:
+			s.users[name] = decodeUser(d, name)
+		case strings.HasPrefix(key, prefixRestriction):
+			s.loadRestriction(key, d)
+		default:
 			return s.loadRecord(key, d)
 		}
-		s.users[name] = decodeUser(d, name)
 	}
 	return d.Finish()
 }

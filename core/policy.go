@@ -9,18 +9,36 @@ import (
 
 // policyRecords is the part of the applied state that the nodes enforce.
 type policyRecords struct {
-	users       map[string]kv.User      // their slices are replaced, never modified in place
-	quotas      map[kv.KeyspaceID]int64 // in bytes
-	compactions map[kv.KeyspaceID]kv.AutoCompaction
-	etcdAuth    map[kv.KeyspaceID]kv.KeyspaceEtcdAuth // likewise never modified in place
-	former      map[uint64]formerKeyspace             // numbered in the order of the drops
+	users        map[string]kv.User      // their slices are replaced, never modified in place
+	quotas       map[kv.KeyspaceID]int64 // in bytes
+	compactions  map[kv.KeyspaceID]kv.AutoCompaction
+	etcdAuth     map[kv.KeyspaceID]kv.KeyspaceEtcdAuth // likewise never modified in place
+	former       map[uint64]formerKeyspace             // numbered in the order of the drops
+	restrictions map[string]kv.Restriction             // by system key
 }
 
 func newPolicyRecords() policyRecords {
 	return policyRecords{
 		users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{},
-		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{}, former: map[uint64]formerKeyspace{},
+		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{}, former: map[uint64]formerKeyspace{}, restrictions: map[string]kv.Restriction{},
 	}
+}
+
+// newPolicyCommand returns an empty command that changes policyRecords, or nil for another kind.
+func newPolicyCommand(k kind) command {
+	switch k {
+	case kindChangeUser:
+		return &changeUser{}
+	case kindSetQuota:
+		return &setQuota{}
+	case kindSetCompaction:
+		return &setCompaction{}
+	case kindChangeEtcdAuth:
+		return &changeEtcdAuth{}
+	case kindRestrict:
+		return &restrict{}
+	}
+	return nil
 }
 
 // policies serves users, grants and quota usage to the nodes, which enforce them.
@@ -52,6 +70,8 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		c, err = ar.planCompaction(r.Compaction)
 	case r.EtcdAuth != nil:
 		c, err = ar.planEtcdAuth(r.EtcdAuth)
+	case r.Restrict != nil:
+		c, err = ar.planRestriction(r.Restrict)
 	case r.Former != "":
 		ar.env.sink.Reply(id, ar.state.formerPolicy(r.Former), nil)
 		return
@@ -83,7 +103,7 @@ func (pol *policies) response(known uint64) *kv.AdminResponse {
 // policy returns the current users and keyspaces. Its serial is the core's revision, which orders
 // the policies of all leaders.
 func (s *state) policy() *kv.Policy {
-	p := &kv.Policy{Serial: uint64(s.revision), Etcd: s.etcdAuthList()}
+	p := &kv.Policy{Serial: uint64(s.revision), Etcd: s.etcdAuthList(), Restrictions: s.restrictionList()}
 	names := append(sortedKeys(s.users), kv.UserAdmin)
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
@@ -112,6 +132,8 @@ func (pol *policies) commandApplied(c command) {
 		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setCompaction:
 		pol.events.add(kv.Event{Kind: "compaction", Text: c.describe(pol.state)})
+	case *restrict:
+		pol.events.add(kv.Event{Kind: "quota", Text: c.describe(pol.state)})
 	case *setReplicas:
 		pol.events.add(c.event(pol.state))
 	case *createKeyspace, *recreateKeyspace, *createRaised, *setKeyspace, *dropKeyspace, *sealKeyspace:

@@ -37,7 +37,8 @@ type History struct {
 	Compactions map[kv.KeyspaceID]kv.AutoCompaction `json:",omitempty"`
 	EtcdAuth    []kv.KeyspaceEtcdAuth               `json:",omitempty"`
 	// Automatic lists the partitions that may merge with the one before them without a request.
-	Automatic []kv.PartitionID `json:",omitempty"`
+	Automatic    []kv.PartitionID `json:",omitempty"`
+	Restrictions []kv.Restriction `json:",omitempty"`
 }
 
 // Records exports the applied state. It returns nil if the cluster is not initialized.
@@ -61,7 +62,7 @@ func (m *Machine) Records() *Records {
 	for _, name := range sortedKeys(s.users) {
 		r.Users = append(r.Users, s.users[name])
 	}
-	r.EtcdAuth = s.etcdAuthList()
+	r.EtcdAuth, r.Restrictions = s.etcdAuthList(), s.restrictionList()
 	r.Automatic = slices.Sorted(maps.Keys(s.automatic))
 	if len(s.compactions) > 0 {
 		r.Compactions = maps.Clone(s.compactions)
@@ -115,6 +116,9 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for _, u := range r.Users {
 		s.putUser(u)
+	}
+	for _, x := range r.Restrictions {
+		s.putRestriction(x)
 	}
 	for _, k := range r.EtcdAuth {
 		s.putEtcdAuth(k)

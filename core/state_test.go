@@ -46,6 +46,10 @@ func randomCommand(rng *rand.Rand, s *state) command {
 		}
 		return &recordBackup{Destination: "d", Restorable: kv.Timestamp(rng.IntN(9)), Continuous: rng.IntN(2) == 0}
 	case 28:
+		if rng.IntN(2) == 0 {
+			r := []kv.Restriction{{User: "app", Requests: rng.Int64N(2)}, {Keyspace: keyspace, Bytes: rng.Int64N(2), Protected: rng.IntN(4) == 0}}
+			return &restrict{Restriction: r[rng.IntN(2)], Fields: byte(rng.IntN(16))}
+		}
 		return &setCompaction{Keyspace: keyspace, Keep: kv.AutoCompaction{Revisions: rng.Int64N(3)}}
 	case 24:
 		return &sealKeyspace{dropKeyspace{Keyspace: keyspace}}
@@ -236,6 +240,9 @@ func dump(s *state) map[string]string {
 	for name, u := range s.users {
 		keys[prefixUser+name] = string(appendUser(nil, u))
 	}
+	for key, r := range s.restrictions {
+		keys[key] = string(appendRestriction([]byte{valueFormat}, r))
+	}
 	for k, keep := range s.compactions {
 		keys[idKey(prefixCompaction, k)] = string(kv.AppendAutoCompaction([]byte{valueFormat}, keep))
 	}
@@ -349,6 +356,7 @@ func sampleCommands() []command {
 		&recordContradiction{Node: 2, Why: "why"},
 		&setReplicas{Keyspace: 300, Replicas: 5}, withReplicas(&createKeyspace{Name: "a", Scheme: kv.SchemeHash}, 5),
 		&reserveMerge{Lower: 2, Upper: 300}, &decideMerge{Merged: 300, Term: 4, Requested: true}, &forgetMerge{mergeTarget{300}}, &keepBoundary{mergeTarget{2}},
+		&restrict{Restriction: kv.Restriction{User: "app", Requests: 1, Bytes: limitMax, Connections: 3, Protected: true}, Fields: restrictBytes},
 	}
 }
 
@@ -396,6 +404,7 @@ func TestCommandGolden(t *testing.T) {
 		"\x21\x1f\xac\x02\x01",
 		"\x22\x20\x02\x03why", "\x28\x21\xac\x02\x05", "\x29\x22\x01a\x02\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00",
 		"\x23\x23\x02\xac\x02", "\x24\x24\xac\x02\x04\x01", "\x25\x25\xac\x02", "\x26\x26\x02",
+		"\x2a\x27\x02\x03app\x00\x01\x80\x80\x80\x80\x80\x80\x80\x02\x03\x01",
 	}
 	for i, c := range sampleCommands() {
 		if got := encodeCommand(proposed{number: uint64(i), command: c}); string(got) != want[i] {

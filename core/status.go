@@ -78,6 +78,7 @@ func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 func (m *Machine) status() *kv.Status {
 	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.lead.versions.upgradeStatus()}
 	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
+	s.HeldBy = m.lead.holds.oldest(m.lead.oracle.limit).owner
 	m.backupStatus(s)
 	problems := &problemList{status: s}
 	contradictionStatus(m.state, problems)

@@ -54,6 +54,7 @@ func (c *changeUser) apply(s *state) result {
 	case kv.UserDrop:
 		delete(s.users, c.Name)
 		s.del(prefixUser + c.Name)
+		s.putRestriction(kv.Restriction{User: c.Name})
 	case kv.UserGrant:
 		err = s.grant(u, c.Grant)
 	case kv.UserRevoke:

@@ -53,6 +53,11 @@ type Hold struct {
 	Holder, Sequence uint64
 	// Late is set if Timestamp was already older than RetentionMin when the client began to need it.
 	Late bool
+	// Owner names the client. The node that authenticates it sets the field.
+	Owner string
+	// End makes the core refuse to renew the holds on Timestamp, which must be Status.Held. Only an admin
+	// may set it.
+	End bool
 }
 
 // HoldAnswer is the response to a Hold. All timestamps from Oldest on are protected. The requested
@@ -117,6 +122,7 @@ type NodeQuery struct {
 	Hot  bool // return only the node's Info and the hot keys that the caller may read
 	// Lifetime asks the node to look up when a key expires instead (AdminResponse.Lifetime).
 	Lifetime *LifetimeQuery
+	Clients  bool // return only the node's Info, Clients and Audited
 }
 
 // MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,
@@ -253,6 +259,8 @@ type Status struct {
 	Backup   *BackupStatus // nil if no backup has been reported
 	// ContinuousBackups has the newest point of each continuous backup, oldest first.
 	ContinuousBackups []BackupStatus
+	// HeldBy is the user, or else the address, that holds Held. It is empty if an older node relayed the hold.
+	HeldBy string
 }
 
 // NodeReport describes one node in a Status.
@@ -286,6 +294,8 @@ type NodeStatus struct {
 	Peers    []PeerStatus
 	Slow     []SlowRequest // oldest first
 	Hot      []HotKey      // in no particular order; see HottestKeys
+	Clients  []ClientUsage // in no particular order; see BusiestClients
+	Audited  bool          // the node writes an audit log
 }
 
 // PeerStatus describes the reporting node's connection to another node.

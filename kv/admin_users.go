@@ -13,8 +13,8 @@ const (
 // Retrying at another node does not help.
 const QuotaLimit = "bytes of the keyspace"
 
-// PolicyRequest requests the access policy and the quotas. If User, Quota, Compaction or EtcdAuth
-// is set, that change is applied first.
+// PolicyRequest requests the access policy and the quotas. If User, Quota, Compaction, EtcdAuth or
+// Restrict is set, that change is applied first.
 type PolicyRequest struct {
 	User       *UserChange
 	Quota      *SetQuota
@@ -33,6 +33,8 @@ type PolicyRequest struct {
 	// Local requests the possibly outdated policy of this node's replica of the core, and nothing
 	// else. Only the node itself can set it.
 	Local bool
+
+	Restrict *RestrictionChange
 }
 
 // UserAction selects the operation of a UserChange. The numbers are stored and must not change.

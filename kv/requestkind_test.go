@@ -157,6 +157,7 @@ func adminCases() map[string]adminCase {
 		"policy":          {AdminRequest{Policy: &PolicyRequest{Known: 1, Enforce: 2}}, 0, true},
 		"change user":     {AdminRequest{Policy: &PolicyRequest{User: &UserChange{}}}, 0, false},
 		"set quota":       {AdminRequest{Policy: &PolicyRequest{Quota: &SetQuota{}}}, 0, false},
+		"restrict":        {AdminRequest{Policy: &PolicyRequest{Restrict: &RestrictionChange{}}}, 0, false},
 		"etcd auth":       {AdminRequest{Policy: &PolicyRequest{EtcdAuth: &EtcdAuthChange{}}}, 0, false},
 		"set compaction":  {AdminRequest{Policy: &PolicyRequest{Compaction: &SetAutoCompaction{}}}, 0, false},
 	}

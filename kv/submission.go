@@ -12,6 +12,8 @@ type Submission struct {
 	Handle uint64
 	// Arrived is the time at which the node accepted the submission. Only the node sets it.
 	Arrived Instant
+	// Client is the user, or else the address, for which the request is made. It is empty for a node's own work.
+	Client string
 }
 
 // Caller receives the result of a Submission.

@@ -56,7 +56,8 @@ type SlowRequest struct {
 	// Participants is the time of the slowest other partition of a transaction. It runs
 	// concurrently with the other phases.
 	Participants time.Duration
-	Error        Kind // 0 if the request succeeded
+	Error        Kind   // 0 if the request succeeded
+	Client       string // as Submission.Client
 }
 
 // Other returns the time that the recorded phases do not account for: queueing in the node, waiting

@@ -85,6 +85,8 @@ type Policy struct {
 	Keyspaces []Keyspace // all keyspaces, sorted by ID
 	// Etcd holds the etcd users and roles of the keyspaces that have any, sorted by keyspace.
 	Etcd []KeyspaceEtcdAuth
+	// Restrictions lists those of users by name, and then those of keyspaces by ID.
+	Restrictions []Restriction
 }
 
 // User returns the user with the given name, and whether it exists.

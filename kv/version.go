@@ -116,6 +116,9 @@ const VersionAdditions = 10
 // VersionValidation is the first version in which partitions validate reads without locks.
 const VersionValidation = 11
 
+// VersionRestrictions is the first version in which users and keyspaces can have a Restriction.
+const VersionRestrictions = 11
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

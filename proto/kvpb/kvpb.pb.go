@@ -2704,7 +2704,8 @@ type HoldRequest struct {
 	Holder   uint64 `protobuf:"fixed64,2,opt,name=holder,proto3" json:"holder,omitempty"`
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The timestamp was already ten minutes old when the client began to need it.
-	Late          bool `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
+	Late          bool   `protobuf:"varint,4,opt,name=late,proto3" json:"late,omitempty"`
+	Owner         string `protobuf:"bytes,5,opt,name=owner,proto3" json:"owner,omitempty"` // ignored unless a node forwards the call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2767,6 +2768,57 @@ func (x *HoldRequest) GetLate() bool {
 	return false
 }
 
+func (x *HoldRequest) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+type EndHoldRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Timestamp     uint64                 `protobuf:"varint,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"` // must equal StatusResponse.held
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndHoldRequest) Reset() {
+	*x = EndHoldRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndHoldRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndHoldRequest) ProtoMessage() {}
+
+func (x *EndHoldRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndHoldRequest.ProtoReflect.Descriptor instead.
+func (*EndHoldRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *EndHoldRequest) GetTimestamp() uint64 {
+	if x != nil {
+		return x.Timestamp
+	}
+	return 0
+}
+
 type HoldResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Oldest        uint64                 `protobuf:"varint,1,opt,name=oldest,proto3" json:"oldest,omitempty"` // timestamps older than this are not protected
@@ -2776,7 +2828,7 @@ type HoldResponse struct {
 
 func (x *HoldResponse) Reset() {
 	*x = HoldResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +2840,7 @@ func (x *HoldResponse) String() string {
 func (*HoldResponse) ProtoMessage() {}
 
 func (x *HoldResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[34]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +2853,7 @@ func (x *HoldResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldResponse.ProtoReflect.Descriptor instead.
 func (*HoldResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{34}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *HoldResponse) GetOldest() uint64 {
@@ -2823,7 +2875,7 @@ type TopologyRequest struct {
 
 func (x *TopologyRequest) Reset() {
 	*x = TopologyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2887,7 @@ func (x *TopologyRequest) String() string {
 func (*TopologyRequest) ProtoMessage() {}
 
 func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[35]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2900,7 @@ func (x *TopologyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyRequest.ProtoReflect.Descriptor instead.
 func (*TopologyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{35}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TopologyRequest) GetKeyspace() string {
@@ -2897,7 +2949,7 @@ type TopologyResponse struct {
 
 func (x *TopologyResponse) Reset() {
 	*x = TopologyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +2961,7 @@ func (x *TopologyResponse) String() string {
 func (*TopologyResponse) ProtoMessage() {}
 
 func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[36]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +2974,7 @@ func (x *TopologyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopologyResponse.ProtoReflect.Descriptor instead.
 func (*TopologyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{36}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TopologyResponse) GetClusterId() uint64 {
@@ -3007,7 +3059,7 @@ type Timeline struct {
 
 func (x *Timeline) Reset() {
 	*x = Timeline{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3071,7 @@ func (x *Timeline) String() string {
 func (*Timeline) ProtoMessage() {}
 
 func (x *Timeline) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[37]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3084,7 @@ func (x *Timeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timeline.ProtoReflect.Descriptor instead.
 func (*Timeline) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{37}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Timeline) GetId() uint64 {
@@ -3071,7 +3123,7 @@ type ClusterTime struct {
 
 func (x *ClusterTime) Reset() {
 	*x = ClusterTime{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3083,7 +3135,7 @@ func (x *ClusterTime) String() string {
 func (*ClusterTime) ProtoMessage() {}
 
 func (x *ClusterTime) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[38]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3096,7 +3148,7 @@ func (x *ClusterTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterTime.ProtoReflect.Descriptor instead.
 func (*ClusterTime) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{38}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClusterTime) GetNow() uint64 {
@@ -3145,7 +3197,7 @@ type TimeStep struct {
 
 func (x *TimeStep) Reset() {
 	*x = TimeStep{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3209,7 @@ func (x *TimeStep) String() string {
 func (*TimeStep) ProtoMessage() {}
 
 func (x *TimeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[39]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3222,7 @@ func (x *TimeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeStep.ProtoReflect.Descriptor instead.
 func (*TimeStep) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{39}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TimeStep) GetBound() uint64 {
@@ -3198,7 +3250,7 @@ type TimeRange struct {
 
 func (x *TimeRange) Reset() {
 	*x = TimeRange{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3210,7 +3262,7 @@ func (x *TimeRange) String() string {
 func (*TimeRange) ProtoMessage() {}
 
 func (x *TimeRange) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[40]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3223,7 +3275,7 @@ func (x *TimeRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimeRange.ProtoReflect.Descriptor instead.
 func (*TimeRange) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{40}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TimeRange) GetFrom() uint64 {
@@ -3258,7 +3310,7 @@ type Keyspace struct {
 
 func (x *Keyspace) Reset() {
 	*x = Keyspace{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3322,7 @@ func (x *Keyspace) String() string {
 func (*Keyspace) ProtoMessage() {}
 
 func (x *Keyspace) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[41]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3335,7 @@ func (x *Keyspace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keyspace.ProtoReflect.Descriptor instead.
 func (*Keyspace) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{41}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Keyspace) GetId() uint32 {
@@ -3366,7 +3418,7 @@ type PartitionInfo struct {
 
 func (x *PartitionInfo) Reset() {
 	*x = PartitionInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3430,7 @@ func (x *PartitionInfo) String() string {
 func (*PartitionInfo) ProtoMessage() {}
 
 func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[42]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3443,7 @@ func (x *PartitionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionInfo.ProtoReflect.Descriptor instead.
 func (*PartitionInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{42}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *PartitionInfo) GetPartition() *Descriptor {
@@ -3467,7 +3519,7 @@ type PartitionDetail struct {
 
 func (x *PartitionDetail) Reset() {
 	*x = PartitionDetail{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3479,7 +3531,7 @@ func (x *PartitionDetail) String() string {
 func (*PartitionDetail) ProtoMessage() {}
 
 func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[43]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3492,7 +3544,7 @@ func (x *PartitionDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionDetail.ProtoReflect.Descriptor instead.
 func (*PartitionDetail) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{43}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PartitionDetail) GetRequests() int64 {
@@ -3552,7 +3604,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3564,7 +3616,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[44]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3577,7 +3629,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{44}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *NodeInfo) GetId() uint64 {
@@ -3637,7 +3689,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3649,7 +3701,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[45]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3662,7 +3714,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{45}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinRequest) GetAddress() string {
@@ -3718,7 +3770,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +3782,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[46]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +3795,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{46}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinResponse) GetClusterId() uint64 {
@@ -3776,7 +3828,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3788,7 +3840,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[47]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3801,7 +3853,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{47}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StatusRequest) GetLocal() bool {
@@ -3831,13 +3883,14 @@ type StatusResponse struct {
 	Time              *ClusterTime    `protobuf:"bytes,14,opt,name=time,proto3" json:"time,omitempty"`
 	Backup            *BackupStatus   `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`                                                // absent if no backup has been reported
 	ContinuousBackups []*BackupStatus `protobuf:"bytes,16,rep,name=continuous_backups,json=continuousBackups,proto3" json:"continuous_backups,omitempty"` // one for each destination, oldest point first
+	HeldBy            string          `protobuf:"bytes,17,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                  // the user, or else the address
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3849,7 +3902,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[48]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3862,7 +3915,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{48}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StatusResponse) GetClusterId() uint64 {
@@ -3977,6 +4030,13 @@ func (x *StatusResponse) GetContinuousBackups() []*BackupStatus {
 	return nil
 }
 
+func (x *StatusResponse) GetHeldBy() string {
+	if x != nil {
+		return x.HeldBy
+	}
+	return ""
+}
+
 // The newest point to which a destination can restore the cluster.
 type BackupReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3989,7 +4049,7 @@ type BackupReport struct {
 
 func (x *BackupReport) Reset() {
 	*x = BackupReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4061,7 @@ func (x *BackupReport) String() string {
 func (*BackupReport) ProtoMessage() {}
 
 func (x *BackupReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[49]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4074,7 @@ func (x *BackupReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupReport.ProtoReflect.Descriptor instead.
 func (*BackupReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{49}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BackupReport) GetDestination() string {
@@ -4046,7 +4106,7 @@ type ReportBackupResponse struct {
 
 func (x *ReportBackupResponse) Reset() {
 	*x = ReportBackupResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4058,7 +4118,7 @@ func (x *ReportBackupResponse) String() string {
 func (*ReportBackupResponse) ProtoMessage() {}
 
 func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[50]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4071,7 +4131,7 @@ func (x *ReportBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReportBackupResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{50}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
 }
 
 type LifetimeRequest struct {
@@ -4085,7 +4145,7 @@ type LifetimeRequest struct {
 
 func (x *LifetimeRequest) Reset() {
 	*x = LifetimeRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4097,7 +4157,7 @@ func (x *LifetimeRequest) String() string {
 func (*LifetimeRequest) ProtoMessage() {}
 
 func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[51]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4110,7 +4170,7 @@ func (x *LifetimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeRequest.ProtoReflect.Descriptor instead.
 func (*LifetimeRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{51}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LifetimeRequest) GetFullKey() []byte {
@@ -4146,7 +4206,7 @@ type LifetimeResponse struct {
 
 func (x *LifetimeResponse) Reset() {
 	*x = LifetimeResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4158,7 +4218,7 @@ func (x *LifetimeResponse) String() string {
 func (*LifetimeResponse) ProtoMessage() {}
 
 func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[52]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4171,7 +4231,7 @@ func (x *LifetimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LifetimeResponse.ProtoReflect.Descriptor instead.
 func (*LifetimeResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{52}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LifetimeResponse) GetEnd() uint64 {
@@ -4212,7 +4272,7 @@ type BackupStatus struct {
 
 func (x *BackupStatus) Reset() {
 	*x = BackupStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4224,7 +4284,7 @@ func (x *BackupStatus) String() string {
 func (*BackupStatus) ProtoMessage() {}
 
 func (x *BackupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[53]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4237,7 +4297,7 @@ func (x *BackupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
 func (*BackupStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{53}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *BackupStatus) GetReport() *BackupReport {
@@ -4265,7 +4325,7 @@ type ProblemCount struct {
 
 func (x *ProblemCount) Reset() {
 	*x = ProblemCount{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4277,7 +4337,7 @@ func (x *ProblemCount) String() string {
 func (*ProblemCount) ProtoMessage() {}
 
 func (x *ProblemCount) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[54]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4290,7 +4350,7 @@ func (x *ProblemCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProblemCount.ProtoReflect.Descriptor instead.
 func (*ProblemCount) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{54}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ProblemCount) GetSort() string {
@@ -4321,7 +4381,7 @@ type Losses struct {
 
 func (x *Losses) Reset() {
 	*x = Losses{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4393,7 @@ func (x *Losses) String() string {
 func (*Losses) ProtoMessage() {}
 
 func (x *Losses) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[55]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4346,7 +4406,7 @@ func (x *Losses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Losses.ProtoReflect.Descriptor instead.
 func (*Losses) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{55}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Losses) GetTier() string {
@@ -4390,7 +4450,7 @@ type Tolerance struct {
 
 func (x *Tolerance) Reset() {
 	*x = Tolerance{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4402,7 +4462,7 @@ func (x *Tolerance) String() string {
 func (*Tolerance) ProtoMessage() {}
 
 func (x *Tolerance) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[56]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4415,7 +4475,7 @@ func (x *Tolerance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tolerance.ProtoReflect.Descriptor instead.
 func (*Tolerance) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{56}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Tolerance) GetKeyspace() string {
@@ -4466,7 +4526,7 @@ type NodeReport struct {
 
 func (x *NodeReport) Reset() {
 	*x = NodeReport{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4478,7 +4538,7 @@ func (x *NodeReport) String() string {
 func (*NodeReport) ProtoMessage() {}
 
 func (x *NodeReport) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[57]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4491,7 +4551,7 @@ func (x *NodeReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeReport.ProtoReflect.Descriptor instead.
 func (*NodeReport) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{57}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *NodeReport) GetInfo() *NodeInfo {
@@ -4584,7 +4644,7 @@ type PartitionCounts struct {
 
 func (x *PartitionCounts) Reset() {
 	*x = PartitionCounts{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4596,7 +4656,7 @@ func (x *PartitionCounts) String() string {
 func (*PartitionCounts) ProtoMessage() {}
 
 func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[58]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4609,7 +4669,7 @@ func (x *PartitionCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartitionCounts.ProtoReflect.Descriptor instead.
 func (*PartitionCounts) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{58}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PartitionCounts) GetTotal() int64 {
@@ -4649,7 +4709,7 @@ type NodeStatusRequest struct {
 
 func (x *NodeStatusRequest) Reset() {
 	*x = NodeStatusRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4661,7 +4721,7 @@ func (x *NodeStatusRequest) String() string {
 func (*NodeStatusRequest) ProtoMessage() {}
 
 func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[59]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4674,7 +4734,7 @@ func (x *NodeStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusRequest.ProtoReflect.Descriptor instead.
 func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{59}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *NodeStatusRequest) GetSlow() bool {
@@ -4694,13 +4754,15 @@ type NodeStatusResponse struct {
 	Peers         []*PeerStatus          `protobuf:"bytes,6,rep,name=peers,proto3" json:"peers,omitempty"`
 	Slow          []*SlowRequest         `protobuf:"bytes,7,rep,name=slow,proto3" json:"slow,omitempty"` // recent slow requests, oldest first
 	Hot           []*HotKey              `protobuf:"bytes,8,rep,name=hot,proto3" json:"hot,omitempty"`
+	Clients       []*ClientUsage         `protobuf:"bytes,9,rep,name=clients,proto3" json:"clients,omitempty"`
+	Audited       bool                   `protobuf:"varint,10,opt,name=audited,proto3" json:"audited,omitempty"` // the node writes an audit log
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NodeStatusResponse) Reset() {
 	*x = NodeStatusResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4712,7 +4774,7 @@ func (x *NodeStatusResponse) String() string {
 func (*NodeStatusResponse) ProtoMessage() {}
 
 func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[60]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4725,7 +4787,7 @@ func (x *NodeStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatusResponse.ProtoReflect.Descriptor instead.
 func (*NodeStatusResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{60}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NodeStatusResponse) GetInfo() *NodeInfo {
@@ -4784,6 +4846,181 @@ func (x *NodeStatusResponse) GetHot() []*HotKey {
 	return nil
 }
 
+func (x *NodeStatusResponse) GetClients() []*ClientUsage {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+func (x *NodeStatusResponse) GetAudited() bool {
+	if x != nil {
+		return x.Audited
+	}
+	return false
+}
+
+type ClientsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientsRequest) Reset() {
+	*x = ClientsRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientsRequest) ProtoMessage() {}
+
+func (x *ClientsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientsRequest.ProtoReflect.Descriptor instead.
+func (*ClientsRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+}
+
+// What one client has done in one keyspace, as in kv.ClientUsage.
+type ClientUsage struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	User              string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Address           string                 `protobuf:"bytes,2,opt,name=address,proto3" json:"address,omitempty"` // set only if there is no user
+	Keyspace          string                 `protobuf:"bytes,3,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Requests          int64                  `protobuf:"varint,4,opt,name=requests,proto3" json:"requests,omitempty"`
+	Errors            int64                  `protobuf:"varint,5,opt,name=errors,proto3" json:"errors,omitempty"`
+	Limited           int64                  `protobuf:"varint,6,opt,name=limited,proto3" json:"limited,omitempty"`
+	ReadBytes         int64                  `protobuf:"varint,7,opt,name=read_bytes,json=readBytes,proto3" json:"read_bytes,omitempty"`
+	WrittenBytes      int64                  `protobuf:"varint,8,opt,name=written_bytes,json=writtenBytes,proto3" json:"written_bytes,omitempty"`
+	Connections       int64                  `protobuf:"varint,9,opt,name=connections,proto3" json:"connections,omitempty"`
+	RequestsPerSecond float64                `protobuf:"fixed64,10,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
+	BytesPerSecond    float64                `protobuf:"fixed64,11,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *ClientUsage) Reset() {
+	*x = ClientUsage{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientUsage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientUsage) ProtoMessage() {}
+
+func (x *ClientUsage) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientUsage.ProtoReflect.Descriptor instead.
+func (*ClientUsage) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+}
+
+func (x *ClientUsage) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *ClientUsage) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
+func (x *ClientUsage) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *ClientUsage) GetRequests() int64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetErrors() int64 {
+	if x != nil {
+		return x.Errors
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetLimited() int64 {
+	if x != nil {
+		return x.Limited
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetReadBytes() int64 {
+	if x != nil {
+		return x.ReadBytes
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetWrittenBytes() int64 {
+	if x != nil {
+		return x.WrittenBytes
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetConnections() int64 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetRequestsPerSecond() float64 {
+	if x != nil {
+		return x.RequestsPerSecond
+	}
+	return 0
+}
+
+func (x *ClientUsage) GetBytesPerSecond() float64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
 type HotKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -4792,7 +5029,7 @@ type HotKeysRequest struct {
 
 func (x *HotKeysRequest) Reset() {
 	*x = HotKeysRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4804,7 +5041,7 @@ func (x *HotKeysRequest) String() string {
 func (*HotKeysRequest) ProtoMessage() {}
 
 func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[61]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4817,7 +5054,7 @@ func (x *HotKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKeysRequest.ProtoReflect.Descriptor instead.
 func (*HotKeysRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{61}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
 }
 
 // A key with its recent request rates, which are estimated from a sample.
@@ -4833,7 +5070,7 @@ type HotKey struct {
 
 func (x *HotKey) Reset() {
 	*x = HotKey{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +5082,7 @@ func (x *HotKey) String() string {
 func (*HotKey) ProtoMessage() {}
 
 func (x *HotKey) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[62]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +5095,7 @@ func (x *HotKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HotKey.ProtoReflect.Descriptor instead.
 func (*HotKey) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{62}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *HotKey) GetKey() []byte {
@@ -4903,13 +5140,14 @@ type SlowRequest struct {
 	StorageNanos      int64                  `protobuf:"varint,9,opt,name=storage_nanos,json=storageNanos,proto3" json:"storage_nanos,omitempty"`
 	ParticipantsNanos int64                  `protobuf:"varint,10,opt,name=participants_nanos,json=participantsNanos,proto3" json:"participants_nanos,omitempty"` // the slowest other partition, concurrent with the other phases
 	Error             uint32                 `protobuf:"varint,11,opt,name=error,proto3" json:"error,omitempty"`                                                  // as Error.kind; 0 if the request succeeded
+	Client            string                 `protobuf:"bytes,12,opt,name=client,proto3" json:"client,omitempty"`                                                 // the user, or else the address
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4921,7 +5159,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[63]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4934,7 +5172,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{63}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *SlowRequest) GetAtUnixNanos() int64 {
@@ -5014,6 +5252,13 @@ func (x *SlowRequest) GetError() uint32 {
 	return 0
 }
 
+func (x *SlowRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
 type PeerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
@@ -5024,7 +5269,7 @@ type PeerStatus struct {
 
 func (x *PeerStatus) Reset() {
 	*x = PeerStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5281,7 @@ func (x *PeerStatus) String() string {
 func (*PeerStatus) ProtoMessage() {}
 
 func (x *PeerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[64]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5294,7 @@ func (x *PeerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerStatus.ProtoReflect.Descriptor instead.
 func (*PeerStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{64}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PeerStatus) GetNode() uint64 {
@@ -5086,7 +5331,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5098,7 +5343,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[65]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5111,7 +5356,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{65}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *ReplicaStatus) GetPartition() uint64 {
@@ -5201,7 +5446,7 @@ type MoveLeaderRequest struct {
 
 func (x *MoveLeaderRequest) Reset() {
 	*x = MoveLeaderRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5213,7 +5458,7 @@ func (x *MoveLeaderRequest) String() string {
 func (*MoveLeaderRequest) ProtoMessage() {}
 
 func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[66]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5226,7 +5471,7 @@ func (x *MoveLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderRequest.ProtoReflect.Descriptor instead.
 func (*MoveLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{66}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MoveLeaderRequest) GetPartition() uint64 {
@@ -5251,7 +5496,7 @@ type MoveLeaderResponse struct {
 
 func (x *MoveLeaderResponse) Reset() {
 	*x = MoveLeaderResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5263,7 +5508,7 @@ func (x *MoveLeaderResponse) String() string {
 func (*MoveLeaderResponse) ProtoMessage() {}
 
 func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[67]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5276,7 +5521,7 @@ func (x *MoveLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLeaderResponse.ProtoReflect.Descriptor instead.
 func (*MoveLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{67}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
 }
 
 type CheckRequest struct {
@@ -5288,7 +5533,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5300,7 +5545,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[68]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5313,7 +5558,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{68}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *CheckRequest) GetPartition() uint64 {
@@ -5335,7 +5580,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5347,7 +5592,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[69]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5360,7 +5605,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{69}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CheckResponse) GetPartition() uint64 {
@@ -5405,7 +5650,7 @@ type ReplicaDigest struct {
 
 func (x *ReplicaDigest) Reset() {
 	*x = ReplicaDigest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5417,7 +5662,7 @@ func (x *ReplicaDigest) String() string {
 func (*ReplicaDigest) ProtoMessage() {}
 
 func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[70]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5430,7 +5675,7 @@ func (x *ReplicaDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaDigest.ProtoReflect.Descriptor instead.
 func (*ReplicaDigest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{70}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ReplicaDigest) GetNode() uint64 {
@@ -5479,7 +5724,7 @@ type ChangeReplicasRequest struct {
 
 func (x *ChangeReplicasRequest) Reset() {
 	*x = ChangeReplicasRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5736,7 @@ func (x *ChangeReplicasRequest) String() string {
 func (*ChangeReplicasRequest) ProtoMessage() {}
 
 func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[71]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5749,7 @@ func (x *ChangeReplicasRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasRequest.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{71}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *ChangeReplicasRequest) GetPartition() uint64 {
@@ -5536,7 +5781,7 @@ type ChangeReplicasResponse struct {
 
 func (x *ChangeReplicasResponse) Reset() {
 	*x = ChangeReplicasResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5548,7 +5793,7 @@ func (x *ChangeReplicasResponse) String() string {
 func (*ChangeReplicasResponse) ProtoMessage() {}
 
 func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[72]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5561,7 +5806,7 @@ func (x *ChangeReplicasResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasResponse.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{72}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
 }
 
 // Requests the cross-partition transactions that involve a partition, and their locks there.
@@ -5578,7 +5823,7 @@ type TransactionsRequest struct {
 
 func (x *TransactionsRequest) Reset() {
 	*x = TransactionsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5590,7 +5835,7 @@ func (x *TransactionsRequest) String() string {
 func (*TransactionsRequest) ProtoMessage() {}
 
 func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[73]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5603,7 +5848,7 @@ func (x *TransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsRequest.ProtoReflect.Descriptor instead.
 func (*TransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{73}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransactionsRequest) GetPartition() uint64 {
@@ -5640,7 +5885,7 @@ type TransactionsResponse struct {
 
 func (x *TransactionsResponse) Reset() {
 	*x = TransactionsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5652,7 +5897,7 @@ func (x *TransactionsResponse) String() string {
 func (*TransactionsResponse) ProtoMessage() {}
 
 func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[74]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5665,7 +5910,7 @@ func (x *TransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionsResponse.ProtoReflect.Descriptor instead.
 func (*TransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{74}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TransactionsResponse) GetPartition() uint64 {
@@ -5723,7 +5968,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5735,7 +5980,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[75]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5748,7 +5993,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{75}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *LostWrite) GetSeq() uint64 {
@@ -5820,7 +6065,7 @@ type TransactionStatus struct {
 
 func (x *TransactionStatus) Reset() {
 	*x = TransactionStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +6077,7 @@ func (x *TransactionStatus) String() string {
 func (*TransactionStatus) ProtoMessage() {}
 
 func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[76]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +6090,7 @@ func (x *TransactionStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransactionStatus.ProtoReflect.Descriptor instead.
 func (*TransactionStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{76}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TransactionStatus) GetRole() string {
@@ -5938,7 +6183,7 @@ type LockStatus struct {
 
 func (x *LockStatus) Reset() {
 	*x = LockStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5950,7 +6195,7 @@ func (x *LockStatus) String() string {
 func (*LockStatus) ProtoMessage() {}
 
 func (x *LockStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[77]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5963,7 +6208,7 @@ func (x *LockStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockStatus.ProtoReflect.Descriptor instead.
 func (*LockStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{77}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *LockStatus) GetStart() []byte {
@@ -6005,7 +6250,7 @@ type SplitRequest struct {
 
 func (x *SplitRequest) Reset() {
 	*x = SplitRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6262,7 @@ func (x *SplitRequest) String() string {
 func (*SplitRequest) ProtoMessage() {}
 
 func (x *SplitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[78]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6275,7 @@ func (x *SplitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRequest.ProtoReflect.Descriptor instead.
 func (*SplitRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{78}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *SplitRequest) GetKeyspace() string {
@@ -6064,7 +6309,7 @@ type SetDutyRequest struct {
 
 func (x *SetDutyRequest) Reset() {
 	*x = SetDutyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6076,7 +6321,7 @@ func (x *SetDutyRequest) String() string {
 func (*SetDutyRequest) ProtoMessage() {}
 
 func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[79]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6089,7 +6334,7 @@ func (x *SetDutyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyRequest.ProtoReflect.Descriptor instead.
 func (*SetDutyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{79}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetDutyRequest) GetNode() uint64 {
@@ -6114,7 +6359,7 @@ type SetDutyResponse struct {
 
 func (x *SetDutyResponse) Reset() {
 	*x = SetDutyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6371,7 @@ func (x *SetDutyResponse) String() string {
 func (*SetDutyResponse) ProtoMessage() {}
 
 func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[80]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6384,7 @@ func (x *SetDutyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDutyResponse.ProtoReflect.Descriptor instead.
 func (*SetDutyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{80}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
 }
 
 type MembersRequest struct {
@@ -6150,7 +6395,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6162,7 +6407,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[81]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6175,7 +6420,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{81}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
 }
 
 type ChangeMemberRequest struct {
@@ -6191,7 +6436,7 @@ type ChangeMemberRequest struct {
 
 func (x *ChangeMemberRequest) Reset() {
 	*x = ChangeMemberRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6203,7 +6448,7 @@ func (x *ChangeMemberRequest) String() string {
 func (*ChangeMemberRequest) ProtoMessage() {}
 
 func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[82]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6216,7 +6461,7 @@ func (x *ChangeMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMemberRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMemberRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{82}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ChangeMemberRequest) GetAction() uint32 {
@@ -6265,7 +6510,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6277,7 +6522,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[83]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6290,7 +6535,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{83}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *MembersResponse) GetMembers() []*EtcdMember {
@@ -6330,7 +6575,7 @@ type EtcdMember struct {
 
 func (x *EtcdMember) Reset() {
 	*x = EtcdMember{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6342,7 +6587,7 @@ func (x *EtcdMember) String() string {
 func (*EtcdMember) ProtoMessage() {}
 
 func (x *EtcdMember) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[84]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6355,7 +6600,7 @@ func (x *EtcdMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EtcdMember.ProtoReflect.Descriptor instead.
 func (*EtcdMember) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{84}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *EtcdMember) GetId() uint64 {
@@ -6422,7 +6667,7 @@ type OperatorsRequest struct {
 
 func (x *OperatorsRequest) Reset() {
 	*x = OperatorsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6434,7 +6679,7 @@ func (x *OperatorsRequest) String() string {
 func (*OperatorsRequest) ProtoMessage() {}
 
 func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[85]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6447,7 +6692,7 @@ func (x *OperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsRequest.ProtoReflect.Descriptor instead.
 func (*OperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{85}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
 }
 
 type OperatorsResponse struct {
@@ -6459,7 +6704,7 @@ type OperatorsResponse struct {
 
 func (x *OperatorsResponse) Reset() {
 	*x = OperatorsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6471,7 +6716,7 @@ func (x *OperatorsResponse) String() string {
 func (*OperatorsResponse) ProtoMessage() {}
 
 func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[86]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6484,7 +6729,7 @@ func (x *OperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorsResponse.ProtoReflect.Descriptor instead.
 func (*OperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{86}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *OperatorsResponse) GetOperators() []*OperatorStatus {
@@ -6510,7 +6755,7 @@ type OperatorStatus struct {
 
 func (x *OperatorStatus) Reset() {
 	*x = OperatorStatus{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6522,7 +6767,7 @@ func (x *OperatorStatus) String() string {
 func (*OperatorStatus) ProtoMessage() {}
 
 func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[87]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6535,7 +6780,7 @@ func (x *OperatorStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperatorStatus.ProtoReflect.Descriptor instead.
 func (*OperatorStatus) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{87}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *OperatorStatus) GetPartition() uint64 {
@@ -6599,7 +6844,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6611,7 +6856,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[88]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6624,7 +6869,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{88}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *EventsRequest) GetAfter() uint64 {
@@ -6650,7 +6895,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6662,7 +6907,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[89]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6675,7 +6920,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{89}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -6700,7 +6945,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6712,7 +6957,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[90]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6725,7 +6970,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{90}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Event) GetSeq() uint64 {
@@ -6785,7 +7030,7 @@ type PolicyRequest struct {
 
 func (x *PolicyRequest) Reset() {
 	*x = PolicyRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6797,7 +7042,7 @@ func (x *PolicyRequest) String() string {
 func (*PolicyRequest) ProtoMessage() {}
 
 func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[91]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6810,7 +7055,7 @@ func (x *PolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyRequest.ProtoReflect.Descriptor instead.
 func (*PolicyRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{91}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PolicyRequest) GetKnown() uint64 {
@@ -6851,7 +7096,7 @@ type ChangeUserRequest struct {
 
 func (x *ChangeUserRequest) Reset() {
 	*x = ChangeUserRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6863,7 +7108,7 @@ func (x *ChangeUserRequest) String() string {
 func (*ChangeUserRequest) ProtoMessage() {}
 
 func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[92]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6876,7 +7121,7 @@ func (x *ChangeUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeUserRequest.ProtoReflect.Descriptor instead.
 func (*ChangeUserRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{92}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ChangeUserRequest) GetAction() uint32 {
@@ -6937,7 +7182,7 @@ type ChangeEtcdAuthRequest struct {
 
 func (x *ChangeEtcdAuthRequest) Reset() {
 	*x = ChangeEtcdAuthRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6949,7 +7194,7 @@ func (x *ChangeEtcdAuthRequest) String() string {
 func (*ChangeEtcdAuthRequest) ProtoMessage() {}
 
 func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[93]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6962,7 +7207,7 @@ func (x *ChangeEtcdAuthRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeEtcdAuthRequest.ProtoReflect.Descriptor instead.
 func (*ChangeEtcdAuthRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{93}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *ChangeEtcdAuthRequest) GetChange() []byte {
@@ -6982,7 +7227,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6994,7 +7239,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[94]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7007,7 +7252,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{94}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SetQuotaRequest) GetKeyspace() string {
@@ -7037,7 +7282,7 @@ type SetAutoCompactionRequest struct {
 
 func (x *SetAutoCompactionRequest) Reset() {
 	*x = SetAutoCompactionRequest{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7049,7 +7294,7 @@ func (x *SetAutoCompactionRequest) String() string {
 func (*SetAutoCompactionRequest) ProtoMessage() {}
 
 func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[95]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7062,7 +7307,7 @@ func (x *SetAutoCompactionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoCompactionRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoCompactionRequest) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{95}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *SetAutoCompactionRequest) GetKeyspace() string {
@@ -7098,7 +7343,7 @@ type AutoCompaction struct {
 
 func (x *AutoCompaction) Reset() {
 	*x = AutoCompaction{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7110,7 +7355,7 @@ func (x *AutoCompaction) String() string {
 func (*AutoCompaction) ProtoMessage() {}
 
 func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[96]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7123,7 +7368,7 @@ func (x *AutoCompaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AutoCompaction.ProtoReflect.Descriptor instead.
 func (*AutoCompaction) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{96}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *AutoCompaction) GetKeyspace() uint32 {
@@ -7158,14 +7403,15 @@ type PolicyResponse struct {
 	Behind      []uint64          `protobuf:"varint,5,rep,packed,name=behind,proto3" json:"behind,omitempty"` // after a change, the nodes that have not confirmed it
 	Compactions []*AutoCompaction `protobuf:"bytes,6,rep,name=compactions,proto3" json:"compactions,omitempty"`
 	// The etcd users and roles of each keyspace that has any, as an etcd auth record of docs/format.md.
-	EtcdAuth      [][]byte `protobuf:"bytes,7,rep,name=etcd_auth,json=etcdAuth,proto3" json:"etcd_auth,omitempty"`
+	EtcdAuth      [][]byte       `protobuf:"bytes,7,rep,name=etcd_auth,json=etcdAuth,proto3" json:"etcd_auth,omitempty"`
+	Restrictions  []*Restriction `protobuf:"bytes,8,rep,name=restrictions,proto3" json:"restrictions,omitempty"` // omitted with the users
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PolicyResponse) Reset() {
 	*x = PolicyResponse{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7177,7 +7423,7 @@ func (x *PolicyResponse) String() string {
 func (*PolicyResponse) ProtoMessage() {}
 
 func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[97]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7190,7 +7436,7 @@ func (x *PolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyResponse.ProtoReflect.Descriptor instead.
 func (*PolicyResponse) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{97}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PolicyResponse) GetSerial() uint64 {
@@ -7242,6 +7488,183 @@ func (x *PolicyResponse) GetEtcdAuth() [][]byte {
 	return nil
 }
 
+func (x *PolicyResponse) GetRestrictions() []*Restriction {
+	if x != nil {
+		return x.Restrictions
+	}
+	return nil
+}
+
+// The limits that each node enforces for either a user or the etcd ports of a keyspace. 0 means no limit.
+type Restriction struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Keyspace      uint32                 `protobuf:"varint,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Requests      int64                  `protobuf:"varint,3,opt,name=requests,proto3" json:"requests,omitempty"` // per second
+	Bytes         int64                  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`       // per second
+	Connections   int64                  `protobuf:"varint,5,opt,name=connections,proto3" json:"connections,omitempty"`
+	Protected     bool                   `protobuf:"varint,6,opt,name=protected,proto3" json:"protected,omitempty"` // the keyspace cannot be dropped
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restriction) Reset() {
+	*x = Restriction{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restriction) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restriction) ProtoMessage() {}
+
+func (x *Restriction) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restriction.ProtoReflect.Descriptor instead.
+func (*Restriction) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *Restriction) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Restriction) GetKeyspace() uint32 {
+	if x != nil {
+		return x.Keyspace
+	}
+	return 0
+}
+
+func (x *Restriction) GetRequests() int64 {
+	if x != nil {
+		return x.Requests
+	}
+	return 0
+}
+
+func (x *Restriction) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Restriction) GetConnections() int64 {
+	if x != nil {
+		return x.Connections
+	}
+	return 0
+}
+
+func (x *Restriction) GetProtected() bool {
+	if x != nil {
+		return x.Protected
+	}
+	return false
+}
+
+// Changes the Restriction of either a user or a keyspace. An absent field stays as it is.
+type RestrictRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Keyspace      string                 `protobuf:"bytes,2,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
+	Requests      *int64                 `protobuf:"varint,3,opt,name=requests,proto3,oneof" json:"requests,omitempty"`
+	Bytes         *int64                 `protobuf:"varint,4,opt,name=bytes,proto3,oneof" json:"bytes,omitempty"`
+	Connections   *int64                 `protobuf:"varint,5,opt,name=connections,proto3,oneof" json:"connections,omitempty"`
+	Protected     *bool                  `protobuf:"varint,6,opt,name=protected,proto3,oneof" json:"protected,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RestrictRequest) Reset() {
+	*x = RestrictRequest{}
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RestrictRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RestrictRequest) ProtoMessage() {}
+
+func (x *RestrictRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RestrictRequest.ProtoReflect.Descriptor instead.
+func (*RestrictRequest) Descriptor() ([]byte, []int) {
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{102}
+}
+
+func (x *RestrictRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *RestrictRequest) GetKeyspace() string {
+	if x != nil {
+		return x.Keyspace
+	}
+	return ""
+}
+
+func (x *RestrictRequest) GetRequests() int64 {
+	if x != nil && x.Requests != nil {
+		return *x.Requests
+	}
+	return 0
+}
+
+func (x *RestrictRequest) GetBytes() int64 {
+	if x != nil && x.Bytes != nil {
+		return *x.Bytes
+	}
+	return 0
+}
+
+func (x *RestrictRequest) GetConnections() int64 {
+	if x != nil && x.Connections != nil {
+		return *x.Connections
+	}
+	return 0
+}
+
+func (x *RestrictRequest) GetProtected() bool {
+	if x != nil && x.Protected != nil {
+		return *x.Protected
+	}
+	return false
+}
+
 type User struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -7253,7 +7676,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7265,7 +7688,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[98]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7278,7 +7701,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{98}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *User) GetName() string {
@@ -7314,7 +7737,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7326,7 +7749,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[99]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7339,7 +7762,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{99}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *Grant) GetVerb() uint32 {
@@ -7376,7 +7799,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7811,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_proto_kvpb_kvpb_proto_msgTypes[100]
+	mi := &file_proto_kvpb_kvpb_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7824,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{100}
+	return file_proto_kvpb_kvpb_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *Quota) GetKeyspace() uint32 {
@@ -7644,12 +8067,15 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x13SetKeyspaceResponse\"D\n" +
 	"\x12SetReplicasRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
-	"\breplicas\x18\x02 \x01(\x03R\breplicas\"s\n" +
+	"\breplicas\x18\x02 \x01(\x03R\breplicas\"\x89\x01\n" +
 	"\vHoldRequest\x12\x1c\n" +
 	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\x12\x16\n" +
 	"\x06holder\x18\x02 \x01(\x06R\x06holder\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x12\n" +
-	"\x04late\x18\x04 \x01(\bR\x04late\"&\n" +
+	"\x04late\x18\x04 \x01(\bR\x04late\x12\x14\n" +
+	"\x05owner\x18\x05 \x01(\tR\x05owner\".\n" +
+	"\x0eEndHoldRequest\x12\x1c\n" +
+	"\ttimestamp\x18\x01 \x01(\x04R\ttimestamp\"&\n" +
 	"\fHoldResponse\x12\x16\n" +
 	"\x06oldest\x18\x01 \x01(\x04R\x06oldest\"o\n" +
 	"\x0fTopologyRequest\x12\x1a\n" +
@@ -7740,7 +8166,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xe1\x04\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\xfa\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -7763,7 +8189,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06losses\x18\r \x03(\v2\x0e.kvd.v1.LossesR\x06losses\x12'\n" +
 	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12,\n" +
 	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\x12C\n" +
-	"\x12continuous_backups\x18\x10 \x03(\v2\x14.kvd.v1.BackupStatusR\x11continuousBackups\"p\n" +
+	"\x12continuous_backups\x18\x10 \x03(\v2\x14.kvd.v1.BackupStatusR\x11continuousBackups\x12\x17\n" +
+	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\"p\n" +
 	"\fBackupReport\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1e\n" +
 	"\n" +
@@ -7821,7 +8248,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\vunavailable\x18\x03 \x01(\x03R\vunavailable\x12\x18\n" +
 	"\aunknown\x18\x04 \x01(\x03R\aunknown\"'\n" +
 	"\x11NodeStatusRequest\x12\x12\n" +
-	"\x04slow\x18\x01 \x01(\bR\x04slow\"\xac\x02\n" +
+	"\x04slow\x18\x01 \x01(\bR\x04slow\"\xf5\x02\n" +
 	"\x12NodeStatusResponse\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x121\n" +
 	"\breplicas\x18\x02 \x03(\v2\x15.kvd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
@@ -7830,13 +8257,31 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05heard\x18\x05 \x01(\x04R\x05heard\x12(\n" +
 	"\x05peers\x18\x06 \x03(\v2\x12.kvd.v1.PeerStatusR\x05peers\x12'\n" +
 	"\x04slow\x18\a \x03(\v2\x13.kvd.v1.SlowRequestR\x04slow\x12 \n" +
-	"\x03hot\x18\b \x03(\v2\x0e.kvd.v1.HotKeyR\x03hot\"\x10\n" +
+	"\x03hot\x18\b \x03(\v2\x0e.kvd.v1.HotKeyR\x03hot\x12-\n" +
+	"\aclients\x18\t \x03(\v2\x13.kvd.v1.ClientUsageR\aclients\x12\x18\n" +
+	"\aaudited\x18\n" +
+	" \x01(\bR\aaudited\"\x10\n" +
+	"\x0eClientsRequest\"\xe5\x02\n" +
+	"\vClientUsage\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
+	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x1a\n" +
+	"\bkeyspace\x18\x03 \x01(\tR\bkeyspace\x12\x1a\n" +
+	"\brequests\x18\x04 \x01(\x03R\brequests\x12\x16\n" +
+	"\x06errors\x18\x05 \x01(\x03R\x06errors\x12\x18\n" +
+	"\alimited\x18\x06 \x01(\x03R\alimited\x12\x1d\n" +
+	"\n" +
+	"read_bytes\x18\a \x01(\x03R\treadBytes\x12#\n" +
+	"\rwritten_bytes\x18\b \x01(\x03R\fwrittenBytes\x12 \n" +
+	"\vconnections\x18\t \x01(\x03R\vconnections\x12.\n" +
+	"\x13requests_per_second\x18\n" +
+	" \x01(\x01R\x11requestsPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\v \x01(\x01R\x0ebytesPerSecond\"\x10\n" +
 	"\x0eHotKeysRequest\"\x8e\x01\n" +
 	"\x06HotKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1c\n" +
 	"\ttruncated\x18\x02 \x01(\bR\ttruncated\x12(\n" +
 	"\x10reads_per_second\x18\x03 \x01(\x01R\x0ereadsPerSecond\x12*\n" +
-	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\"\xfa\x02\n" +
+	"\x11writes_per_second\x18\x04 \x01(\x01R\x0fwritesPerSecond\"\x92\x03\n" +
 	"\vSlowRequest\x12\"\n" +
 	"\rat_unix_nanos\x18\x01 \x01(\x03R\vatUnixNanos\x12\x18\n" +
 	"\arequest\x18\x02 \x01(\tR\arequest\x12\x1c\n" +
@@ -7850,7 +8295,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\rstorage_nanos\x18\t \x01(\x03R\fstorageNanos\x12-\n" +
 	"\x12participants_nanos\x18\n" +
 	" \x01(\x03R\x11participantsNanos\x12\x14\n" +
-	"\x05error\x18\v \x01(\rR\x05error\":\n" +
+	"\x05error\x18\v \x01(\rR\x05error\x12\x16\n" +
+	"\x06client\x18\f \x01(\tR\x06client\":\n" +
 	"\n" +
 	"PeerStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
@@ -8010,7 +8456,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0eAutoCompaction\x12\x1a\n" +
 	"\bkeyspace\x18\x01 \x01(\rR\bkeyspace\x12\x1b\n" +
 	"\tage_nanos\x18\x02 \x01(\x03R\bageNanos\x12\x1c\n" +
-	"\trevisions\x18\x03 \x01(\x03R\trevisions\"\x92\x02\n" +
+	"\trevisions\x18\x03 \x01(\x03R\trevisions\"\xcb\x02\n" +
 	"\x0ePolicyResponse\x12\x16\n" +
 	"\x06serial\x18\x01 \x01(\x04R\x06serial\x12\"\n" +
 	"\x05users\x18\x02 \x03(\v2\f.kvd.v1.UserR\x05users\x12.\n" +
@@ -8018,7 +8464,27 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x06quotas\x18\x04 \x03(\v2\r.kvd.v1.QuotaR\x06quotas\x12\x16\n" +
 	"\x06behind\x18\x05 \x03(\x04R\x06behind\x128\n" +
 	"\vcompactions\x18\x06 \x03(\v2\x16.kvd.v1.AutoCompactionR\vcompactions\x12\x1b\n" +
-	"\tetcd_auth\x18\a \x03(\fR\betcdAuth\"d\n" +
+	"\tetcd_auth\x18\a \x03(\fR\betcdAuth\x127\n" +
+	"\frestrictions\x18\b \x03(\v2\x13.kvd.v1.RestrictionR\frestrictions\"\xaf\x01\n" +
+	"\vRestriction\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\rR\bkeyspace\x12\x1a\n" +
+	"\brequests\x18\x03 \x01(\x03R\brequests\x12\x14\n" +
+	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12 \n" +
+	"\vconnections\x18\x05 \x01(\x03R\vconnections\x12\x1c\n" +
+	"\tprotected\x18\x06 \x01(\bR\tprotected\"\xfc\x01\n" +
+	"\x0fRestrictRequest\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x1a\n" +
+	"\bkeyspace\x18\x02 \x01(\tR\bkeyspace\x12\x1f\n" +
+	"\brequests\x18\x03 \x01(\x03H\x00R\brequests\x88\x01\x01\x12\x19\n" +
+	"\x05bytes\x18\x04 \x01(\x03H\x01R\x05bytes\x88\x01\x01\x12%\n" +
+	"\vconnections\x18\x05 \x01(\x03H\x02R\vconnections\x88\x01\x01\x12!\n" +
+	"\tprotected\x18\x06 \x01(\bH\x03R\tprotected\x88\x01\x01B\v\n" +
+	"\t_requestsB\b\n" +
+	"\x06_bytesB\x0e\n" +
+	"\f_connectionsB\f\n" +
+	"\n" +
+	"_protected\"d\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x06grants\x18\x02 \x03(\v2\r.kvd.v1.GrantR\x06grants\x12!\n" +
@@ -8078,7 +8544,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\n" +
 	"NameCommit\x12\x19.kvd.v1.NameCommitRequest\x1a\x12.kvd.v1.CommitName\x12:\n" +
 	"\aOutcome\x12\x16.kvd.v1.OutcomeRequest\x1a\x17.kvd.v1.OutcomeResponse\x121\n" +
-	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xf0\r\n" +
+	"\x06Stream\x12\x0f.kvd.v1.OpBatch\x1a\x12.kvd.v1.ReplyBatch(\x010\x012\xa5\x0f\n" +
 	"\x05Admin\x12O\n" +
 	"\x0eCreateKeyspace\x12\x1d.kvd.v1.CreateKeyspaceRequest\x1a\x1e.kvd.v1.CreateKeyspaceResponse\x12I\n" +
 	"\fDropKeyspace\x12\x1b.kvd.v1.DropKeyspaceRequest\x1a\x1c.kvd.v1.DropKeyspaceResponse\x12F\n" +
@@ -8096,6 +8562,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x0eChangeReplicas\x12\x1d.kvd.v1.ChangeReplicasRequest\x1a\x1e.kvd.v1.ChangeReplicasResponse\x12I\n" +
 	"\fTransactions\x12\x1b.kvd.v1.TransactionsRequest\x1a\x1c.kvd.v1.TransactionsResponse\x121\n" +
 	"\x04Hold\x12\x13.kvd.v1.HoldRequest\x1a\x14.kvd.v1.HoldResponse\x127\n" +
+	"\aEndHold\x12\x16.kvd.v1.EndHoldRequest\x1a\x14.kvd.v1.HoldResponse\x12=\n" +
+	"\aClients\x12\x16.kvd.v1.ClientsRequest\x1a\x1a.kvd.v1.NodeStatusResponse\x127\n" +
 	"\x05Split\x12\x14.kvd.v1.SplitRequest\x1a\x18.kvd.v1.TopologyResponse\x12:\n" +
 	"\aSetDuty\x12\x16.kvd.v1.SetDutyRequest\x1a\x17.kvd.v1.SetDutyResponse\x12=\n" +
 	"\bLifetime\x12\x17.kvd.v1.LifetimeRequest\x1a\x18.kvd.v1.LifetimeResponse\x12B\n" +
@@ -8109,7 +8577,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"ChangeUser\x12\x19.kvd.v1.ChangeUserRequest\x1a\x16.kvd.v1.PolicyResponse\x12;\n" +
 	"\bSetQuota\x12\x17.kvd.v1.SetQuotaRequest\x1a\x16.kvd.v1.PolicyResponse\x12M\n" +
 	"\x11SetAutoCompaction\x12 .kvd.v1.SetAutoCompactionRequest\x1a\x16.kvd.v1.PolicyResponse\x12G\n" +
-	"\x0eChangeEtcdAuth\x12\x1d.kvd.v1.ChangeEtcdAuthRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
+	"\x0eChangeEtcdAuth\x12\x1d.kvd.v1.ChangeEtcdAuthRequest\x1a\x16.kvd.v1.PolicyResponse\x12;\n" +
+	"\bRestrict\x12\x17.kvd.v1.RestrictRequest\x1a\x16.kvd.v1.PolicyResponseB\"Z github.com/kvd-db/kvd/proto/kvpbb\x06proto3"
 
 var (
 	file_proto_kvpb_kvpb_proto_rawDescOnce sync.Once
@@ -8124,7 +8593,7 @@ func file_proto_kvpb_kvpb_proto_rawDescGZIP() []byte {
 }
 
 var file_proto_kvpb_kvpb_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 101)
+var file_proto_kvpb_kvpb_proto_msgTypes = make([]protoimpl.MessageInfo, 106)
 var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(ErrorKind)(0),                   // 0: kvd.v1.ErrorKind
 	(Scheme)(0),                      // 1: kvd.v1.Scheme
@@ -8163,73 +8632,78 @@ var file_proto_kvpb_kvpb_proto_goTypes = []any{
 	(*SetKeyspaceResponse)(nil),      // 34: kvd.v1.SetKeyspaceResponse
 	(*SetReplicasRequest)(nil),       // 35: kvd.v1.SetReplicasRequest
 	(*HoldRequest)(nil),              // 36: kvd.v1.HoldRequest
-	(*HoldResponse)(nil),             // 37: kvd.v1.HoldResponse
-	(*TopologyRequest)(nil),          // 38: kvd.v1.TopologyRequest
-	(*TopologyResponse)(nil),         // 39: kvd.v1.TopologyResponse
-	(*Timeline)(nil),                 // 40: kvd.v1.Timeline
-	(*ClusterTime)(nil),              // 41: kvd.v1.ClusterTime
-	(*TimeStep)(nil),                 // 42: kvd.v1.TimeStep
-	(*TimeRange)(nil),                // 43: kvd.v1.TimeRange
-	(*Keyspace)(nil),                 // 44: kvd.v1.Keyspace
-	(*PartitionInfo)(nil),            // 45: kvd.v1.PartitionInfo
-	(*PartitionDetail)(nil),          // 46: kvd.v1.PartitionDetail
-	(*NodeInfo)(nil),                 // 47: kvd.v1.NodeInfo
-	(*JoinRequest)(nil),              // 48: kvd.v1.JoinRequest
-	(*JoinResponse)(nil),             // 49: kvd.v1.JoinResponse
-	(*StatusRequest)(nil),            // 50: kvd.v1.StatusRequest
-	(*StatusResponse)(nil),           // 51: kvd.v1.StatusResponse
-	(*BackupReport)(nil),             // 52: kvd.v1.BackupReport
-	(*ReportBackupResponse)(nil),     // 53: kvd.v1.ReportBackupResponse
-	(*LifetimeRequest)(nil),          // 54: kvd.v1.LifetimeRequest
-	(*LifetimeResponse)(nil),         // 55: kvd.v1.LifetimeResponse
-	(*BackupStatus)(nil),             // 56: kvd.v1.BackupStatus
-	(*ProblemCount)(nil),             // 57: kvd.v1.ProblemCount
-	(*Losses)(nil),                   // 58: kvd.v1.Losses
-	(*Tolerance)(nil),                // 59: kvd.v1.Tolerance
-	(*NodeReport)(nil),               // 60: kvd.v1.NodeReport
-	(*PartitionCounts)(nil),          // 61: kvd.v1.PartitionCounts
-	(*NodeStatusRequest)(nil),        // 62: kvd.v1.NodeStatusRequest
-	(*NodeStatusResponse)(nil),       // 63: kvd.v1.NodeStatusResponse
-	(*HotKeysRequest)(nil),           // 64: kvd.v1.HotKeysRequest
-	(*HotKey)(nil),                   // 65: kvd.v1.HotKey
-	(*SlowRequest)(nil),              // 66: kvd.v1.SlowRequest
-	(*PeerStatus)(nil),               // 67: kvd.v1.PeerStatus
-	(*ReplicaStatus)(nil),            // 68: kvd.v1.ReplicaStatus
-	(*MoveLeaderRequest)(nil),        // 69: kvd.v1.MoveLeaderRequest
-	(*MoveLeaderResponse)(nil),       // 70: kvd.v1.MoveLeaderResponse
-	(*CheckRequest)(nil),             // 71: kvd.v1.CheckRequest
-	(*CheckResponse)(nil),            // 72: kvd.v1.CheckResponse
-	(*ReplicaDigest)(nil),            // 73: kvd.v1.ReplicaDigest
-	(*ChangeReplicasRequest)(nil),    // 74: kvd.v1.ChangeReplicasRequest
-	(*ChangeReplicasResponse)(nil),   // 75: kvd.v1.ChangeReplicasResponse
-	(*TransactionsRequest)(nil),      // 76: kvd.v1.TransactionsRequest
-	(*TransactionsResponse)(nil),     // 77: kvd.v1.TransactionsResponse
-	(*LostWrite)(nil),                // 78: kvd.v1.LostWrite
-	(*TransactionStatus)(nil),        // 79: kvd.v1.TransactionStatus
-	(*LockStatus)(nil),               // 80: kvd.v1.LockStatus
-	(*SplitRequest)(nil),             // 81: kvd.v1.SplitRequest
-	(*SetDutyRequest)(nil),           // 82: kvd.v1.SetDutyRequest
-	(*SetDutyResponse)(nil),          // 83: kvd.v1.SetDutyResponse
-	(*MembersRequest)(nil),           // 84: kvd.v1.MembersRequest
-	(*ChangeMemberRequest)(nil),      // 85: kvd.v1.ChangeMemberRequest
-	(*MembersResponse)(nil),          // 86: kvd.v1.MembersResponse
-	(*EtcdMember)(nil),               // 87: kvd.v1.EtcdMember
-	(*OperatorsRequest)(nil),         // 88: kvd.v1.OperatorsRequest
-	(*OperatorsResponse)(nil),        // 89: kvd.v1.OperatorsResponse
-	(*OperatorStatus)(nil),           // 90: kvd.v1.OperatorStatus
-	(*EventsRequest)(nil),            // 91: kvd.v1.EventsRequest
-	(*EventsResponse)(nil),           // 92: kvd.v1.EventsResponse
-	(*Event)(nil),                    // 93: kvd.v1.Event
-	(*PolicyRequest)(nil),            // 94: kvd.v1.PolicyRequest
-	(*ChangeUserRequest)(nil),        // 95: kvd.v1.ChangeUserRequest
-	(*ChangeEtcdAuthRequest)(nil),    // 96: kvd.v1.ChangeEtcdAuthRequest
-	(*SetQuotaRequest)(nil),          // 97: kvd.v1.SetQuotaRequest
-	(*SetAutoCompactionRequest)(nil), // 98: kvd.v1.SetAutoCompactionRequest
-	(*AutoCompaction)(nil),           // 99: kvd.v1.AutoCompaction
-	(*PolicyResponse)(nil),           // 100: kvd.v1.PolicyResponse
-	(*User)(nil),                     // 101: kvd.v1.User
-	(*Grant)(nil),                    // 102: kvd.v1.Grant
-	(*Quota)(nil),                    // 103: kvd.v1.Quota
+	(*EndHoldRequest)(nil),           // 37: kvd.v1.EndHoldRequest
+	(*HoldResponse)(nil),             // 38: kvd.v1.HoldResponse
+	(*TopologyRequest)(nil),          // 39: kvd.v1.TopologyRequest
+	(*TopologyResponse)(nil),         // 40: kvd.v1.TopologyResponse
+	(*Timeline)(nil),                 // 41: kvd.v1.Timeline
+	(*ClusterTime)(nil),              // 42: kvd.v1.ClusterTime
+	(*TimeStep)(nil),                 // 43: kvd.v1.TimeStep
+	(*TimeRange)(nil),                // 44: kvd.v1.TimeRange
+	(*Keyspace)(nil),                 // 45: kvd.v1.Keyspace
+	(*PartitionInfo)(nil),            // 46: kvd.v1.PartitionInfo
+	(*PartitionDetail)(nil),          // 47: kvd.v1.PartitionDetail
+	(*NodeInfo)(nil),                 // 48: kvd.v1.NodeInfo
+	(*JoinRequest)(nil),              // 49: kvd.v1.JoinRequest
+	(*JoinResponse)(nil),             // 50: kvd.v1.JoinResponse
+	(*StatusRequest)(nil),            // 51: kvd.v1.StatusRequest
+	(*StatusResponse)(nil),           // 52: kvd.v1.StatusResponse
+	(*BackupReport)(nil),             // 53: kvd.v1.BackupReport
+	(*ReportBackupResponse)(nil),     // 54: kvd.v1.ReportBackupResponse
+	(*LifetimeRequest)(nil),          // 55: kvd.v1.LifetimeRequest
+	(*LifetimeResponse)(nil),         // 56: kvd.v1.LifetimeResponse
+	(*BackupStatus)(nil),             // 57: kvd.v1.BackupStatus
+	(*ProblemCount)(nil),             // 58: kvd.v1.ProblemCount
+	(*Losses)(nil),                   // 59: kvd.v1.Losses
+	(*Tolerance)(nil),                // 60: kvd.v1.Tolerance
+	(*NodeReport)(nil),               // 61: kvd.v1.NodeReport
+	(*PartitionCounts)(nil),          // 62: kvd.v1.PartitionCounts
+	(*NodeStatusRequest)(nil),        // 63: kvd.v1.NodeStatusRequest
+	(*NodeStatusResponse)(nil),       // 64: kvd.v1.NodeStatusResponse
+	(*ClientsRequest)(nil),           // 65: kvd.v1.ClientsRequest
+	(*ClientUsage)(nil),              // 66: kvd.v1.ClientUsage
+	(*HotKeysRequest)(nil),           // 67: kvd.v1.HotKeysRequest
+	(*HotKey)(nil),                   // 68: kvd.v1.HotKey
+	(*SlowRequest)(nil),              // 69: kvd.v1.SlowRequest
+	(*PeerStatus)(nil),               // 70: kvd.v1.PeerStatus
+	(*ReplicaStatus)(nil),            // 71: kvd.v1.ReplicaStatus
+	(*MoveLeaderRequest)(nil),        // 72: kvd.v1.MoveLeaderRequest
+	(*MoveLeaderResponse)(nil),       // 73: kvd.v1.MoveLeaderResponse
+	(*CheckRequest)(nil),             // 74: kvd.v1.CheckRequest
+	(*CheckResponse)(nil),            // 75: kvd.v1.CheckResponse
+	(*ReplicaDigest)(nil),            // 76: kvd.v1.ReplicaDigest
+	(*ChangeReplicasRequest)(nil),    // 77: kvd.v1.ChangeReplicasRequest
+	(*ChangeReplicasResponse)(nil),   // 78: kvd.v1.ChangeReplicasResponse
+	(*TransactionsRequest)(nil),      // 79: kvd.v1.TransactionsRequest
+	(*TransactionsResponse)(nil),     // 80: kvd.v1.TransactionsResponse
+	(*LostWrite)(nil),                // 81: kvd.v1.LostWrite
+	(*TransactionStatus)(nil),        // 82: kvd.v1.TransactionStatus
+	(*LockStatus)(nil),               // 83: kvd.v1.LockStatus
+	(*SplitRequest)(nil),             // 84: kvd.v1.SplitRequest
+	(*SetDutyRequest)(nil),           // 85: kvd.v1.SetDutyRequest
+	(*SetDutyResponse)(nil),          // 86: kvd.v1.SetDutyResponse
+	(*MembersRequest)(nil),           // 87: kvd.v1.MembersRequest
+	(*ChangeMemberRequest)(nil),      // 88: kvd.v1.ChangeMemberRequest
+	(*MembersResponse)(nil),          // 89: kvd.v1.MembersResponse
+	(*EtcdMember)(nil),               // 90: kvd.v1.EtcdMember
+	(*OperatorsRequest)(nil),         // 91: kvd.v1.OperatorsRequest
+	(*OperatorsResponse)(nil),        // 92: kvd.v1.OperatorsResponse
+	(*OperatorStatus)(nil),           // 93: kvd.v1.OperatorStatus
+	(*EventsRequest)(nil),            // 94: kvd.v1.EventsRequest
+	(*EventsResponse)(nil),           // 95: kvd.v1.EventsResponse
+	(*Event)(nil),                    // 96: kvd.v1.Event
+	(*PolicyRequest)(nil),            // 97: kvd.v1.PolicyRequest
+	(*ChangeUserRequest)(nil),        // 98: kvd.v1.ChangeUserRequest
+	(*ChangeEtcdAuthRequest)(nil),    // 99: kvd.v1.ChangeEtcdAuthRequest
+	(*SetQuotaRequest)(nil),          // 100: kvd.v1.SetQuotaRequest
+	(*SetAutoCompactionRequest)(nil), // 101: kvd.v1.SetAutoCompactionRequest
+	(*AutoCompaction)(nil),           // 102: kvd.v1.AutoCompaction
+	(*PolicyResponse)(nil),           // 103: kvd.v1.PolicyResponse
+	(*Restriction)(nil),              // 104: kvd.v1.Restriction
+	(*RestrictRequest)(nil),          // 105: kvd.v1.RestrictRequest
+	(*User)(nil),                     // 106: kvd.v1.User
+	(*Grant)(nil),                    // 107: kvd.v1.Grant
+	(*Quota)(nil),                    // 108: kvd.v1.Quota
 }
 var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	5,   // 0: kvd.v1.GetResponse.pair:type_name -> kvd.v1.Pair
@@ -8255,125 +8729,133 @@ var file_proto_kvpb_kvpb_proto_depIdxs = []int32{
 	0,   // 20: kvd.v1.Error.named_kind:type_name -> kvd.v1.ErrorKind
 	27,  // 21: kvd.v1.Descriptor.replicas:type_name -> kvd.v1.Replica
 	1,   // 22: kvd.v1.CreateKeyspaceRequest.named_scheme:type_name -> kvd.v1.Scheme
-	44,  // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	45,  // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
-	47,  // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
-	41,  // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
-	40,  // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
-	42,  // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
-	43,  // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
+	45,  // 23: kvd.v1.TopologyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	46,  // 24: kvd.v1.TopologyResponse.partitions:type_name -> kvd.v1.PartitionInfo
+	48,  // 25: kvd.v1.TopologyResponse.nodes:type_name -> kvd.v1.NodeInfo
+	42,  // 26: kvd.v1.TopologyResponse.time:type_name -> kvd.v1.ClusterTime
+	41,  // 27: kvd.v1.TopologyResponse.timelines:type_name -> kvd.v1.Timeline
+	43,  // 28: kvd.v1.ClusterTime.steps:type_name -> kvd.v1.TimeStep
+	44,  // 29: kvd.v1.ClusterTime.unverified:type_name -> kvd.v1.TimeRange
 	1,   // 30: kvd.v1.Keyspace.named_scheme:type_name -> kvd.v1.Scheme
 	28,  // 31: kvd.v1.PartitionInfo.partition:type_name -> kvd.v1.Descriptor
-	46,  // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
-	47,  // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
-	60,  // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
-	61,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
-	57,  // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
-	58,  // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
-	41,  // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
-	56,  // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
-	56,  // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
-	52,  // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
-	59,  // 42: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
-	47,  // 43: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
-	47,  // 44: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
-	68,  // 45: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
-	67,  // 46: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
-	66,  // 47: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
-	65,  // 48: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
-	73,  // 49: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
-	79,  // 50: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
-	78,  // 51: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
-	80,  // 52: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
-	87,  // 53: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
-	90,  // 54: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
-	93,  // 55: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
-	101, // 56: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
-	44,  // 57: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
-	103, // 58: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
-	99,  // 59: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
-	102, // 60: kvd.v1.User.grants:type_name -> kvd.v1.Grant
-	6,   // 61: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
-	8,   // 62: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
-	10,  // 63: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
-	13,  // 64: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
-	14,  // 65: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
-	15,  // 66: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
-	16,  // 67: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
-	21,  // 68: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
-	23,  // 69: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
-	24,  // 70: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
-	3,   // 71: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
-	29,  // 72: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
-	31,  // 73: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
-	33,  // 74: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
-	35,  // 75: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
-	38,  // 76: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
-	48,  // 77: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
-	50,  // 78: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
-	62,  // 79: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
-	64,  // 80: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
-	69,  // 81: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
-	71,  // 82: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
-	74,  // 83: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
-	76,  // 84: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
-	36,  // 85: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
-	81,  // 86: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
-	82,  // 87: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
-	54,  // 88: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
-	52,  // 89: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
-	84,  // 90: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
-	85,  // 91: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
-	88,  // 92: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
-	91,  // 93: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
-	94,  // 94: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
-	95,  // 95: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
-	97,  // 96: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
-	98,  // 97: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
-	96,  // 98: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
-	7,   // 99: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
-	9,   // 100: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
-	11,  // 101: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
-	22,  // 102: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
-	22,  // 103: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
-	22,  // 104: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
-	22,  // 105: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
-	22,  // 106: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
-	12,  // 107: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
-	25,  // 108: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
-	4,   // 109: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
-	30,  // 110: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
-	32,  // 111: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
-	34,  // 112: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
-	34,  // 113: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
-	39,  // 114: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
-	49,  // 115: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
-	51,  // 116: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
-	63,  // 117: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
-	63,  // 118: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
-	70,  // 119: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
-	72,  // 120: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
-	75,  // 121: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
-	77,  // 122: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
-	37,  // 123: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
-	39,  // 124: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
-	83,  // 125: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
-	55,  // 126: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
-	53,  // 127: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
-	86,  // 128: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
-	86,  // 129: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
-	89,  // 130: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
-	92,  // 131: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
-	100, // 132: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
-	100, // 133: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
-	100, // 134: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
-	100, // 135: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
-	100, // 136: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
-	99,  // [99:137] is the sub-list for method output_type
-	61,  // [61:99] is the sub-list for method input_type
-	61,  // [61:61] is the sub-list for extension type_name
-	61,  // [61:61] is the sub-list for extension extendee
-	0,   // [0:61] is the sub-list for field type_name
+	47,  // 32: kvd.v1.PartitionInfo.detail:type_name -> kvd.v1.PartitionDetail
+	48,  // 33: kvd.v1.JoinResponse.nodes:type_name -> kvd.v1.NodeInfo
+	61,  // 34: kvd.v1.StatusResponse.nodes:type_name -> kvd.v1.NodeReport
+	62,  // 35: kvd.v1.StatusResponse.partitions:type_name -> kvd.v1.PartitionCounts
+	58,  // 36: kvd.v1.StatusResponse.problems:type_name -> kvd.v1.ProblemCount
+	59,  // 37: kvd.v1.StatusResponse.losses:type_name -> kvd.v1.Losses
+	42,  // 38: kvd.v1.StatusResponse.time:type_name -> kvd.v1.ClusterTime
+	57,  // 39: kvd.v1.StatusResponse.backup:type_name -> kvd.v1.BackupStatus
+	57,  // 40: kvd.v1.StatusResponse.continuous_backups:type_name -> kvd.v1.BackupStatus
+	53,  // 41: kvd.v1.BackupStatus.report:type_name -> kvd.v1.BackupReport
+	60,  // 42: kvd.v1.Losses.keyspaces:type_name -> kvd.v1.Tolerance
+	48,  // 43: kvd.v1.NodeReport.info:type_name -> kvd.v1.NodeInfo
+	48,  // 44: kvd.v1.NodeStatusResponse.info:type_name -> kvd.v1.NodeInfo
+	71,  // 45: kvd.v1.NodeStatusResponse.replicas:type_name -> kvd.v1.ReplicaStatus
+	70,  // 46: kvd.v1.NodeStatusResponse.peers:type_name -> kvd.v1.PeerStatus
+	69,  // 47: kvd.v1.NodeStatusResponse.slow:type_name -> kvd.v1.SlowRequest
+	68,  // 48: kvd.v1.NodeStatusResponse.hot:type_name -> kvd.v1.HotKey
+	66,  // 49: kvd.v1.NodeStatusResponse.clients:type_name -> kvd.v1.ClientUsage
+	76,  // 50: kvd.v1.CheckResponse.digests:type_name -> kvd.v1.ReplicaDigest
+	82,  // 51: kvd.v1.TransactionsResponse.transactions:type_name -> kvd.v1.TransactionStatus
+	81,  // 52: kvd.v1.TransactionsResponse.lost:type_name -> kvd.v1.LostWrite
+	83,  // 53: kvd.v1.TransactionStatus.locks:type_name -> kvd.v1.LockStatus
+	90,  // 54: kvd.v1.MembersResponse.members:type_name -> kvd.v1.EtcdMember
+	93,  // 55: kvd.v1.OperatorsResponse.operators:type_name -> kvd.v1.OperatorStatus
+	96,  // 56: kvd.v1.EventsResponse.events:type_name -> kvd.v1.Event
+	106, // 57: kvd.v1.PolicyResponse.users:type_name -> kvd.v1.User
+	45,  // 58: kvd.v1.PolicyResponse.keyspaces:type_name -> kvd.v1.Keyspace
+	108, // 59: kvd.v1.PolicyResponse.quotas:type_name -> kvd.v1.Quota
+	102, // 60: kvd.v1.PolicyResponse.compactions:type_name -> kvd.v1.AutoCompaction
+	104, // 61: kvd.v1.PolicyResponse.restrictions:type_name -> kvd.v1.Restriction
+	107, // 62: kvd.v1.User.grants:type_name -> kvd.v1.Grant
+	6,   // 63: kvd.v1.KV.Get:input_type -> kvd.v1.GetRequest
+	8,   // 64: kvd.v1.KV.GetMany:input_type -> kvd.v1.GetManyRequest
+	10,  // 65: kvd.v1.KV.Scan:input_type -> kvd.v1.ScanRequest
+	13,  // 66: kvd.v1.KV.Put:input_type -> kvd.v1.PutRequest
+	14,  // 67: kvd.v1.KV.Delete:input_type -> kvd.v1.DeleteRequest
+	15,  // 68: kvd.v1.KV.CompareAndSet:input_type -> kvd.v1.CompareAndSetRequest
+	16,  // 69: kvd.v1.KV.Add:input_type -> kvd.v1.AddRequest
+	21,  // 70: kvd.v1.KV.Commit:input_type -> kvd.v1.CommitRequest
+	23,  // 71: kvd.v1.KV.NameCommit:input_type -> kvd.v1.NameCommitRequest
+	24,  // 72: kvd.v1.KV.Outcome:input_type -> kvd.v1.OutcomeRequest
+	3,   // 73: kvd.v1.KV.Stream:input_type -> kvd.v1.OpBatch
+	29,  // 74: kvd.v1.Admin.CreateKeyspace:input_type -> kvd.v1.CreateKeyspaceRequest
+	31,  // 75: kvd.v1.Admin.DropKeyspace:input_type -> kvd.v1.DropKeyspaceRequest
+	33,  // 76: kvd.v1.Admin.SetKeyspace:input_type -> kvd.v1.SetKeyspaceRequest
+	35,  // 77: kvd.v1.Admin.SetReplicas:input_type -> kvd.v1.SetReplicasRequest
+	39,  // 78: kvd.v1.Admin.Topology:input_type -> kvd.v1.TopologyRequest
+	49,  // 79: kvd.v1.Admin.Join:input_type -> kvd.v1.JoinRequest
+	51,  // 80: kvd.v1.Admin.Status:input_type -> kvd.v1.StatusRequest
+	63,  // 81: kvd.v1.Admin.NodeStatus:input_type -> kvd.v1.NodeStatusRequest
+	67,  // 82: kvd.v1.Admin.HotKeys:input_type -> kvd.v1.HotKeysRequest
+	72,  // 83: kvd.v1.Admin.MoveLeader:input_type -> kvd.v1.MoveLeaderRequest
+	74,  // 84: kvd.v1.Admin.Check:input_type -> kvd.v1.CheckRequest
+	77,  // 85: kvd.v1.Admin.ChangeReplicas:input_type -> kvd.v1.ChangeReplicasRequest
+	79,  // 86: kvd.v1.Admin.Transactions:input_type -> kvd.v1.TransactionsRequest
+	36,  // 87: kvd.v1.Admin.Hold:input_type -> kvd.v1.HoldRequest
+	37,  // 88: kvd.v1.Admin.EndHold:input_type -> kvd.v1.EndHoldRequest
+	65,  // 89: kvd.v1.Admin.Clients:input_type -> kvd.v1.ClientsRequest
+	84,  // 90: kvd.v1.Admin.Split:input_type -> kvd.v1.SplitRequest
+	85,  // 91: kvd.v1.Admin.SetDuty:input_type -> kvd.v1.SetDutyRequest
+	55,  // 92: kvd.v1.Admin.Lifetime:input_type -> kvd.v1.LifetimeRequest
+	53,  // 93: kvd.v1.Admin.ReportBackup:input_type -> kvd.v1.BackupReport
+	87,  // 94: kvd.v1.Admin.Members:input_type -> kvd.v1.MembersRequest
+	88,  // 95: kvd.v1.Admin.ChangeMember:input_type -> kvd.v1.ChangeMemberRequest
+	91,  // 96: kvd.v1.Admin.Operators:input_type -> kvd.v1.OperatorsRequest
+	94,  // 97: kvd.v1.Admin.Events:input_type -> kvd.v1.EventsRequest
+	97,  // 98: kvd.v1.Admin.Policy:input_type -> kvd.v1.PolicyRequest
+	98,  // 99: kvd.v1.Admin.ChangeUser:input_type -> kvd.v1.ChangeUserRequest
+	100, // 100: kvd.v1.Admin.SetQuota:input_type -> kvd.v1.SetQuotaRequest
+	101, // 101: kvd.v1.Admin.SetAutoCompaction:input_type -> kvd.v1.SetAutoCompactionRequest
+	99,  // 102: kvd.v1.Admin.ChangeEtcdAuth:input_type -> kvd.v1.ChangeEtcdAuthRequest
+	105, // 103: kvd.v1.Admin.Restrict:input_type -> kvd.v1.RestrictRequest
+	7,   // 104: kvd.v1.KV.Get:output_type -> kvd.v1.GetResponse
+	9,   // 105: kvd.v1.KV.GetMany:output_type -> kvd.v1.GetManyResponse
+	11,  // 106: kvd.v1.KV.Scan:output_type -> kvd.v1.ScanPage
+	22,  // 107: kvd.v1.KV.Put:output_type -> kvd.v1.CommitResponse
+	22,  // 108: kvd.v1.KV.Delete:output_type -> kvd.v1.CommitResponse
+	22,  // 109: kvd.v1.KV.CompareAndSet:output_type -> kvd.v1.CommitResponse
+	22,  // 110: kvd.v1.KV.Add:output_type -> kvd.v1.CommitResponse
+	22,  // 111: kvd.v1.KV.Commit:output_type -> kvd.v1.CommitResponse
+	12,  // 112: kvd.v1.KV.NameCommit:output_type -> kvd.v1.CommitName
+	25,  // 113: kvd.v1.KV.Outcome:output_type -> kvd.v1.OutcomeResponse
+	4,   // 114: kvd.v1.KV.Stream:output_type -> kvd.v1.ReplyBatch
+	30,  // 115: kvd.v1.Admin.CreateKeyspace:output_type -> kvd.v1.CreateKeyspaceResponse
+	32,  // 116: kvd.v1.Admin.DropKeyspace:output_type -> kvd.v1.DropKeyspaceResponse
+	34,  // 117: kvd.v1.Admin.SetKeyspace:output_type -> kvd.v1.SetKeyspaceResponse
+	34,  // 118: kvd.v1.Admin.SetReplicas:output_type -> kvd.v1.SetKeyspaceResponse
+	40,  // 119: kvd.v1.Admin.Topology:output_type -> kvd.v1.TopologyResponse
+	50,  // 120: kvd.v1.Admin.Join:output_type -> kvd.v1.JoinResponse
+	52,  // 121: kvd.v1.Admin.Status:output_type -> kvd.v1.StatusResponse
+	64,  // 122: kvd.v1.Admin.NodeStatus:output_type -> kvd.v1.NodeStatusResponse
+	64,  // 123: kvd.v1.Admin.HotKeys:output_type -> kvd.v1.NodeStatusResponse
+	73,  // 124: kvd.v1.Admin.MoveLeader:output_type -> kvd.v1.MoveLeaderResponse
+	75,  // 125: kvd.v1.Admin.Check:output_type -> kvd.v1.CheckResponse
+	78,  // 126: kvd.v1.Admin.ChangeReplicas:output_type -> kvd.v1.ChangeReplicasResponse
+	80,  // 127: kvd.v1.Admin.Transactions:output_type -> kvd.v1.TransactionsResponse
+	38,  // 128: kvd.v1.Admin.Hold:output_type -> kvd.v1.HoldResponse
+	38,  // 129: kvd.v1.Admin.EndHold:output_type -> kvd.v1.HoldResponse
+	64,  // 130: kvd.v1.Admin.Clients:output_type -> kvd.v1.NodeStatusResponse
+	40,  // 131: kvd.v1.Admin.Split:output_type -> kvd.v1.TopologyResponse
+	86,  // 132: kvd.v1.Admin.SetDuty:output_type -> kvd.v1.SetDutyResponse
+	56,  // 133: kvd.v1.Admin.Lifetime:output_type -> kvd.v1.LifetimeResponse
+	54,  // 134: kvd.v1.Admin.ReportBackup:output_type -> kvd.v1.ReportBackupResponse
+	89,  // 135: kvd.v1.Admin.Members:output_type -> kvd.v1.MembersResponse
+	89,  // 136: kvd.v1.Admin.ChangeMember:output_type -> kvd.v1.MembersResponse
+	92,  // 137: kvd.v1.Admin.Operators:output_type -> kvd.v1.OperatorsResponse
+	95,  // 138: kvd.v1.Admin.Events:output_type -> kvd.v1.EventsResponse
+	103, // 139: kvd.v1.Admin.Policy:output_type -> kvd.v1.PolicyResponse
+	103, // 140: kvd.v1.Admin.ChangeUser:output_type -> kvd.v1.PolicyResponse
+	103, // 141: kvd.v1.Admin.SetQuota:output_type -> kvd.v1.PolicyResponse
+	103, // 142: kvd.v1.Admin.SetAutoCompaction:output_type -> kvd.v1.PolicyResponse
+	103, // 143: kvd.v1.Admin.ChangeEtcdAuth:output_type -> kvd.v1.PolicyResponse
+	103, // 144: kvd.v1.Admin.Restrict:output_type -> kvd.v1.PolicyResponse
+	104, // [104:145] is the sub-list for method output_type
+	63,  // [63:104] is the sub-list for method input_type
+	63,  // [63:63] is the sub-list for extension type_name
+	63,  // [63:63] is the sub-list for extension extendee
+	0,   // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_proto_kvpb_kvpb_proto_init() }
@@ -8391,13 +8873,14 @@ func file_proto_kvpb_kvpb_proto_init() {
 		(*Write_Delete)(nil),
 		(*Write_Add)(nil),
 	}
+	file_proto_kvpb_kvpb_proto_msgTypes[102].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_proto_kvpb_kvpb_proto_rawDesc), len(file_proto_kvpb_kvpb_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   101,
+			NumMessages:   106,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

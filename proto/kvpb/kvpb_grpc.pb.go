@@ -576,6 +576,8 @@ const (
 	Admin_ChangeReplicas_FullMethodName    = "/kvd.v1.Admin/ChangeReplicas"
 	Admin_Transactions_FullMethodName      = "/kvd.v1.Admin/Transactions"
 	Admin_Hold_FullMethodName              = "/kvd.v1.Admin/Hold"
+	Admin_EndHold_FullMethodName           = "/kvd.v1.Admin/EndHold"
+	Admin_Clients_FullMethodName           = "/kvd.v1.Admin/Clients"
 	Admin_Split_FullMethodName             = "/kvd.v1.Admin/Split"
 	Admin_SetDuty_FullMethodName           = "/kvd.v1.Admin/SetDuty"
 	Admin_Lifetime_FullMethodName          = "/kvd.v1.Admin/Lifetime"
@@ -589,6 +591,7 @@ const (
 	Admin_SetQuota_FullMethodName          = "/kvd.v1.Admin/SetQuota"
 	Admin_SetAutoCompaction_FullMethodName = "/kvd.v1.Admin/SetAutoCompaction"
 	Admin_ChangeEtcdAuth_FullMethodName    = "/kvd.v1.Admin/ChangeEtcdAuth"
+	Admin_Restrict_FullMethodName          = "/kvd.v1.Admin/Restrict"
 )
 
 // AdminClient is the client API for Admin service.
@@ -630,6 +633,10 @@ type AdminClient interface {
 	// every five seconds, with its oldest timestamp. The response arrives within a few seconds or not
 	// at all.
 	Hold(ctx context.Context, in *HoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
+	// EndHold makes the core refuse to renew the holds on the oldest held timestamp.
+	EndHold(ctx context.Context, in *EndHoldRequest, opts ...grpc.CallOption) (*HoldResponse, error)
+	// Clients returns the fields info, clients and audited of the node that receives the call.
+	Clients(ctx context.Context, in *ClientsRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error)
 	// Split divides the partition that contains a key in two, and returns both partitions.
 	Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*TopologyResponse, error)
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
@@ -662,6 +669,9 @@ type AdminClient interface {
 	// ChangeEtcdAuth changes the users and roles of etcd's Auth API in a revisioned keyspace. It
 	// returns once every reachable node enforces the change.
 	ChangeEtcdAuth(ctx context.Context, in *ChangeEtcdAuthRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
+	// Restrict limits a user or a keyspace, or protects a keyspace from a drop. It returns once every
+	// reachable node enforces the change.
+	Restrict(ctx context.Context, in *RestrictRequest, opts ...grpc.CallOption) (*PolicyResponse, error)
 }
 
 type adminClient struct {
@@ -812,6 +822,26 @@ func (c *adminClient) Hold(ctx context.Context, in *HoldRequest, opts ...grpc.Ca
 	return out, nil
 }
 
+func (c *adminClient) EndHold(ctx context.Context, in *EndHoldRequest, opts ...grpc.CallOption) (*HoldResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HoldResponse)
+	err := c.cc.Invoke(ctx, Admin_EndHold_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Clients(ctx context.Context, in *ClientsRequest, opts ...grpc.CallOption) (*NodeStatusResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NodeStatusResponse)
+	err := c.cc.Invoke(ctx, Admin_Clients_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Split(ctx context.Context, in *SplitRequest, opts ...grpc.CallOption) (*TopologyResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TopologyResponse)
@@ -942,6 +972,16 @@ func (c *adminClient) ChangeEtcdAuth(ctx context.Context, in *ChangeEtcdAuthRequ
 	return out, nil
 }
 
+func (c *adminClient) Restrict(ctx context.Context, in *RestrictRequest, opts ...grpc.CallOption) (*PolicyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PolicyResponse)
+	err := c.cc.Invoke(ctx, Admin_Restrict_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AdminServer is the server API for Admin service.
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
@@ -981,6 +1021,10 @@ type AdminServer interface {
 	// every five seconds, with its oldest timestamp. The response arrives within a few seconds or not
 	// at all.
 	Hold(context.Context, *HoldRequest) (*HoldResponse, error)
+	// EndHold makes the core refuse to renew the holds on the oldest held timestamp.
+	EndHold(context.Context, *EndHoldRequest) (*HoldResponse, error)
+	// Clients returns the fields info, clients and audited of the node that receives the call.
+	Clients(context.Context, *ClientsRequest) (*NodeStatusResponse, error)
 	// Split divides the partition that contains a key in two, and returns both partitions.
 	Split(context.Context, *SplitRequest) (*TopologyResponse, error)
 	// SetDuty drains, decommissions or reactivates a node. It does not wait for completion; Status
@@ -1013,6 +1057,9 @@ type AdminServer interface {
 	// ChangeEtcdAuth changes the users and roles of etcd's Auth API in a revisioned keyspace. It
 	// returns once every reachable node enforces the change.
 	ChangeEtcdAuth(context.Context, *ChangeEtcdAuthRequest) (*PolicyResponse, error)
+	// Restrict limits a user or a keyspace, or protects a keyspace from a drop. It returns once every
+	// reachable node enforces the change.
+	Restrict(context.Context, *RestrictRequest) (*PolicyResponse, error)
 	mustEmbedUnimplementedAdminServer()
 }
 
@@ -1065,6 +1112,12 @@ func (UnimplementedAdminServer) Transactions(context.Context, *TransactionsReque
 func (UnimplementedAdminServer) Hold(context.Context, *HoldRequest) (*HoldResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Hold not implemented")
 }
+func (UnimplementedAdminServer) EndHold(context.Context, *EndHoldRequest) (*HoldResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EndHold not implemented")
+}
+func (UnimplementedAdminServer) Clients(context.Context, *ClientsRequest) (*NodeStatusResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Clients not implemented")
+}
 func (UnimplementedAdminServer) Split(context.Context, *SplitRequest) (*TopologyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Split not implemented")
 }
@@ -1103,6 +1156,9 @@ func (UnimplementedAdminServer) SetAutoCompaction(context.Context, *SetAutoCompa
 }
 func (UnimplementedAdminServer) ChangeEtcdAuth(context.Context, *ChangeEtcdAuthRequest) (*PolicyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ChangeEtcdAuth not implemented")
+}
+func (UnimplementedAdminServer) Restrict(context.Context, *RestrictRequest) (*PolicyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Restrict not implemented")
 }
 func (UnimplementedAdminServer) mustEmbedUnimplementedAdminServer() {}
 func (UnimplementedAdminServer) testEmbeddedByValue()               {}
@@ -1377,6 +1433,42 @@ func _Admin_Hold_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_EndHold_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EndHoldRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).EndHold(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_EndHold_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).EndHold(ctx, req.(*EndHoldRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Clients_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClientsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Clients(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Clients_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Clients(ctx, req.(*ClientsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Split_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SplitRequest)
 	if err := dec(in); err != nil {
@@ -1611,6 +1703,24 @@ func _Admin_ChangeEtcdAuth_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_Restrict_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RestrictRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Restrict(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Restrict_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Restrict(ctx, req.(*RestrictRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Admin_ServiceDesc is the grpc.ServiceDesc for Admin service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1675,6 +1785,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_Hold_Handler,
 		},
 		{
+			MethodName: "EndHold",
+			Handler:    _Admin_EndHold_Handler,
+		},
+		{
+			MethodName: "Clients",
+			Handler:    _Admin_Clients_Handler,
+		},
+		{
 			MethodName: "Split",
 			Handler:    _Admin_Split_Handler,
 		},
@@ -1725,6 +1843,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ChangeEtcdAuth",
 			Handler:    _Admin_ChangeEtcdAuth_Handler,
+		},
+		{
+			MethodName: "Restrict",
+			Handler:    _Admin_Restrict_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

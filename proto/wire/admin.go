@@ -109,7 +109,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
 		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age), Time: clusterTimeMessage(s.Time),
-		Backup: backupStatusMessage(s.Backup),
+		Backup: backupStatusMessage(s.Backup), HeldBy: s.HeldBy,
 		Partitions: &kvpb.PartitionCounts{
 			Total: int64(s.Partitions.Total), UnderReplicated: int64(s.Partitions.UnderReplicated),
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
@@ -140,7 +140,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	s := &kv.Status{
 		ClusterID: m.GetClusterId(), CoreLeader: kv.NodeID(m.GetCoreLeader()), Unhealthy: m.GetUnhealthy(), Held: kv.Timestamp(m.GetHeld()), HeldUntil: kv.Timestamp(m.GetHeldUntil()),
 		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(), Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
-		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()),
+		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()), HeldBy: m.GetHeldBy(),
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},
@@ -180,7 +180,7 @@ func tolerancesOf(ms []*kvpb.Tolerance) (all []kv.Tolerance) {
 
 // NodeStatusMessage converts a kv.NodeStatus to its protobuf message.
 func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
-	m := &kvpb.NodeStatusResponse{Info: nodeMessage(s.Info), Faulty: s.Faulty, Draining: s.Draining, Heard: uint64(s.Heard)}
+	m := &kvpb.NodeStatusResponse{Info: nodeMessage(s.Info), Faulty: s.Faulty, Draining: s.Draining, Heard: uint64(s.Heard), Audited: s.Audited}
 	for _, r := range s.Replicas {
 		m.Replicas = append(m.Replicas, &kvpb.ReplicaStatus{
 			Partition: uint64(r.Partition), Replica: uint64(r.Replica), Role: r.Role, Term: uint64(r.Term), Leader: uint64(r.Leader),
@@ -194,6 +194,9 @@ func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 	for _, k := range s.Hot {
 		m.Hot = append(m.Hot, &kvpb.HotKey{Key: k.Key, Truncated: k.Truncated, ReadsPerSecond: k.Reads, WritesPerSecond: k.Writes})
 	}
+	for _, u := range s.Clients {
+		m.Clients = append(m.Clients, clientMessage(u))
+	}
 	for _, p := range s.Peers {
 		m.Peers = append(m.Peers, &kvpb.PeerStatus{Node: uint64(p.Node), Reached: p.Reached})
 	}
@@ -202,7 +205,7 @@ func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 
 // NodeStatusOf is the inverse of NodeStatusMessage.
 func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
-	s := &kv.NodeStatus{Info: nodeOf(m.GetInfo()), Faulty: m.GetFaulty(), Draining: m.GetDraining(), Heard: kv.Timestamp(m.GetHeard())}
+	s := &kv.NodeStatus{Info: nodeOf(m.GetInfo()), Faulty: m.GetFaulty(), Draining: m.GetDraining(), Heard: kv.Timestamp(m.GetHeard()), Audited: m.GetAudited()}
 	for _, r := range m.GetReplicas() {
 		s.Replicas = append(s.Replicas, kv.ReplicaStatus{
 			Partition: kv.PartitionID(r.GetPartition()), Replica: kv.ReplicaID(r.GetReplica()), Role: r.GetRole(), Term: kv.Term(r.GetTerm()),
@@ -216,6 +219,9 @@ func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
 	}
 	for _, k := range m.GetHot() {
 		s.Hot = append(s.Hot, kv.HotKey{Key: k.GetKey(), Truncated: k.GetTruncated(), Reads: k.GetReadsPerSecond(), Writes: k.GetWritesPerSecond()})
+	}
+	for _, u := range m.GetClients() {
+		s.Clients = append(s.Clients, clientOf(u))
 	}
 	for _, p := range m.GetPeers() {
 		s.Peers = append(s.Peers, kv.PeerStatus{Node: kv.NodeID(p.GetNode()), Reached: p.GetReached()})

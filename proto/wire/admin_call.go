@@ -32,12 +32,18 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 	case q.NodeStatus != nil && q.NodeStatus.Hot:
 		m, err := c.HotKeys(ctx, &kvpb.HotKeysRequest{}, opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err, "list hot keys")
+	case q.NodeStatus != nil && q.NodeStatus.Clients:
+		m, err := c.Clients(ctx, &kvpb.ClientsRequest{}, opts...)
+		return &kv.AdminResponse{Node: NodeStatusOf(m)}, explainUnimplemented(err, "list its clients")
+	case q.Hold != nil && q.Hold.End:
+		m, err := c.EndHold(ctx, &kvpb.EndHoldRequest{Timestamp: uint64(q.Hold.Timestamp)}, opts...)
+		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, explainUnimplemented(err, "end a hold")
 	case q.SetKeyspace != nil:
 		r := q.SetKeyspace
 		_, err := c.SetKeyspace(ctx, &kvpb.SetKeyspaceRequest{Name: r.Name, RetentionNanos: int64(r.Retention)}, opts...)
 		return &kv.AdminResponse{}, err
 	case q.Hold != nil:
-		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp), Holder: q.Hold.Holder, Sequence: q.Hold.Sequence, Late: q.Hold.Late}, opts...)
+		m, err := c.Hold(ctx, &kvpb.HoldRequest{Timestamp: uint64(q.Hold.Timestamp), Holder: q.Hold.Holder, Sequence: q.Hold.Sequence, Late: q.Hold.Late, Owner: q.Hold.Owner}, opts...)
 		return &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: kv.Timestamp(m.GetOldest())}}, err
 	case q.Topology != nil:
 		m, err := c.Topology(ctx, &kvpb.TopologyRequest{Keyspace: q.Topology.Keyspace, Local: q.Topology.Local, Detail: q.Topology.Detail, Time: q.Topology.Time}, opts...)

@@ -28,6 +28,12 @@ func callPolicy(ctx context.Context, c kvpb.AdminClient, q *kv.PolicyRequest, op
 			return nil, kv.Errorf(kv.TooNew, "etcd users and roles need version %d of the cluster, and a node runs an older kvd: upgrade all nodes first", kv.VersionEtcdAuth)
 		}
 		return m, err
+	case q.Restrict != nil && !utf8.ValidString(q.Restrict.User+" "+q.Restrict.Keyspace):
+		return nil, kv.Errorf(kv.Invalid, "user %q, keyspace %q: names must be valid UTF-8", q.Restrict.User, q.Restrict.Keyspace)
+	case q.Restrict != nil:
+		x := q.Restrict
+		m, err := c.Restrict(ctx, &kvpb.RestrictRequest{User: x.User, Keyspace: x.Keyspace, Requests: x.Requests, Bytes: x.Bytes, Connections: x.Connections, Protected: x.Protected}, opts...)
+		return m, explainUnimplemented(err, "limit users or protect keyspaces")
 	case q.Compaction != nil:
 		x := q.Compaction
 		return c.SetAutoCompaction(ctx, &kvpb.SetAutoCompactionRequest{Keyspace: x.Keyspace, AgeNanos: int64(x.Keep.Age), Revisions: x.Keep.Revisions}, opts...)
@@ -68,6 +74,9 @@ func PolicyMessage(a *kv.PolicyAnswer) *kvpb.PolicyResponse {
 		for _, u := range p.Users {
 			m.Users = append(m.Users, userMessage(u))
 		}
+		for _, r := range p.Restrictions {
+			m.Restrictions = append(m.Restrictions, restrictionMessage(r))
+		}
 		for i := range p.Etcd {
 			m.EtcdAuth = append(m.EtcdAuth, kv.AppendKeyspaceEtcdAuth(nil, &p.Etcd[i]))
 		}
@@ -91,6 +100,9 @@ func PolicyOf(m *kvpb.PolicyResponse) *kv.PolicyAnswer {
 		a.Policy = &kv.Policy{Serial: m.GetSerial(), Keyspaces: keyspacesOf(m.GetKeyspaces())}
 		for _, u := range m.GetUsers() {
 			a.Policy.Users = append(a.Policy.Users, userOf(u))
+		}
+		for _, r := range m.GetRestrictions() {
+			a.Policy.Restrictions = append(a.Policy.Restrictions, restrictionOf(r))
 		}
 		for _, record := range m.GetEtcdAuth() {
 			a.Policy.Etcd = append(a.Policy.Etcd, etcdAuthOf(record))

@@ -71,6 +71,8 @@ func TestEveryAdminRequestHasMethod(t *testing.T) {
 	requests := variants[kv.AdminRequest]()
 	requests["SetKeyspace.Replicas"] = &kv.AdminRequest{SetKeyspace: &kv.SetKeyspace{Replicas: 5}}
 	requests["NodeStatus.Hot"] = &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Hot: true}}
+	requests["NodeStatus.Clients"] = &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Clients: true}}
+	requests["Hold.End"] = &kv.AdminRequest{Hold: &kv.Hold{End: true}}
 	requests["Status.Operators"] = &kv.AdminRequest{Status: &kv.StatusQuery{Operators: true}}
 	requests["Status.Members"] = &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}}
 	requests["Status.Backup"] = &kv.AdminRequest{Status: &kv.StatusQuery{Backup: &kv.BackupReport{}}}

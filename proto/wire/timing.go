@@ -66,13 +66,13 @@ func slowMessage(s *kv.SlowRequest) *kvpb.SlowRequest {
 	return &kvpb.SlowRequest{
 		AtUnixNanos: s.UnixNanos, Request: s.Request, Partition: uint64(s.Partition), Key: s.Key, ElapsedNanos: int64(s.Elapsed),
 		LockWaitNanos: int64(s.LockWait), DrawNanos: int64(s.Draw), ConsensusNanos: int64(s.Consensus), StorageNanos: int64(s.Storage),
-		ParticipantsNanos: int64(s.Participants), Error: uint32(s.Error),
+		ParticipantsNanos: int64(s.Participants), Error: uint32(s.Error), Client: s.Client,
 	}
 }
 
 func slowOf(m *kvpb.SlowRequest) kv.SlowRequest {
 	return kv.SlowRequest{
-		UnixNanos: m.GetAtUnixNanos(), Request: m.GetRequest(), Partition: kv.PartitionID(m.GetPartition()), Key: m.GetKey(),
+		UnixNanos: m.GetAtUnixNanos(), Request: m.GetRequest(), Partition: kv.PartitionID(m.GetPartition()), Key: m.GetKey(), Client: m.GetClient(),
 		Elapsed: time.Duration(m.GetElapsedNanos()), Participants: time.Duration(m.GetParticipantsNanos()), Error: kv.Kind(min(m.GetError(), math.MaxUint8)),
 		Spent: kv.Spent{
 			LockWait: time.Duration(m.GetLockWaitNanos()), Draw: time.Duration(m.GetDrawNanos()),

@@ -347,6 +347,7 @@ func TestAdminMessages(t *testing.T) {
 	})
 	same(t, NodeStatusMessage, NodeStatusOf, func(a *kv.NodeStatus) {
 		a.Replicas, a.Peers, a.Slow, a.Hot = clean(a.Replicas), clean(a.Peers), clean(a.Slow), clean(a.Hot)
+		a.Clients = clean(a.Clients)
 	})
 	same(t, OperatorsMessage, OperatorsOf, func(a *kv.OperatorsAnswer) { a.Operators = clean(a.Operators) })
 	same(t, UserChangeMessage, UserChangeOf, func(*kv.UserChange) {})
@@ -354,6 +355,7 @@ func TestAdminMessages(t *testing.T) {
 		a.Quotas, a.Behind, a.Compactions = clean(a.Quotas), clean(a.Behind), clean(a.Compactions)
 		if p := a.Policy; p != nil {
 			p.Users, p.Keyspaces = clean(p.Users), []kv.Keyspace{{ID: 1, Name: "default"}}
+			p.Restrictions = clean(p.Restrictions)
 			p.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: 2, TokenKey: kv.EtcdTokenKey{3}, Auth: kv.EtcdAuth{Revision: 4, Users: []kv.EtcdUser{{Name: "u"}}}}}
 			for i, u := range p.Users {
 				p.Users[i].Grants, p.Users[i].Tokens = clean(u.Grants), clean(u.Tokens)

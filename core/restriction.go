@@ -1,0 +1,163 @@
+package core
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// limitMax keeps sums of limits from overflowing.
+const limitMax = 1 << 50
+
+// restrict changes some fields of the restriction of a user or a keyspace. The nodes enforce the limits,
+// and the core enforces the protection.
+type restrict struct {
+	kv.Restriction
+	Fields byte // the fields that change
+}
+
+// The bits of restrict.Fields are stored in the log.
+const (
+	restrictRequests byte = 1 << iota
+	restrictBytes
+	restrictConnections
+	restrictProtected
+)
+
+func (*restrict) kind() kind { return kindRestrict }
+
+func (c *restrict) appendBody(b []byte) []byte {
+	return appendRestriction(append(b, c.Fields), c.Restriction)
+}
+
+func (c *restrict) decodeBody(d *kv.Decoder) {
+	c.Fields, c.Restriction = d.Byte(), decodeRestriction(d)
+}
+
+func (c *restrict) apply(s *state) result {
+	if _, ok := s.user(c.User); c.User != "" && !ok {
+		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; list the users with kvcli user list", c.User)}
+	}
+	if k, ok := s.keyspace(c.Keyspace); c.User == "" && (!ok || k.dropped()) {
+		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
+	}
+	r := s.restrictions[restrictionKey(c.User, c.Keyspace)]
+	r.User, r.Keyspace = c.User, c.Keyspace
+	if c.Fields&restrictRequests != 0 {
+		r.Requests = c.Requests
+	}
+	if c.Fields&restrictBytes != 0 {
+		r.Bytes = c.Bytes
+	}
+	if c.Fields&restrictConnections != 0 {
+		r.Connections = c.Connections
+	}
+	if c.Fields&restrictProtected != 0 {
+		r.Protected = c.Protected
+	}
+	s.putRestriction(r)
+	return result{}
+}
+
+// describe returns the text of the event for this change.
+func (c *restrict) describe(s *state) string {
+	r, who := s.restrictions[restrictionKey(c.User, c.Keyspace)], fmt.Sprintf("user %q", c.User)
+	if k, _ := s.keyspace(c.Keyspace); c.User == "" {
+		who = fmt.Sprintf("keyspace %q (protected: %t)", k.Name, r.Protected)
+	}
+	return fmt.Sprintf("%s is limited to %d requests/s, %d bytes/s and %d connections, where 0 means no limit", who, r.Requests, r.Bytes, r.Connections)
+}
+
+func restrictionKey(user string, keyspace kv.KeyspaceID) string {
+	return idKey(prefixRestriction, keyspace) + user
+}
+
+// putRestriction stores a restriction, or deletes the record if r restricts nothing.
+func (s *state) putRestriction(r kv.Restriction) {
+	key := restrictionKey(r.User, r.Keyspace)
+	switch old, exists := s.restrictions[key]; {
+	case r == kv.Restriction{User: r.User, Keyspace: r.Keyspace}:
+		if exists {
+			delete(s.restrictions, key)
+			s.del(key)
+		}
+	case r != old:
+		s.restrictions[key] = r
+		s.put(key, appendRestriction([]byte{valueFormat}, r))
+	}
+}
+
+func (s *state) loadRestriction(key string, d *kv.Decoder) {
+	d.Format(valueFormat)
+	r := decodeRestriction(d)
+	if s.restrictions[key] = r; key != restrictionKey(r.User, r.Keyspace) {
+		d.Fail("the record belongs to user %q and keyspace %d", r.User, r.Keyspace)
+	}
+}
+
+func (s *state) restrictionList() (all []kv.Restriction) {
+	for _, key := range sortedKeys(s.restrictions) {
+		all = append(all, s.restrictions[key])
+	}
+	return all
+}
+
+func appendRestriction(b []byte, r kv.Restriction) []byte {
+	b = kv.AppendBytes(b, []byte(r.User))
+	for _, n := range []int64{int64(r.Keyspace), r.Requests, r.Bytes, r.Connections} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	if r.Protected {
+		return append(b, 1)
+	}
+	return append(b, 0)
+}
+
+func decodeRestriction(d *kv.Decoder) kv.Restriction {
+	return kv.Restriction{
+		User: d.String(kv.UserNameBytesMax), Keyspace: kv.KeyspaceID(d.Uvarint(math.MaxUint32)),
+		Requests: int64(d.Uvarint(limitMax)), Bytes: int64(d.Uvarint(limitMax)), Connections: int64(d.Uvarint(limitMax)),
+		Protected: d.Uvarint(1) == 1,
+	}
+}
+
+// planRestriction validates a request and converts it to a command.
+func (ar *adminRequests) planRestriction(r *kv.RestrictionChange) (*restrict, *kv.Error) {
+	k, exists := ar.state.keyspaceNamed(r.Keyspace)
+	c := &restrict{Restriction: kv.Restriction{User: r.User, Keyspace: k.ID}}
+	if r.Requests != nil {
+		c.Requests, c.Fields = *r.Requests, c.Fields|restrictRequests
+	}
+	if r.Bytes != nil {
+		c.Bytes, c.Fields = *r.Bytes, c.Fields|restrictBytes
+	}
+	if r.Connections != nil {
+		c.Connections, c.Fields = *r.Connections, c.Fields|restrictConnections
+	}
+	if r.Protected != nil {
+		c.Protected, c.Fields = *r.Protected, c.Fields|restrictProtected
+	}
+	var err *kv.Error
+	switch highest := max(c.Requests, c.Bytes, c.Connections); {
+	case (r.User == "") == (r.Keyspace == ""):
+		err = kv.Errorf(kv.Invalid, "a restriction must name either a user or a keyspace")
+	case min(c.Requests, c.Bytes, c.Connections) < 0 || highest > limitMax:
+		err = kv.Errorf(kv.Invalid, "a limit must be between 1 and %d, or 0 for none", int64(limitMax))
+	case r.User == kv.UserAdmin:
+		err = kv.Errorf(kv.Invalid, "user %q is built in and cannot be limited; give the application a user of its own", r.User)
+	case r.User != "" && c.Protected:
+		err = kv.Errorf(kv.Invalid, "only a keyspace can be protected")
+	case r.User != "":
+		err = kv.CheckUserName(r.User)
+	case !exists:
+		err = noKeyspace(r.Keyspace)
+	case highest > 0 && (k.Scheme != kv.SchemeRevisioned || k.Own()):
+		err = kv.Errorf(kv.Invalid, "keyspace %q has no etcd clients to limit; limit its users with kvcli user limit", k.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return c, ar.versions.require("limits and protected keyspaces", kv.VersionRestrictions)
+}
