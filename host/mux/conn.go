@@ -35,6 +35,9 @@ type conn struct {
 	delaying sync.Mutex
 	waits    []func() // see DelayRead
 
+	claims claims
+
+	admin       atomic.Bool // may take one of adminSlots
 	provisional atomic.Bool
 	refused     atomic.Bool
 	inPreface   atomic.Bool
@@ -171,6 +174,7 @@ func (c *conn) Close() error {
 	}
 	c.end()
 	c.listener.conns.forget(c)
+	c.claims.releaseAll()
 	return nil
 }
 

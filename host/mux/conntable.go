@@ -88,14 +88,18 @@ func (t *connTable) setKind(c *conn, kind string) bool {
 	if !t.shut && e != nil && e.kind == kind {
 		return true
 	}
-	if t.shut || e == nil || t.count[kind] >= b.max {
+	extra := 0
+	if b.clients && c.admin.Load() {
+		extra = adminSlots
+	}
+	if t.shut || e == nil || t.count[kind] >= b.max+extra {
 		return false
 	}
 	others := t.clients
 	if t.bounds[e.kind].clients {
 		others--
 	}
-	if b.clients && t.clientsMax > 0 && others >= t.clientsMax && t.count[kind] >= b.reserved {
+	if b.clients && t.clientsMax > 0 && others >= t.clientsMax+extra && t.count[kind] >= b.reserved {
 		return false
 	}
 	t.put(c, kind)

@@ -7,7 +7,8 @@
 //
 // Invariants:
 //   - The number of connections is limited per protocol and for all clients together. Connections
-//     from other nodes are counted separately, so clients cannot crowd them out.
+//     from other nodes are counted separately, so clients cannot crowd them out. Admins have a few
+//     slots beyond the limits.
 //   - A connection over a limit is refused in its own protocol. A gRPC connection is refused at its
 //     first call (see conn.go), because only a call shows whether it comes from another node.
 //   - A connection that sends nothing is closed after a timeout, or sooner if there are too many.
@@ -88,6 +89,8 @@ type Options struct {
 	// Anonymous until Admit is called. If Knows is nil, all peers count as known.
 	Knows        func(certs.Peer) bool
 	AnonymousMax int
+	// IsAdmin, if set, reports whether a TLS handshake identified an admin, for whom a few slots are reserved.
+	IsAdmin func(certs.Peer) bool
 }
 
 // Connection kinds other than the magics of Protocols. None has the length of a magic, so they
@@ -250,6 +253,7 @@ func (l *Listener) sniff(c *conn) ([]byte, error) {
 			return nil, err
 		}
 		c.Conn, c.peer = t, certs.PeerOfConn(t)
+		c.admin.Store(l.options.IsAdmin != nil && l.options.IsAdmin(c.peer))
 		if _, err := io.ReadFull(t, first); err != nil {
 			return nil, err
 		}

@@ -45,6 +45,7 @@ func Forward(served net.Conn, open func(context.Context) net.Conn) bool {
 	c := served.LocalAddr().(localAddr).conn
 	l := c.listener
 	slot := &conn{socket: c.socket, listener: l, peer: c.peer, decided: make(chan struct{})}
+	slot.admin.Store(c.admin.Load())
 	defer l.conns.forget(slot)
 	if !l.conns.add(slot) || !l.conns.setKind(slot, c.protocol) {
 		c.report(c.protocol, ReasonTooMany, TooMany)
