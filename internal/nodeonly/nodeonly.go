@@ -46,3 +46,6 @@ type Pass interface {
 	// End is called once, when the attempt is over.
 	End()
 }
+
+// OwnerKey is the context key of the client for which a node makes a request. Its value is a fmt.Stringer.
+type OwnerKey struct{}

@@ -1,0 +1,194 @@
+// Package audit writes a node's audit log, whose format docs/sharing.md describes.
+//
+//	Log.Add ─► a queue of limited size ─► one goroutine ─► JSON lines ─► a file that rotates
+//
+// Invariants:
+//   - Add never waits for the file.
+//   - A record that is not written is counted, in Dropped and in the next line that is written.
+//   - A Record has no field for a value, a token or a transaction's ID.
+package audit
+
+import (
+	"bytes"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+const (
+	// queueBytesMax holds a few seconds of a busy node's records.
+	queueBytesMax = 16 << 20
+	// writeEvery lets records accumulate, so that one system call writes many. A crash loses that much.
+	writeEvery = 50 * time.Millisecond
+	// chunkBytes is the size at which encoded lines are written.
+	chunkBytes = 256 << 10
+	// deniedPerSecondMax keeps callers without any rights from displacing the other records.
+	deniedPerSecondMax = 100
+	// keyspaceWaitMax is how long a record waits for the name of a new keyspace. Nodes fetch the names
+	// every second.
+	keyspaceWaitMax = 2 * time.Second
+	// closeWaitMax keeps a hung file from delaying a shutdown.
+	closeWaitMax = 2 * time.Second
+)
+
+// Options configures a Log.
+type Options struct {
+	Path     string
+	BytesMax int64 // of the file and its predecessors together
+	// Keyspace returns the keyspace with an ID, or the zero value if the node does not know it.
+	Keyspace func(kv.KeyspaceID) kv.Keyspace
+}
+
+// Log is an open audit log. It is safe for concurrent use.
+type Log struct {
+	keyspace         func(kv.KeyspaceID) kv.Keyspace
+	wake             chan struct{} // capacity 1
+	closing, closed  chan struct{}
+	beginClose       sync.Once
+	written, dropped atomic.Int64
+	failure          atomic.Pointer[error] // the result of the last write
+
+	mu          sync.Mutex
+	queue       []*Record
+	queueBytes  int // includes the records that are being written
+	deniedSince time.Time
+	denied      int
+
+	// The writing goroutine owns these fields.
+	file     *file
+	lines    bytes.Buffer
+	buffered int64 // records in lines
+	reported int64 // dropped records that the file mentions
+}
+
+// Open opens or creates the file. The caller must close the log.
+func Open(o Options) (*Log, error) {
+	f := &file{path: o.Path, bytesMax: o.BytesMax / filesKept}
+	unclean, err := f.open()
+	if err != nil {
+		return nil, kv.Errorf(kv.Invalid, "cannot open the audit log: %v; give each node a writable file of its own with --audit-log", err)
+	}
+	l := &Log{keyspace: o.Keyspace, file: f, wake: make(chan struct{}, 1), closing: make(chan struct{}), closed: make(chan struct{})}
+	l.Add(&Record{Op: opStart, Unclean: unclean})
+	go l.run()
+	return l, nil
+}
+
+// Add queues a record, or drops it if the queue is full. It takes ownership of r, and sets its time.
+func (l *Log) Add(r *Record) {
+	r.Time = time.Now()
+	l.mu.Lock()
+	if l.queueBytes+r.size() > queueBytesMax || r.Result == kv.Denied.String() && !l.allowDenial(r.Time) {
+		l.dropped.Add(1)
+	} else {
+		l.queue = append(l.queue, r)
+		l.queueBytes += r.size()
+	}
+	l.mu.Unlock()
+	select {
+	case l.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (l *Log) allowDenial(now time.Time) bool {
+	if now.Sub(l.deniedSince) >= time.Second {
+		l.deniedSince, l.denied = now, 0
+	}
+	l.denied++
+	return l.denied <= deniedPerSecondMax
+}
+
+// Written returns the number of records that have reached the file.
+func (l *Log) Written() int64 { return l.written.Load() }
+
+// Dropped returns the number of records that never will.
+func (l *Log) Dropped() int64 { return l.dropped.Load() }
+
+// Err returns the error of the last write, or nil if it succeeded.
+func (l *Log) Err() error {
+	if err := l.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// Close writes the remaining records and marks the end as clean. If the file hangs, Close returns
+// anyway, and the goroutine ends when its write does.
+func (l *Log) Close() {
+	l.beginClose.Do(func() { close(l.closing) })
+	select {
+	case <-l.closed:
+	case <-time.After(closeWaitMax):
+	}
+}
+
+func (l *Log) run() {
+	defer close(l.closed)
+	for {
+		select {
+		case <-l.wake:
+			l.drain()
+			l.pause()
+		case <-l.closing:
+			l.drain()
+			(&Record{Time: time.Now(), Op: opStop}).encode(&l.lines, l.keyspace)
+			l.flush()
+			l.file.close()
+			return
+		}
+	}
+}
+
+// pause waits for writeEvery. It returns false at once if the log is closing.
+func (l *Log) pause() bool {
+	select {
+	case <-time.After(writeEvery):
+		return true
+	case <-l.closing:
+		return false
+	}
+}
+
+// drain writes the queued records.
+func (l *Log) drain() {
+	l.mu.Lock()
+	records, size := l.queue, l.queueBytes
+	l.queue = nil
+	l.mu.Unlock()
+	for _, r := range records {
+		for r.awaitsKeyspace(l.keyspace) && time.Since(r.Time) < keyspaceWaitMax && l.pause() {
+			l.flush()
+		}
+		r.encode(&l.lines, l.keyspace)
+		if l.buffered++; l.lines.Len() >= chunkBytes {
+			l.flush()
+		}
+	}
+	l.flush()
+	l.mu.Lock()
+	l.queueBytes -= size
+	l.mu.Unlock()
+}
+
+// flush writes the encoded lines, and one more if records were dropped.
+func (l *Log) flush() {
+	dropped := l.dropped.Load()
+	if dropped > l.reported {
+		(&Record{Time: time.Now(), Op: opDropped, Count: dropped - l.reported}).encode(&l.lines, l.keyspace)
+	}
+	if l.lines.Len() == 0 {
+		return
+	}
+	err := l.file.write(l.lines.Bytes())
+	if l.failure.Store(&err); err == nil {
+		l.written.Add(l.buffered)
+		l.reported = dropped
+	} else {
+		l.dropped.Add(l.buffered)
+	}
+	l.lines.Reset()
+	l.buffered = 0
+}
