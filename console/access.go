@@ -1,10 +1,13 @@
 package console
 
 import (
+	"net"
 	"net/http"
+	"net/netip"
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/hostname"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -21,12 +24,23 @@ func (c *Console) admit(w http.ResponseWriter, r *http.Request) bool {
 		http.Error(w, err.Message+"\nIn the meantime, use the client certificate of the user admin.", http.StatusServiceUnavailable)
 	default: // 401 even for a non-admin, as browsers do not prompt again after 403
 		if token != "" { // browsers always try without credentials first
-			_ = c.node.Guard().Refused(err)
+			_ = c.node.Guard().Refused(c.viewer(r).Denied(err))
 		}
 		w.Header().Set("WWW-Authenticate", `Basic realm="kvd console", charset="UTF-8"`)
 		http.Error(w, "The console requires an admin. Enter an admin's user name, and a token as the password; `kvcli user token admin` creates one.\n"+err.Message, http.StatusUnauthorized)
 	}
 	return false
+}
+
+// viewer returns the sender of a request, for the audit log.
+func (c *Console) viewer(r *http.Request) *usage.Caller {
+	caller := c.node.Guard().Caller(certs.Peer{}, "", "")
+	if r.TLS != nil {
+		user, token, _ := r.BasicAuth()
+		caller = c.node.Guard().Caller(certs.PeerOf(r.TLS), user, token)
+	}
+	from, _ := netip.ParseAddrPort(r.RemoteAddr) // net/http has set it
+	return c.options.Meter.Caller(caller.Rights(), net.TCPAddrFromAddrPort(from))
 }
 
 // admitPlain handles a request without TLS. It never prompts for or reads a token.

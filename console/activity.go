@@ -19,6 +19,7 @@ type slowRow struct {
 	Elapsed   float64            `json:"elapsed"`
 	Spent     map[string]float64 `json:"spent"`
 	Error     string             `json:"error"`
+	Client    string             `json:"client"`
 }
 
 // slowRows returns the most recent slow requests of all nodes, newest first.
@@ -28,7 +29,7 @@ func (s *survey) slowRows(keys keyPrinter) []slowRow {
 		for _, r := range wire.NodeStatusOf(m.activity.GetStatus()).Slow {
 			row := slowRow{
 				At: millis(time.Duration(r.UnixNanos)), Node: m.ID, Request: r.Request, Partition: r.Partition,
-				Keyspace: keys.keyspace(r.Key.Keyspace()).Name, Key: keys.key(r.Key), Elapsed: millis(r.Elapsed),
+				Keyspace: keys.keyspace(r.Key.Keyspace()).Name, Key: keys.key(r.Key), Elapsed: millis(r.Elapsed), Client: r.Client,
 				Spent: map[string]float64{
 					"lock wait": millis(r.LockWait), "draw": millis(r.Draw), "consensus": millis(r.Consensus), "storage": millis(r.Storage),
 					"participants": millis(r.Participants), "other": millis(r.Other()),

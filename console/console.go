@@ -12,6 +12,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/host/heat"
 	"github.com/kvd-db/kvd/internal/activity"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/consolepb"
 )
@@ -47,6 +48,8 @@ type Options struct {
 	Watches *activity.Watches
 	// EtcdWatchers, if set, returns the number of watchers on the node's etcd ports, by keyspace.
 	EtcdWatchers func() map[string]int64
+	// Meter, if set, lists the node's clients, and audits the console's own.
+	Meter *usage.Meter
 }
 
 // Console serves the web page and responds to the consoles of other nodes.

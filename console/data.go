@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -80,6 +81,9 @@ func (c *Console) dataHandler(read func(context.Context, *http.Request, *router.
 		ctx, cancel := context.WithTimeout(r.Context(), dataTimeout)
 		defer cancel()
 		result, err := read(ctx, r, rt)
+		if m := c.options.Meter; m != nil && m.AuditReads {
+			c.viewer(r).Record("console", fmt.Sprintf("%.1024q", r.URL.RequestURI()), kv.AsError(err))
+		}
 		if err != nil {
 			result = troubleReport{kv.AsError(err).Message}
 		}

@@ -34,6 +34,7 @@ type overview struct {
 	Partitions   partitionList   `json:"partitions"`
 	HotKeys      []hotKeyRow     `json:"hotKeys"`
 	Slow         []slowRow       `json:"slow"`
+	Clients      []clientRow     `json:"clients"`
 	Transactions transactionList `json:"transactions"`
 	Watchers     watcherList     `json:"watchers"`
 	Events       []eventRow      `json:"events"`
@@ -61,7 +62,7 @@ func (c *Console) describe(s *survey) *snapshot {
 	partitions := s.partitionRows(keys)
 	o := overview{
 		Node: s.self.ID, Health: s.health(partitions), Nodes: s.nodeRows(partitions), Keyspaces: s.keyspaceRows(partitions, c.node.Quotas()),
-		HotKeys: s.hotKeyRows(keys), Slow: s.slowRows(keys), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
+		HotKeys: s.hotKeyRows(keys), Slow: s.slowRows(keys), Clients: s.clientRows(), Transactions: s.transactionList(keys), Watchers: s.watcherList(keys), Events: s.eventRows(),
 		Users: userRows(c.node.Policy(), c.options.FormatKey), Unchecked: c.allowsPlaintext(),
 	}
 	if id := s.topology.ClusterID; id != 0 {

@@ -60,6 +60,9 @@ func (s *service) inspect() *consolepb.ActivityResponse {
 	if a, err := s.node.Inspect(ctx, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Hot: true}}); err == nil {
 		status.Hot, _ = head(kv.HottestKeys(a.Node), listedMax)
 	}
+	if meter := s.options.Meter; meter != nil {
+		status.Clients, _ = head(kv.BusiestClients(&kv.NodeStatus{Clients: meter.Clients()}), listedMax)
+	}
 	m.Status = wire.NodeStatusMessage(status)
 	s.addWatchers(m)
 	addTransactions(m, s.queryTransactions(ctx, status.Replicas))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -97,6 +98,9 @@ func (s *Server) admit(ctx context.Context, info *tap.Info) (context.Context, er
 		return ctx, errTooManyConnections
 	}
 	if err := c.checkMethod(rights); err != nil {
+		if err.What != kv.EtcdAuthRule { // see report
+			_ = s.options.Meter.EtcdCaller(ctx, rights, s.options.Keyspace).Denied(err)
+		}
 		return ctx, s.refusal(err)
 	}
 	return context.WithValue(ctx, userCallKey{}, c), nil
@@ -181,7 +185,7 @@ func report(g *access.Guard, err *kv.Error) *kv.Error {
 func (s *Server) authorizeAlarm(ctx context.Context, r *pb.AlarmRequest) error {
 	if c := userCallOf(ctx); c != nil && r.Action != pb.AlarmRequest_GET {
 		if rights := c.Rights(); rights.Etcd() {
-			return s.refusal(rights.Admin("changing an alarm"))
+			return s.refusal(usage.FromContext(ctx).Denied(rights.Admin("changing an alarm")))
 		}
 	}
 	return nil
@@ -208,7 +212,7 @@ func (s guardedStore) ReportRetry(task string, err *kv.Error) {
 func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	c := userCallOf(ctx)
 	if c == nil {
-		return s.Store.Ask(ctx, q)
+		return s.metered(ctx, q)
 	}
 	if !s.local && c.provisional() { // a stored policy is only good enough for stored data
 		if err := c.await(ctx, c.provisional); err != nil {
@@ -225,9 +229,10 @@ func (s guardedStore) Ask(ctx context.Context, q *kv.Revised) (*kv.Response, *kv
 		err = c.checkMethod(rights) // grants may have changed since the headers arrived
 	}
 	if err != nil {
+		usage.FromContext(ctx).Done(s.keyspace, p.Request, nil, err)
 		return nil, report(s.guard, err)
 	}
-	a, err := s.Store.Ask(ctx, q)
+	a, err := s.metered(ctx, q)
 	if err != nil && err.Kind == kv.Denied && q.Scope != nil {
 		return nil, report(s.guard, err)
 	}
@@ -245,12 +250,14 @@ func (s *Server) authorizeRenewal(ctx context.Context, l kv.LeaseID) error {
 	return err
 }
 
-// authorizeWatch checks that the user may read the keys of a new watcher.
+// authorizeWatch checks that the user may read the keys of a new watcher, and meters it.
 func (s *watchStream) authorizeWatch(k kv.Keys) error {
-	if s.user == nil {
-		return nil
+	var err *kv.Error
+	if s.user != nil {
+		err = s.user.Rights().Keys(kv.VerbRead, k)
 	}
-	return s.server.refusal(s.user.Rights().Keys(kv.VerbRead, k))
+	s.client.Done(s.server.options.Keyspace, &kv.Request{Revised: &kv.Revised{Changes: &kv.Changes{Keys: k}}}, nil, err)
+	return s.server.refusal(err)
 }
 
 // errPolicyOutdated makes etcd's client resume its watches. After "no leader" it would give up.
@@ -315,7 +322,7 @@ func (s *watchStream) revoked(err *kv.Error) error {
 	if err.What == kv.EtcdAuthRule {
 		return sessionEnded{grpcstatus.Error(codes.Unavailable, err.Message)}
 	}
-	return s.server.refusal(err)
+	return s.server.refusal(s.client.Denied(err))
 }
 
 // sessionEnded marks the error of a stream whose client will authenticate again.

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -52,7 +53,7 @@ func (s *authService) change(ctx context.Context, c kv.EtcdAuthChange) (*pb.Resp
 	if call := userCallOf(ctx); call != nil {
 		r := call.Rights()
 		if err := call.checkMethod(r); err != nil { // hashing a password takes time
-			return nil, s.server.refusal(err)
+			return nil, s.server.refusal(usage.FromContext(ctx).Denied(err))
 		}
 		if c.ByAdmin = !r.Etcd(); r != access.EtcdOpen {
 			c.Actor = r.User()
@@ -75,7 +76,7 @@ func (s *authService) Authenticate(ctx context.Context, r *pb.AuthenticateReques
 	case !t.Auth.Enabled:
 		return nil, rpctypes.ErrGRPCAuthNotEnabled
 	case !ok || proto.Size(r) > authenticateBytesMax:
-		return nil, s.failed("an unknown user") // the name may be a misplaced password
+		return nil, s.failed(ctx, "an unknown user") // the name may be a misplaced password
 	case t.Auth.Users[i].NoPassword:
 		return nil, errNoPasswordUser
 	}
@@ -84,15 +85,15 @@ func (s *authService) Authenticate(ctx context.Context, r *pb.AuthenticateReques
 	if ok, err = s.passwords.matches(ctx, session.passwordHash, r.Password); err != nil {
 		return nil, err
 	} else if !ok {
-		return nil, s.failed("user " + r.Name)
+		return nil, s.failed(ctx, "user "+r.Name)
 	}
 	token, err := s.server.authority.tokens.issue(t, session, time.Now())
 	return &pb.AuthenticateResponse{Header: s.header(), Token: token}, err
 }
 
 // failed logs and counts a failed authentication, and returns its error.
-func (s *authService) failed(who string) error {
-	s.server.options.Guard.Refused(&kv.Error{Kind: kv.Denied, What: "etcd password authentication failed for " + who})
+func (s *authService) failed(ctx context.Context, who string) error {
+	s.server.options.Guard.Refused(usage.FromContext(ctx).Denied(&kv.Error{Kind: kv.Denied, What: "etcd password authentication failed for " + who}))
 	return rpctypes.ErrGRPCAuthFailed
 }
 
@@ -239,7 +240,7 @@ func (s *authService) tableFor(ctx context.Context, concerns func(a *kv.EtcdAuth
 	}
 	if c := userCallOf(ctx); c != nil {
 		if r := c.Rights(); !r.Etcd() || !concerns(&t.Auth, r.User()) {
-			err = s.server.refusal(r.Admin("reading other etcd users and their roles"))
+			err = s.server.refusal(usage.FromContext(ctx).Denied(r.Admin("reading other etcd users and their roles")))
 		}
 	}
 	return &t.Auth, err

@@ -54,6 +54,10 @@ func (s *Server) call(ctx context.Context, handle func(context.Context) error) e
 	if err := s.awaitPolicy(ctx); err != nil {
 		return err
 	}
+	ctx, err := s.meterCall(ctx)
+	if err != nil {
+		return err
+	}
 	if !requiresLeader(ctx) {
 		return handle(ctx)
 	}
@@ -63,7 +67,7 @@ func (s *Server) call(ctx context.Context, handle func(context.Context) error) e
 	}
 	ctx, release := until(ctx, lost)
 	defer release()
-	err := handle(ctx)
+	err = handle(ctx)
 	if err != nil && lost.Err() != nil {
 		return leaderLost(ctx, err)
 	}

@@ -172,7 +172,7 @@ func (s *kvService) page(ctx context.Context, q *rangeRequest, checked bool) (*k
 	if !checked {
 		count := &rangeRequest{keys: q.keys}
 		count.Range, count.keys.CountOnly = &count.keys, true
-		a, err = s.server.ask(ctx, &count.Revised)
+		a, err = s.server.ask(unmetered(ctx), &count.Revised) // the client has asked only for a page
 	}
 	reading.Wait()
 	switch {

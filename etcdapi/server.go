@@ -19,6 +19,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -51,6 +52,8 @@ type Options struct {
 	Scratch string
 	// Guard authorizes callers. If it is nil, everything is allowed.
 	Guard *access.Guard
+	// Meter counts, limits and audits callers. It may be nil.
+	Meter *usage.Meter
 	// Replica serves serializable reads, and some other reads while there is no leader. If it is
 	// nil, all reads go to Store.
 	Replica Replica

@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/etcdfile"
 	"github.com/kvd-db/kvd/internal/hold"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -46,7 +47,8 @@ func (s *maintenanceService) Snapshot(_ *pb.SnapshotRequest, to pb.Maintenance_S
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	file, err := x.make(ctx)
+	file, err := x.make(unmetered(ctx)) // a backup must not use up the limit of the keyspace
+	usage.FromContext(ctx).Record("admin", "Snapshot", kv.AsError(err))
 	if err != nil {
 		return status(kv.AsError(err))
 	}

@@ -9,6 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -27,6 +28,7 @@ type watchStream struct {
 	ctx        context.Context // done when the stream ends
 	cancel     context.CancelFunc
 	user       *userCall // nil if the caller is exempt from authorization
+	client     *usage.Caller
 
 	watchers map[int64]*watcher // written by receive, under the hub's mu
 	nextID   int64              // owned by receive
@@ -59,8 +61,8 @@ const (
 
 func newWatchStream(s *Server, g pb.Watch_WatchServer) *watchStream {
 	w := &watchStream{server: s, outlet: outlet{grpc: g}, watchers: map[int64]*watcher{}, wake: make(chan struct{}, 1), page: pageBytesMin}
-	w.ctx, w.cancel = context.WithCancel(g.Context())
-	w.change.L, w.user = &w.mu, userCallOf(g.Context())
+	w.ctx, w.cancel = context.WithCancel(unmetered(g.Context())) // events are metered when they are sent
+	w.change.L, w.user, w.client = &w.mu, userCallOf(g.Context()), usage.FromContext(g.Context())
 	return w
 }
 
@@ -291,6 +293,9 @@ func (s *watchStream) sendNext() (bool, error) {
 func (s *watchStream) sendSplit(n *notice) error {
 	if err := s.authorizeEvents(n.events); err != nil {
 		return err
+	}
+	if len(n.events) > 0 {
+		s.client.SentEvents(s.server.options.Keyspace, n.EncodedLen())
 	}
 	fragmentBytes := s.server.options.fragmentBytesMax()
 	if len(n.events) < 2 || n.EncodedLen() < min(noticeEventsBytesMax, fragmentBytes) {

@@ -54,18 +54,28 @@ func (h *Host) admitHeaders(ctx context.Context, info *tap.Info) (context.Contex
 	}
 	rights := h.guard.CallerOf(ctx).Rights()
 	if from, ok := grpcpeer.FromContext(ctx); ok && rights.Known() == nil {
-		ofNode := rights.Node() && (access.ForNodes(info.FullMethodName) || wire.WasPassedOn(ctx))
-		if !mux.Admit(from.Addr, ofNode) {
-			return ctx, wire.Status(kv.Errorf(kv.Unavailable, "%s", mux.TooMany))
+		if err := h.admitConnection(ctx, from, rights, info.FullMethodName); err != nil {
+			return ctx, wire.Status(err)
 		}
 	}
 	if err := rights.Method(info.FullMethodName); err != nil {
-		return ctx, wire.Status(h.guard.Refused(err))
+		return ctx, wire.Status(h.guard.Refused(h.meter.CallerOf(ctx, rights).Denied(err)))
 	}
 	if err := h.calls.Admit(ctx, info); err != nil {
 		return ctx, wire.Status(err)
 	}
 	return ctx, nil
+}
+
+// admitConnection applies the limits on connections to an authenticated caller.
+func (h *Host) admitConnection(ctx context.Context, from *grpcpeer.Peer, rights *access.Rights, method string) *kv.Error {
+	if ofNode := rights.Node() && (access.ForNodes(method) || wire.WasPassedOn(ctx)); !ofNode {
+		return h.meter.Caller(rights, from.Addr).Calling(method).Connect(from.LocalAddr, from.Addr)
+	}
+	if !mux.Admit(from.Addr, true) {
+		return kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
+	}
+	return nil
 }
 
 // admitMessage authorizes a call again once its message has arrived, because the caller may have
@@ -78,11 +88,11 @@ func (h *Host) admitMessage(ctx context.Context, request any, info *grpc.UnarySe
 		refusal = rights.Message(request)
 	}
 	if refusal != nil {
-		return nil, wire.Status(h.guard.Refused(refusal))
+		return nil, wire.Status(h.guard.Refused(h.meter.CallerOf(ctx, rights).Denied(refusal)))
 	}
 	answer, err := handle(ctx, request)
 	if access.Changes(info.FullMethod) && (!rights.Node() || !wire.WasPassedOn(ctx)) {
-		h.Audit(ctx, rights.User(), path.Base(info.FullMethod), describeMessage(request.(proto.Message).ProtoReflect()), wire.FromStatus(err))
+		h.Audit(h.meter.CallerOf(ctx, rights).Context(ctx), rights.User(), path.Base(info.FullMethod), describeMessage(request.(proto.Message).ProtoReflect()), wire.FromStatus(err))
 	}
 	return answer, err
 }

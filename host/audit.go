@@ -10,6 +10,7 @@ import (
 	grpcpeer "google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -28,8 +29,10 @@ func (h *Host) watchDenials() {
 	}
 }
 
-// Audit writes a user's gRPC call to the audit log if the call changed the cluster or may have.
+// Audit writes a user's administrative call to the audit log, and to the node's log too if the call
+// changed the cluster or may have.
 func (h *Host) Audit(ctx context.Context, user, call, request string, err *kv.Error) {
+	usage.FromContext(ctx).Record("admin", call+" "+request, err)
 	result := "done"
 	if err != nil {
 		switch err.Kind {

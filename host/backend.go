@@ -65,6 +65,9 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	if req.NodeStatus != nil && req.NodeStatus.Hot {
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Hot: h.metrics.requests.keys.Hot(steadyUnixNanos(stopwatch()))}}, nil
 	}
+	if req.NodeStatus != nil && req.NodeStatus.Clients {
+		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Clients: h.meter.Clients(), Audited: h.meter.Audit != nil}}, nil
+	}
 	if a, err := h.answerStale(ctx, req); a != nil || err != nil {
 		return a, err
 	}
@@ -116,6 +119,7 @@ func (h *Host) Observed() kv.Timestamp {
 func (h *Host) Enforce(a *kv.PolicyAnswer) {
 	if a.Policy != nil {
 		h.policy.Store(a.Policy)
+		h.meter.SetPolicy(a.Policy)
 		h.guard.SetPolicy(a.Policy)
 	}
 	h.quotas.Store(h.quotas.Load().next(a.Quotas, h.Policy(), time.Now()))

@@ -137,6 +137,7 @@ func (p *ports) clientOptions(s fileShares) mux.Options {
 	o := mux.Options{ClientsMax: s.clients, UndecidedMax: s.undecided, SilenceMax: mux.ClientSilenceMax, EncryptedOnly: !p.options.Network.acceptsPlaintext()}
 	if p.tls.folder != nil {
 		o.TLS, o.Knows, o.AnonymousMax = p.tls.acceptor, p.knows, min(s.undecided, anonymousMax)
+		o.IsAdmin = p.isAdmin
 		o.ClientsMax = max(s.clients-o.AnonymousMax, (s.clients+1)/2)
 	}
 	return o
@@ -148,6 +149,11 @@ func (p *ports) clientOptions(s fileShares) mux.Options {
 // calls are still authorized individually.
 func (p *ports) knows(peer certs.Peer) bool {
 	return p.guard.Knows(peer) || peer.Name != "" && p.policy() == nil
+}
+
+// isAdmin excludes nodes, whose connections for forwarded requests would use up the reserved slots.
+func (p *ports) isAdmin(peer certs.Peer) bool {
+	return !peer.Node && p.guard.Caller(peer, "", "").Rights().All()
 }
 
 // openAdmin starts accepting HTTP connections. Health probes and metrics scrapers need no TLS,

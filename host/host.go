@@ -24,6 +24,7 @@ import (
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/relay"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -44,6 +45,7 @@ type Host struct {
 	pacing    *pace.Controller
 	calls     *admission.Tap
 	guard     *access.Guard
+	meter     *usage.Meter
 	lastKnown lastKnown
 	checks    checks
 	tls       certificates
@@ -98,7 +100,7 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.net.refusals.check)
 	h.foreigners = &foreigners{log: o.Log, at: map[string]string{}}
 	h.AddCheck(h.foreigners.check)
-	h.guard = access.NewGuard(o.Network.acceptsPlaintext())
+	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dir, err := openDataDir(&o)
 	if err != nil {
@@ -187,6 +189,9 @@ func (h *Host) AddMetrics(c prometheus.Collector) { h.metrics.registry.MustRegis
 // Start starts the node and returns once it is serving. At a first start it waits for the other
 // nodes of the cluster until ctx is done.
 func (h *Host) Start(ctx context.Context) error {
+	if err := h.startMeter(); err != nil {
+		return err
+	}
 	h.tls.start(h.metrics.registry)
 	started := h.tls.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
 	h.net.server = newServer(callChecks(h)...)
@@ -329,6 +334,9 @@ func (h *Host) Close() error {
 	}
 	h.tls.stop()
 	h.group.Wait()
+	if h.meter.Audit != nil {
+		h.meter.Audit.Close()
+	}
 	if h.abandoned() {
 		abandonedDirs.Store(h.dir, nil)
 	} else {

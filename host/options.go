@@ -83,6 +83,7 @@ type Options struct {
 	EtcdMember bool
 	// Replicas is the field of node.Config. It has no effect on a cluster that exists already.
 	Replicas int
+	AuditLog AuditLog
 	// embedded is set if the node shares its process with an application. The node then never runs the
 	// garbage collector, and outlasts a failure (see halt). If Listen is empty, it has no port and no
 	// peers (see inProcess).

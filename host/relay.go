@@ -38,17 +38,18 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 	}
 	peer := certs.PeerOfConn(c)
 	rights := h.guard.Caller(peer, user, token).Rights()
+	caller := h.meter.Caller(rights, c.RemoteAddr())
 	if err := rights.Known(); err != nil {
+		return caller.Denied(err)
+	}
+	if err := caller.Admit(c.RemoteAddr()); err != nil { // the target counts the connection for its user
 		return err
 	}
-	tooMany := kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
 	// A plain connection has full access to a target that accepts it, so a user must not switch to one.
 	if !q.Forwarded || !rights.Node() {
 		q.Plain = !peer.Encrypted
 	}
 	switch {
-	case !mux.Admit(c.RemoteAddr(), false):
-		return tooMany
 	case q.Target == h.address:
 		return acceptTunnel(h, c, q.Plain)
 	case q.Forwarded:
@@ -66,7 +67,7 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 		relay.Reply(c, nil)
 		return target
 	}) {
-		return tooMany
+		return kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
 	}
 	return refusal
 }

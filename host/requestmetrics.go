@@ -128,7 +128,9 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 			m.trend.Answered(kind == kindLease || s.Request.Writes(), err, elapsed)
 		}
 		if m.slow.takes(elapsed) {
-			m.slow.add(slowRequest(s.Request, elapsed, timing, failed))
+			slow := slowRequest(s.Request, elapsed, timing, failed)
+			slow.Client = s.Client
+			m.slow.add(slow)
 		}
 	} else {
 		m.feeds.answered(s, err, stopwatch)

@@ -44,7 +44,7 @@ func (l *slowLog) add(s kv.SlowRequest) {
 		l.unlogged++
 		return
 	}
-	l.logger.Info("slow request", "request", s.Request, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
+	l.logger.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
 		"consensus", s.Consensus, "storage", s.Storage, "participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
 	l.logged, l.unlogged = s.UnixNanos, 0
 }

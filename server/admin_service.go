@@ -75,10 +75,26 @@ func (svc *adminService) SetReplicas(ctx context.Context, m *kvpb.SetReplicasReq
 
 // Hold implements kvpb.AdminServer.
 func (svc *adminService) Hold(ctx context.Context, m *kvpb.HoldRequest) (*kvpb.HoldResponse, error) {
-	q := &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp()), Holder: m.GetHolder(), Sequence: m.GetSequence(), Late: m.GetLate()}}
-	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.HoldAnswer { return r.Hold }, func(a *kv.HoldAnswer) *kvpb.HoldResponse {
-		return &kvpb.HoldResponse{Oldest: uint64(a.Oldest)}
-	}))
+	h := &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp()), Holder: m.GetHolder(), Sequence: m.GetSequence(), Late: m.GetLate(), Owner: m.GetOwner()}
+	if rights := svc.server.guard.CallerOf(ctx).Rights(); !rights.Node() || !wire.WasPassedOn(ctx) {
+		h.Owner = svc.server.meter.CallerOf(ctx, rights).String()
+	}
+	return callAdmin(ctx, svc, &kv.AdminRequest{Hold: h}, pickHold)
+}
+
+// EndHold implements kvpb.AdminServer.
+func (svc *adminService) EndHold(ctx context.Context, m *kvpb.EndHoldRequest) (*kvpb.HoldResponse, error) {
+	return callAdmin(ctx, svc, &kv.AdminRequest{Hold: &kv.Hold{Timestamp: kv.Timestamp(m.GetTimestamp()), End: true}}, pickHold)
+}
+
+var pickHold = pickField(func(r *kv.AdminResponse) *kv.HoldAnswer { return r.Hold }, func(a *kv.HoldAnswer) *kvpb.HoldResponse {
+	return &kvpb.HoldResponse{Oldest: uint64(a.Oldest)}
+})
+
+// Clients implements kvpb.AdminServer.
+func (svc *adminService) Clients(ctx context.Context, _ *kvpb.ClientsRequest) (*kvpb.NodeStatusResponse, error) {
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Clients: true}}
+	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
 }
 
 // Lifetime implements kvpb.AdminServer.
@@ -218,6 +234,13 @@ func (svc *adminService) SetQuota(ctx context.Context, m *kvpb.SetQuotaRequest) 
 func (svc *adminService) SetAutoCompaction(ctx context.Context, m *kvpb.SetAutoCompactionRequest) (*kvpb.PolicyResponse, error) {
 	keep := kv.AutoCompaction{Age: time.Duration(m.GetAgeNanos()), Revisions: m.GetRevisions()}
 	return svc.changePolicy(ctx, &kv.PolicyRequest{Compaction: &kv.SetAutoCompaction{Keyspace: m.GetKeyspace(), Keep: keep}})
+}
+
+// Restrict implements kvpb.AdminServer.
+func (svc *adminService) Restrict(ctx context.Context, m *kvpb.RestrictRequest) (*kvpb.PolicyResponse, error) {
+	return svc.changePolicy(ctx, &kv.PolicyRequest{Restrict: &kv.RestrictionChange{
+		User: m.User, Keyspace: m.Keyspace, Requests: m.Requests, Bytes: m.Bytes, Connections: m.Connections, Protected: m.Protected,
+	}})
 }
 
 // changePolicy has the core apply a policy change, and waits for the nodes to enforce it. The

@@ -14,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -33,9 +34,11 @@ func guardOf(b router.Backend) *access.Guard {
 
 // streamOrigin identifies the client that opened a stream.
 type streamOrigin struct {
-	peer   certs.Peer
-	caller access.Caller
-	first  []byte // the first batch, if it had to be read to authenticate the caller
+	peer    certs.Peer
+	caller  access.Caller
+	first   []byte // the first batch, if it had to be read to authenticate the caller
+	from    net.Addr
+	release func() // stops counting a pipe connection as the caller's; nil for a gRPC call
 }
 
 // admitPipe authenticates a new pipe connection. If the certificate does not identify a user, the
@@ -44,7 +47,7 @@ func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 	if t, ok := conn.(interface{ ConnectionState() tls.ConnectionState }); ok && t.ConnectionState().NegotiatedProtocol == identity.Protocol {
 		_ = wire.NewPipe(conn, 0).Send(identity.Greeting(s.backend)) // if this fails, so does the next read
 	}
-	e.peer = certs.PeerOfConn(conn)
+	e.peer, e.from = certs.PeerOfConn(conn), conn.RemoteAddr()
 	e.caller = s.guard.Caller(e.peer, "", "")
 	if e.peer.Encrypted && !s.guard.Knows(e.peer) {
 		_ = conn.SetReadDeadline(time.Now().Add(mux.PrefaceTimeout)) // the listener may close the connection sooner
@@ -61,10 +64,7 @@ func (s *Server) admitPipe(conn net.Conn) (e streamOrigin, err *kv.Error) {
 			}
 		}
 	}
-	if err = e.caller.Rights().Known(); err == nil && !mux.Admit(conn.RemoteAddr(), false) {
-		err = kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
-	}
-	return e, err
+	return e, e.caller.Rights().Known()
 }
 
 // callerOfBatch returns the caller of a stream, taking into account a token in its first batch.
@@ -116,19 +116,33 @@ func locksEarly(rights *access.Rights, q *kv.Prepare) bool {
 
 // permitted is an authorized gRPC call other than Stream.
 type permitted struct {
-	caller access.Caller
-	permit access.Permit
+	caller   access.Caller
+	permit   access.Permit
+	client   *usage.Caller
+	keyspace kv.KeyspaceID
 }
 
-// permit authorizes a gRPC call by checking the equivalent request. The router then sends the
+// permit authorizes and limits a gRPC call by checking the equivalent request. The router then sends the
 // request with this node's identity, so no other node checks it again.
 func (svc *kvService) permit(ctx context.Context, q *kv.Request) (p permitted, err *kv.Error) {
 	p.caller = svc.server.guard.CallerOf(ctx)
-	p.permit, err = svc.server.permit(p.caller.Rights(), q)
-	return p, err
+	rights := p.caller.Rights()
+	p.client, p.keyspace = svc.server.meter.CallerOf(ctx, rights), q.FirstKey().Keyspace()
+	if p.permit, err = svc.server.permit(rights, q); err != nil {
+		p.done(nil, err)
+		return p, err
+	}
+	return p, p.client.Wait(ctx, p.keyspace, q)
 }
 
+// done meters the call.
+func (p permitted) done(a *kv.Response, err *kv.Error) {
+	p.client.Done(p.keyspace, p.permit.Request, a, err)
+}
+
+// review meters the call, and returns its result as the caller may see it.
 func (p permitted) review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	p.done(a, err)
 	return p.caller.Rights().Review(p.permit, a, err)
 }
 

@@ -13,7 +13,7 @@ import (
 
 // serveAPI serves the API for other languages, with gRPC and with HTTP.
 func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
-	options := api.Options{Local: localBackend{s.backend, s}, Certs: o.Certs, Guard: s.guard, Port: *s.port, Log: logging.Slog(o.Log)}
+	options := api.Options{Local: localBackend{s.backend, s}, Certs: o.Certs, Guard: s.guard, Meter: s.meter, Port: *s.port, Log: logging.Slog(o.Log)}
 	if h, ok := s.backend.(capability.Readiness); ok {
 		options.Ready = h.Ready
 	}
@@ -31,5 +31,5 @@ func (s *Server) serveAPI(g grpc.ServiceRegistrar, o Options) {
 	}
 	log := o.Log.StandardLogger(&hclog.StandardLoggerOptions{ForceLevel: hclog.Warn})
 	node, _ := s.backend.(identity.Node)
-	s.http = httpapi.New(s.api, httpapi.Options{Node: node, Guard: s.guard, Names: names, Log: log})
+	s.http = httpapi.New(s.api, httpapi.Options{Node: node, Guard: s.guard, Meter: s.meter, Names: names, Log: log})
 }

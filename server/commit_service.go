@@ -224,7 +224,7 @@ func (svc *kvService) commit(ctx context.Context, spaces []kv.Keyspace, anchor k
 	if err := svc.checkName(ctx, spaces[0], name); err != nil {
 		return nil, wire.Status(err)
 	}
-	a, err := p.review(svc.execute(ctx, c, wantsSums))
+	a, err := p.review(svc.execute(p.client.Context(ctx), c, wantsSums))
 	if err != nil {
 		var details []protoadapt.MessageV1
 		if m := nameMessage(c); m != nil && err.Kind == kv.Ambiguous {
@@ -332,7 +332,7 @@ func (svc *kvService) Outcome(ctx context.Context, m *kvpb.OutcomeRequest) (*kvp
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	a, err := p.review(c.Do(ctx))
+	a, err := p.review(c.Do(p.client.Context(ctx)))
 	if err != nil {
 		return nil, wire.Status(err)
 	}

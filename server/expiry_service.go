@@ -18,6 +18,17 @@ func wholeIndex(m *kvpb.ScanRequest) bool {
 	return m.GetKeyspace() == kv.KeyspaceExpiry && len(m.GetStart())+len(m.GetEnd()) == 0 && m.GetLimit() == 0 && !m.GetCountOnly() && !m.GetKeysOnly()
 }
 
+// scanEntries serves a user's scan of the expiry index, which counts as one request.
+func (svc *kvService) scanEntries(q router.ScanQuery, caller access.Caller, out kvpb.KV_ScanServer) error {
+	ctx, index := out.Context(), q.Keyspace
+	client, scan := svc.server.meter.CallerOf(ctx, caller.Rights()), &kv.Request{Scan: &kv.Scan{Span: index.Span()}}
+	if err := client.Wait(ctx, index.ID, scan); err != nil {
+		return wire.Status(err)
+	}
+	client.Done(index.ID, scan, nil, nil)
+	return sendEntries(svc.server.router.Scan(client.Context(ctx), q), index, caller, out)
+}
+
 // sendEntries sends a user the expiry index entries for the keys that it may read. An export needs
 // them.
 func sendEntries(s *router.Scan, index kv.Keyspace, caller access.Caller, out kvpb.KV_ScanServer) error {

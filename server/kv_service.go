@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 
+	"google.golang.org/grpc/peer"
+
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/client/router"
@@ -24,6 +26,9 @@ type kvService struct {
 // Stream serves batched requests. It is the fast path for clients that connect with gRPC.
 func (svc *kvService) Stream(s kvpb.KV_StreamServer) error {
 	e := streamOrigin{peer: certs.PeerOfCall(s.Context()), caller: svc.server.guard.CallerOf(s.Context())}
+	if p, ok := peer.FromContext(s.Context()); ok {
+		e.from = p.Addr
+	}
 	_, err := serve(svc.server, &grpcTransport{stream: s}, e) // gRPC unblocks Recv when this handler returns
 	if err != nil {
 		return wire.Status(err)
@@ -76,7 +81,7 @@ func (svc *kvService) Get(ctx context.Context, m *kvpb.GetRequest) (*kvpb.GetRes
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	a, err := p.review(c.Do(ctx))
+	a, err := p.review(c.Do(p.client.Context(ctx)))
 	if err != nil {
 		return nil, wire.Status(err)
 	}
@@ -172,18 +177,22 @@ func (svc *kvService) GetMany(ctx context.Context, m *kvpb.GetManyRequest) (*kvp
 	if err != nil {
 		return nil, wire.Status(err)
 	}
-	found, at, err := svc.server.router.ReadMany(ctx, keys, from(m))
+	found, at, err := svc.server.router.ReadMany(p.client.Context(ctx), keys, from(m))
+	p.done(&kv.Response{Timestamp: at}, err)
 	if err = cmp.Or(p.recheck(), err); err != nil {
 		return nil, wire.Status(err)
 	}
 	answer := &kvpb.GetManyResponse{Timestamp: uint64(at), KeyspaceId: uint32(ks.ID)}
+	sent := 0
 	for i := range found {
+		sent += len(found[i].Row.Key) + len(found[i].Row.Value)
 		one := &kvpb.GetResponse{Found: found[i].Ok}
 		if one.Found {
 			one.Pair = pairMessage(ks, &found[i].Row)
 		}
 		answer.Answers = append(answer.Answers, one)
 	}
+	p.client.Sent(ks.ID, sent)
 	return answer, nil
 }
 
@@ -202,20 +211,22 @@ func (svc *kvService) Scan(m *kvpb.ScanRequest, out kvpb.KV_ScanServer) error {
 		Reverse: m.GetReverse(), KeysOnly: m.GetKeysOnly(), Limit: int(m.GetLimit()),
 	}
 	if caller := svc.server.guard.CallerOf(ctx); wholeIndex(m) && !caller.Rights().All() {
-		return sendEntries(svc.server.router.Scan(ctx, q), ks, caller, out)
+		return svc.scanEntries(q, caller, out)
 	}
 	p, err := svc.permit(ctx, &kv.Request{Scan: &kv.Scan{Span: q.Spans()[0]}}) // one hash bucket stands for all
 	if err != nil {
 		return wire.Status(err)
 	}
-	out = checkedPages{out, p}
+	ctx, out = p.client.Context(ctx), checkedPages{out, p}
 	if m.GetCountOnly() {
 		n, at, err := svc.server.router.Count(ctx, q)
+		p.done(&kv.Response{Count: n, Timestamp: at}, err)
 		if err != nil {
 			return wire.Status(err)
 		}
 		return out.Send(&kvpb.ScanPage{Count: n, Timestamp: uint64(at), KeyspaceId: uint32(ks.ID)})
 	}
+	p.done(nil, nil) // the pages are metered as they are sent
 	return sendPages(svc.server.router.Scan(ctx, q), ks, out)
 }
 
@@ -229,6 +240,11 @@ func (c checkedPages) Send(page *kvpb.ScanPage) error {
 	if err := c.permitted.recheck(); err != nil {
 		return wire.Status(err)
 	}
+	sent := 0
+	for _, p := range page.Pairs {
+		sent += len(p.Key) + len(p.Value)
+	}
+	c.permitted.client.Sent(c.permitted.keyspace, sent)
 	return c.KV_ScanServer.Send(page)
 }
 

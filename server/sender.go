@@ -151,6 +151,6 @@ func (s *stream) expire(now time.Time, rights *access.Rights) {
 	s.mu.Unlock()
 	for o, err := range over {
 		s.replyWithError(o.id, err)
-		s.backend.Cancel(&o.Submission)
+		o.cancel()
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -51,6 +52,7 @@ type Server struct {
 	backend router.Backend
 	router  *router.Router
 	guard   *access.Guard
+	meter   *usage.Meter
 	port    *admission.Port
 	peers   *peers
 	stop    chan struct{} // closed by Close to end all streams
@@ -81,7 +83,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
 	}
-	s := &Server{backend: b, guard: guardOf(b), port: portOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
+	s := &Server{backend: b, guard: guardOf(b), meter: meterOf(b), port: portOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
@@ -117,10 +119,15 @@ func endPipe(conn net.Conn, why *kv.Error) {
 // sends malformed data. It reports the error, if any, to the client.
 func (s *Server) servePipe(conn net.Conn) {
 	e, err := s.admitPipe(conn)
+	client := s.meter.Caller(e.caller.Rights(), e.from)
+	if err == nil {
+		e.release, err = client.Open(e.from)
+	}
 	if err != nil {
-		endPipe(conn, s.guard.Refused(err))
+		endPipe(conn, s.guard.Refused(client.Denied(err)))
 		return
 	}
+	defer e.release()
 	if !s.drain.enter() {
 		endPipe(conn, errDraining)
 		return

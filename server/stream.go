@@ -10,6 +10,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 )
@@ -31,6 +32,10 @@ type streamRequest struct {
 	// groupLeft counts the pending replies of the group, in its first request. It is guarded by
 	// stream.mu.
 	groupLeft int
+
+	client   *usage.Caller // nil if another node has metered the request
+	keyspace kv.KeyspaceID
+	delay    *delay // nil unless a limit delays the request
 }
 
 // reply is a result that is queued for the sending goroutine.
@@ -78,6 +83,9 @@ type receiver struct {
 	now          time.Time      // arrival time of the current batch
 	rights       *access.Rights // the caller's rights at that time
 	locality     string         // the client's locality, if it has sent one
+	client       *usage.Caller  // for those rights; nil if forwarded is set
+	forwarded    bool           // the stream is from a node, which has metered its requests
+	owner        string         // the kv.Submission.Client of the next request
 	in           []*kv.Submission
 	group        *streamRequest // the first request of the group being received, or nil
 }
@@ -121,7 +129,7 @@ func serve(server *Server, over transport, e streamOrigin) (received <-chan stru
 		defer close(done)
 		ended <- s.receive(meter{s, ctx})
 		for _, o := range <-left { // cancel only now, when all requests have been submitted
-			s.backend.Cancel(&o.Submission)
+			o.cancel()
 		}
 	}()
 	err = s.send(ended, server.stop)
@@ -181,7 +189,8 @@ func (s *stream) handleBatch(m []byte, first bool) *kv.Error {
 	if bad != nil {
 		return bad
 	}
-	s.receiver.now, s.receiver.rights = time.Now(), s.caller.Load().Rights()
+	s.receiver.now = time.Now()
+	s.receiver.setRights(s.caller.Load().Rights(), s.server.meter)
 	defer s.receiver.upload.end()
 	defer s.submit()
 	for ; ; first = false {
@@ -211,20 +220,27 @@ func (s *stream) handleFrame(f wire.Frame) {
 			err = checkLimits(&o.frame.Request)
 		}
 		if err == nil {
-			o.permit, err = s.server.permit(s.receiver.rights, &o.frame.Request)
+			err = s.authorize(o)
 		}
 		if err == nil {
 			err = s.charge(o, len(f.Body))
 		}
 		o.frame.Request.Locality = s.receiver.locality
-		if err = s.admit(o, len(f.Body), err); err == nil {
-			s.receiver.in = append(s.receiver.in, &o.Submission)
-		} else {
+		switch err = s.admit(o, len(f.Body), err); {
+		case err != nil:
 			s.release(&o.charges)
+		case o.delay != nil:
+			time.AfterFunc(o.delay.wait, o.submitDelayed)
+		default:
+			s.receiver.in = append(s.receiver.in, &o.Submission)
 		}
 	case wire.FrameCancel:
 		if l := f.Locality(); l != "" {
 			s.receiver.locality = l
+			return
+		}
+		if owner, ok := f.Owner(); ok {
+			s.receiver.setOwner(owner)
 			return
 		}
 		if f.AcceptsParts() {
@@ -234,7 +250,7 @@ func (s *stream) handleFrame(f wire.Frame) {
 		s.submit() // the canceled request may be in the same batch
 		s.cancelLong(f.ID)
 		if o := s.removeWaiting(f.ID); o != nil {
-			s.backend.Cancel(&o.Submission)
+			o.cancel()
 		}
 	case identity.FrameCluster:
 		s.replyWithError(f.ID, identity.Reply(s.backend))
@@ -341,6 +357,7 @@ func (o *streamRequest) groupComplete() bool {
 // longer waits for it. It implements kv.Caller.
 func (o *streamRequest) Answer(a *kv.Response, err *kv.Error) {
 	s := o.stream
+	o.client.Done(o.keyspace, o.Request, a, err)
 	s.chargeResponse(o, a)
 	s.mu.Lock()
 	wake := o.groupComplete() || err != nil

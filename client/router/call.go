@@ -33,6 +33,7 @@ type ClientCall struct {
 	ahead     earlyPrepares
 	undated   uint64        // count of snapshots ever registered in Router.undated at the start
 	pass      nodeonly.Pass // of the attempt in flight, if the router has a gate
+	owner     string        // the client for which a node makes the call
 	at        queuePosition // send queue position of the attempt in flight; guarded by link.mu
 }
 
@@ -170,6 +171,7 @@ func (c *ClientCall) begin(ctx context.Context) {
 	c.arm(ctx)
 	c.Op.Request.Trace = c.Meter.traces() || r.config.Traced != nil && r.config.Traced(ctx)
 	if r.config.Local != nil {
+		c.owner = ownerOf(ctx)
 		r.observe(r.config.Local.Observed())
 	}
 	r.mu.Lock()

@@ -2,6 +2,7 @@ package router
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -186,6 +187,9 @@ func (x *openHolds) send(q kv.Hold, timeout time.Duration) {
 	r, at := x.router, q.Timestamp
 	ctx, cancel := context.WithTimeout(r.stop, timeout)
 	defer cancel()
+	if local := r.config.Local; local != nil {
+		q.Owner = fmt.Sprintf("(a call at node %d)", local.Info().ID)
+	}
 	a, err := r.Admin(ctx, "", &kv.AdminRequest{Hold: &q})
 	if at != 0 { // a leader before release 0.5.0 rejects a release
 		r.ReportRetry("protecting open snapshots from garbage collection", err)

@@ -115,6 +115,8 @@ type batch struct {
 	frames []byte
 	last   uint64  // highest request ID in the batch
 	upload *upload // replaces frames if the batch is one large commit
+	owner  string  // in the last owner frame, if named is set
+	named  bool
 }
 
 func (b *batch) bytes() int {
@@ -167,7 +169,7 @@ func (q *queue) tail(observed kv.Timestamp) *batch {
 	if b == nil {
 		b = &batch{}
 	}
-	b.frames = wire.AppendHead(b.frames[:0], observed)
+	b.frames, b.named = wire.AppendHead(b.frames[:0], observed), false
 	q.batches = append(q.batches, b)
 	return b
 }
@@ -231,6 +233,9 @@ func (l *link) add(c *ClientCall, q *kv.Request, now time.Time, observed kv.Time
 		return kv.Errorf(kv.Unavailable, "%d requests to %s are in flight, which is the limit: wait for some to finish", OpsInFlightMax, l.address)
 	case l.queue.bytes > QueueBytesMax:
 		return kv.Errorf(kv.Unavailable, "%d bytes are queued for %s: the node is receiving too slowly", l.queue.bytes, l.address)
+	}
+	if c.router != nil && c.router.config.Local != nil {
+		l.nameOwner(c.owner, observed)
 	}
 	l.lastID++
 	c.at = queuePosition{id: l.lastID, until: now.Add(c.attemptTimeout())}

@@ -2,17 +2,39 @@ package router
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/kvd-db/kvd/client/session"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/wire"
 )
 
 // submitLocal passes one attempt to the node in this process.
 func (c *ClientCall) submitLocal(ctx context.Context, local Backend, a session.Action) *kv.Submission {
-	s := &kv.Submission{Request: a.Request, Caller: memory.CallOf(ctx).Credit(localCaller(c.delivered))}
+	s := &kv.Submission{Request: a.Request, Client: c.owner, Caller: memory.CallOf(ctx).Credit(localCaller(c.delivered))}
 	local.Submit([]*kv.Submission{s})
 	return s
+}
+
+// ownerOf returns the client for which a node makes a request, or "" for the node's own work.
+func ownerOf(ctx context.Context) string {
+	if owner, ok := ctx.Value(nodeonly.OwnerKey{}).(fmt.Stringer); ok {
+		return owner.String()
+	}
+	return ""
+}
+
+// nameOwner tells the other node for whom the next request is. Each batch repeats the name, because it may
+// be the first on a new connection. The caller must hold l.mu.
+func (l *link) nameOwner(owner string, observed kv.Timestamp) {
+	if b := l.queue.tail(observed); !b.named || b.owner != owner {
+		before := len(b.frames)
+		b.frames, b.named, b.owner = wire.AppendOwner(b.frames, owner), true, owner
+		b.last = l.lastID // the request may go into the next batch
+		l.queue.bytes += len(b.frames) - before
+	}
 }
 
 // localCaller receives the response of the node in this process.

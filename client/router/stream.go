@@ -125,6 +125,9 @@ func (l *link) send(ctx context.Context, stream stream) {
 	if where := l.router.config.Locality; where != "" {
 		first = wire.AppendLocality(first, where)
 	}
+	if l.router.config.Local != nil {
+		first = wire.AppendOwner(first, "")
+	}
 	if stream.Send(wire.AppendAcceptParts(first)) != nil {
 		return // the receiver reports the error
 	}

@@ -18,7 +18,7 @@ func newConsole(h *host.Host, cfg *config) *console.Console {
 	trend, watches := host.ActivityOf(h)
 	c := console.New(h, console.Options{
 		Version: currentVersion().Version, Names: h.Names(), FormatKey: literal.Format, DataAccess: cfg.consoleData,
-		Trend: trend, Watches: watches, EtcdWatchers: cfg.listeners.watchers,
+		Meter: h.Meter(), Trend: trend, Watches: watches, EtcdWatchers: cfg.listeners.watchers,
 	})
 	h.SetConsole(c)
 	if h.AdminAddress() != "" {

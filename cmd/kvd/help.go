@@ -27,7 +27,7 @@ var flagGroups = []flagGroup{
 	{"Request processing", []string{"loops", "requests-max", "request-bytes-max", "drain-timeout"}},
 	{"Memory", []string{memoryLimit, "cache-bytes", "memtable-bytes", "entry-cache-bytes", "gc-percent"}},
 	{"Disk", []string{"log-segment-bytes", "log-keep-bytes", "headroom-bytes", "reserve-bytes"}},
-	{"Logging and diagnostics", []string{"log-level", "log-format", "slow-request", "dev"}},
+	{"Logging and diagnostics", []string{"log-level", "log-format", "slow-request", "audit-log", "audit-log-bytes", "audit-reads", "dev"}},
 }
 
 // printGroupedUsage prints the usage of a command that takes settings, with its flags grouped by

@@ -146,6 +146,25 @@ function spent(request) {
   return parts.sort((a, b) => b[1] - a[1]).slice(0, 2).map(([name, millis], i) => [i > 0 && ", ", muted(name, " "), duration(millis)]);
 }
 
+export function clients(overview, unfolded) {
+  return [
+    table({
+      unfolded,
+      rows: overview.clients,
+      empty: "No client has connected.",
+      columns: [
+        ["Client", (c) => [el("b", c.user || c.address), " ", c.keyspace], "wide"],
+        ["Requests/s", (c) => number(c.requests), "number"],
+        ["Bytes/s", (c) => bytes(c.bytes), "number"],
+        ["Errors", (c) => number(c.errors), "number"],
+        ["Limited", (c) => number(c.limited), "number"],
+        ["Connections", (c) => number(c.connections), "number"],
+      ],
+    }),
+    missingNodes(overview),
+  ];
+}
+
 export function slow(overview, unfolded) {
   return [
     table({
@@ -153,7 +172,7 @@ export function slow(overview, unfolded) {
       rows: overview.slow,
       empty: ["No request has taken longer than ", key("--slow-request"), "."],
       columns: [
-        ["Request", (r) => [el("b", r.request), " ", r.keyspace, " ", key(r.key), " ", badge("bad", r.error)], "wide"],
+        ["Request", (r) => [el("b", r.request), " ", r.keyspace, " ", key(r.key), " ", r.client && muted(`by ${r.client} `), badge("bad", r.error)], "wide"],
         ["Time", (r) => time(r.at)],
         ["Partition", (r) => [r.partition, muted(` on node ${r.node}`)]],
         ["Took", (r) => duration(r.elapsed), "number"],

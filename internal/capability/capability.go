@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -14,6 +15,7 @@ import (
 type All interface {
 	identity.Node
 	Guarded
+	Metered
 	Enforcer
 	Budgeted
 	Versioned
@@ -25,6 +27,9 @@ type All interface {
 
 // Guarded authorizes callers. Without it, everything is allowed.
 type Guarded interface{ Guard() *access.Guard }
+
+// Metered counts, limits and audits clients.
+type Metered interface{ Meter() *usage.Meter }
 
 // Enforcer enforces grants and quotas. Without it, the policy is not fetched.
 type Enforcer interface{ Enforce(*kv.PolicyAnswer) }

@@ -26,6 +26,12 @@ type recordKey struct{}
 
 var errNoCaller = kv.Errorf(kv.Denied, "the node made a request for no caller; please report this bug")
 
+// errOverLimit is of a kind that the router does not retry. The calls of a flood would otherwise wait in the
+// node until their deadlines.
+var errOverLimit = kv.Errorf(kv.Limit, "the caller is over its limit")
+
+var errAbandoned = kv.Errorf(kv.Ambiguous, "the attempt got no response")
+
 // Admit implements nodeonly.Gate.
 func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.KeyspaceID) (nodeonly.Pass, *kv.Error) {
 	c := callOf(ctx)
@@ -45,7 +51,11 @@ func (authorizer) Admit(ctx context.Context, q *kv.Request, keyspace kv.Keyspace
 	}
 	p.permit = access.Permit{Rights: rights, Request: q, Revisioned: keyspace}
 	if err := c.guard.Refused(rights.Request(q, keyspace)); err != nil {
+		c.client.Done(keyspace, q, nil, err)
 		return nil, err
+	}
+	if c.client.Wait(ctx, keyspace, q) != nil {
+		return nil, errOverLimit
 	}
 	if c.lasting != nil && q.IsLongPoll() {
 		if err := c.lasting.beginPoll(p); err != nil {
@@ -74,7 +84,7 @@ func (authorizer) AdmitAdmin(ctx context.Context, q *kv.AdminRequest) *kv.Error 
 	default:
 		err = rights.Admin("this request")
 	}
-	return c.guard.Refused(err)
+	return c.guard.Refused(c.client.Denied(err))
 }
 
 // copyForLease copies the parts of a revisioned request that Rights.NameLease modifies.
@@ -94,6 +104,7 @@ type pass struct {
 	records  []kv.Key
 	permit   access.Permit
 	answered bool
+	metered  bool
 }
 
 // rights returns the caller's current rights.
@@ -110,6 +121,7 @@ func (p *pass) Request() *kv.Request { return p.permit.Request }
 
 // Review implements nodeonly.Pass.
 func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
+	p.meter(a, err)
 	a, err = p.rights().Review(p.permit, a, err)
 	p.answered = err == nil
 	if l := p.call.lasting; l != nil && err == nil {
@@ -123,8 +135,16 @@ func (p *pass) Review(a *kv.Response, err *kv.Error) (*kv.Response, *kv.Error) {
 
 // End implements nodeonly.Pass.
 func (p *pass) End() {
+	p.meter(nil, errAbandoned)
 	if l := p.call.lasting; l != nil {
 		l.endAttempt(p)
+	}
+}
+
+func (p *pass) meter(a *kv.Response, err *kv.Error) {
+	if !p.metered {
+		p.metered = true
+		p.call.client.Done(p.permit.Revisioned, p.permit.Request, a, err)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -28,6 +29,7 @@ var errDraining = kv.Errorf(kv.Unavailable, "the node is stopping: try another n
 type call struct {
 	guard   *access.Guard
 	caller  access.Caller
+	client  *usage.Caller
 	lasting *lasting // nil for a call that has a deadline and a memory.Call
 }
 
@@ -58,6 +60,7 @@ func (s *Service) wrap(d *grpc.ServiceDesc) *grpc.ServiceDesc {
 func (s *Service) unary(generated grpc.MethodHandler, waits bool) grpc.MethodHandler {
 	return func(service any, ctx context.Context, decode func(any) error, outer grpc.UnaryServerInterceptor) (any, error) {
 		return generated(service, ctx, decode, func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+			ctx = s.metered(ctx, info.FullMethod) // a second run must not be refused for the first
 			inside := func(ctx context.Context, request any) (response any, _ error) {
 				err := s.run(ctx, waits, func(ctx context.Context) (err error) {
 					if waits {
@@ -95,31 +98,44 @@ func (s *Service) handle(ctx context.Context, request any, handler grpc.UnaryHan
 
 func (s *Service) stream(generated grpc.StreamHandler) grpc.StreamHandler {
 	return func(service any, transport grpc.ServerStream) error {
-		return s.run(transport.Context(), true, func(ctx context.Context) error {
+		return s.run(s.metered(transport.Context(), ""), true, func(ctx context.Context) error {
 			return generated(service, &callStream{ServerStream: transport, ctx: ctx, service: s})
 		})
 	}
 }
 
+// metered returns the context in which a call is counted, limited and audited.
+func (s *Service) metered(ctx context.Context, method string) context.Context {
+	return s.meter.CallerOf(ctx, s.guard.CallerOf(ctx).Rights()).Calling(method).Context(ctx)
+}
+
 // run calls handler with a context that identifies the caller, and converts its error to a Failure.
 func (s *Service) run(ctx context.Context, lasts bool, handler func(context.Context) error) error {
-	c := &call{guard: s.guard, caller: s.guard.CallerOf(ctx)}
+	c := &call{guard: s.guard, caller: s.guard.CallerOf(ctx), client: usage.FromContext(ctx)}
 	if err := c.caller.Rights().Known(); err != nil {
-		return Fail(s.guard.Refused(err))
+		return Fail(s.guard.Refused(c.client.Denied(err)))
 	}
 	if s.draining.Err() != nil {
 		return Fail(errDraining)
 	}
 	ctx = context.WithValue(ctx, callKey{}, c)
 	if lasts {
-		return Fail(s.runLasting(ctx, c, handler))
+		return c.fail(s.runLasting(ctx, c, handler))
 	}
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, kv.RequestTimeoutDefault)
 		defer cancel()
 	}
-	return Fail(handler(ctx))
+	return c.fail(handler(ctx))
+}
+
+// fail converts the error of a handler, which may be nil. It replaces whatever errOverLimit has caused.
+func (c *call) fail(err error) error {
+	if refusal := c.client.Refusal(); err != nil && refusal != nil {
+		return Fail(refusal)
+	}
+	return Fail(err)
 }
 
 // runLasting runs a call that has no time limit. It cancels the call when the node drains, when its
@@ -138,7 +154,7 @@ func (s *Service) runLasting(ctx context.Context, c *call, handler func(context.
 	if c.lasting = l; !c.caller.Unchecked() {
 		watching.Go(func() {
 			if err := c.caller.Await(ctx, l.recheck); err != nil {
-				l.cancel(s.guard.Refused(err))
+				l.cancel(s.guard.Refused(c.client.Denied(err)))
 			}
 		})
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/nodeonly"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -22,6 +23,7 @@ type Options struct {
 	Local router.Backend
 	Certs *certs.Dialer // for connections to other nodes; nil means unencrypted
 	Guard *access.Guard
+	Meter *usage.Meter
 	Port  admission.Port     // only its budget and sizes are used
 	Ready func() error       // the node's readiness, for the health service
 	Audit capability.Auditor // nil if the node has no audit log
@@ -31,6 +33,7 @@ type Options struct {
 // Service serves the API of one node.
 type Service struct {
 	guard    *access.Guard
+	meter    *usage.Meter
 	port     *admission.Port
 	ready    func() error
 	audit    capability.Auditor
@@ -61,7 +64,7 @@ var waitingCalls = []string{apipb.Locks_Lock_FullMethodName, apipb.Groups_Elect_
 
 // New returns a Service. The caller must close it.
 func New(o Options) *Service {
-	s := &Service{guard: o.Guard, port: &o.Port, ready: o.Ready, audit: o.Audit}
+	s := &Service{guard: o.Guard, meter: o.Meter, port: &o.Port, ready: o.Ready, audit: o.Audit}
 	s.port.Status = func(err *kv.Error) error { return Fail(err) }
 	s.port.Exempt, s.port.Pages = map[string]bool{}, nil
 	for _, name := range waitingCalls {

@@ -57,7 +57,7 @@ func (h handlers) watch(ctx context.Context, m *apipb.WatchRequest, r client.Ran
 	// The gate would deny the watch too, but only after its first message.
 	whole := router.ScanQuery{Keyspace: ks, Start: r.Start, End: r.End}
 	if err := callOf(ctx).caller.Rights().Span(kv.VerbRead, whole.Spans()[0]); err != nil && err.Kind == kv.Denied {
-		return h.guard.Refused(err)
+		return h.guard.Refused(callOf(ctx).client.Denied(err))
 	}
 	options := []client.WatchOption{
 		client.ResumeFrom(client.ResumeToken(m.GetResumeToken())), client.FromTimestamp(client.Timestamp(m.GetAfter())),

@@ -21,6 +21,7 @@ import (
 	"github.com/kvd-db/kvd/internal/hostname"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/origin"
+	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -42,6 +43,7 @@ const (
 type Options struct {
 	Node  identity.Node // nil if the backend does not know its cluster
 	Guard *access.Guard
+	Meter *usage.Meter
 	// Names returns the host names by which the node may be addressed without TLS.
 	Names func() []string
 	Log   *log.Logger // for errors of net/http
@@ -173,12 +175,14 @@ func callContext(r *http.Request) context.Context {
 // the usual status of the error's kind.
 func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.Error) {
 	guard := s.options.Guard
+	rights, conn := guard.CallerOf(ctx).Rights(), mux.ConnOf(r)
+	client := s.options.Meter.CallerOf(ctx, rights)
 	if err := checkNotFromPage(r); err != nil {
-		return 0, guard.Refused(err)
+		return 0, guard.Refused(client.Denied(err))
 	}
 	// With TLS, a browser itself refuses a name that is not in the node's certificate.
 	if !certs.PeerOfCall(ctx).Encrypted && r.Header.Get(programHeader) == "" && !hostname.Known(r.Host, s.options.Names()) {
-		return 0, guard.Refused(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts"))
+		return 0, guard.Refused(client.Denied(denial("the Host header is not a name of this node: use an IP address, localhost or the name in --advertise, or add the name to --http-hosts")))
 	}
 	if node := s.options.Node; node != nil {
 		err := identity.Admit(node, r.Header[clusterHeader])
@@ -189,7 +193,7 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 			return 0, err
 		}
 	}
-	switch err := guard.Refused(guard.CallerOf(ctx).Rights().Known()); {
+	switch err := guard.Refused(client.Denied(rights.Known())); {
 	case err != nil && err.Kind == kv.Denied:
 		if why, _, ok := strings.Cut(err.Message, ": pass --"); ok { // the remedy is for kvcli
 			err = kv.Errorf(kv.Denied, "%s: present a certificate, or send the header Authorization: Bearer TOKEN", why)
@@ -197,10 +201,13 @@ func (s *Server) admit(ctx context.Context, r *http.Request) (status int, _ *kv.
 		return http.StatusUnauthorized, err
 	case err != nil:
 		return 0, err
-	case !mux.Admit(mux.ConnOf(r).RemoteAddr(), false):
-		return 0, kv.Errorf(kv.Unavailable, "%s", mux.TooMany)
 	}
-	return 0, nil
+	if strings.HasPrefix(r.URL.Path, "/v1/_") { // no other path is exempt from limits
+		if route, _, _ := findRoute(r); route != nil {
+			client.Calling(route.call)
+		}
+	}
+	return 0, client.Connect(conn.LocalAddr(), conn.RemoteAddr())
 }
 
 func denial(why string) *kv.Error { return &kv.Error{Kind: kv.Denied, Message: why, What: why} }

@@ -272,7 +272,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 			n.Host.Audit(ctx, etcdapi.UserOf(ctx), "MoveLeader", fmt.Sprintf("keyspace=%q to=%d", p.opts.Keyspace, to), err)
 			return err
 		},
-		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Version: n.Host.Version,
+		ProgressEvery: p.opts.ProgressInterval, Scratch: p.opts.ScratchDir, Guard: n.Host.Guard(), Meter: n.Host.Meter(), Version: n.Host.Version,
 		Memory: n.Host.Port().Budget, Pacing: n.Host.Port().Pacing, Metrics: host.Metrics(n.Host),
 
 		Origins: p.opts.Origins, Hosts: p.opts.Hosts, TxnOpsMax: p.opts.TxnOpsMax, RequestBytesMax: p.opts.RequestBytesMax, AlarmsFailHealth: p.opts.AlarmsFailHealth,
