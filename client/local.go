@@ -54,7 +54,7 @@ func (a *Admin) local(ctx context.Context, q *kv.NodeQuery) (*Local, error) {
 	x := newOutage(answers)
 	denied := slices.IndexFunc(answers, func(n nodeAnswer) bool { return n.denied != nil })
 	switch {
-	case denied >= 0 && (x.Topology == nil || q.Slow && len(x.Nodes) == 0):
+	case denied >= 0 && (x.Topology == nil || (q.Slow || q.Clients) && len(x.Nodes) == 0):
 		return nil, typed(answers[denied].denied)
 	case x.Topology == nil:
 		return nil, typed(kv.Errorf(kv.Unavailable, "no node with a map of the cluster responded"))

@@ -32,7 +32,7 @@ func newStatus(c *invocation) *cobra.Command {
 					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
 				}
 				r := append(statusRecord(st), routeFields(ctx, s, st)...)
-				return errors.Join(c.one(append(r, toleranceField(st, c.format)), ""), lost)
+				return errors.Join(c.one(append(r, toleranceField(st, c.format), output.Field{Name: "held_by", Value: st.HeldBy}), ""), lost)
 			})
 		},
 	}

@@ -63,15 +63,20 @@ func hotReports(ctx context.Context, c *invocation, s store.Store) (*store.Local
 	if err != nil {
 		return nil, err
 	}
+	return told, checkReports(c, told, "its hot keys")
+}
+
+// checkReports warns of the nodes that have not reported something, and fails if none has.
+func checkReports(c *invocation, told *store.Local, what string) error {
 	if len(told.Nodes) == 0 {
-		return nil, kv.Errorf(kv.Unavailable, "no node reported its hot keys: the nodes are slow to respond, or run an older kvd")
+		return kv.Errorf(kv.Unavailable, "no node reported %s: the nodes are slow to respond, or run an older kvd", what)
 	}
 	for _, n := range told.Topology.Nodes {
 		if !n.Replaced && !slices.ContainsFunc(told.Nodes, func(a *kv.NodeStatus) bool { return a.Info.ID == n.ID }) {
 			warnf(c, "node %d at %q does not respond or runs an older kvd: its requests are not counted", n.ID, n.Address)
 		}
 	}
-	return told, nil
+	return nil
 }
 
 func hotRecord(x kv.HotKey, k kv.Keyspace, all []kv.PartitionInfo) output.Record {

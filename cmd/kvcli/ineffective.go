@@ -15,7 +15,7 @@ var ineffective = []struct {
 	why      string
 }{
 	{"lease, lock, elect, join, members", "keyspace", nil, "here: all keyspaces share the same leases, locks and groups"},
-	{"keyspace, user, status, nodes, move-leader, move-replica, drain, decommission, operators, events, outcome, version, bench compare", "keyspace", nil, "on this command"},
+	{"keyspace, user, status, nodes, end-hold, move-leader, move-replica, drain, decommission, operators, events, outcome, version, bench compare", "keyspace", nil, "on this command"},
 	{"begin", "keyspace", nil, "on the following commands: select their keyspace with use"},
 	{"begin", "literal", nil, "on the following commands"},
 	{"commit, rollback, retry", "keyspace target certs user token token-file", nil, "on a transaction that is already open"},

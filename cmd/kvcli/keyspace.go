@@ -20,7 +20,7 @@ import (
 
 func newKeyspace(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "keyspace", Short: "Create, list, configure and drop keyspaces", Args: exactly(), RunE: needSubcommand}
-	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
+	cmd.AddCommand(newKeyspaceCreate(c), newKeyspaceList(c), newKeyspaceSet(c), newKeyspaceLimit(c), newKeyspaceDrop(c), newForceDrop(c), newLostWrites(c), newDismiss(c))
 	return cmd
 }
 
@@ -127,15 +127,16 @@ func retentionText(d time.Duration) string {
 
 func newKeyspaceSet(c *invocation) *cobra.Command {
 	var keep, quota, compact string
+	var protect bool
 	var replicas replicasFlag
 	cmd := &cobra.Command{
-		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP] [--replicas N]",
-		Short:             "Change a keyspace's retention, quota, automatic compaction or replicas",
+		Use:               "set NAME [--retention DURATION] [--quota BYTES] [--auto-compact KEEP] [--replicas N] [--protect]",
+		Short:             "Change a keyspace's retention, quota, automatic compaction, replicas or protection",
 		Args:              exactly("NAME"),
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !cmd.Flags().Changed("retention") && !cmd.Flags().Changed("quota") && !cmd.Flags().Changed("auto-compact") && replicas == 0 {
-				return usage("specify a setting to change: --retention DURATION, --quota BYTES, --auto-compact KEEP or --replicas N")
+			if !slices.ContainsFunc([]string{"retention", "quota", "auto-compact", "protect"}, cmd.Flags().Changed) && replicas == 0 {
+				return usage("specify a setting to change: --retention DURATION, --quota BYTES, --auto-compact KEEP, --replicas N or --protect")
 			}
 			d, err := parseRetention(keep)
 			if err != nil {
@@ -167,6 +168,10 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 					err = s.SetKeyspace(ctx, kv.SetKeyspace{Name: args[0], Replicas: int(replicas)})
 					r = append(r, replicas.fields()...)
 				}
+				if err == nil && cmd.Flags().Changed("protect") {
+					_, err = c.restrict(ctx, s, kv.RestrictionChange{Keyspace: args[0], Protected: &protect})
+					r = append(r, output.Field{Name: "protected", Value: protect})
+				}
 				if err != nil {
 					return err
 				}
@@ -176,6 +181,7 @@ func newKeyspaceSet(c *invocation) *cobra.Command {
 	}
 	addRetention(cmd.Flags(), &keep)
 	replicas.add(cmd.Flags())
+	cmd.Flags().BoolVar(&protect, "protect", false, "refuse to drop the keyspace; --protect=false allows it again")
 	cmd.Flags().StringVar(&quota, "quota", noQuota, "`BYTES` maximum size of all keys and values, including old versions, such as 10GiB; for no limit, use "+noQuota)
 	cmd.Flags().StringVar(&compact, "auto-compact", noAutoCompaction, "`KEEP` compact a revisioned keyspace automatically, keeping this much history: a duration such as 1h, a number of revisions such as 10000, or "+noAutoCompaction)
 	return cmd
@@ -276,6 +282,10 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				_, restrictions, err := restrictionsOf(ctx, s)
+				if err != nil {
+					return err
+				}
 				partitions := map[kv.KeyspaceID]int{}
 				for _, p := range t.Partitions {
 					partitions[p.Descriptor.Keyspace]++
@@ -295,6 +305,9 @@ func newKeyspaceList(c *invocation) *cobra.Command {
 					}
 					if raised {
 						r = append(r, output.Field{Name: "replicas", Value: cmp.Or(k.Replicas, kv.ReplicasDefault)})
+					}
+					if x := restrictions[k.ID]; len(restrictions) > 0 {
+						r = append(append(r, limitFields(x)...), output.Field{Name: "protected", Value: x.Protected})
 					}
 					if err := l.Row(r); err != nil {
 						return err

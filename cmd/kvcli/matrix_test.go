@@ -33,7 +33,7 @@ var sampleArguments = map[string]string{
 	"lease grant": "1m", "lease keepalive": "1", "lease revoke": "1", "lock": "l", "elect": "g v", "join": "g m", "members": "g",
 	"keyspace create": "k", "keyspace set": "k", "keyspace drop": "k", "keyspace force-drop": "k", "keyspace dismiss-writes": "1",
 	"user add": "u", "user drop": "u", "user token": "u", "user grant": "u admin", "user revoke": "u admin",
-	"move-leader": "2", "move-replica": "2", "drain": "9", "decommission": "9",
+	"move-leader": "2", "move-replica": "2", "drain": "9", "decommission": "9", "end-hold": "1", "user limit": "u", "keyspace limit": "k",
 	"import": "--from-dir .", "verify": "--from-dir .", "backup": "other", "restore": "saved", "bench compare": "a b",
 }
 

@@ -92,5 +92,6 @@ func slowRecord(x slowAt, keyspace string, key []byte) output.Record {
 		{Name: "participants", Value: x.Participants},
 		{Name: "other", Value: x.Other()},
 		{Name: "result", Value: result},
+		{Name: "client", Value: x.Client},
 	}
 }

@@ -26,7 +26,7 @@ func newUser(c *invocation) *cobra.Command {
 	cmd.AddCommand(
 		newUserChange(c, "add", "Add a user with no permissions", kv.UserAdd),
 		newUserChange(c, "drop", "Drop a user with its grants and tokens", kv.UserDrop),
-		newUserGrant(c), newUserRevoke(c), newUserToken(c), newUserList(c))
+		newUserGrant(c), newUserRevoke(c), newUserToken(c), newUserLimit(c), newUserList(c))
 	return cmd
 }
 
@@ -169,9 +169,17 @@ func newUserList(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				limits, _, err := restrictionsOf(ctx, s)
+				if err != nil {
+					return err
+				}
 				l := c.list()
 				for _, u := range all {
-					if err := l.Row(userRecord(u)); err != nil {
+					r := userRecord(u)
+					if len(limits) > 0 {
+						r = append(r, limitFields(limits[u.Name])...)
+					}
+					if err := l.Row(r); err != nil {
 						return err
 					}
 				}

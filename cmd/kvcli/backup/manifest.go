@@ -73,6 +73,8 @@ type keyspace struct {
 	After   uint64   `json:"after,string,omitempty"`
 	History *history `json:"history,omitempty"` // revisioned keyspaces only
 	Files   []file   `json:"files"`             // in key or revision order
+
+	Restriction restriction `json:"restriction,omitzero"`
 }
 
 type history struct {

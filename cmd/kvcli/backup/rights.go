@@ -183,7 +183,10 @@ func (r *restorer) restoreRights(ctx context.Context, c *Chain) (err error) {
 	for _, list := range changes {
 		all = append(all, list)
 	}
-	return parallel(ctx, r.Workers, all, r.changeUser)
+	if err := parallel(ctx, r.Workers, all, r.changeUser); err != nil {
+		return err
+	}
+	return r.restoreRestrictions(ctx, c)
 }
 
 // missing returns the changes that give a user its tokens and grants in the backup, except those

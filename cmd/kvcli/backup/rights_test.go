@@ -27,6 +27,9 @@ func (w *world) settings() (text string) {
 		x := rightsIn(a, name)
 		text += fmt.Sprintf("%s:%d,%v,%t%v ", name, x.quota, w.keyspace(name).Retention, x.etcd.Enabled, x.etcd.Users)
 	}
+	for _, r := range a.Policy.Restrictions {
+		text += fmt.Sprint(r.User, a.Policy.KeyspaceName(r.Keyspace), restrictionOf(r))
+	}
 	for _, c := range a.Compactions {
 		text += fmt.Sprint(a.Policy.KeyspaceName(c.Keyspace), c.Keep)
 	}
@@ -75,6 +78,10 @@ func TestNewClusterGetsAllSettings(t *testing.T) {
 	x := w.attach(dest, small)
 	x.full()
 	w.furnish()
+	for _, c := range []kv.RestrictionChange{{User: "app", Requests: new(int64(7))}, {Keyspace: "etcd", Bytes: new(int64(9)), Protected: new(true)}} {
+		_, _, err := w.Admin().Restrict(w.ctx, c)
+		must(t, err)
+	}
 	x.step()
 	if interrupted, o := to.interrupted(1); interrupted.restore(dest, "", "", o) == nil {
 		t.Fatal("it was not interrupted")

@@ -14,6 +14,8 @@ type user struct {
 	Name   string   `json:"name"`
 	Tokens [][]byte `json:"token_hashes,omitempty"`
 	Grants []grant  `json:"grants,omitempty"`
+
+	Restriction restriction `json:"restriction,omitzero"`
 }
 
 type grant struct {
@@ -62,13 +64,18 @@ func (m *manifest) setSettings(a *kv.PolicyAnswer) {
 			k.History.Keep = c.Keep
 		}
 	}
+	for _, x := range a.Policy.Restrictions {
+		if k := m.find(x.Keyspace); k != nil && x.User == "" {
+			k.Restriction = restrictionOf(x)
+		}
+	}
 	for i := range a.Policy.Etcd {
 		if e := &a.Policy.Etcd[i]; m.find(e.Keyspace) != nil {
 			m.find(e.Keyspace).Etcd = &e.Auth
 		}
 	}
 	for _, from := range a.Policy.Users {
-		u := user{Name: from.Name}
+		u := user{Name: from.Name, Restriction: restrictionOf(a.Policy.Restriction(from.Name, 0))}
 		for _, g := range from.Grants {
 			if m.Only == "" || m.find(g.Keyspace) != nil {
 				u.Grants = append(u.Grants, grant(g))
