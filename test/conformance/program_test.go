@@ -99,6 +99,7 @@ type program struct {
 	log     []string
 	covered map[string]int
 	handles int
+	authors map[uint64]string // the user that received each commit's timestamp
 
 	now       uint64 // the timestamp of the newest commit
 	spaces    [2]*space
@@ -143,7 +144,7 @@ func (p *program) run() (found *finding) {
 		}
 	}()
 	defer p.disconnect()
-	p.random = rand.New(rand.NewPCG(p.seed, 0))
+	p.random, p.authors = rand.New(rand.NewPCG(p.seed, 0)), map[uint64]string{}
 	p.connect()
 	for i := range p.spaces {
 		p.create(i)
@@ -162,6 +163,7 @@ func (p *program) run() (found *finding) {
 	p.linger()
 	for _, s := range p.spaces {
 		p.audit(s)
+		p.checkAuditLog(s)
 	}
 	return nil
 }
@@ -189,6 +191,7 @@ func (p *program) send(via string, c call) result {
 		c.Spelling = p.random.IntN(1 << 8)
 	}
 	r := p.drivers[via].do(c)
+	p.noteAuthor(via, c, r)
 	p.log = append(p.log, fmt.Sprintf("%4d %-7s %s -> %v", len(p.log)+1, via, strings.TrimPrefix(c.String(), "Op="), r))
 	if p.ctx.Err() != nil {
 		p.doubtf("the call did not return in time")

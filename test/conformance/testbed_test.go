@@ -54,6 +54,7 @@ func newTestbed(t *testing.T, secure bool, python []string) *testbed {
 		b.cluster.Secure(t)
 		b.caOnly = b.cluster.Certs("")
 	}
+	b.cluster.Audit()
 	b.cluster.Restart(t)
 	b.admin = b.cluster.Client(t)
 	b.cluster.Eventually(t, "the internal keyspaces", func() error {
