@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/orders"
@@ -38,22 +39,35 @@ func BenchmarkAgainstBaseline(b *testing.B) {
 		name    string
 		prepare func(*testing.B, *cluster.Cluster) operation
 	}{{"Read one partition, write another", consultations}, {"Order entry, one warehouse", orderEntry}} {
-		do := [2]operation{w.prepare(b, sides[0]), w.prepare(b, sides[1])}
-		ratios := map[string][]float64{}
-		for round := -1; round < costRounds; round++ { // the first round warms up
-			ours := measureCost(b, sides[0], fmt.Sprint("new", i, "_", round), do[0])
-			theirs := measureCost(b, sides[1], fmt.Sprint("old", i, "_", round), do[1])
-			for metric := range ours {
-				ratios[metric] = append(ratios[metric], ours[metric]/theirs[metric])
-			}
-		}
-		fmt.Printf("| %s |", w.name)
-		for _, metric := range []string{"rate", "process_cpu_seconds_total", "kvd_log_entries_total", "kvd_engine_writes_total"} {
-			r := slices.Sorted(slices.Values(ratios[metric][1:]))
-			fmt.Printf(" %.2f (%.2f–%.2f) |", r[costRounds/2], r[0], r[costRounds-1])
-		}
-		fmt.Println()
+		b.Run(w.name, func(b *testing.B) {
+			compare(b, sides, [2]operation{w.prepare(b, sides[0]), w.prepare(b, sides[1])}, i)
+		})
 	}
+}
+
+// slice is how long one cluster works before the other does. A shared machine changes its speed within
+// seconds, so longer turns would not meet the same conditions.
+const slice = 500 * time.Millisecond
+
+func compare(b *testing.B, sides [2]*cluster.Cluster, do [2]operation, row int) {
+	ratios := map[string][]float64{}
+	for round := -1; round < costRounds; round++ { // the first round warms up
+		ours := beginMeasuring(b, sides[0], fmt.Sprint("new", row, "_", round), 2**costTurn)
+		theirs := beginMeasuring(b, sides[1], fmt.Sprint("old", row, "_", round), 2**costTurn)
+		for ours.took < *costTurn {
+			ours.run(do[0], slice)
+			theirs.run(do[1], slice)
+		}
+		reference := theirs.costs()
+		for metric, cost := range ours.costs() {
+			ratios[metric] = append(ratios[metric], cost/reference[metric])
+		}
+	}
+	for _, metric := range []string{"rate", "process_cpu_seconds_total", "kvd_log_entries_total", "kvd_engine_writes_total"} {
+		r := slices.Sorted(slices.Values(ratios[metric][1:]))
+		fmt.Printf("| %.2f (%.2f–%.2f) ", r[costRounds/2], r[0], r[costRounds-1])
+	}
+	fmt.Println("|")
 }
 
 func consultations(b *testing.B, c *cluster.Cluster) operation {

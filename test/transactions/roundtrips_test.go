@@ -40,8 +40,9 @@ func BenchmarkOrderRoundTrips(b *testing.B) {
 			total += n
 		}
 	}
-	for kind, n := range count {
-		fmt.Printf("%v: %.1f round trips, in %.0f transactions\n", kind, trips[kind]/n, n)
+	for i, name := range []string{"New order", "Payment", "Order status", "Delivery", "Stock level"} {
+		kind := orders.Kind(i)
+		fmt.Printf("%s: %.1f round trips, in %.0f transactions\n", name, trips[kind]/count[kind], count[kind])
 	}
 	b.ReportMetric(total/transactions, "round-trips")
 }
