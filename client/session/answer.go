@@ -58,6 +58,9 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		if e.What == kv.QuotaLimit || e.What == kv.SpaceLimit {
 			return c.end(e)
 		}
+		if e.What == kv.MemoryLimit && e.LimitValue != 0 {
+			return c.overLimit(e)
+		}
 		if e.What != kv.MemoryLimit { // a node that is low on memory is still the leader
 			c.s.Map.ForgetLeader(c.req.Partition, c.node)
 		}
@@ -94,6 +97,15 @@ func (c *Retrier) Refused(e *kv.Error) Action {
 		}
 	}
 	return c.end(e)
+}
+
+// overLimit handles the refusal of a user's limit (rule U13). The node's queue for the user is full, and
+// quick retries would cost it more than serving the requests.
+func (c *Retrier) overLimit(e *kv.Error) Action {
+	a := c.backoff(e)
+	a.Delay += BackoffMax
+	c.stats.Backoff += BackoffMax
+	return a
 }
 
 // notLeader handles NotLeader, which means that the node did not execute the request.

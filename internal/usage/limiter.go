@@ -93,8 +93,9 @@ func (l *limiter) charge(requests, bytes int64, now, most time.Duration) {
 }
 
 // refusal names the memory limit, because released clients then back off without forgetting the leader.
+// LimitValue makes newer ones wait longer.
 func (l *limiter) refusal(limit int64, unit string) *kv.Error {
 	err := kv.Errorf(kv.Unavailable, "%s is over its limit of %d %s on this node: use fewer, or ask an admin to raise it with %s", l.who, limit, unit, l.remedy)
-	err.What = kv.MemoryLimit
+	err.What, err.LimitValue = kv.MemoryLimit, limit
 	return err
 }

@@ -18,6 +18,8 @@ var baseline = flag.String("baseline", "", "a kvd without the meter, for Benchma
 const (
 	rounds = 3
 	turn   = 3 * time.Second
+	// The clusters alternate within a round, because the machine changes its speed within seconds.
+	slicesPerTurn = 6
 )
 
 // BenchmarkNeighbor prints the latency of one user's puts beside another that offers ten times its limit.
@@ -71,11 +73,14 @@ func BenchmarkCost(b *testing.B) {
 	}
 	for _, op := range []string{"puts", "gets"} {
 		for round := range 1 + rounds { // the first warms up
-			var rates []float64
-			for i, c := range clients {
-				if rates = append(rates, rate(b, c, op)); round > 0 {
-					fmt.Printf("%s, %s: %.0f/s, %.2f\n", op, names[i], rates[i], rates[i]/rates[0])
+			rates := make([]float64, len(clients))
+			for range slicesPerTurn {
+				for i, c := range clients {
+					rates[i] += rate(b, c, op) / slicesPerTurn
 				}
+			}
+			for i := 0; round > 0 && i < len(rates); i++ {
+				fmt.Printf("%s, %s: %.0f/s, %.2f\n", op, names[i], rates[i], rates[i]/rates[0])
 			}
 		}
 	}
@@ -87,7 +92,7 @@ func rate(b *testing.B, c *client.Client, op string) float64 {
 	began, value := time.Now(), make([]byte, 100)
 	for range 64 {
 		workers.Go(func() {
-			for err := error(nil); time.Since(began) < turn; {
+			for err := error(nil); time.Since(began) < turn/slicesPerTurn; {
 				if key := fmt.Append(nil, "key/", done.Add(1)%1000); op == "puts" {
 					_, err = c.Put(b.Context(), key, value)
 				} else {

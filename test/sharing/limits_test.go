@@ -100,6 +100,10 @@ func debtorKeepsItsLocks(w world) {
 		w.refused(w.connect(api, "debtor", 0)(soon, "refused"), "limit of 1024 bytes a second")
 		cancel()
 	}
+	// The Go client pauses for half a second between its retries.
+	if n := w.usage("debtor", "shop").Limited; n > 2*(ttl+1)+int64(len(apis)) {
+		w.Errorf("%d requests were refused", n)
+	}
 	w.refused(errOf(w.admin.Get(ctx, []byte("refused"))), client.ErrNotFound.Error())
 
 	w.refused(errOf(etcd.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("events/1767431564107")})), "limit")
