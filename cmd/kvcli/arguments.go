@@ -112,6 +112,8 @@ func (l commandLine) checkValue(name, value string) error {
 		return nil
 	case l.is("del") && len(l.args) == 0 && name == "keyspace":
 		return usage("--keyspace is empty, so the keys of the default keyspace would be deleted: name the keyspace, or omit the flag")
+	case l.is("undo") && name == "keyspace":
+		return usage("--keyspace is empty, so the default keyspace would be reverted: name the keyspace, or omit the flag")
 	case l.is("del") && name == "prefix":
 		return usage("--prefix is empty, so it would not limit the deletion: omit it, or pass --all to delete every key")
 	case l.is("backup, restore") && slices.Contains(backupNeedsValue, name):

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -18,7 +19,8 @@ const delLong = `del deletes the given keys in one transaction.
 
 With --prefix, --from, --to or --all, it deletes the keys that are in that range when it starts, and prints
 their count. One transaction deletes up to 10,000 keys or 16 MiB of keys. A larger range is deleted in
-several transactions, in key order. If del is interrupted, run it again.`
+several transactions, in key order. If del is interrupted, run it again.
+On a terminal, --prefix and --all print the command that undoes the deletion.`
 
 // These constants limit the keys that one transaction of a range deletion removes.
 const (
@@ -114,10 +116,15 @@ func (c *invocation) delRange(cmd *cobra.Command, flags *delFlags) error {
 	if err != nil {
 		return cause(ctx, err)
 	}
+	var first, last kv.Timestamp // of the acknowledged commits
+	defer func() { offerUndo(c, cmd, r.Start, first, last) }()
 	n := 0
 	for keys, err := range batches(d.Scan(ctx, r), c.app.session != nil && !flags.dryRun) {
 		if touch(); err == nil && !flags.dryRun {
-			_, err = d.Delete(ctx, keys...)
+			var done store.Commit
+			if done, err = d.Delete(ctx, keys...); err == nil {
+				first, last = cmp.Or(first, done.Version), done.Version
+			}
 		}
 		if err != nil {
 			if n > 0 && !flags.dryRun {

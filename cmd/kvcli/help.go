@@ -80,6 +80,7 @@ var examples = map[string][]string{
 	"export":        {"kvcli export > all.jsonl", "kvcli export user/ --csv > users.csv", "kvcli export www/ --to-dir site"},
 	"backup":        {"kvcli backup sunday", "kvcli backup monday --since sunday", "kvcli backup before --at 2026-11-24T10:00:00Z"},
 	"restore":       {"kvcli restore monday", "kvcli restore monday --keyspace users --as users-then", "kvcli restore monday --check"},
+	"undo":          {"kvcli undo orders/ --after -10m --until -5m", "kvcli --keyspace etcd undo /config/ --since 4711 --until 4711 --yes"},
 	"bench run":     {"kvcli bench run --workload ycsb-a --duration 10s --json before.json", "kvcli bench run --mix read=80,scan=20 --distribution zipfian --scan-length 10-50", "kvcli bench run --workload-file workloads/workloada"},
 	"bench compare": {"kvcli bench compare before.json after.json"},
 	"source":        {"kvcli source setup.kv"},

@@ -35,6 +35,7 @@ var sampleArguments = map[string]string{
 	"user add": "u", "user drop": "u", "user token": "u", "user grant": "u admin", "user revoke": "u admin",
 	"move-leader": "2", "move-replica": "2", "drain": "9", "decommission": "9", "end-hold": "1", "user limit": "u", "keyspace limit": "k",
 	"import": "--from-dir .", "verify": "--from-dir .", "backup": "other", "restore": "saved", "bench compare": "a b",
+	"undo": "a --after -2m --until -1m",
 }
 
 // runScript runs a script, and returns all its output and its exit code.

@@ -73,7 +73,7 @@ func newRoot(c *invocation) *cobra.Command {
 	addGroup(root, "coordination", "Leases, locks and process groups:", newLease(c), newLock(c), newElect(c), newJoin(c), newMembers(c))
 	addGroup(root, "cluster", "Cluster administration:", newKeyspace(c), newUser(c), newStatus(c), newNodes(c), newPartitions(c), newLocate(c), newClients(c), newSlow(c), newHot(c), newEndHold(c),
 		newCheck(c), newMoveLeader(c), newMoveReplica(c), newSplit(c), newMerge(c), newDrain(c), newDecommission(c), newOperators(c), newEvents(c))
-	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newBench(c))
+	addGroup(root, bulkGroup, "Bulk operations:", newImport(c), newVerify(c), newExport(c), newBackup(c), newRestore(c), newUndo(c), newBench(c))
 	root.AddCommand(newSource(c), newVersion(c))
 	addHelp(root)
 	if c.app.mode == modeOnce {
