@@ -40,7 +40,7 @@ JOBS ?= $(shell expr 2 \* $(CORES))
 # The tests that `make test` leaves to `make test-long`. Their packages are found by name, so that none is left out.
 LONG_SIM      = ScriptedScenarios|GrayFailures|Interleavings|ExpiringWorkIsDone|RevisedWorkIsDone|ParallelTrapsAreSprung
 LONG_STORAGE  = Metamorphic|DamageIsNeverSkipped|CrashAtEveryBoundary|CrashWhileStaging|FlipEveryBit|EntriesHaveAnEnd
-LONG_CLUSTER  = RecoverTwoOfFive|RolledBackMajority|ForkedCluster|LargeTransactions|BenchLeavesOtherDataAlone|AddingNodesNeverWeakensACluster
+LONG_CLUSTER  = RecoverTwoOfFive|RolledBackMajority|ForkedCluster|LargeTransactions|UndoUnderFaults|BenchLeavesOtherDataAlone|AddingNodesNeverWeakensACluster
 LONG_TESTS    = $(LONG_SIM)|$(LONG_STORAGE)|$(LONG_CLUSTER)|KVDStandsWithoutEtcd|GrowWithCertificatesAndRemove
 LONG_SUBTESTS = SeedsTwice|Regressions|Scale|StartsLeakNothing
 LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
