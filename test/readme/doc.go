@@ -7,7 +7,7 @@
 //
 //	make ...       is skipped, because make is what runs the tests
 //	export A=B     sets a variable for the following commands
-//	... &          starts a process; the next foreground command waits until it is ready
+//	... &          starts a process; without 2>FILE, the next foreground command waits until it is ready
 //	wait           waits for all processes, which must exit with code 0 unless they were killed
 //	cd DIR         sets the directory of the following commands
 //	anything else  must exit with code 0

@@ -116,6 +116,9 @@ func TestTutorial(t *testing.T) {
 		if p.Running() {
 			t.Errorf("$ %s\nis still running at the end of the tutorial", p.command)
 		}
+		if said := textOrError(p.log); said != "" {
+			t.Errorf("$ %s\nprints in the reader's shell:\n%s", p.command, said)
+		}
 	}
 	if _, err := os.Stat(filepath.Join(s.dir, "kvd-tutorial")); err == nil {
 		t.Error("the tutorial does not delete its directory")
@@ -238,13 +241,14 @@ func (s *session) match(command, expression string) {
 type process struct {
 	*child.Process
 	command string
-	log     string
+	dir     string
+	log     string // the file that stands for the reader's terminal
 }
 
 func (s *session) start(command string) *process {
 	s.t.Helper()
-	p := &process{command: command, log: filepath.Join(s.dir, fmt.Sprintf("process-%d.log", len(s.processes)))}
-	cmd := exec.Command("sh", "-c", "exec "+command+" 1>&2") // people see both in their terminal
+	p := &process{command: command, dir: s.cwd, log: filepath.Join(s.dir, fmt.Sprintf("process-%d.log", len(s.processes)))}
+	cmd := exec.Command("sh", "-c", "exec 1>&2; exec "+command) // people see both in their terminal
 	cmd.Dir, cmd.Env = s.cwd, s.env
 	var err error
 	if p.Process, err = child.Start(cmd, child.Options{Log: p.log}); err != nil {
@@ -254,17 +258,33 @@ func (s *session) start(command string) *process {
 	return p
 }
 
+// logRedirection matches the file to which a command sends its standard error.
+var logRedirection = regexp.MustCompile(` 2>(\S+)`)
+
+// said returns what the process has printed, followed by the log file that its command names.
 func (p *process) said() string {
-	b, err := os.ReadFile(p.log)
+	said := textOrError(p.log)
+	if m := logRedirection.FindStringSubmatch(p.command); m != nil {
+		said += textOrError(filepath.Join(p.dir, m[1]))
+	}
+	return said
+}
+
+func textOrError(file string) string {
+	b, err := os.ReadFile(file)
 	if err != nil {
 		return err.Error()
 	}
 	return string(b)
 }
 
-// waitReady waits for the line that people see in their terminal, too.
+// waitReady waits for the line that people see in their terminal, too. A page that sends it to a
+// file must wait for it with a command, as its reader has to.
 func (p *process) waitReady(t *testing.T) {
 	t.Helper()
+	if logRedirection.MatchString(p.command) {
+		return
+	}
 	if _, err := p.WaitReady(t.Context(), cluster.Patience); err != nil {
 		t.Fatalf("$ %s\n%s%v", p.command, p.said(), err)
 	}
