@@ -79,12 +79,7 @@ func TestTransactionsPage(t *testing.T) {
 func TestTutorial(t *testing.T) {
 	text, s := page(t, "docs/tutorial.md")
 	s.env = append(s.env, "GOPROXY=off", "GOFLAGS="+buildFlags())
-	document, to := text, map[string]string{}
-	named := Addresses(document)
-	for i, free := range cluster.FreeAddresses(t, len(named)) {
-		to[named[i]] = free
-	}
-	document = Moved(document, to, s.dir)
+	document := s.relocate(text)
 	lines := Script(document)
 	claimed, bob, ranProgram := map[string]bool{}, "", false
 	for _, l := range lines {
@@ -162,6 +157,15 @@ type session struct {
 	processes []*process
 	waited    int // processes that are known to be ready
 	printed   string
+}
+
+// relocate moves the commands of a page to free ports and the session's directory.
+func (s *session) relocate(text string) string {
+	named, to := Addresses(text), map[string]string{}
+	for i, free := range cluster.FreeAddresses(s.t, len(named)) {
+		to[named[i]] = free
+	}
+	return Moved(text, to, s.dir)
 }
 
 // run executes one line.

@@ -12,18 +12,12 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-
-	"github.com/kvd-db/kvd/test/cluster"
 )
 
 // TestSecurityPage runs what docs/security.md shows, and signs in to the console as it says.
 func TestSecurityPage(t *testing.T) {
 	text, s := page(t, "docs/security.md")
-	named, to := Addresses(text), map[string]string{}
-	for i, free := range cluster.FreeAddresses(t, len(named)) {
-		to[named[i]] = free
-	}
-	text = Moved(text, to, s.dir)
+	text = s.relocate(text)
 	token := ""
 	for _, l := range Script(text) {
 		if s.run(l); strings.HasSuffix(l.Command, "user token admin") {
