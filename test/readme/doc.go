@@ -1,5 +1,6 @@
-// Package readme tests the documentation. It runs the commands in docs/tutorial.md,
-// docs/transactions.md and docs/security.md, and checks all relative links in the repository.
+// Package readme tests the documentation. It runs the commands in the tutorial and the guides, and the
+// guides' Go code, which is in snippets_test.go. It also checks all relative links in the repository,
+// and the functions that the tours, patterns and timelines name.
 //
 // The commands come from a page's sh code blocks. Their addresses are replaced with free ports, and
 // /tmp with the test's own directory, in which they start. The binaries are in PATH and in bin, and
