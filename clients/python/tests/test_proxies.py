@@ -11,6 +11,7 @@ import zlib
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from urllib.parse import quote
 
 import pytest
 from cluster import PATIENCE, Cluster, Node, eventually, free_addresses
@@ -198,6 +199,34 @@ def test_tls(name: str, secure: Cluster, tmp_path: Path) -> None:
         assert b'"denied"' in curl(*ca, key)
         direct = key.replace(address, secure.nodes[0].address)
         assert b'"denied"' in curl(*ca, "-XPUT", "--data-binary", "@-", direct, body=bytes(3 << 20))
+
+
+@pytest.mark.parametrize("name", ["nginx", "haproxy-tcp", "haproxy-http"])
+def test_longest_keys(address: str, db: kvd.Client) -> None:
+    """Use keys of the maximum size in URLs. The Python client would move them to the body."""
+    keys = f"http://{address}/v1/{db._keyspace}/keys"
+    low, high = (quote(bytes([byte]) * 8192) for byte in (0xFE, 0xFF))
+    for key in (low, f"-?key={quote(bytes(range(128)) * 64, safe='')}"):
+        curl("-XPUT", "-d", "v", f"{keys}/{key}")
+        assert curl(f"{keys}/{key}") == b"v"
+    assert b'"key_base64"' in curl(f"{keys}?start={low}&end={high}")
+
+
+def test_tls_under_another_name(secure: Cluster, tmp_path: Path) -> None:
+    token = secure.cli("user", "token", "app", "-o", "raw").strip()
+    trust = secure.directory / "ca"
+    text = "defaults\n default-server sni req.hdr(host),field(1,:)\n"  # as from HAProxy 3.3
+    text += with_tls(CONFIGURATIONS["haproxy-http"], secure)
+    text += " http-request set-header Host db.example\n"
+    text += " default-server max-reuse 0\n"  # a node limits the first request of a connection
+    with (
+        proxy(text, secure.target, tmp_path) as address,
+        kvd.Client(address, certs=trust, token=token, timeout=PATIENCE, discover=False) as db,
+    ):
+        for key in (byte * size for byte in (b"k", b"\xff") for size in range(512, 8193, 512)):
+            assert db.add(key) == 1
+            assert db.get(key) == b"1"
+            assert db.count(key) == 1
 
 
 @pytest.mark.parametrize("name", ["nginx", "haproxy-tcp"])
