@@ -71,6 +71,7 @@ quick: ## run the short tests, which start no kvd processes
 
 check: lint api verify-generate ## check formatting, vet, staticcheck, API compatibility, generated code and cross-compilation
 	@$(MAKE) --no-print-directory cross PGO=off PLATFORMS="linux/arm64 darwin/arm64"
+	CGO_ENABLED=0 GOOS=windows GOARCH=amd64 $(GO) build ./client ./client/tuple
 
 # $(call lint-module,DIR) lints a nested module, which ./... does not include.
 lint-module = staticcheck=$$($(TOOL) -n staticcheck) && cd $(1) && $(GO) vet ./... && "$$staticcheck" ./...

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 )
 
@@ -15,6 +16,10 @@ import (
 // impossible: on a file system that cannot sync directories, or for a directory that this user may
 // write but not read.
 func SyncDir(dir string) error {
+	if runtime.GOOS == "windows" { // it flushes only handles that are open for writing
+		_, err := os.Stat(dir)
+		return err
+	}
 	f, err := os.Open(dir)
 	if err == nil {
 		err = cmp.Or(f.Sync(), f.Close())
