@@ -14,8 +14,8 @@ import (
 //	Instant = MONOTONIC_RAW + (BOOTTIME - MONOTONIC)
 //
 // The second term is the time spent suspended. The clock has no bias in either direction, so both a
-// leader and the nodes that support it can use it. On systems without these clocks, it uses Go's
-// monotonic time.
+// leader and the nodes that support it can use it. On macOS, MONOTONIC_RAW includes that term. On
+// systems without these clocks, it uses Go's monotonic time.
 //
 // Readings never decrease, even across goroutines.
 type Clock struct {

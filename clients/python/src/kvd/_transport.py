@@ -11,6 +11,7 @@ import random
 import re
 import socket
 import ssl
+import sys
 import time
 import uuid
 from collections import deque
@@ -77,7 +78,8 @@ def record_writes() -> Iterator[list[str]]:
 
 def now() -> float:
     """Return a monotonic time that, where possible, advances while the machine is suspended."""
-    clock = getattr(time, "CLOCK_BOOTTIME", None)
+    name = "CLOCK_MONOTONIC_RAW" if sys.platform == "darwin" else "CLOCK_BOOTTIME"
+    clock = getattr(time, name, None)
     return time.monotonic() if clock is None else time.clock_gettime(clock)
 
 
