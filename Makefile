@@ -16,7 +16,7 @@ export CGO_ENABLED ?= 0
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile)
 
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
 
 build: ## build bin/kvd and bin/kvcli
 	$(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/kvd ./cmd/kvcli
@@ -108,7 +108,11 @@ dist: cross ## build a reproducible archive for each of PLATFORMS, and SHA256SUM
 test-packages: ## test the archives, the systemd unit, the Containerfile and the Kubernetes manifests; some tests need root on Linux
 	@$(MAKE) --no-print-directory cross PLATFORMS=$$($(GO) env GOOS)/$$($(GO) env GOARCH)
 	$(call lint-module,test/packages)
-	$(GO) test -C test/packages -count=1 -v -skip '^Test(Chart|Release)' $(ARGS) ./...
+	$(GO) test -C test/packages -count=1 -v -skip '^Test(Chart|Release|32Bit)' $(ARGS) ./...
+
+test-32bit: ## run a 32-bit program as a client, and check that it cannot embed a node; needs Linux on amd64
+	@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64
+	$(GO) test -C test/packages -count=1 -v -run '^Test32Bit' $(ARGS)
 
 manifests: ## generate packaging/kubernetes from the chart; needs helm
 	packaging/helm/manifests.sh

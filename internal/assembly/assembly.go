@@ -4,6 +4,8 @@ package assembly
 
 import (
 	"context"
+	"math/bits"
+	"runtime"
 	"sync"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
 
@@ -36,6 +39,9 @@ type Node struct {
 
 // Open locks the data directory and binds the node's addresses.
 func Open(o Options) (_ *Node, err error) {
+	if bits.UintSize < 64 { // a node relies on the range of int, and on the alignment of atomic fields
+		return nil, kv.Errorf(kv.Invalid, "a node cannot run on the 32-bit architecture %s; build for 64 bits, or connect to a node that runs elsewhere", runtime.GOARCH)
+	}
 	if o.Host.Log == nil {
 		o.Host.Log = hclog.NewNullLogger()
 	}
