@@ -95,15 +95,17 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 # differs between a clone and a worktree, and when there are untracked files.
 COMMIT = $(shell git describe --always --abbrev=40 --exclude='*' --dirty=+changes 2>/dev/null)
 PINNED = CGO_ENABLED=0 GOFLAGS=-buildvcs=false GOWORK=off GOAMD64=v1 GOARM64=v8.0 GOFIPS140=off
-cross: ## build bin/OS-ARCH/kvd and kvcli for all PLATFORMS, without cgo
+PACK = $(PINNED) GOOS= GOARCH= $(GO) run -trimpath ./packaging/pack -version '$(VERSION)' -bin $(BIN)
+cross: ## build bin/OS-ARCH/kvd and kvcli for all PLATFORMS, without cgo, and their license notices and bill of materials
 	@for p in $(PLATFORMS); do os=$${p%/*} arch=$${p#*/}; echo "building for $$p"; \
 		$(PINNED) GOOS=$$os GOARCH=$$arch $(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS)' -o $(BIN)/$$os-$$arch/ ./cmd/kvd ./cmd/kvcli || exit 1; \
 		chmod 755 $(BIN)/$$os-$$arch/kvd $(BIN)/$$os-$$arch/kvcli || exit 1; done
+	@$(PACK) -describe $(PLATFORMS)
 
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --no-show-signature --format=%ct 2>/dev/null || echo 0)
 dist: cross ## build a reproducible archive for each of PLATFORMS, and SHA256SUMS, in dist/
 	rm -f dist/kvd-*.tar.gz dist/SHA256SUMS
-	@$(PINNED) $(GO) run -trimpath ./packaging/pack -version '$(VERSION)' -time $(SOURCE_DATE_EPOCH) -bin $(BIN) -out dist $(PLATFORMS)
+	@$(PACK) -time $(SOURCE_DATE_EPOCH) -out dist $(PLATFORMS)
 
 test-packages: ## test the archives, the systemd unit, the Containerfile and the Kubernetes manifests; some tests need root on Linux
 	@$(MAKE) --no-print-directory cross PLATFORMS=$$($(GO) env GOOS)/$$($(GO) env GOARCH)

@@ -3,6 +3,9 @@
 //
 //	pack -version v1.2.3 -time 1767225600 -bin bin -out dist linux/amd64 darwin/arm64
 //
+// It first writes the license notices and the bill of materials beside the binaries, where the
+// Containerfile also finds them. With -describe, it does only that.
+//
 // An archive depends only on the contents of its files and on these arguments. It does not depend
 // on the files' times, modes or owners, or on the machine's tar and gzip.
 package main
@@ -45,11 +48,53 @@ func main() {
 	flag.Int64Var(&r.time, "time", 0, "the time of all files, in Unix seconds")
 	flag.StringVar(&r.bin, "bin", "bin", "the directory with OS-ARCH/kvd and OS-ARCH/kvcli")
 	flag.StringVar(&r.out, "out", "dist", "the directory for the archives")
+	describeOnly := flag.Bool("describe", false, "write the notices and the bill of materials, but no archives")
 	flag.Parse()
-	if err := r.write(flag.Args()); err != nil {
+	err := r.describe(flag.Args())
+	if err == nil && !*describeOnly {
+		err = r.write(flag.Args())
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "pack:", err)
 		os.Exit(1)
 	}
+}
+
+// These files describe the third-party code in the binaries of one platform.
+const (
+	noticesFile = "THIRD_PARTY_NOTICES"
+	sbomFile    = "sbom.cdx.json"
+)
+
+// describe writes noticesFile and sbomFile beside the binaries of each platform.
+func (r release) describe(platforms []string) error {
+	for _, platform := range platforms {
+		dir := filepath.Join(r.bin, strings.ReplaceAll(platform, "/", "-"))
+		var programs []program
+		for _, name := range []string{"kvcli", "kvd"} {
+			p, err := readProgram(filepath.Join(dir, name))
+			if err != nil {
+				return err
+			}
+			programs = append(programs, p)
+		}
+		licenses, err := notices(programs)
+		if err != nil {
+			return err
+		}
+		sbom, err := billOfMaterials(r.version, programs)
+		if err != nil {
+			return err
+		}
+		for name, content := range map[string][]byte{noticesFile: licenses, sbomFile: sbom} {
+			name = filepath.Join(dir, name)
+			// The image keeps the mode, so it must not depend on the umask.
+			if err := errors.Join(os.WriteFile(name, content, 0o644), os.Chmod(name, 0o644)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // write creates an archive for each platform, and SHA256SUMS.
@@ -119,6 +164,8 @@ func documentation() ([]file, error) {
 func (r release) files(platform string) []file {
 	return []file{
 		{"LICENSE", "LICENSE", 0o644},
+		{noticesFile, filepath.Join(r.bin, platform, noticesFile), 0o644},
+		{sbomFile, filepath.Join(r.bin, platform, sbomFile), 0o644},
 		{"backup.env", "packaging/systemd/backup.env", 0o644},
 		{"kvcli", filepath.Join(r.bin, platform, "kvcli"), 0o755},
 		{"kvd", filepath.Join(r.bin, platform, "kvd"), 0o755},

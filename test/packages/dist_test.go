@@ -71,6 +71,7 @@ func TestDistIsReproducibleAndRuns(t *testing.T) {
 	}
 	commit := shell(t, first, "tar xzf dist/*.tar.gz; git rev-parse HEAD")
 	checkLinks(t, filepath.Join(first, name))
+	checkNotices(t, filepath.Join(first, name), filepath.Join(first, name))
 	for _, program := range []string{"kvd", "kvcli"} {
 		if said := shell(t, first, name+"/"+program+" version -o json"); !strings.Contains(said, `"`+release.Number+`"`) || !strings.Contains(said, `"`+commit+`"`) {
 			t.Errorf("%s of commit %s says %s", program, commit, said)

@@ -95,6 +95,7 @@ func (c *container) kvcli(args ...string) *exec.Cmd {
 func TestImage(t *testing.T) {
 	inOwnNetwork(t, func(t *testing.T) {
 		c := newContainer(t)
+		checkNotices(t, c.root, c.root+"/usr/local/bin")
 		if c.user.Uid == 0 || c.user.Gid == 0 {
 			t.Error("the image runs as root")
 		}

@@ -28,6 +28,7 @@ func TestRelease(t *testing.T) {
 			{"sha256sum -c SHA256SUMS | grep -c OK", "4"},
 			{"tar xzf *.tar.gz; kvd-*/kvd version", version},
 			{"chroot --userspec 65532:65532 $(" + buildah + " mount $(" + buildah + " from oci-archive:kvd-" + version + ".oci.tar)) /usr/local/bin/kvd version", version},
+			{"cd $(" + buildah + " mount $(" + buildah + " containers -q)); grep -q LevelDB-Go THIRD_PARTY_NOTICES; cat sbom.cdx.json", version},
 			{"kubectl get statefulset kvd -o wide", "registry.example/kvd:" + version},
 			{`python3 -m pip install -q --no-index -t site *.whl; cd site; python3 -c 'import kvd, importlib.metadata as m; print(m.version("kvd"))'`, "1.2.3rc4"},
 		} {

@@ -70,6 +70,7 @@ func newGuest(t *testing.T) *guest {
 	onHost(t, `umask 022; PATH=$PATH:/usr/sbin
 		cp --sparse=always "$2/disk" "$1"
 		install -D -t "$1/mnt/bin/linux-amd64" "${KVD_TEST_BINARIES:?}"/{kvd,kvcli}
+		go run ./packaging/pack -describe -bin "$1/mnt/bin" linux/amd64
 		cp -r --no-preserve=mode .dockerignore LICENSE packaging test/vm/agent.sh "$1/mnt"
 		cd "$1/mnt"
 		install "$3" probe
