@@ -84,6 +84,11 @@ lint:
 api: ## check with apidiff that programs written for a release still compile
 	$(GO) run -C tools ./api
 
+GOVULNCHECK = $(GO) run golang.org/x/vuln/cmd/govulncheck@v1.11.0
+vulnerabilities: ## check the dependencies and Go itself for known vulnerabilities; needs access to vuln.go.dev
+	$(GOVULNCHECK) $(ARGS) ./...
+	$(GOVULNCHECK) -C client/kvotel $(ARGS) ./...
+
 generate: ## regenerate proto/*/*.pb.go
 	$(GO) run -C tools ./protogen
 
