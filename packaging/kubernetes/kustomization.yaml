@@ -14,3 +14,7 @@ images:
   - name: kvd
     newName: kvd
     newTag: local
+# Enable this to let nodes share a machine, whose loss can then stop the cluster or lose data.
+# patches:
+#   - target: {kind: StatefulSet}
+#     patch: '[{"op": "remove", "path": "/spec/template/spec/affinity"}]'

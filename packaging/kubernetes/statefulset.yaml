@@ -36,6 +36,13 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       terminationGracePeriodSeconds: 45
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/name: kvd
+            topologyKey: kubernetes.io/hostname
       topologySpreadConstraints:
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1

@@ -112,12 +112,14 @@ func TestChartRollouts(t *testing.T) {
 		k.down = ""
 		k.serves(t, 3)
 
-		k.stops = nil
+		k.run(t, "kubectl apply -f "+manifestsDir+"/rollout-guard.yaml")
 		apply(manifestsDir)
+		k.serves(t, 3)
+		k.stops = nil
 		k.run(t, install+" --take-ownership --server-side=false")
 		k.run(t, "kubectl delete -f "+manifestsDir+"/rollout-guard.yaml")
 		if k.serves(t, 3); len(k.stops) > 0 {
-			t.Errorf("the move to the new manifests and to the chart has restarted %v", k.stops)
+			t.Errorf("the move to the chart has restarted %v", k.stops)
 		}
 
 		// An update that cannot start stops at its first pod, and can be undone.

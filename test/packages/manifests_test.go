@@ -89,6 +89,8 @@ func TestManifestsFitTogether(t *testing.T) {
 	for _, c := range pod.Spec.TopologySpreadConstraints {
 		selectors = append(selectors, c.LabelSelector.MatchLabels)
 	}
+	apart := pod.Spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution[0]
+	selectors = append(selectors, apart.LabelSelector.MatchLabels)
 	for _, s := range selectors {
 		if len(s) == 0 || !labels.SelectorFromSet(s).Matches(labels.Set(pod.Labels)) {
 			t.Errorf("%v does not select the pods", s)
@@ -103,6 +105,7 @@ func TestManifestsFitTogether(t *testing.T) {
 		"a headless service names the pods":     m.set.Spec.ServiceName == m.nodes.Name && m.nodes.Spec.ClusterIP == core.ClusterIPNone,
 		"pods have names before they are ready": m.nodes.Spec.PublishNotReadyAddresses,
 		"no pod waits for another":              m.set.Spec.PodManagementPolicy == apps.ParallelPodManagement,
+		"no two nodes share a machine":          apart.TopologyKey == core.LabelHostname,
 		"one pod is evicted at a time":          m.budget.Spec.MaxUnavailable.IntValue() == 1,
 	} {
 		if !holds {

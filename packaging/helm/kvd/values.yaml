@@ -12,6 +12,9 @@ image:
 
 # The number of nodes: one, or at least three.
 replicas: 3
+# Let several nodes run on one machine, as kind or minikube require. The loss of that machine can
+# then stop the cluster or lose data. Otherwise a pod is pending until it has a machine of its own.
+sharedMachines: false
 # The CPU request of a node.
 cpu: 500m
 # The memory request and limit of a node, in Mi or Gi. --memory-limit is three quarters of it.

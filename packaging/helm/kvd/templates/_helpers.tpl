@@ -21,6 +21,22 @@ one that the manifests of release 0.3.0 have.
 {{- div (mul $mebibytes 3) 4 }}MiB
 {{- end -}}
 
+{{/*
+The given affinity, plus a rule that allows one node per machine. Any two nodes may be the majority
+of a partition. A spread constraint is not enough, because it does not count a drained machine.
+*/}}
+{{- define "kvd.affinity" -}}
+{{- $affinity := deepCopy (.Values.affinity | default dict) -}}
+{{- if not .Values.sharedMachines -}}
+{{- $anti := $affinity.podAntiAffinity | default dict -}}
+{{- $required := "requiredDuringSchedulingIgnoredDuringExecution" -}}
+{{- $nodes := dict "matchLabels" (dict "app.kubernetes.io/name" (include "kvd.name" .)) -}}
+{{- $rules := append (get $anti $required | default list) (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $nodes) -}}
+{{- $_ := set $affinity "podAntiAffinity" (set $anti $required $rules) -}}
+{{- end -}}
+{{- toYaml $affinity -}}
+{{- end -}}
+
 {{/* The fields that all pods share. */}}
 {{- define "kvd.pod" -}}
 enableServiceLinks: false

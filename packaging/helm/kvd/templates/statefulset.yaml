@@ -29,7 +29,7 @@ spec:
     spec:
       {{- include "kvd.pod" . | nindent 6 }}
       terminationGracePeriodSeconds: 45
-      {{- with .Values.affinity }}
+      {{- with include "kvd.affinity" . | fromYaml }}
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
