@@ -31,7 +31,7 @@ and its cause. If there is no progress for 30s (or for --timeout), it exits with
 continues the operation after a timeout or Ctrl-C; run the same command to resume waiting.`
 
 // dutyFlags holds the flags of drain and decommission.
-type dutyFlags struct{ undo, noWait, lost, yes bool }
+type dutyFlags struct{ undo, noWait, lost, yes, ifExists bool }
 
 func newDrain(c *invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "drain NODE", Short: "Move all leaderships off a node for maintenance", Long: drainLong}
@@ -45,6 +45,7 @@ func newDecommission(c *invocation) *cobra.Command {
 	c.addDuty(cmd, kv.DutyLeaving, &f)
 	cmd.Flags().BoolVar(&f.lost, "lost", false, "remove the node immediately, because it is permanently lost")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --lost, skip the confirmation prompt")
+	cmd.Flags().BoolVar(&f.ifExists, "if-exists", false, "succeed without output if the cluster has no such node")
 	return cmd
 }
 
@@ -72,6 +73,9 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		n, err = findNode(ctx, s, name)
 		return err
 	})
+	if f.ifExists && kv.KindOf(err) == kv.NotFound {
+		return nil
+	}
 	if err != nil {
 		return err
 	}

@@ -111,6 +111,20 @@ func TestDecommissionOutlastsALongCopyAndAnElection(t *testing.T) {
 	})
 }
 
+func TestDecommissionIfExists(t *testing.T) {
+	withChanging(t, func(t *testing.T, a *testApp, c *changing) {
+		a.says(t, "decommission db9:7411", exitNotFound, "does not exist")
+		if out := a.must(t, "decommission", "db9:7411", "--if-exists"); out != "" || c.duty != kv.DutyActive {
+			t.Errorf("for an unknown node, the output is %q and the duty is %v", out, c.duty)
+		}
+		a.says(t, "decommission db4:7411 --if-exists --no-wait", exitOK, `"duty":"leaving"`)
+		c.node = func(*kv.NodeReport, time.Duration) error { return kv.Errorf(kv.Unavailable, "no leader") }
+		if _, _, code := a.run("decommission", "db9:7411", "--if-exists"); code == exitOK {
+			t.Error("an unavailable cluster counts as one without the node")
+		}
+	})
+}
+
 func TestDuties(t *testing.T) {
 	withChanging(t, func(t *testing.T, a *testApp, c *changing) {
 		a.says(t, "drain four", exitUsage, "kvcli nodes")

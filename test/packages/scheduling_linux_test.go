@@ -1,10 +1,12 @@
 package packages
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	apps "k8s.io/api/apps/v1"
 	core "k8s.io/api/core/v1"
 )
 
@@ -49,4 +51,27 @@ func TestChartOnOneMachine(t *testing.T) {
 		k.run(t, "kubectl delete pod --field-selector spec.nodeName=")
 		k.serves(t, 3)
 	})
+}
+
+// TestChartUndoesGrowth adds two pods with volumes, of which only one finds a machine and joins.
+func TestChartUndoesGrowth(t *testing.T) {
+	for nodes, absent := range map[int32]string{1: "m2 m3 m4 m5", 3: "m4 m5"} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			inOwnNetwork(t, func(t *testing.T) {
+				k := startKubernetes(t)
+				scale := func(n int32) { k.run(t, fmt.Sprint(install, ",replicas=", n)) }
+				k.run(t, "kubectl delete node "+absent)
+				scale(nodes)
+				k.serves(t, nodes)
+				scale(nodes + 2)
+				k.awaitPending(t)
+				k.awaitSet(t, "one pod has joined", func(s apps.StatefulSetStatus) bool { return s.ReadyReplicas == nodes+1 })
+				scale(nodes)
+				k.serves(t, nodes)
+				if list := k.world.ask(t, k.pods["kvd-0"].pod, "nodes", "-o", "jsonl"); strings.Count(list, `"duty":"removed"`) != 1 {
+					t.Errorf("one node must have been decommissioned:\n%s", list)
+				}
+			})
+		})
+	}
 }

@@ -6,14 +6,20 @@ upgrade that repairs a cluster.
 {{- $wanted := int .Values.replicas -}}
 {{- $current := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 | int -}}
 {{- $leaving := list -}}
-{{- range untilStep $wanted (int (max ($current | default (add1 $wanted)) 3)) 1 -}}
+{{- $ready := list -}}
+{{- range $ordinal := untilStep $wanted (int (max ($current | default (add1 $wanted)) 3)) 1 -}}
   {{- /* A pod that never had a volume has not joined. */ -}}
   {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) -}}
   {{- if dig "spec" "volumeName" "" $claim }}{{ $leaving = prepend $leaving . }}{{ end -}}
+  {{- range lookup "v1" "Pod" $.Release.Namespace (printf "%s-%d" $name .) | dig "status" "conditions" list -}}
+    {{- if and (eq .type "Ready") (eq .status "True") }}{{ $ready = append $ready $ordinal }}{{ end -}}
+  {{- end -}}
 {{- end -}}
 {{- if $leaving -}}
-{{- if lt $wanted 3 -}}
-{{- fail "there are volumes of several nodes, and a cluster cannot shrink below three: keep replicas at 3, or restore a backup into a release with another name" -}}
+{{- /* If the growth from one node did succeed, the cluster keeps its replicas, and the job fails. */ -}}
+{{- $growthFailed := and (gt $current 1) (lt (len $ready) 2) (not (include "kvd.etcdOnly" .)) -}}
+{{- if and (lt $wanted 3) (not $growthFailed) -}}
+{{- fail "there are volumes of several nodes, and a cluster cannot shrink below three: keep replicas at 3, restore a backup into a release with another name, or delete the claims that an undone scale-up has left" -}}
 {{- else if not $current -}}
 {{- fail (printf "the claim data-%s-%d belongs to a node that would not start: set replicas to the former number, or delete the claim if its node was decommissioned" $name $wanted) -}}
 {{- end -}}
@@ -41,7 +47,8 @@ spec:
       {{- end }}
         - name: decommission-{{ . }}
           {{- include "kvd.client" $ | nindent 10 }}
-          args: [decommission, "{{ $name }}-{{ . }}.{{ $name }}-nodes.$(POD_NAMESPACE).svc:7411"]
+          {{- /* A pod that is not ready may never have joined. */}}
+          args: [decommission, {{ if not (has . $ready) }}--if-exists, {{ end }}"{{ $name }}-{{ . }}.{{ $name }}-nodes.$(POD_NAMESPACE).svc:7411"]
           resources:
             requests: {cpu: 50m, memory: 128Mi}
             limits: {memory: 128Mi}
