@@ -121,7 +121,10 @@ test-32bit: ## run a 32-bit program as a client, and check that it cannot embed 
 	@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64
 	$(GO) test -C test/packages -count=1 -v -run '^Test32Bit' $(ARGS)
 
-manifests: ## generate packaging/kubernetes from the chart; needs helm
+chart-files: ## copy the alerts and the dashboard into the chart
+	cp docs/monitoring/alerts.yml docs/monitoring/dashboard.json packaging/helm/kvd
+
+manifests: chart-files ## generate packaging/kubernetes from the chart; needs helm
 	packaging/helm/manifests.sh
 
 IMAGE ?= kvd

@@ -33,7 +33,7 @@ for platform in $PLATFORMS; do
 done
 "${buildah[@]}" manifest push --quiet --all kvd "oci-archive:dist/kvd-$VERSION.oci.tar"
 
-cp -RL packaging/helm/kvd "$work/chart"
+cp -R packaging/helm/kvd "$work/chart"
 cp LICENSE "$work/chart"
 sed -i "s|^  repository: .*|  repository: $IMAGE|" "$work/chart/values.yaml"
 helm package "$work/chart" --version "$VERSION" --app-version "$VERSION" --destination dist
