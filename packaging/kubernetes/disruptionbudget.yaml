@@ -5,6 +5,8 @@ metadata:
   name: kvd
   labels:
     app.kubernetes.io/name: kvd
+  # Argo CD cannot refuse a change to one replica, and the nodes that remain still need this budget.
+  annotations: {argocd.argoproj.io/sync-options: Prune=false}
 spec:
   # A partition has three replicas, regardless of the number of nodes.
   maxUnavailable: 1

@@ -4,7 +4,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: kvd.pod-guard
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   paramKind: {apiVersion: v1, kind: Pod}
   matchConstraints:
@@ -32,7 +32,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: kvd.statefulset-guard
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   paramKind: {apiVersion: apps/v1, kind: StatefulSet}
   matchConstraints:
@@ -61,7 +61,7 @@ metadata:
   name: kvd.pod-guard
   # Once the last binding for a kind is deleted, an API server may not see changes to objects of that
   # kind until it restarts: https://github.com/kubernetes/kubernetes/issues/130887.
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   policyName: kvd.pod-guard
   validationActions: [Deny]
@@ -77,7 +77,7 @@ metadata:
   name: kvd.statefulset-guard
   # Once the last binding for a kind is deleted, an API server may not see changes to objects of that
   # kind until it restarts: https://github.com/kubernetes/kubernetes/issues/130887.
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   policyName: kvd.statefulset-guard
   validationActions: [Deny]

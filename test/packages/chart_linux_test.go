@@ -44,6 +44,15 @@ func TestChartValues(t *testing.T) {
 				t.Errorf("with all values set, the manifests lack %q", want)
 			}
 		}
+		for text, want := range map[string]int{
+			`team: "42"`: 2, "serviceAccountName: database": 2, // the nodes and the backup
+			"topologyKey: kubernetes.io/hostname": 3, // the given affinity, the chart's, and the spread
+			"Prune=false":                         5, // the policies, their bindings and the budget
+		} {
+			if got := strings.Count(read(t, dir, "all.yaml"), text); got != want {
+				t.Errorf("the manifests have %q %d times, want %d", text, got, want)
+			}
+		}
 		for values, reason := range map[string]string{
 			"replicas=2":                     "only one copy",
 			"replicaCount=1":                 "replicaCount",
@@ -51,6 +60,7 @@ func TestChartValues(t *testing.T) {
 			"etcd.passwordSecret=root":       "set etcd.enabled",
 			"tls.enabled=false,tls.secret=a": "set tls.enabled",
 
+			`podLabels.app\.kubernetes\.io/name=a`:                         "selects the nodes",
 			"fullnameOverride=" + strings.Repeat("a", 53):                  "52 characters",
 			"etcd.enabled=true,etcd.passwordSecret=root,tls.enabled=false": "bypass",
 		} {

@@ -75,3 +75,21 @@ func TestChartUndoesGrowth(t *testing.T) {
 		})
 	}
 }
+
+// TestChartRenderedForOneNode makes a mistake that the chart cannot see without a cluster.
+func TestChartRenderedForOneNode(t *testing.T) {
+	inOwnNetwork(t, func(t *testing.T) {
+		k, file := startKubernetes(t), t.TempDir()+"/all.yaml"
+		apply := func(values string) {
+			write(t, file, output(t, k.command(strings.Replace(install, "upgrade --install", "template", 1)+values)), 0o644)
+			k.run(t, "kubectl apply -f "+file)
+		}
+		apply("")
+		k.serves(t, 3)
+		k.awaitRefusal(t, "still a member", func() { apply(",replicas=1") })
+		apply("")
+		if k.serves(t, 3); len(k.stops) > 0 {
+			t.Errorf("the mistake has stopped %v", k.stops)
+		}
+	})
+}

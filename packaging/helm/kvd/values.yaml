@@ -77,6 +77,9 @@ extraArgs: []
 podAnnotations: {}
 affinity: {}
 # These also apply to the pods of the backup and of the job that scales down.
+podLabels: {}
+# An existing service account, such as one with a role for S3. Its API token is not mounted.
+serviceAccountName: ""
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""

@@ -19,3 +19,5 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: database, operator: Exists}]
 priorityClassName: high
 podSecurityContext: {runAsUser: 1000680000, fsGroup: null}
+podLabels: {team: "42"}
+serviceAccountName: database

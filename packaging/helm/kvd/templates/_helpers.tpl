@@ -42,7 +42,7 @@ of a partition. A spread constraint is not enough, because it does not count a d
 enableServiceLinks: false
 automountServiceAccountToken: false
 {{- $fields := dict "securityContext" .Values.podSecurityContext "imagePullSecrets" .Values.image.pullSecrets }}
-{{- range $field, $value := merge $fields (pick .Values "nodeSelector" "tolerations" "priorityClassName") }}
+{{- range $field, $value := merge $fields (pick .Values "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName") }}
 {{- if $value }}
 {{ toYaml (dict $field $value) }}
 {{- end }}

@@ -14,3 +14,6 @@
 {{- if and (or .Values.tls.secret .Values.tls.issuerRef) (not .Values.tls.enabled) }}
 {{- fail "the certificate would not be used: set tls.enabled, or remove tls.secret and tls.issuerRef" }}
 {{- end }}
+{{- if hasKey (.Values.podLabels | default dict) "app.kubernetes.io/name" }}
+{{- fail "the label app.kubernetes.io/name selects the nodes: remove it from podLabels, or set fullnameOverride" }}
+{{- end }}

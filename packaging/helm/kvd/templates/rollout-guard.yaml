@@ -13,7 +13,7 @@ apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
   name: {{ $policy }}
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   paramKind: {apiVersion: {{ $version }}, kind: {{ $kind }}}
   matchConstraints:
@@ -58,7 +58,7 @@ metadata:
   name: {{ $policy }}
   # Once the last binding for a kind is deleted, an API server may not see changes to objects of that
   # kind until it restarts: https://github.com/kubernetes/kubernetes/issues/130887.
-  annotations: {helm.sh/resource-policy: keep}
+  annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/sync-wave: "-1"}
 spec:
   policyName: {{ $policy }}
   validationActions: [Deny]

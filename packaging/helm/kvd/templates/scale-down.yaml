@@ -36,6 +36,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: {{ $name }}-scale-down
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       {{- include "kvd.pod" . | nindent 6 }}
       restartPolicy: Never

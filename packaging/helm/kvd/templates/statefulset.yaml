@@ -21,6 +21,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: {{ $name }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- $scrape := ternary (dict) (dict "prometheus.io/scrape" "true" "prometheus.io/port" "7412") .Values.monitoring.podMonitor }}
       {{- with merge (dict) .Values.podAnnotations $scrape }}
       annotations:
