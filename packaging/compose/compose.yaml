@@ -8,6 +8,7 @@ x-node: &node
   stop_grace_period: 30s
   # A node sizes its caches for this limit.
   mem_limit: 1g
+  # kvcli restore needs /tmp. That is a volume, because a tmpfs would count toward the memory limit.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -17,17 +18,17 @@ services:
     <<: *node
     environment: {KVD_ADVERTISE: "kvd1:7411"}
     ports: ["127.0.0.1:7411:7411"]
-    volumes: ["data1:/data"]
+    volumes: ["data1:/data", /tmp]
   kvd2:
     <<: *node
     environment: {KVD_ADVERTISE: "kvd2:7411"}
     ports: ["127.0.0.1:7421:7411"]
-    volumes: ["data2:/data"]
+    volumes: ["data2:/data", /tmp]
   kvd3:
     <<: *node
     environment: {KVD_ADVERTISE: "kvd3:7411"}
     ports: ["127.0.0.1:7431:7411"]
-    volumes: ["data3:/data"]
+    volumes: ["data3:/data", /tmp]
 
 volumes:
   data1:

@@ -106,8 +106,11 @@ spec:
             limits: {memory: 2Gi}
           volumeMounts:
             - {name: data, mountPath: /data}
+            # kvcli restore needs temporary files.
+            - {name: tmp, mountPath: /tmp}
             - {name: certs, mountPath: /certs, readOnly: true}
       volumes:
+        - {name: tmp, emptyDir: {}}
         - name: certs
           secret:
             secretName: "kvd-certs"

@@ -2,6 +2,7 @@ package packages
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 
@@ -110,6 +111,18 @@ func TestManifestsFitTogether(t *testing.T) {
 	} {
 		if !holds {
 			t.Errorf("it must hold that %s", rule)
+		}
+	}
+}
+
+func TestComposeAllowsTemporaryFiles(t *testing.T) {
+	var file struct {
+		Services map[string]struct{ Volumes []string }
+	}
+	check(t, yaml.Unmarshal([]byte(read(t, repository, "packaging/compose/compose.yaml")), &file))
+	for _, name := range []string{"kvd1", "kvd2", "kvd3"} {
+		if !slices.Contains(file.Services[name].Volumes, "/tmp") {
+			t.Errorf("%s has a read-only /tmp", name)
 		}
 	}
 }

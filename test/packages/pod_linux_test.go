@@ -48,7 +48,9 @@ func newPod(t *testing.T, object *core.Pod, spec *core.Container, all secrets) *
 		c.entrypoint = spec.Command
 	}
 	write(t, c.root+"/etc/resolv.conf", resolvConf(namespace), 0o644)
-	check(t, os.Chown(c.root+"/data", 0, 0)) // readOnlyRootFilesystem: only a volume can be written
+	for _, dir := range []string{"/data", "/tmp"} {
+		check(t, os.Chown(c.root+dir, 0, 0)) // readOnlyRootFilesystem: only a volume can be written
+	}
 	for _, mount := range spec.VolumeMounts {
 		i := slices.IndexFunc(object.Spec.Volumes, func(v core.Volume) bool { return v.Name == mount.Name })
 		if i < 0 {

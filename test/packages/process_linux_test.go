@@ -34,12 +34,15 @@ func program(t *testing.T, name string, args ...string) *exec.Cmd {
 	return c
 }
 
-// makeCerts makes a folder with the folders node and admin.
+// makeCerts makes a folder with the folders node and admin, with the commands of the manual.
 func makeCerts(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
-	for _, line := range []string{"cert ca --out ca", "cert node --ca ca --out node kvd", "cert client --ca ca --out admin admin"} {
-		c := program(t, "kvd", strings.Fields(line)...)
+	for line := range strings.Lines(read(t, repository, "docs/packages.md")) {
+		if !strings.HasPrefix(line, "kvd cert ") {
+			continue
+		}
+		c := program(t, "kvd", strings.Fields(strings.ReplaceAll(line, "'", ""))[1:]...)
 		c.Dir = dir
 		output(t, c)
 	}

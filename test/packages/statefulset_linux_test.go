@@ -97,7 +97,18 @@ func (s *statefulSet) firstStart(t *testing.T) {
 	for _, p := range s.pods {
 		s.serves(t, p)
 	}
-	output(t, s.pods[0].container.kvcli("--certs=/certs", "--target="+s.pods[0].ip.String()+":7411", "status")) // kubectl exec
+	for _, line := range []string{"status", "get writes --out /tmp/writes"} { // kubectl exec
+		output(t, s.pods[0].container.kvcli(strings.Fields("--certs=/certs --target="+s.pods[0].ip.String()+":7411 "+line)...))
+	}
+	// Unlike kvd's clients, curl and etcd's clients verify the name that they dial.
+	advertised, _, _ := strings.Cut(s.pods[0].ready(t), ":")
+	for _, name := range []string{advertised, "kvd", "kvd.db", "kvd.db.svc", "kvd.db.svc.cluster.local", "localhost"} {
+		c := trusting(t, s.certs+"/node", name)
+		r, err := c.Get("https://" + s.pods[0].ip.String() + ":7411/readyz")
+		check(t, err)
+		check(t, r.Body.Close())
+		c.CloseIdleConnections()
+	}
 	if out, err := s.client.kvcli("--timeout=2s", "get", "writes").CombinedOutput(); err == nil {
 		t.Errorf("a client without a certificate reads %s", out)
 	}

@@ -12,7 +12,10 @@ spec:
   privateKey: {algorithm: ECDSA}
   # A certificate of a year is renewed long before the alert for its last 30 days.
   duration: 8760h0m0s
+  # Clients reach a forwarded port by a loopback name.
+  ipAddresses: [127.0.0.1, "::1"]
   dnsNames:
+    - localhost
     - kvd-node
     - {{ $name }}
     {{- range list "" ".svc" ".svc.cluster.local" }}

@@ -128,6 +128,8 @@ spec:
             limits: {memory: {{ .Values.memory }}}
           volumeMounts:
             - {name: data, mountPath: /data}
+            # kvcli restore needs temporary files.
+            - {name: tmp, mountPath: /tmp}
             {{- if .Values.tls.enabled }}
             - {name: certs, mountPath: /certs, readOnly: true}
             {{- end }}
@@ -135,6 +137,7 @@ spec:
             - {name: etcd, mountPath: /etcd, readOnly: true}
             {{- end }}
       volumes:
+        - {name: tmp, emptyDir: {}}
         {{- if .Values.tls.enabled }}
         {{- include "kvd.certsVolume" . | nindent 8 }}
         {{- end }}
