@@ -223,7 +223,7 @@ def test_tls_under_another_name(secure: Cluster, tmp_path: Path) -> None:
         proxy(text, secure.target, tmp_path) as address,
         kvd.Client(address, certs=trust, token=token, timeout=PATIENCE, discover=False) as db,
     ):
-        for key in (byte * size for byte in (b"k", b"\xff") for size in range(512, 8193, 512)):
+        for key in (byte * size for byte in (b"X", b"\xff") for size in (512, 2000, 4050, 8192)):
             assert db.add(key) == 1
             assert db.get(key) == b"1"
             assert db.count(key) == 1

@@ -9,7 +9,8 @@ from urllib.parse import quote, unquote_to_bytes, urlencode
 
 from ._types import Data, Json, encode, to_bytes
 
-_QUERY_BYTES_MAX = 4 << 10  # nginx refuses a request line of 8 KiB
+# Behind a proxy, any request may be the first of a connection, and then has 4 KiB with its headers.
+_QUERY_BYTES_MAX = 2 << 10
 _SEGMENT_BYTES_MAX = 512
 _WORD = re.compile(rb"[\w:@=,-][\w:@=,.-]*")
 # The fields of a path by their positions, for the paths that do not start with a keyspace.
