@@ -76,7 +76,7 @@ groups:
         expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_hold_age_seconds) > 6 * 3600
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "A snapshot, watch or backup has stopped garbage collection in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} for {{ $value | humanizeDuration }}. Close it."}
+        annotations: {summary: "A snapshot, watch or backup has stopped garbage collection in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} for {{ $value | humanizeDuration }}. Close it; kvcli status names its client."}
       - alert: KvdCertificateExpired
         expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort="certificates"}) > 0
         for: 0m
