@@ -73,7 +73,7 @@ var floors = []struct {
 	{4, "host/heat", []string{"kv"}, false},
 	{4, "host/logging", []string{"kv"}, false},
 	{5, "internal/capability", []string{"internal/usage", "internal/admission", "internal/identity", "access", "kv"}, false},
-	{4, "internal/audit", []string{"kv"}, false},
+	{5, "internal/audit", []string{"kv"}, false},
 	{5, "internal/usage", []string{"access", "certs", "host/mux", "internal/audit", "internal/nodeonly", "kv"}, false},
 	{5, "internal/admission", []string{"internal/pace", "internal/memory", "host/mux", "kv", "proto/wire"}, false},
 	{5, "host/internal/datadir", []string{"internal/witness", "internal/durable", "kv", "wal", "node"}, false},
