@@ -47,7 +47,8 @@ func TestChartOnOneMachine(t *testing.T) {
 		k.run(t, install)
 		k.awaitPending(t)
 		k.run(t, install+",sharedMachines=true")
-		k.run(t, "kubectl delete pod --field-selector spec.nodeName=m0")
+		k.run(t, "kubectl delete pod -l app.kubernetes.io/name=kvd")
+		// The scheduler does not retry at once when the pod with the rule is gone.
 		k.run(t, "kubectl delete pod --field-selector spec.nodeName=")
 		k.serves(t, 3)
 	})
