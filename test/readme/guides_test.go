@@ -70,7 +70,7 @@ func TestProductionPage(t *testing.T) {
 func TestGuidesShowTestedCode(t *testing.T) {
 	tested, shown := readFile(t, "test/readme/snippets_test.go"), ""
 	goBlock := regexp.MustCompile("(?s)```go\n(.*?)```")
-	for _, name := range guides {
+	for _, name := range append([]string{"README.md"}, guides...) {
 		for _, block := range goBlock.FindAllStringSubmatch(readFile(t, name), -1) {
 			shown += block[1]
 			if !strings.Contains(tested, block[1]) {
@@ -87,6 +87,7 @@ func TestGuidesShowTestedCode(t *testing.T) {
 
 func TestGuideCode(t *testing.T) {
 	c := kvtest.NewCluster(t, 3).Client()
+	t.Run("a rename moves the value or nothing", func(t *testing.T) { checkRename(t, c) })
 	t.Run("the index follows its records", func(t *testing.T) { checkIndex(t, c) })
 	t.Run("a resumed watch counts each order once", func(t *testing.T) { checkCount(t, c) })
 	t.Run("a key ends with its lease", func(t *testing.T) { checkLease(t, c) })
@@ -108,6 +109,17 @@ func awaitValue(t *testing.T, c *client.Client, key, want string) {
 			t.Fatalf("%s is %q, want %q", key, p.Value, want)
 		}
 	}
+}
+
+func checkRename(t *testing.T, c *client.Client) {
+	from, to := []byte("draft"), []byte("final")
+	_, err := c.Put(t.Context(), from, []byte("text"))
+	must(t, err)
+	must(t, rename(t.Context(), c, from, to))
+	if err := rename(t.Context(), c, from, to); !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("a second rename returned %v", err)
+	}
+	awaitValue(t, c, "final", "text")
 }
 
 func checkIndex(t *testing.T, c *client.Client) {

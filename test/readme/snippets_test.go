@@ -120,3 +120,13 @@ func publishReport(ctx context.Context, c *client.Client, build func(context.Con
 	})
 	return err
 }
+
+func rename(ctx context.Context, c *client.Client, from, to []byte) error {
+	_, err := c.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+		old, err := tx.Get(ctx, from)
+		tx.Delete(from)
+		tx.Put(to, old.Value)
+		return err // after an error, nothing is written
+	})
+	return err
+}
