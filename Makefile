@@ -15,8 +15,20 @@ export CGO_ENABLED ?= 0
 # No target is a file.
 .PHONY: $(shell sed -n 's/^\([a-z][a-z0-9-]*\):.*/\1/p' Makefile)
 
+# Each group of `make help` is a title, a colon and a pattern. A target is listed in the first group that matches.
+HELP_GROUPS = Start here:demo|test|quick|install|check;Build and release:help|build|brokers|api|vulnerabilities|.*generate|cross|dist|chart-files|manifests|release|profile;Benchmarks:bench.*;Further tests:test-.*|race.*|control-plane|nightly;Simulations and checkers:.*
 help: ## list the targets
-	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## / — /' | sort
+	@grep -hE '^[a-z0-9-]+:.*##' $(MAKEFILE_LIST) | sort | awk -v groups='$(HELP_GROUPS)' ' \
+		{ name[NR] = substr($$0, 1, index($$0, ":") - 1); text[NR] = substr($$0, index($$0, "## ") + 3) } \
+		END { n = split(groups, group, ";"); for (g = 1; g <= n; g++) { \
+			split(group[g], part, ":"); print (g > 1 ? "\n" : "") part[1] ":"; \
+			for (i = 1; i <= NR; i++) if (name[i] ~ "^(" part[2] ")$$" && !listed[i]++) print name[i] " — " text[i] } }'
+
+# With the same flags, the demo and the tests compile their dependencies only once.
+ifeq ($(filter-out demo brokers test quick,$(MAKECMDGOALS)),)
+PGO := off
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
+endif
 
 build: ## build bin/kvd and bin/kvcli
 	$(GO) build -trimpath -pgo=$(PGO) -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/kvd ./cmd/kvcli
