@@ -61,7 +61,7 @@ func (s *shared) grant(ctx context.Context, ttl time.Duration) (*Lease, *kv.Erro
 	}
 	var sent time.Time
 	a, err := s.revise(ctx, leaseAttemptTimeout(ttl), func(kv.Keyspace) *kv.Revised {
-		sent = time.Now()
+		sent = s.leases.now()
 		return &kv.Revised{Lease: &kv.LeaseRequest{Grant: &kv.LeaseGrant{TTL: ttl}}}
 	})
 	if err != nil {
@@ -121,7 +121,7 @@ func (c *Client) KeepAlive(ctx context.Context, id LeaseID) (*Lease, error) {
 	}
 	var sent time.Time
 	a, err := c.revise(ctx, 0, func(kv.Keyspace) *kv.Revised {
-		sent = time.Now()
+		sent = c.leases.now()
 		return &kv.Revised{Lease: &kv.LeaseRequest{Renew: []LeaseID{id}}}
 	})
 	if err != nil {

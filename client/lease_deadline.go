@@ -7,7 +7,7 @@ import "time"
 func (l *Lease) Deadline() time.Time {
 	l.shared.leases.mu.Lock()
 	defer l.shared.leases.mu.Unlock()
-	return l.term.until
+	return l.term.until.Add(-l.shared.leases.asleep())
 }
 
 // RenewEvery sets the renewal interval, which is clamped between a twentieth of the TTL and the

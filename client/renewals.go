@@ -6,14 +6,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/asleep"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // leases tracks the leases that a client renews. One goroutine renews them as long as there are
 // any. Closing the client waits for all goroutines in running.
 type leases struct {
+	asleep func() time.Duration // asleep.Total, except in tests
+
 	mu       sync.Mutex
 	held     map[LeaseID]*leaseTerm
+	slept    time.Duration // the time asleep for which the timers have been corrected
 	renewing bool
 	closed   bool
 	// waiters counts the calls that wait for a lock or leadership. They may still start releases
@@ -29,10 +33,29 @@ type leases struct {
 // releaseWaitMax is how long closing the client waits for background releases.
 const releaseWaitMax = time.Second
 
+// sleepCheckEvery limits how long the timers stay late after the machine wakes up.
+const sleepCheckEvery = time.Second
+
 func newLeases() *leases {
-	s := &leases{held: map[LeaseID]*leaseTerm{}, wake: make(chan struct{}, 1)}
+	s := &leases{asleep: asleep.Total, held: map[LeaseID]*leaseTerm{}, wake: make(chan struct{}, 1)}
 	s.releaseCtx, s.cancelReleases = context.WithCancel(context.Background())
 	return s
+}
+
+// now reads the clock on which all times of a leaseTerm are measured. It counts the time asleep.
+func (s *leases) now() time.Time { return time.Now().Add(s.asleep()) }
+
+// correctTimers advances the timers if the machine has slept. s.mu must be held.
+func (s *leases) correctTimers() {
+	slept := s.asleep()
+	if slept == s.slept {
+		return
+	}
+	s.slept = slept
+	now := s.now()
+	for _, t := range s.held {
+		t.timer.Reset(t.until.Sub(now))
+	}
 }
 
 // start runs f on a new goroutine, unless the client is closed.
@@ -126,7 +149,7 @@ func (s *leases) add(of *shared, l *Lease, ttl time.Duration, sent time.Time) {
 		s.held[l.id] = t
 	}
 	l.term.holders = append(l.term.holders, l)
-	l.term.renewed(ttl, sent)
+	l.term.renewed(ttl, sent, s.now())
 	if !s.renewing {
 		s.renewing = true
 		s.running.Go(of.renewLeases)
@@ -137,14 +160,14 @@ func (s *leases) add(of *shared, l *Lease, ttl time.Duration, sent time.Time) {
 // renewed extends the lease to ttl after sent, less 1% because the local clock may run slower than
 // the leader's. It never shortens the lease, since the responses to a renewal and to KeepAlive may
 // arrive out of order. leases.mu must be held.
-func (t *leaseTerm) renewed(ttl time.Duration, sent time.Time) {
+func (t *leaseTerm) renewed(ttl time.Duration, sent, now time.Time) {
 	until := sent.Add(ttl - ttl/100)
 	if until.Before(t.until) {
 		return
 	}
 	t.ttl, t.until, t.due = ttl, until, sent.Add(ttl/3-t.sooner)
 	t.refusal = nil
-	t.timer.Reset(time.Until(until))
+	t.timer.Reset(until.Sub(now))
 }
 
 // expire ends the lease if its deadline has passed.
@@ -152,7 +175,7 @@ func (s *leases) expire(t *leaseTerm) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case s.held[t.id] != t || time.Now().Before(t.until):
+	case s.held[t.id] != t || s.now().Before(t.until):
 	case t.refusal != nil:
 		s.remove(t, lostTo(t.refusal))
 	default:
@@ -208,7 +231,8 @@ func (s *leases) next(now time.Time) (r renewal, ok bool) {
 		s.renewing = false
 		return r, false
 	}
-	r.wait = time.Hour
+	s.correctTimers()
+	r.wait = sleepCheckEvery
 	for _, t := range s.held {
 		r.wait = min(r.wait, t.due.Sub(now))
 	}
@@ -229,7 +253,7 @@ func (s *leases) next(now time.Time) (r renewal, ok bool) {
 func (s *shared) renewLeases() {
 	failures := 0
 	for {
-		r, ok := s.leases.next(time.Now())
+		r, ok := s.leases.next(s.leases.now())
 		switch {
 		case !ok:
 			return
@@ -266,7 +290,7 @@ func (s *shared) renew(r renewal) *kv.Error {
 	if err != nil {
 		return err
 	}
-	sent := time.Now()
+	sent := s.leases.now()
 	a, err := s.reviseOnce(ctx, 0, ks, &kv.Revised{Lease: &kv.LeaseRequest{Renew: r.ids}})
 	if err != nil {
 		if err.Kind == kv.NotFound { // the keyspace was dropped
@@ -301,13 +325,14 @@ func (s *shared) denied(r renewal, refusal *kv.Error) {
 func (s *leases) answered(all []kv.LeaseState, sent time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	now := s.now()
 	for _, state := range all {
 		switch t := s.held[state.ID]; {
 		case t == nil: // revoked in the meantime
 		case state.TTL == 0:
 			s.remove(t, ErrLeaseLost)
 		default:
-			t.renewed(state.TTL, sent)
+			t.renewed(state.TTL, sent, now)
 		}
 	}
 }

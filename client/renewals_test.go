@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -111,6 +112,38 @@ func TestLeaseEndsInTime(t *testing.T) {
 		}
 		if cause := context.Cause(l.Context()); !errors.Is(cause, ErrLeaseLost) {
 			t.Errorf("because of %v", cause)
+		}
+	})
+}
+
+// A lease runs out while the machine sleeps, although Go's clock stands still.
+func TestLeaseCountsSleep(t *testing.T) {
+	inCounter(t, func(t *testing.T, n *counter, c *Client) {
+		var slept atomic.Int64
+		slept.Store(int64(time.Hour))
+		c.leases.asleep = func() time.Duration { return time.Duration(slept.Load()) }
+		polled, awaited := grantOne(t, c), grantOne(t, c)
+		synctest.Wait()
+
+		slept.Add(int64(7 * time.Second))
+		if left := time.Until(polled.Deadline()); left != 2900*time.Millisecond {
+			t.Errorf("%v are left after a short sleep, want 2.9s", left)
+		}
+		time.Sleep(time.Minute)
+		synctest.Wait()
+		if err := polled.Context().Err(); err != nil {
+			t.Fatalf("the lease was not renewed after a short sleep: %v", err)
+		}
+
+		n.do(func() { n.dead = true })
+		slept.Add(int64(time.Minute))
+		if polled.Context().Err() == nil {
+			t.Error("the lease looks valid after a sleep beyond its TTL")
+		}
+		woke := time.Now()
+		<-awaited.Context().Done()
+		if took := time.Since(woke); took > sleepCheckEvery {
+			t.Errorf("the context ended %v after the sleep", took)
 		}
 	})
 }
