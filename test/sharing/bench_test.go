@@ -28,14 +28,14 @@ func BenchmarkNeighbor(b *testing.B) {
 	w := newWorld(b, 3)
 	w.addUser("loud")
 	w.addUser("quiet")
-	loud, quiet := w.connect("go", "loud", 0), w.connect("go", "quiet", 0)
+	quiet := w.connect("go", "quiet", 0)
 	for range rounds {
 		for _, c := range []struct {
 			offered int
 			limit   string
 		}{{0, "none"}, {10 * limit, "none"}, {10 * limit, fmt.Sprint(limit)}} {
 			w.cli("user", "limit", "loud", "--requests", c.limit)
-			stop, began := w.flood(loud, c.offered), time.Now()
+			stop, began := w.floodFromProcess("loud", c.offered), time.Now()
 			time.Sleep(time.Second) // the burst
 			var took []time.Duration
 			for ; time.Since(began) < time.Second+turn; time.Sleep(time.Millisecond) {

@@ -32,7 +32,7 @@ func floodStaysWithinItsLimit(w world, api string) {
 	w.addUser(loud)
 	w.addUser(quiet)
 	w.cli("user", "limit", loud, "--requests", fmt.Sprint(limit))
-	began, stop, other := time.Now(), w.flood(w.connect(api, loud, 0), 10*limit), w.connect(api, quiet, 0)
+	began, stop, other := time.Now(), flood(w.Context(), w.connect(api, loud, 0), 10*limit), w.connect(api, quiet, 0)
 	defer stop()
 	w.eventually("the flood is limited", func() error {
 		w.must(other(w.Context(), quiet))

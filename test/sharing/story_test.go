@@ -39,7 +39,7 @@ func TestFindLimitUndo(t *testing.T) {
 	}
 	stopWriter := w.writeOrders(w.client("shop"))
 	defer stopWriter()
-	defer w.flood(w.connect("go", "careless", 0), 500)()
+	defer flood(w.Context(), w.connect("go", "careless", 0), 500)()
 	w.must(errOf(w.client("careless").DeleteInBatches(t.Context(), allOrders, nil)))
 
 	w.eventually("the busiest client", func() error {

@@ -187,9 +187,9 @@ func (w world) awaitRecord(containing string, match func(cluster.AuditRecord) bo
 
 // flood offers puts at a rate until stop is called, which returns how many have succeeded. Each is given up
 // after a second.
-func (w world) flood(send put, perSecond int) (stop func() int64) {
+func flood(ctx context.Context, send put, perSecond int) (stop func() int64) {
 	const tick = 10 * time.Millisecond
-	ctx, cancel := context.WithCancel(w.Context())
+	ctx, cancel := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	var done atomic.Int64
 	group.Go(func() {
