@@ -2,6 +2,7 @@ package transactions
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -18,8 +19,8 @@ var baseline = flag.String("baseline", "", "the kvd binary with which BenchmarkA
 
 type operation func(context.Context) (client.Commit, error)
 
-// BenchmarkAgainstBaseline prints the throughput and the costs of transactions that read more partitions
-// than they write, divided by those of another build. The two clusters take turns.
+// BenchmarkAgainstBaseline prints the throughput and the costs of transactions, divided by those of
+// another build. The two clusters take turns.
 func BenchmarkAgainstBaseline(b *testing.B) {
 	if *baseline == "" {
 		b.Skip("it needs -baseline")
@@ -38,7 +39,11 @@ func BenchmarkAgainstBaseline(b *testing.B) {
 	for i, w := range []struct {
 		name    string
 		prepare func(*testing.B, *cluster.Cluster) operation
-	}{{"Read one partition, write another", consultations}, {"Order entry, one warehouse", orderEntry}} {
+	}{
+		{"Read one partition, write another", consultations},
+		{"Order entry, one warehouse", orderEntry},
+		{"Read and write two of ten keys", hotPairs},
+	} {
 		b.Run(w.name, func(b *testing.B) {
 			compare(b, sides, [2]operation{w.prepare(b, sides[0]), w.prepare(b, sides[1])}, i)
 		})
@@ -85,6 +90,27 @@ func consultations(b *testing.B, c *cluster.Cluster) operation {
 			p, err := tx.Get(ctx, fmt.Append(nil, "z", rand.IntN(costKeys)))
 			tx.Put(fmt.Append(nil, "a", rand.IntN(costKeys)), p.Value)
 			return err
+		})
+	}
+}
+
+// hotPairs measures contention across partitions.
+func hotPairs(b *testing.B, c *cluster.Cluster) operation {
+	db := c.Client(b).In("hot")
+	if err := db.Admin().CreateKeyspace(b.Context(), "hot", client.ByHash(16)); err != nil {
+		b.Fatal(err)
+	}
+	return func(ctx context.Context) (client.Commit, error) {
+		pair := rand.Perm(10)[:2]
+		return db.Update(ctx, func(ctx context.Context, tx *client.Tx) error {
+			for _, i := range pair {
+				key := fmt.Append(nil, "hot", i)
+				if _, err := tx.Get(ctx, key); err != nil && !errors.Is(err, client.ErrNotFound) {
+					return err
+				}
+				tx.Put(key, key)
+			}
+			return nil
 		})
 	}
 }
