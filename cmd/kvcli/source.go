@@ -130,12 +130,13 @@ func (s *sourceFlags) open(c *invocation, cmd *cobra.Command) (all items, closer
 	}
 	s.table.Key, s.table.Value = c.text(s.table.Key), c.text(s.table.Value)
 	s.objects.KeyField, s.objects.ValueField = c.text(s.objects.KeyField), c.text(s.objects.ValueField)
-	read := func() items { return s.read(unpacked(in), encoding, prefix) }
-	if s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
-		if err := validateInput(cmd.Context(), in, read); err != nil {
-			closer()
-			return nil, nil, err
-		}
+	err = precheck(in, func() error { return checkPacked(cmd.Context(), in) })
+	if err == nil && s.jsonl == "" { // for compatibility, --jsonl writes the lines before a bad one
+		err = precheck(in, func() error { return parseAll(cmd.Context(), s.read(unpacked(in), encoding, prefix)) })
+	}
+	if err != nil {
+		closer()
+		return nil, nil, err
 	}
 	s.table.Note = func(note string) { fmt.Fprintln(c.app.err, note) }
 	s.objects.Note = s.table.Note
@@ -168,9 +169,9 @@ func (c *invocation) openInput(name string) (in io.Reader, closer func(), err er
 	return f, func() { _ = f.Close() }, nil // the file was only read
 }
 
-// validateInput parses all of in and rewinds it, so that an invalid file is rejected before
+// precheck lets check read in, and then rewinds it, so that an invalid file is rejected before
 // anything is written. It does nothing unless in is a regular file.
-func validateInput(ctx context.Context, in io.Reader, read func() items) error {
+func precheck(in io.Reader, check func() error) error {
 	f, ok := in.(*os.File)
 	if !ok {
 		return nil
@@ -182,7 +183,15 @@ func validateInput(ctx context.Context, in io.Reader, read func() items) error {
 	if err != nil {
 		return err
 	}
-	for _, err := range read() {
+	if err := check(); err != nil {
+		return err
+	}
+	_, err = f.Seek(start, io.SeekStart)
+	return err
+}
+
+func parseAll(ctx context.Context, all items) error {
+	for _, err := range all {
 		if err != nil {
 			return err
 		}
@@ -190,6 +199,5 @@ func validateInput(ctx context.Context, in io.Reader, read func() items) error {
 			return err
 		}
 	}
-	_, err = f.Seek(start, io.SeekStart)
-	return err
+	return nil
 }

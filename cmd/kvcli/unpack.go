@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"io"
 
 	"github.com/klauspost/compress/zstd"
@@ -22,7 +23,22 @@ type unpacker struct {
 	err    error     // every read repeats it, as the parsers expect
 }
 
-func unpacked(in io.Reader) io.Reader { return &unpacker{in: bufio.NewReader(in)} }
+func unpacked(in io.Reader) *unpacker { return &unpacker{in: bufio.NewReader(in)} }
+
+// checkPacked reads a compressed file to its end. Its checksum follows the data, and damaged data can
+// still consist of valid rows.
+func checkPacked(ctx context.Context, in io.Reader) error {
+	u, b := unpacked(in), make([]byte, 64<<10)
+	for ctx.Err() == nil {
+		switch _, err := io.ReadFull(u, b); {
+		case u.format == "", u.err == io.EOF:
+			return nil
+		case err != nil:
+			return u.err
+		}
+	}
+	return ctx.Err()
+}
 
 func (u *unpacker) Read(b []byte) (n int, err error) {
 	if u.err != nil {

@@ -51,3 +51,38 @@ func TestCompressedSources(t *testing.T) {
 		}
 	}
 }
+
+// importFile runs an import from a regular file.
+func importFile(t *testing.T, flag string, content []byte) (talk string, code, writes int) {
+	path := filepath.Join(t.TempDir(), "rows")
+	if err := os.WriteFile(path, content, 0o666); err != nil {
+		t.Fatal(err)
+	}
+	a := newTestApp("")
+	_, talk, code = a.run("import", flag, path)
+	return talk, code, int(a.fake.Writes())
+}
+
+// gzipped returns a gzip member in which the text is stored as it is.
+func gzipped(text string) []byte {
+	var b bytes.Buffer
+	z, _ := gzip.NewWriterLevel(&b, gzip.NoCompression)
+	_, _ = io.WriteString(z, text) // a buffer does not fail
+	_ = z.Close()
+	return b.Bytes()
+}
+
+func TestDamagedArchiveWritesNothing(t *testing.T) {
+	text := `{"key":"a","value":"100"}` + "\n" + strings.Repeat(`{"key":"b","value":"2"}`+"\n", 10_000)
+	z, _ := zstd.NewWriter(nil)
+	for format, file := range map[string][]byte{"gzip": gzipped(text), "zstd": z.EncodeAll([]byte(text), nil)} {
+		for _, damage := range []string{"900", "\xff00"} { // a valid row, and one that suggests another encoding
+			for _, flag := range []string{"--jsonl", "--json"} {
+				talk, code, writes := importFile(t, flag, bytes.Replace(file, []byte("100"), []byte(damage), 1))
+				if code == 0 || writes > 0 || !strings.Contains(talk, "unpack the "+format) {
+					t.Errorf("%s, %s with %q: exit code %d after %d writes: %s", format, flag, damage, code, writes, talk)
+				}
+			}
+		}
+	}
+}
