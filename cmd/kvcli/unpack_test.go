@@ -86,3 +86,24 @@ func TestDamagedArchiveWritesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestEndOfGzipMember(t *testing.T) {
+	const row = `{"key":"a","value":"1"}` + "\n"
+	member, empty := string(gzipped(row)), strings.Repeat(string(gzipped("")), 200)
+	for tail, want := range map[string]string{
+		"\x00\x00\x00":  "",
+		empty:           "",
+		"\n":            "other data follows",
+		"\x00" + member: "other data follows",
+		member[:1]:      "truncated",
+	} {
+		talk, code, writes := importFile(t, "--jsonl", []byte(member+tail))
+		if (code == 0) != (want == "") || (writes == 1) != (want == "") || !strings.Contains(talk, want) {
+			t.Errorf("with %.20q: exit code %d after %d writes: %s", tail, code, writes, talk)
+		}
+	}
+	rest := strings.NewReader(member)
+	if _, err := io.ReadFull(unpacked(io.MultiReader(strings.NewReader(member), rest)), make([]byte, len(row))); err != nil || rest.Len() < len(member) {
+		t.Errorf("the first member's row waited for the second member: %v", err)
+	}
+}
