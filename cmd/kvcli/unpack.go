@@ -18,6 +18,18 @@ const zstdWindowMax = 128 << 20
 
 const gzipMagic = "\x1f\x8b"
 
+// foreignFormats lists the formats that are only recognized. Their bytes would otherwise be reported as text
+// in another encoding.
+var foreignFormats = []struct {
+	command string
+	at      int
+	magic   string
+}{
+	{"xz", 0, "\xfd7zXZ\x00"},
+	{"bzip2", 4, "1AY&SY"}, // of the first block, because the file's own magic is a plausible key
+	{"lz4", 0, "\x04\x22\x4d\x18"},
+}
+
 // unpacker reads a file whose first bytes may show that it is compressed with gzip or zstd.
 type unpacker struct {
 	in     *bufio.Reader
@@ -29,11 +41,13 @@ type unpacker struct {
 func unpacked(in io.Reader) *unpacker { return &unpacker{in: bufio.NewReader(in)} }
 
 // checkPacked reads a compressed file to its end. Its checksum follows the data, and damaged data can
-// still consist of valid rows.
+// still consist of valid rows. It also rejects a tar archive.
 func checkPacked(ctx context.Context, in io.Reader) error {
 	u, b := unpacked(in), make([]byte, 64<<10)
-	for ctx.Err() == nil {
+	for first := true; ctx.Err() == nil; first = false {
 		switch _, err := io.ReadFull(u, b); {
+		case first && isTar(b):
+			return kv.Errorf(kv.Invalid, "the file is a tar archive: extract it, and import its files one by one or with --from-dir")
 		case u.format == "", u.err == io.EOF:
 			return nil
 		case err != nil:
@@ -41,6 +55,12 @@ func checkPacked(ctx context.Context, in io.Reader) error {
 		}
 	}
 	return ctx.Err()
+}
+
+// isTar reports whether a block begins with a POSIX or GNU tar header.
+func isTar(block []byte) bool {
+	const magicAt = 257
+	return bytes.HasPrefix(block[magicAt:], []byte("ustar\x0000")) || bytes.HasPrefix(block[magicAt:], []byte("ustar  \x00"))
 }
 
 func (u *unpacker) Read(b []byte) (n int, err error) {
@@ -53,7 +73,10 @@ func (u *unpacker) Read(b []byte) (n int, err error) {
 	if err == nil {
 		n, err = u.out.Read(b)
 	}
-	if err != nil && err != io.EOF && u.format != "" {
+	switch {
+	case errors.Is(err, zstd.ErrWindowSizeExceeded):
+		err = kv.Errorf(kv.Invalid, "cannot unpack the zstd file, because it is damaged or needs more than %s of memory: pipe the output of zstd -dc --long=31", kv.FormatBytes(zstdWindowMax))
+	case err != nil && err != io.EOF && u.format != "":
 		err = kv.Errorf(kv.Invalid, "cannot unpack the %s file, which may be truncated or damaged: %v", u.format, err)
 	}
 	u.err = err
@@ -61,11 +84,16 @@ func (u *unpacker) Read(b []byte) (n int, err error) {
 }
 
 func (u *unpacker) open() (err error) {
-	head, err := u.in.Peek(4)
+	head, err := u.in.Peek(10)
+	for _, f := range foreignFormats {
+		if bytes.HasPrefix(head[min(f.at, len(head)):], []byte(f.magic)) {
+			return kv.Errorf(kv.Invalid, "the file is compressed with %s, but only gzip and zstd are supported: pipe the output of %[1]s -dc", f.command)
+		}
+	}
 	switch {
 	case bytes.HasPrefix(head, []byte(gzipMagic)):
 		u.format, u.out, err = "gzip", &gzipMembers{in: u.in}, nil
-	case string(head) == "\x28\xb5\x2f\xfd", string(head) == "\x50\x2a\x4d\x18": // pzstd starts with a skippable frame
+	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")), bytes.HasPrefix(head, []byte("\x50\x2a\x4d\x18")): // pzstd starts with a skippable frame
 		u.format = "zstd"
 		u.out, err = zstd.NewReader(u.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindowMax)) // starts no goroutine
 	case err == nil, err == io.EOF:

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"archive/tar"
 	"bytes"
 	"compress/gzip"
 	"fmt"
@@ -105,5 +106,24 @@ func TestEndOfGzipMember(t *testing.T) {
 	rest := strings.NewReader(member)
 	if _, err := io.ReadFull(unpacked(io.MultiReader(strings.NewReader(member), rest)), make([]byte, len(row))); err != nil || rest.Len() < len(member) {
 		t.Errorf("the first member's row waited for the second member: %v", err)
+	}
+}
+
+func TestOtherArchivesAreNamed(t *testing.T) {
+	var archive bytes.Buffer
+	if err := tar.NewWriter(&archive).WriteHeader(&tar.Header{Name: "table.csv"}); err != nil {
+		t.Fatal(err)
+	}
+	for file, want := range map[string]string{
+		"\xfd7zXZ\x00\x00\x04\xe6\xd6":         "xz -dc",
+		"BZh91AY&SY\x00\x00":                   "bzip2 -dc",
+		"\x04\x22\x4d\x18\x64\x40\xa7":         "lz4 -dc",
+		"\x28\xb5\x2f\xfd\x04\xa8\x01\x00\x00": "--long=31",
+		archive.String():                       "tar archive",
+		string(gzipped(archive.String())):      "tar archive",
+	} {
+		if talk, code, _ := importFile(t, "--csv", []byte(file)); code == 0 || !strings.Contains(talk, want) {
+			t.Errorf("want %q, got exit code %d: %s", want, code, talk)
+		}
 	}
 }
