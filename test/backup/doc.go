@@ -1,2 +1,2 @@
-// Package backup tests and benchmarks kvcli backup and restore on real processes.
+// Package backup tests and benchmarks kvcli backup, restore and import on real processes.
 package backup
