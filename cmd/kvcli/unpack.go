@@ -18,8 +18,8 @@ const zstdWindowMax = 128 << 20
 
 const gzipMagic = "\x1f\x8b"
 
-// foreignFormats lists the formats that are only recognized. Their bytes would otherwise be reported as text
-// in another encoding.
+// foreignFormats lists the formats that are only recognized. Their bytes would otherwise be
+// reported as text in another encoding.
 var foreignFormats = []struct {
 	command string
 	at      int
@@ -40,8 +40,8 @@ type unpacker struct {
 
 func unpacked(in io.Reader) *unpacker { return &unpacker{in: bufio.NewReader(in)} }
 
-// checkPacked reads a compressed file to its end. Its checksum follows the data, and damaged data can
-// still consist of valid rows. It also rejects a tar archive.
+// checkPacked reads a compressed file to its end. Its checksum follows the data, and damaged data
+// can still consist of valid rows. It also rejects a tar archive.
 func checkPacked(ctx context.Context, in io.Reader) error {
 	u, b := unpacked(in), make([]byte, 64<<10)
 	for first := true; ctx.Err() == nil; first = false {
@@ -102,8 +102,9 @@ func (u *unpacker) open() (err error) {
 	return err
 }
 
-// gzipMembers reads the members of a gzip file. gzip.Reader can do that too, but it withholds the end of a
-// member until a pipe delivers the next one, and rejects the zeros with which dd and tar pad a file.
+// gzipMembers reads the members of a gzip file. gzip.Reader can do that too, but it withholds the
+// end of a member until a pipe delivers the next one, and rejects the zeros with which dd and tar
+// pad a file.
 type gzipMembers struct {
 	in      *bufio.Reader
 	member  gzip.Reader

@@ -15,8 +15,8 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// pipedImport is a kvcli import into the keyspace "data". It reads rows with random keys from a pipe, so it
-// cannot finish before a fault. The value of a row is its number.
+// pipedImport is a kvcli import into the keyspace "data". It reads rows with random keys from a
+// pipe, so it cannot finish before a fault. The value of a row is its number.
 type pipedImport struct {
 	pipe   io.WriteCloser
 	wait   func() error
@@ -36,7 +36,8 @@ func startImport(t *testing.T, c *cluster.Cluster, flags ...string) *pipedImport
 	return x
 }
 
-// send writes rows as one gzip member. A failed write means that the command has ended, which end reports.
+// send writes rows as one gzip member. A failed write means that the command has ended, which end
+// reports.
 func (x *pipedImport) send(rows int) {
 	z := gzip.NewWriter(x.pipe)
 	for range rows {
@@ -51,7 +52,8 @@ func (x *pipedImport) end() error {
 	return x.wait()
 }
 
-// TestImportUnderFaults checks with a watch that each row is applied once, and after the earlier rows of its key.
+// TestImportUnderFaults checks with a watch that each row is applied once, and after the earlier
+// rows of its key.
 func TestImportUnderFaults(t *testing.T) {
 	cluster.NeedStrace(t)
 	c := cluster.NewBehindProxies(t, 3)

@@ -22,8 +22,9 @@ func mergeAtM(t testing.TB, c *cluster.Cluster, db *client.Client) {
 	})
 }
 
-// readAtOnce makes a transaction's first reads concurrently: of the keys a and z, and of their copies b and
-// y. Each bit of scans turns one of them into a scan. It returns the higher of the two numbers.
+// readAtOnce makes a transaction's first reads concurrently: of the keys a and z, and of their
+// copies b and y. Each bit of scans turns one of them into a scan. It returns the higher of the two
+// numbers.
 func readAtOnce(ctx context.Context, t *testing.T, tx *client.Tx, scans int) (int, error) {
 	var numbers [4]int
 	var errs [4]error
@@ -48,8 +49,8 @@ func readAtOnce(ctx context.Context, t *testing.T, tx *client.Tx, scans int) (in
 	return max(numbers[0], numbers[2]), err
 }
 
-// TestConcurrentReadsWhileReshaping issues numbers as TestNoWriteSkewWithoutLocks does, from concurrent first
-// reads and scans, while the partitions merge and split and all nodes are killed.
+// TestConcurrentReadsWhileReshaping issues numbers as TestNoWriteSkewWithoutLocks does, from
+// concurrent first reads and scans, while the partitions merge and split and all nodes are killed.
 func TestConcurrentReadsWhileReshaping(t *testing.T) {
 	c := cluster.Start(t, 3, "--leaders", "spread")
 	db := apart(t, c)
@@ -94,8 +95,9 @@ func TestConcurrentReadsWhileReshaping(t *testing.T) {
 	}
 }
 
-// TestOpenTransactionsAreValidated changes a key that open transactions have read, and then replaces the
-// partition or the processes that know of the change. The transactions write another keyspace.
+// TestOpenTransactionsAreValidated changes a key that open transactions have read, and then
+// replaces the partition or the processes that know of the change. The transactions write another
+// keyspace.
 func TestOpenTransactionsAreValidated(t *testing.T) {
 	c, backup := cluster.Start(t, 3, "--leaders", "spread"), t.TempDir()
 	db, z := apart(t, c), []byte("z")

@@ -12,9 +12,9 @@ import (
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
-// TestIdleClientsYield gives each attempt of a protected transaction a rival from another client, whose
-// previous request preceded that transaction. A rival's age is its client's newest timestamp, so without the
-// nodes' heartbeats every rival would be older, and pass the claims.
+// TestIdleClientsYield gives each attempt of a protected transaction a rival from another client,
+// whose previous request preceded that transaction. A rival's age is its client's newest timestamp,
+// so without the nodes' heartbeats every rival would be older, and pass the claims.
 func TestIdleClientsYield(t *testing.T) {
 	const attemptsMax = 10
 	c, key := cluster.Start(t, 1), []byte("a")
@@ -51,8 +51,8 @@ func TestIdleClientsYield(t *testing.T) {
 	}
 }
 
-// TestProtectedRivalsFinish runs slow transactions that increment the same keys in opposite orders, while
-// the partitions merge and split. Claims that outlived their attempts would deadlock them.
+// TestProtectedRivalsFinish runs slow transactions that increment the same keys in opposite orders,
+// while the partitions merge and split. Claims that outlived their attempts would deadlock them.
 func TestProtectedRivalsFinish(t *testing.T) {
 	const rivals = 4
 	c := cluster.Start(t, 3, "--leaders", "spread")
