@@ -36,7 +36,7 @@ const (
 type freedSpan struct {
 	lo, hi  []byte // engine keys
 	bytes   int64
-	age     int  // calls of Reclaim since GC last visited the span
+	age     int  // calls of Reclaim since GC last visited the span; negative while postponed
 	dropped bool // its replicas were deleted, so all its bytes are freed
 }
 
@@ -93,6 +93,14 @@ func (r *reclaiming) forget(f freedSpan) {
 	r.freed = slices.DeleteFunc(r.freed, func(o freedSpan) bool { return o.age > 0 && o.dropped == f.dropped && bytes.Equal(o.lo, f.lo) })
 }
 
+// postpone makes a span whose compaction has failed settle again later. The usual cause is a full
+// disk, which an immediate retry would only fill again.
+func (r *reclaiming) postpone(f freedSpan) {
+	r.forget(f)
+	f.age = -reclaimSkipsMax
+	r.add(f)
+}
+
 // noteFreed records, for Reclaim, the part of s that one GC step covered and the bytes that it
 // deleted.
 func (e *Engine) noteFreed(s kv.Span, res GCResult) {
@@ -129,19 +137,15 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 			r.skips++
 			return nil
 		}
+		var failed error
 		for _, f := range e.reclaiming.settled() {
-			size, err := e.diskBytes(f.lo, f.hi)
-			if f.dropped {
-				e.reclaiming.forget(f)
-				f.bytes = int64(size)
+			if err := e.reclaimSpan(ctx, f); err != nil {
+				e.reclaiming.postpone(f)
+				failed = err
 			}
-			if err == nil && f.bytes >= reclaimBytesMin && uint64(f.bytes)*reclaimShare >= size {
-				e.reclaiming.forget(f)
-				err = wrapError("reclaiming space", e.compactInSteps(ctx, f.lo, f.hi))
-			}
-			if err != nil {
-				return err
-			}
+		}
+		if failed != nil {
+			return failed
 		}
 		e.reclaiming.skips = 0
 		// Pebble looks for blob files to rewrite only after a flush or a compaction.
@@ -152,6 +156,23 @@ func (e *Engine) Reclaim(ctx context.Context) error {
 		}
 		return nil
 	})
+}
+
+// reclaimSpan compacts a span if enough of it was freed.
+func (e *Engine) reclaimSpan(ctx context.Context, f freedSpan) error {
+	size, err := e.diskBytes(f.lo, f.hi)
+	if err != nil {
+		return err
+	}
+	if f.dropped {
+		e.reclaiming.forget(f)
+		f.bytes = int64(size)
+	}
+	if f.bytes < reclaimBytesMin || uint64(f.bytes)*reclaimShare < size {
+		return nil
+	}
+	e.reclaiming.forget(f)
+	return wrapError("reclaiming space", e.compactInSteps(ctx, f.lo, f.hi))
 }
 
 // Defragment compacts the versions in s, regardless of how much was deleted. It is not paced.
