@@ -142,17 +142,12 @@ func (c *Caller) Reserve(keyspace kv.KeyspaceID, q *kv.Request) (time.Duration, 
 	if q.Prepare != nil {
 		return 0, errPrepareDeclined
 	}
-	// The user comes first, so that its refused requests take nothing from the others at the port.
-	var portWait time.Duration
-	now, bytes := c.meter.now(), int64(q.WriteBytes())
-	userWait, err := user.reserve(requestsOf(q), bytes, now)
-	if err == nil {
-		portWait, err = port.reserve(requestsOf(q), bytes, now)
-	}
-	if err != nil || userWait+portWait > 0 {
+	now := c.meter.now()
+	wait, err := reserve(user, port, requestsOf(q), int64(q.WriteBytes()), now)
+	if err != nil || wait > 0 {
 		c.count(c.meter.home(keyspace, q), &kv.ClientUsage{Limited: 1}, now)
 	}
-	return max(userWait, portWait), err
+	return wait, err
 }
 
 // Wait is like Reserve for a request of a call, but does the waiting. Only the first limited request

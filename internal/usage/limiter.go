@@ -56,13 +56,34 @@ func newLimiter(r kv.Restriction, keyspace string, now time.Duration) *limiter {
 
 func (l *limiter) delays() bool { return l != nil && l.limits.Requests+l.limits.Bytes > 0 }
 
-// reserve charges for a request, and returns how long it must wait. A refusal is free.
-func (l *limiter) reserve(requests, bytes int64, now time.Duration) (time.Duration, *kv.Error) {
-	if !l.delays() {
-		return 0, nil
+// reserve charges both limiters for a request, and returns how long it must wait. If either refuses it,
+// neither is charged.
+func reserve(user, port *limiter, requests, bytes int64, now time.Duration) (wait time.Duration, _ *kv.Error) {
+	both := [...]*limiter{user, port} // the order of their locks
+	for _, l := range both {
+		if l.delays() {
+			l.mu.Lock()
+			defer l.mu.Unlock()
+			if err := l.admit(now); err != nil {
+				return 0, err
+			}
+		}
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	for _, l := range both {
+		if !l.delays() {
+			continue
+		}
+		if paid := max(l.requests.paid, l.bytes.paid); paid > now {
+			l.delayed, wait = append(l.delayed, paid), max(wait, paid-now)
+		}
+		l.requests.charge(requests, now, debtMax)
+		l.bytes.charge(bytes, now, debtMax)
+	}
+	return wait, nil
+}
+
+// admit refuses a request that would wait too long, or behind too many others. l.mu must be held.
+func (l *limiter) admit(now time.Duration) *kv.Error {
 	for len(l.delayed) > 0 && l.delayed[0] <= now {
 		l.delayed = l.delayed[1:]
 	}
@@ -70,16 +91,10 @@ func (l *limiter) reserve(requests, bytes int64, now time.Duration) (time.Durati
 	if l.bytes.paid > l.requests.paid {
 		slowest, unit = &l.bytes, "bytes a second"
 	}
-	wait := max(slowest.paid-now, 0)
-	if wait > delayMax || len(l.delayed) >= delayedMax {
-		return 0, l.refusal(slowest.perSecond, unit)
+	if slowest.paid-now > delayMax || len(l.delayed) >= delayedMax {
+		return l.refusal(slowest.perSecond, unit)
 	}
-	if wait > 0 {
-		l.delayed = append(l.delayed, slowest.paid)
-	}
-	l.requests.charge(requests, now, debtMax)
-	l.bytes.charge(bytes, now, debtMax)
-	return wait, nil
+	return nil
 }
 
 // charge adds to the debt for work that is not delayed.

@@ -56,14 +56,14 @@ func TestRateFollowsTheLimit(t *testing.T) {
 func TestDebtEnds(t *testing.T) {
 	l := newLimiter(kv.Restriction{User: "app", Bytes: 1}, "", 0)
 	l.charge(0, math.MaxInt64, 0, debtMax)
-	if _, err := l.reserve(1, 0, debtMax-time.Second); err == nil {
+	if _, err := reserve(l, nil, 1, 0, debtMax-time.Second); err == nil {
 		t.Error("a debtor is admitted")
 	}
-	if wait, err := l.reserve(1, 0, debtMax); wait != 0 || err != nil {
+	if wait, err := reserve(l, nil, 1, 0, debtMax); wait != 0 || err != nil {
 		t.Errorf("after the longest debt: %v, %v", wait, err)
 	}
 	l.charge(0, math.MaxInt64, debtMax, eventsDebtMax)
-	if _, err := l.reserve(1, 0, debtMax); err != nil {
+	if _, err := reserve(l, nil, 1, 0, debtMax); err != nil {
 		t.Errorf("a busy watch locks its user out: %v", err)
 	}
 }
@@ -90,5 +90,27 @@ func TestRowsAreBoundedAndReused(t *testing.T) {
 	release()
 	if *now += 2 * forgetAfter; len(m.Clients())+len(m.table.connections) > 0 {
 		t.Errorf("%+v and %v remain", m.Clients(), m.table.connections)
+	}
+}
+
+// A write that its keyspace refuses must not use up the limit of its user.
+func TestRefusalAtAPortIsFree(t *testing.T) {
+	p := &kv.Policy{Users: []kv.User{{Name: "app"}}, Restrictions: []kv.Restriction{{User: "app", Requests: 10, Bytes: 1000}, {Keyspace: 2, Bytes: 1}}}
+	guard := access.NewGuard(false)
+	guard.SetPolicy(p)
+	m, _ := newMeter()
+	m.SetPolicy(p)
+	rights := guard.Caller(certs.Peer{Encrypted: true, Name: "app"}, "", "").Rights()
+	m.EtcdCaller(t.Context(), access.EtcdOpen, 2).Sent(2, 100)
+	put := &kv.Request{Revised: &kv.Revised{Transaction: &kv.Transaction{Then: []kv.Operation{
+		{Put: &kv.RevisionPut{Key: kv.MakeKey(2, []byte("k")), Value: make([]byte, 1<<20)}},
+	}}}}
+	for range 100 {
+		if _, err := m.EtcdCaller(t.Context(), rights, 2).Reserve(2, put); err == nil || err.LimitValue != 1 {
+			t.Fatalf("the put got %v", err)
+		}
+	}
+	if wait, err := m.Caller(rights, nil).Reserve(1, get); wait != 0 || err != nil {
+		t.Errorf("a read in another keyspace waits for %v: %v", wait, err)
 	}
 }
