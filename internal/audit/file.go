@@ -55,20 +55,41 @@ func (f *file) takeOver() (unclean bool, _ error) {
 		_, err := os.Stat(f.name(1)) // a crash may have followed a rotation
 		return err == nil, nil
 	}
-	head, tail := make([]byte, min(size, int64(len(lineStart)))), make([]byte, min(size, tailBytes))
+	end, err := f.endOfData(size)
+	if err != nil {
+		return false, err
+	}
+	head, tail := make([]byte, min(end, int64(len(lineStart)))), make([]byte, min(end, tailBytes))
 	if _, err := f.handle.ReadAt(head, 0); err != nil {
 		return false, err
 	}
-	if !bytes.HasPrefix([]byte(lineStart), bytes.TrimRight(head, "\x00")) { // a power failure may leave zeros
-		return false, fmt.Errorf("%s has other contents", f.path)
-	}
-	if _, err := f.handle.ReadAt(tail, size-int64(len(tail))); err != nil {
+	if _, err := f.handle.ReadAt(tail, end-int64(len(tail))); err != nil {
 		return false, err
 	}
-	if torn := len(tail) - 1 - bytes.LastIndexByte(tail, '\n'); torn > 0 {
-		return true, f.handle.Truncate(size - int64(torn))
+	// Zeros may also replace the first lines, but many other formats begin with them.
+	if !bytes.HasPrefix([]byte(lineStart), head) && (head[0] != 0 || !bytes.Contains(tail, []byte(lineStart))) {
+		return false, fmt.Errorf("%s has other contents", f.path)
+	}
+	if end -= int64(len(tail) - 1 - bytes.LastIndexByte(tail, '\n')); end < size {
+		return true, f.handle.Truncate(end)
 	}
 	return !bytes.HasSuffix(tail, []byte(`"op":"`+opStop+"\"}\n")), nil
+}
+
+// endOfData returns the size without trailing zeros. A power failure may leave them in place of all the
+// lines that were not synced.
+func (f *file) endOfData(size int64) (int64, error) {
+	for buffer := make([]byte, tailBytes); size > 0; {
+		part := buffer[:min(size, tailBytes)]
+		size -= int64(len(part))
+		if _, err := f.handle.ReadAt(part, size); err != nil {
+			return 0, err
+		}
+		if n := len(bytes.TrimRight(part, "\x00")); n > 0 {
+			return size + int64(n), nil
+		}
+	}
+	return 0, nil
 }
 
 // write appends all lines or, in a regular file, none.

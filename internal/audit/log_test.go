@@ -68,6 +68,30 @@ func TestRestartIsMarkedUnlessItWasClean(t *testing.T) {
 	}
 }
 
+// After a power failure, all that was not synced may read as zeros.
+func TestRestartFollowsZeros(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "audit")
+	for _, zeros := range []int{1, tailBytes - 1, tailBytes, 3 * tailBytes} {
+		must(t, os.WriteFile(path, append([]byte(lineStart+`2027-01-03T00:00:00Z","op":"start"}`+"\n"), make([]byte, zeros)...), 0o600))
+		if all := finish(t, open(t, path)); len(all) != 3 || !all[1].Unclean {
+			t.Errorf("after %d zeros, the log has %d lines", zeros, len(all))
+		}
+	}
+}
+
+// Many formats begin with zeros, such as disk images.
+func TestFileThatBeginsWithZerosIsKept(t *testing.T) {
+	path, image := filepath.Join(t.TempDir(), "image"), append(make([]byte, 1024), "data\nmore data"...)
+	must(t, os.WriteFile(path, image, 0o600))
+	l, err := Open(Options{Path: path, BytesMax: 1 << 30, Keyspace: keyspace})
+	if err == nil {
+		l.Close()
+	}
+	if now, _ := os.ReadFile(path); err == nil || !bytes.Equal(now, image) {
+		t.Errorf("the file ends with %q: %v", now[1024:], err)
+	}
+}
+
 func TestWrongFileIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	defer open(t, filepath.Join(dir, "used")).Close()
