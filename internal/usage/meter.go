@@ -14,6 +14,7 @@
 package usage
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -39,12 +40,15 @@ type subject struct {
 	keyspace kv.KeyspaceID
 }
 
-// policy is the part of a kv.Policy that a Meter needs. Its maps are immutable.
+// policy is the part of a kv.Policy that a Meter needs. It is immutable.
 type policy struct {
-	// previous still names a dropped keyspace for the records in the audit log's queue.
-	keyspaces, previous map[kv.KeyspaceID]kv.Keyspace
-	limiters            map[subject]*limiter
+	keyspaces map[kv.KeyspaceID]kv.Keyspace
+	dropped   []kv.Keyspace // oldest first; the records in the audit log's queue still need their names
+	limiters  map[subject]*limiter
 }
+
+// droppedMax is the number of dropped keyspaces that a Meter remembers.
+const droppedMax = 256
 
 // New returns a Meter without limits.
 func New() *Meter {
@@ -59,10 +63,16 @@ func New() *Meter {
 // called concurrently with itself.
 func (m *Meter) SetPolicy(from *kv.Policy) {
 	old := m.policy.Load()
-	p := &policy{keyspaces: map[kv.KeyspaceID]kv.Keyspace{}, previous: old.keyspaces, limiters: map[subject]*limiter{}}
+	p := &policy{keyspaces: map[kv.KeyspaceID]kv.Keyspace{}, dropped: slices.Clone(old.dropped), limiters: map[subject]*limiter{}}
 	for _, k := range from.Keyspaces {
 		p.keyspaces[k.ID] = k
 	}
+	for id, k := range old.keyspaces {
+		if _, ok := p.keyspaces[id]; !ok {
+			p.dropped = append(p.dropped, k)
+		}
+	}
+	p.dropped = p.dropped[max(len(p.dropped)-droppedMax, 0):]
 	for _, r := range from.Restrictions {
 		s := subject{r.User, r.Keyspace}
 		if l := old.limiters[s]; l != nil && l.limits == r {
@@ -80,7 +90,12 @@ func (m *Meter) Keyspace(id kv.KeyspaceID) kv.Keyspace {
 	if k, ok := p.keyspaces[id]; ok {
 		return k
 	}
-	return p.previous[id]
+	for i := range p.dropped {
+		if p.dropped[i].ID == id {
+			return p.dropped[i]
+		}
+	}
+	return kv.Keyspace{}
 }
 
 // Clients returns the counts of all clients, in no particular order.

@@ -114,3 +114,14 @@ func TestRefusalAtAPortIsFree(t *testing.T) {
 		t.Errorf("a read in another keyspace waits for %v: %v", wait, err)
 	}
 }
+
+// Records in the audit log's queue need the name, or they lose their keys.
+func TestDroppedKeyspaceKeepsItsName(t *testing.T) {
+	m, _ := newMeter()
+	for id := kv.KeyspaceID(1); id <= 3*droppedMax; id++ {
+		m.SetPolicy(&kv.Policy{Keyspaces: []kv.Keyspace{{ID: id, Name: "brief"}}})
+		if oldest := max(id, droppedMax+1) - droppedMax; m.Keyspace(oldest).Name == "" || m.Keyspace(oldest-1).Name != "" {
+			t.Fatalf("after keyspace %d, the oldest that is known is not %d", id, oldest)
+		}
+	}
+}
