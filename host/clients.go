@@ -62,7 +62,7 @@ func auditCheck(log *audit.Log) func() []kv.Problem {
 		}
 		why := "its file is too slow, or callers are denied too often: kvcli clients shows the load"
 		if err := log.Err(); err != nil {
-			why = fmt.Sprintf("%v: make room for the file of --audit-log", err)
+			why = fmt.Sprintf("%v: check that the directory of --audit-log exists and has room", err)
 		}
 		return []kv.Problem{{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf("the audit log has dropped %d records; %s", dropped, why)}}
 	}

@@ -48,7 +48,7 @@ type Log struct {
 	closing, closed  chan struct{}
 	beginClose       sync.Once
 	written, dropped atomic.Int64
-	failure          atomic.Pointer[error] // the result of the last write
+	failure          atomic.Pointer[error] // the cause of the last loss; nil unless a write failed
 
 	mu          sync.Mutex
 	queue       []*Record
@@ -81,6 +81,7 @@ func (l *Log) Add(r *Record) {
 	r.Time = time.Now()
 	l.mu.Lock()
 	if l.queueBytes+r.size() > queueBytesMax || r.Result == kv.Denied.String() && !l.allowDenial(r.Time) {
+		l.failure.Store(nil)
 		l.dropped.Add(1)
 	} else {
 		l.queue = append(l.queue, r)
@@ -107,7 +108,7 @@ func (l *Log) Written() int64 { return l.written.Load() }
 // Dropped returns the number of records that never will.
 func (l *Log) Dropped() int64 { return l.dropped.Load() }
 
-// Err returns the error of the last write, or nil if it succeeded.
+// Err returns the error of the write that caused the last loss, or nil if that had another cause.
 func (l *Log) Err() error {
 	if err := l.failure.Load(); err != nil {
 		return *err
@@ -182,11 +183,11 @@ func (l *Log) flush() {
 	if l.lines.Len() == 0 {
 		return
 	}
-	err := l.file.write(l.lines.Bytes())
-	if l.failure.Store(&err); err == nil {
+	if err := l.file.write(l.lines.Bytes()); err == nil {
 		l.written.Add(l.buffered)
 		l.reported = dropped
 	} else {
+		l.failure.Store(&err)
 		l.dropped.Add(l.buffered)
 	}
 	l.lines.Reset()

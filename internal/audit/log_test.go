@@ -126,6 +126,30 @@ func TestBlockedFileDropsAndCounts(t *testing.T) {
 	}
 }
 
+// The status reports a loss for a minute, during which the file may work again.
+func TestCauseOfALossIsKept(t *testing.T) {
+	dir := t.TempDir()
+	l := open(t, filepath.Join(dir, "audit"))
+	defer l.Close()
+	await := func(count func() int64, n int64) {
+		for count() < n {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	await(l.Written, 1)
+	must(t, os.RemoveAll(dir))
+	l.Add(&Record{Op: "commit"})
+	await(l.Dropped, 1)
+	must(t, os.Mkdir(dir, 0o700))
+	l.Add(&Record{Op: "commit"})
+	if await(l.Written, 2); !os.IsNotExist(l.Err()) {
+		t.Errorf("the cause is %v", l.Err())
+	}
+	if l.Add(&Record{keyBytes: queueBytesMax}); l.Err() != nil {
+		t.Errorf("the cause of a full queue is %v", l.Err())
+	}
+}
+
 func TestFileRotatesAndOutlivesItsDirectory(t *testing.T) {
 	dir := t.TempDir()
 	f := &file{path: filepath.Join(dir, "audit"), bytesMax: 100}
