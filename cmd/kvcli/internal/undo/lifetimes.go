@@ -93,7 +93,10 @@ func (o *ordinary) findIndex(ctx context.Context) *kv.Error {
 	}
 	return o.retry(ctx, func(ctx context.Context) *kv.Error {
 		index, err := o.router.OrdinaryKeyspace(ctx, kv.KeyspaceExpiry)
-		if err != nil && err.Kind != kv.NotFound {
+		if err != nil && err.Kind == kv.NotFound {
+			err = o.checkNeverDropped(ctx)
+		}
+		if err != nil {
 			return err
 		}
 		if err := index.CheckReadAt(kv.Timestamp(o.After)); err != nil {
@@ -102,6 +105,22 @@ func (o *ordinary) findIndex(ctx context.Context) *kv.Error {
 		o.index = &index
 		return nil
 	})
+}
+
+// checkNeverDropped fails if the index is missing because it was dropped, and not because no key has ever
+// had a TTL or a lease. Only an admin can find that out.
+func (o *ordinary) checkNeverDropped(ctx context.Context) *kv.Error {
+	a, err := o.router.Admin(ctx, "", &kv.AdminRequest{Policy: &kv.PolicyRequest{Former: kv.KeyspaceExpiry}})
+	switch {
+	case err != nil && (err.Kind == kv.Denied || err.Kind == kv.TooNew):
+		return nil
+	case err != nil:
+		return err
+	case slices.ContainsFunc(a.Policy.Policy.Keyspaces, func(k kv.Keyspace) bool { return k.Name == kv.KeyspaceExpiry && k.Own() }):
+		return kv.Errorf(kv.NotFound, "keyspace %s was dropped, so an undo could revive expired keys: restore a backup; "+
+			"later intervals can be undone once a write with a TTL has created that keyspace again", kv.KeyspaceExpiry)
+	}
+	return nil
 }
 
 func (o *ordinary) clock(ctx context.Context) (clock *kv.ClusterTime, err *kv.Error) {

@@ -255,3 +255,21 @@ func TestRevivedKeyIsReported(t *testing.T) {
 		w.apply(u, Counts{Skipped: 1})
 	})
 }
+
+// TestDroppedExpiryIndex removes the only evidence that a key was deleted by its TTL.
+func TestDroppedExpiryIndex(t *testing.T) {
+	eachScheme(t, func(w *world) {
+		if w.etcd() {
+			w.Skip("an etcd keyspace stores its own leases")
+		}
+		after := w.write(row{value: "v"}, time.Millisecond, "p/a")
+		w.eventually("the key expires", func() bool { return len(w.rows("p/")) == 0 })
+		o := w.options("p/", after, w.put("v", "other"))
+		w.ok(w.client.Admin().DropKeyspace(w.Context(), kv.KeyspaceExpiry))
+		w.client = w.cluster.Client().In(w.ks.Name) // like kvcli, it has no cached map
+		w.refused(o, kv.NotFound)
+		w.write(row{value: "v"}, time.Hour, "other") // creates the index again
+		w.refused(o, kv.NotFound)
+		w.expect("p/", nil)
+	})
+}
