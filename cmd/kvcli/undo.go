@@ -140,6 +140,10 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 	if meter.clear(); err != nil {
 		return err
 	}
+	if n == (undo.Counts{}) {
+		u.c.printNotice(u.nothingFound())
+		return u.print(n, !yes)
+	}
 	u.c.printNotice(fmt.Sprintf("plan: restore %s, remove %d, and skip %d written after the interval", plural(n[undo.Restored], "key"), n[undo.Removed], n[undo.Skipped]))
 	u.c.printNotice("An undo is not atomic, and skipped keys may not fit the restored ones.")
 	if u.AllChanges {
@@ -161,6 +165,20 @@ func (u *undoRun) run(ctx context.Context, yes bool) error {
 		return err
 	}
 	return kv.Errorf(kv.Exists, "the undo is complete, except for %s written after the interval: check the skipped keys", plural(n[undo.Skipped], "key"))
+}
+
+// nothingFound explains an empty plan, whose usual cause is a mistake in the command.
+func (u *undoRun) nothingFound() string {
+	var after, until any = u.After, u.Until
+	if u.Keyspace.Scheme != kv.SchemeRevisioned {
+		after, until = kv.Timestamp(u.After), kv.Timestamp(u.Until)
+	}
+	change, more := "deleted", "; --all-changes also covers overwrites"
+	if u.AllChanges {
+		change, more = "changed", ""
+	}
+	return fmt.Sprintf("nothing to undo: the commits after %v until %v left no key under %s %s in keyspace %q: check --keyspace, the prefix and the interval%s",
+		after, until, literal.Format(u.Prefix), change, u.Keyspace.Name, more)
 }
 
 // reporter returns a function that shows progress, and names the keys whose outcome has a label.

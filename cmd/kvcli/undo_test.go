@@ -86,6 +86,7 @@ func TestUndoCommand(t *testing.T) {
 		{"undo p/ --after -1m --until T --yes", "skipped p/b\n", exitConflict},
 		{"undo p/a --since T --until T --yes", `"already_done":1`, exitOK},
 		{"scan -o raw", "p/a\t\np/b\tnew\n", exitOK},
+		{"undo p/* --since T --until T --yes", `no key under "p/*" deleted in keyspace "default"`, exitOK},
 		{"undo p/ --after T --until T", "--since", exitUsage},
 		{"undo p/ --after T --since T --until T", "either", exitUsage},
 		{"undo p/ --after T", "--until", exitUsage},
