@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -46,6 +48,10 @@ func newLimit(c *invocation, name func(*kv.RestrictionChange) *string) *cobra.Co
 		*name(&change) = c.text(args[0])
 		return c.withStore(cmd, func(ctx context.Context, s store.Store) error {
 			r, err := c.restrict(ctx, s, change)
+			if kv.KindOf(err) == kv.NotFound && namesOtherClient(change.User) {
+				return kv.Errorf(kv.NotFound, "%q is not one of the cluster's users, so it has no limits of its own: "+
+					"limit all etcd clients of a keyspace with kvcli keyspace limit, or give the client a user and TLS", change.User)
+			}
 			if err != nil {
 				return err
 			}
@@ -53,6 +59,12 @@ func newLimit(c *invocation, name func(*kv.RestrictionChange) *string) *cobra.Co
 		})
 	}
 	return cmd
+}
+
+// namesOtherClient reports whether kvcli clients would list an etcd user or an address under a name. Adding
+// a user with that name would not limit the client.
+func namesOtherClient(name string) bool {
+	return strings.HasPrefix(name, "etcd:") || net.ParseIP(name) != nil
 }
 
 // limitFlag sets a field of a kv.RestrictionChange. It rejects 0, which could be meant to allow nothing.

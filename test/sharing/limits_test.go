@@ -159,6 +159,8 @@ func settingsSurviveARestart(w world) {
 		"keyspace drop shop --yes":         "--protect=false",
 		"user limit admin --requests 1":    "cannot be limited",
 		"user limit nobody --requests 1":   "does not exist",
+		"user limit etcd:kept --bytes 1":   "kvcli keyspace limit",
+		"user limit 10.0.0.7 --bytes 1":    "give the client a user",
 		"user limit kept --requests 0":     "must be a positive amount, or none",
 		"user limit kept":                  "specify a limit",
 		"keyspace limit shop --requests 1": "kvcli user limit",
