@@ -6,6 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"go.etcd.io/etcd/api/v3/authpb"
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
@@ -61,6 +64,19 @@ func TestEveryAPINamesItsUser(t *testing.T) {
 			t.Errorf("%q is in %+v", hidden, all)
 		}
 	}
+}
+
+// The record of an etcd permission says which keys it opens, as that of a grant does.
+func TestEtcdPermissionIsAudited(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, 1)
+	auth := pb.NewAuthClient(w.grpc("admin", w.etcd[0]))
+	permission := &authpb.Permission{PermType: authpb.WRITE, Key: []byte("p/"), RangeEnd: []byte("p0")}
+	w.must(errOf(auth.RoleAdd(t.Context(), &pb.AuthRoleAddRequest{Name: "app"})))
+	w.must(errOf(auth.RoleGrantPermission(t.Context(), &pb.AuthRoleGrantPermissionRequest{Name: "app", Perm: permission})))
+	w.awaitRecord("RoleGrantPermission", func(r cluster.AuditRecord) bool {
+		return strings.HasSuffix(r.Detail, `role="app" key="p/" end="p0" access=write`)
+	})
 }
 
 func TestAdminEndsAHold(t *testing.T) {

@@ -20,7 +20,7 @@ func (p *Port) withAuth(ctx context.Context, n Node, o etcdapi.Options) etcdapi.
 		user := etcdapi.UserOf(ctx) // before the change, which may end the session
 		behind, err := n.Clients.ChangeEtcdAuth(ctx, c)
 		method, _ := grpc.Method(ctx)
-		n.Host.Audit(ctx, user, path.Base(method), fmt.Sprintf("keyspace=%q user=%.128q role=%.128q", p.opts.Keyspace, c.User, c.Role), err)
+		n.Host.Audit(ctx, user, path.Base(method), describeAuthChange(p.opts.Keyspace, c), err)
 		if len(behind) > 0 {
 			n.Log.Named("etcd").Warn("nodes have not confirmed a change of etcd users; if they are running, they enforce the old users until they reach the core",
 				"keyspace", p.opts.Keyspace, "nodes", behind)
@@ -28,6 +28,18 @@ func (p *Port) withAuth(ctx context.Context, n Node, o etcdapi.Options) etcdapi.
 		return err
 	}
 	return o
+}
+
+// describeAuthChange formats a change for the audit log, without the hash of its password.
+func describeAuthChange(keyspace string, c *kv.EtcdAuthChange) string {
+	text := fmt.Sprintf("keyspace=%q user=%.128q role=%.128q", keyspace, c.User, c.Role)
+	if c.Action == kv.EtcdRoleGrantPermission || c.Action == kv.EtcdRoleRevokePermission {
+		text += fmt.Sprintf(" key=%.128q end=%.128q", c.Permission.Key, c.Permission.End)
+	}
+	if c.Action == kv.EtcdRoleGrantPermission {
+		text += " access=" + map[kv.EtcdAccess]string{kv.EtcdRead: "read", kv.EtcdWrite: "write", kv.EtcdReadWrite: "readwrite"}[c.Permission.Access]
+	}
+	return text
 }
 
 // storedPolicy fetches the policy, so that the port's first calls need not wait for it. If the
