@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
@@ -21,6 +23,7 @@ func TestMishaps(t *testing.T) {
 	w := newWorld(t, 3)
 	t.Run("simultaneous connections", func(t *testing.T) { simultaneousConnections(w.in(t)) })
 	t.Run("missed change", func(t *testing.T) { nodeMissesAChange(w.in(t)) })
+	t.Run("refused write", func(t *testing.T) { refusalIsFree(w.in(t)) })
 	t.Run("truncated log", func(t *testing.T) { auditLogIsTruncated(w.in(t)) })
 	t.Run("stuck log", func(t *testing.T) { auditLogIsStuck(w.in(t)) })
 }
@@ -93,6 +96,18 @@ func (w world) limitBytes(user, amount string) error {
 		return fmt.Errorf("%v", r)
 	}
 	return nil
+}
+
+// A write that its keyspace's limit refuses does not count toward that of its user (Sourcegraph 51899).
+func refusalIsFree(w world) {
+	w.addUser("refused")
+	w.cli("user", "limit", "refused", "--bytes", "1KiB")
+	w.cli("keyspace", "limit", "etcd", "--bytes", "1KiB")
+	w.addUser("greedy")
+	large := &pb.PutRequest{Key: []byte("large"), Value: make([]byte, 1<<20)}
+	w.must(errOf(pb.NewKVClient(w.grpc("greedy", w.etcd[0])).Put(w.Context(), large)))
+	w.refused(errOf(pb.NewKVClient(w.grpc("refused", w.etcd[0])).Put(w.Context(), large)), `keyspace "etcd" is over its limit`)
+	w.must(w.connect("http", "refused", 0)(w.Context(), "elsewhere"))
 }
 
 // logrotate's copytruncate leaves no run of zeros before the next record (kubo-deployment 370).

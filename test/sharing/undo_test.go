@@ -179,4 +179,5 @@ func allNodesRestart(w world) {
 	w.cluster.Restart(w)
 	w.expectResult(<-result, 4, `"skipped":1,`)
 	w.expect(w.admin, "slow/", map[string]int{"old": keys - 1, "later": 1})
+	w.awaitRecord(`"op":"start"`, func(r cluster.AuditRecord) bool { return r.Unclean })
 }
