@@ -19,7 +19,7 @@ func (c *commit) EncodedLen() int {
 }
 
 func (c *commit) Append(dst []byte) []byte {
-	return command.AppendWrites(c.head(dst), c.req.Writes, c.declared.values, false)
+	return command.AppendWrites(c.head(dst), c.req.Writes, c.evaluation.values, false)
 }
 
 func (c *commit) headerBytes() (bytes int, locks bool) {

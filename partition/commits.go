@@ -121,7 +121,7 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 // start runs a commit with a new ID. If start rejects the commit, it does not record the ID, so the
 // client can send it again.
 func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
-	if cs.barrier.seal != unsealed {
+	if cs.seal != unsealed {
 		cs.sink.Reply(id, nil, cs.sealed())
 		return
 	}
@@ -261,8 +261,8 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 		cs.abort(c, cs.futureTimestamp(max(q.Start, q.AsOf)))
 		return
 	}
-	if ts <= c.declared.newest {
-		invariant.Violated("a commit timestamp must be above all versions under its latches (rule B4): %d, %d", ts, c.declared.newest)
+	if ts <= c.evaluation.newest {
+		invariant.Violated("a commit timestamp must be above all versions under its latches (rule B4): %d, %d", ts, c.evaluation.newest)
 	}
 	c.timestamp = ts
 	c.timer.End(cs.sink.Now(), view.Drawing)

@@ -159,7 +159,7 @@ func (p *prepared) admitAdditions() bool {
 	var rejected []*txn.Latch
 	for _, a := range p.additions {
 		k := a.counter
-		k.load(&p.declared.bases[a.write])
+		k.load(&p.evaluation.bases[a.write])
 		if k.holders = append(k.holders, a); !k.loaded || len(k.holders) > holdersMax || !k.consistent() {
 			rejected = append(rejected, p.latchOf(a.write))
 		}

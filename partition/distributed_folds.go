@@ -89,7 +89,7 @@ func (p *prepared) floor() kv.Timestamp {
 		return mvcc.MaxTimestamp
 	case p.staged.at != 0:
 		return p.staged.at - 1
-	case p.phase == locking, p.arrived.unclaimed:
+	case p.phase == locking, p.unclaimed:
 		return mvcc.MaxTimestamp
 	}
 	return max(p.since.at, p.probe.undecided)

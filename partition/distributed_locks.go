@@ -16,10 +16,6 @@ type anchorQuery struct {
 	ask     kv.AskKind
 	pending bool
 	at      kv.Instant // time of the latest query, initially the arrival time
-	// saved counts the transaction's latches, from the first, that are either shared or whose
-	// writes the core has saved. It is used when the anchor's keyspace was deleted together with
-	// the outcome (rule Q6).
-	saved int
 }
 
 // finalOutcome is a transaction's outcome as reported by its anchor.
@@ -137,7 +133,7 @@ func (pa *participant) queueResolution(p *prepared) {
 	pa.proposals.AddDeferred(r)
 	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal must
 	// precede the add locks that are admitted without regard to it.
-	if p.withdraw(); p.urgent() || p.arrived.unclaimed {
+	if p.withdraw(); p.urgent() || p.unclaimed {
 		pa.proposals.FlushDeferred()
 	}
 	if p.guard.Waiters() > 0 {
@@ -262,7 +258,7 @@ func pushKind(h *prepared, waiter *txn.Guard) kv.AskKind {
 // flight. It skips locks that only the client has requested so far (unclaimed), because the anchor
 // may not have received the transaction yet and would abort it.
 func (pa *participant) queryAnchor(p *prepared, ask kv.AskKind) {
-	if p.arrived.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
+	if p.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
 		return
 	}
 	p.anchorQuery.ask, p.anchorQuery.pending, p.anchorQuery.at = ask, true, pa.sink.Now()
@@ -328,7 +324,7 @@ func (pa *participant) tick() {
 	pa.dropUnclaimed()
 	pa.folds.tick(pa.newestCommit)
 	old := pa.sink.Now().Add(-lockQueryInterval)
-	for p := pa.first; p != nil && p.arrived.at <= old; p = p.next {
+	for p := pa.first; p != nil && p.arrivedAt <= old; p = p.next {
 		if p.anchorQuery.at <= old {
 			pa.queryAnchor(p, kv.AskQuery)
 		}

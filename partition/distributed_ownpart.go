@@ -54,6 +54,7 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	ds.admitted -= c.declared.bytes
 	c.req = &kv.Commit{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Start: q.Start, Age: q.Age, Parts: append(slices.Clip(q.Parts), own)}
 	c.guard.Latches, c.declared, c.encoded = nil, declared{blind: true}, nil
+	c.evaluation = evaluation{}
 	ds.table.Acquire(&c.guard)
 	co.prepareAt(c, len(q.Parts))
 }

@@ -45,7 +45,7 @@ func (e *stageEntry) EncodedLen() int {
 }
 
 func (e *stageEntry) Append(dst []byte) []byte {
-	return e.tail(command.AppendWrites(e.head(dst), e.c.req.Writes, e.c.declared.values, true))
+	return e.tail(command.AppendWrites(e.head(dst), e.c.req.Writes, e.c.evaluation.values, true))
 }
 
 func (e *stageEntry) Entry(size int) []byte { return e.c.intent.entry(e, size) }

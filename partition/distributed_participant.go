@@ -47,9 +47,15 @@ type prepared struct {
 	intent
 	kv.Attempt
 	adding
-	partRequests
-	in    *participant
-	phase preparedPhase
+	in        *participant
+	phase     preparedPhase
+	unapplied bool // whether the locks are queued or logged but not applied
+	// unclaimed is true if the client sent the Prepare and the coordinator's Prepare has not
+	// arrived in this term. No coordinator relies on the acknowledgment yet, so the leader may drop
+	// the locks (rule H10).
+	unclaimed bool
+	// arrivedAt is the time at which the Prepare arrived, or a new leader restored the locks.
+	arrivedAt kv.Instant
 	// oldest is the oldest timestamp that the transaction depends on, which the GC threshold must
 	// not pass. It is the read timestamp or, if the transaction read nothing, its AsOf timestamp
 	// (rule H3).
@@ -57,26 +63,17 @@ type prepared struct {
 	finalOutcome finalOutcome
 	since        since
 	anchorQuery  anchorQuery
-	arrived      arrival
-	staged       staged    // parallel commit state
-	unapplied    bool      // whether the locks are queued or logged but not applied
-	prev, next   *prepared // list in arrival order
-}
+	staged       staged // parallel commit state
+	// savedLatches counts the latches, from the first, that are either shared or whose writes the
+	// core has saved. It is used when the anchor's keyspace was deleted together with the outcome
+	// (rule Q6).
+	savedLatches int
 
-// partRequests holds the requests that wait for a prepared part.
-type partRequests struct {
 	tickets  *lead.Ticket // Prepare and Stage requests awaiting a response
 	resolves *lead.Ticket // Resolve requests waiting for the removal to commit
 	readers  []*read      // reads waiting for the locks or their fold to be applied
-}
 
-// arrival records when and how a Prepare arrived, or when a new leader restored its locks.
-type arrival struct {
-	at kv.Instant
-	// unclaimed is true if the client sent the Prepare and the coordinator's Prepare has not
-	// arrived in this term. No coordinator relies on the acknowledgment yet, so the leader may drop
-	// the locks (rule H10).
-	unclaimed bool
+	prev, next *prepared // list in arrival order
 }
 
 // since is a lower bound on a prepared transaction's commit timestamp. It is recorded when the
@@ -110,14 +107,14 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 			pa.sink.Reply(id, nil, pa.aborted(q.ID))
 			return
 		}
-		if p.arrived.unclaimed && !q.Ahead && !pa.claim(p) {
+		if p.unclaimed && !q.Ahead && !pa.claim(p) {
 			pa.sink.Reply(id, nil, pa.unclaimedTooLong(p.ID))
 			return
 		}
 		pa.prepareAgain(p, id)
 		return
 	}
-	if pa.barrier.seal != unsealed {
+	if pa.seal != unsealed {
 		pa.sink.Reply(id, nil, pa.sealed())
 		return
 	}
@@ -129,8 +126,8 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return
 	}
-	p := &prepared{in: pa, Attempt: q.Attempt, arrived: arrival{at: pa.sink.Now(), unclaimed: q.Ahead}, staged: staged{inMemory: q.InMemory}}
-	p.anchorQuery.at = p.arrived.at
+	p := &prepared{in: pa, Attempt: q.Attempt, arrivedAt: pa.sink.Now(), unclaimed: q.Ahead, staged: staged{inMemory: q.InMemory}}
+	p.anchorQuery.at = p.arrivedAt
 	p.intent = intent{owner: p, req: &kv.Commit{Start: q.Start, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}, locks: true, timer: pa.newTimer(req.Trace)}
 	p.oldest = q.Start
 	if p.oldest == 0 {
@@ -323,6 +320,7 @@ func (p *prepared) Applied() {
 	p.in.admitted -= p.declared.bytes
 	p.unapplied = false
 	p.req, p.declared = nil, declared{}
+	p.evaluation = evaluation{}
 	p.resumeReaders()
 }
 
@@ -356,7 +354,7 @@ func (p *prepared) EncodedLen() int {
 }
 
 func (p *prepared) Append(dst []byte) []byte {
-	return p.tail(command.AppendWrites(p.head(dst), p.req.Writes, p.declared.values, true))
+	return p.tail(command.AppendWrites(p.head(dst), p.req.Writes, p.evaluation.values, true))
 }
 
 func (p *prepared) Entry(size int) []byte { return p.intent.entry(p, size) }
@@ -393,7 +391,7 @@ func (p *prepared) locks() int {
 
 func (p *prepared) Canceled(t *lead.Ticket) {
 	p.leave(t)
-	if p.arrived.unclaimed && p.phase == preparing && p.tickets == nil {
+	if p.unclaimed && p.phase == preparing && p.tickets == nil {
 		p.in.dropPrepare(p)
 	}
 }

@@ -67,7 +67,7 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // coordinator has not requested yet (unclaimed).
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
-	if !remote || p.arrived.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
+	if !remote || p.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
 		return
 	}
 	if r.conflicts == nil {

@@ -155,7 +155,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 	}
 	x.in.restoring = false
 	if r.Restored.Sealed {
-		x.in.barrier.seal = sealDurable
+		x.in.seal = sealDurable
 	}
 	x.in.participant.restoreLocks(r.Restored.Locks, r.Restored.Additions)
 	for i := range r.Restored.Records {
@@ -177,8 +177,8 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.Restored
 		k := &locks[i]
 		p := pa.byID[k.ID]
 		if p == nil {
-			p = &prepared{in: pa, Attempt: k.Attempt, phase: locked, arrived: arrival{at: pa.sink.Now()}, staged: staged{inMemory: k.Staged != 0, at: k.Staged}}
-			p.anchorQuery.at = p.arrived.at
+			p = &prepared{in: pa, Attempt: k.Attempt, phase: locked, arrivedAt: pa.sink.Now(), staged: staged{inMemory: k.Staged != 0, at: k.Staged}}
+			p.anchorQuery.at = p.arrivedAt
 			// p.oldest remains 0, because the read timestamp is unknown and may be arbitrarily old.
 			p.owner = p
 			p.guard.Owner, p.guard.Age, p.guard.Attempt = &p.intent, p.Age, &p.Attempt

@@ -62,7 +62,7 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 // closedAt reports whether c is too old for staging, because it is at or below the closed timestamp
 // or the proposed GC threshold. In-memory locks do not hold back either of them (rule P4).
 func (pa *participant) closedAt(c kv.Timestamp) bool {
-	return c <= max(pa.timestamps.closing.newest, pa.retained.gcProposed)
+	return c <= max(pa.closing.newest, pa.retained.gcProposed)
 }
 
 // alreadyResolved reports whether the in-memory locks come from a late duplicate of a transaction
@@ -74,8 +74,8 @@ func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
 }
 
 func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
-	if c <= p.declared.newest {
-		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d", c, p.declared.newest)
+	if c <= p.evaluation.newest {
+		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d", c, p.evaluation.newest)
 	}
 	p.phase, p.unapplied, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
 	pa.folds.changed = true
@@ -159,7 +159,7 @@ func appendStageTail(dst []byte, x *intent) []byte {
 // releaseClosing stops the pending advance of the closed timestamp from waiting for p, whose
 // in-memory locks are being logged or dropped.
 func (pa *participant) releaseClosing(p *prepared) {
-	if c := &pa.timestamps.closing; p.staged.closingNumber == c.number && c.inMemoryLocks > 0 {
+	if c := &pa.closing; p.staged.closingNumber == c.number && c.inMemoryLocks > 0 {
 		c.inMemoryLocks--
 	}
 }

@@ -18,7 +18,7 @@ func (pa *participant) claim(p *prepared) bool {
 	if p.phase > locked {
 		return false
 	}
-	p.arrived.unclaimed = false
+	p.unclaimed = false
 	if p.phase == locked {
 		// The commit timestamp is requested after this acknowledgment, not after the one sent to
 		// the client.
@@ -35,10 +35,10 @@ func (pa *participant) claim(p *prepared) bool {
 // keys.
 func (pa *participant) dropUnclaimed() {
 	old := pa.sink.Now().Add(-unclaimedTimeout)
-	for p := pa.first; p != nil && p.arrived.at <= old; {
+	for p := pa.first; p != nil && p.arrivedAt <= old; {
 		next := p.next
 		switch {
-		case !p.arrived.unclaimed:
+		case !p.unclaimed:
 		case p.phase == preparing:
 			p.refuse(pa.unclaimedTooLong(p.ID))
 		case p.phase == locked: // durable locks must be removed by a log entry

@@ -42,11 +42,11 @@ func (p *Partition) Unresolved() kv.Unresolved {
 	ds := p.lead.distributed.(*distributed)
 	awaited := map[kv.KeyspaceID]bool{}
 	now := p.sink.Now()
-	for x := ds.participant.first; x != nil && x.arrived.at <= now.Add(-unresolvedAfter); x = x.next {
+	for x := ds.participant.first; x != nil && x.arrivedAt <= now.Add(-unresolvedAfter); x = x.next {
 		if x.phase == preparing {
 			continue
 		}
-		u.Count, u.Age = u.Count+1, max(u.Age, time.Duration(now-x.arrived.at))
+		u.Count, u.Age = u.Count+1, max(u.Age, time.Duration(now-x.arrivedAt))
 		// The arrival time resets on a leader change, so also estimate the age from AsOf.
 		if x.AsOf != 0 {
 			u.Age = max(u.Age, ds.observedSince(x.AsOf)-ds.opts.SeenWindow)
@@ -109,7 +109,7 @@ func (p *Partition) Settle(s *kv.Settlement) {
 	ds := l.distributed.(*distributed)
 	for i := range s.Saved {
 		if x := ds.participant.byID[s.Saved[i].ID]; x != nil && bytes.Equal(x.unsaved(), s.Saved[i].Key) {
-			x.anchorQuery.saved++
+			x.savedLatches++
 		}
 	}
 	locks := ds.participant.settle(s)
@@ -125,8 +125,8 @@ func (p *Partition) Settle(s *kv.Settlement) {
 // unsaved returns the key of the next exclusive lock that the core has not saved, or nil if there
 // is none.
 func (p *prepared) unsaved() kv.Key {
-	for ; p.anchorQuery.saved < len(p.guard.Latches); p.anchorQuery.saved++ {
-		if x := &p.guard.Latches[p.anchorQuery.saved]; x.Mode != txn.Shared {
+	for ; p.savedLatches < len(p.guard.Latches); p.savedLatches++ {
+		if x := &p.guard.Latches[p.savedLatches]; x.Mode != txn.Shared {
 			return x.Span.Start
 		}
 	}
@@ -144,13 +144,13 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 		drained := slices.Contains(s.Drained, anchor)
 		switch {
 		case !drained && !slices.Contains(s.Undrained, anchor):
-		case p.arrived.unclaimed, p.phase != locked && p.phase != inMemory:
+		case p.unclaimed, p.phase != locked && p.phase != inMemory:
 		case p.staged.durable: // the anchor reported the commit to a read
 			pa.recordOutcome(p, finalOutcome{known: true, commit: p.staged.at})
 		case drained, p.phase == inMemory, p.unsaved() == nil:
 			pa.recordOutcome(p, finalOutcome{known: true})
 		case !p.unapplied:
-			for i := p.anchorQuery.saved; i < len(p.guard.Latches) && room > 0; i++ {
+			for i := p.savedLatches; i < len(p.guard.Latches) && room > 0; i++ {
 				if x := &p.guard.Latches[i]; x.Mode != txn.Shared {
 					w := kv.LostWrite{ID: p.ID, AsOf: p.AsOf, Dropped: anchor, Key: x.Span.Start}
 					unsaved, room = append(unsaved, w), room-w.Bytes()

@@ -31,7 +31,7 @@ func (in *intents) finishEvaluation(x *intent) {
 		x.owner.ready()
 		return
 	}
-	a := &view.Ahead{Writes: x.req.Writes, Values: x.declared.values}
+	a := &view.Ahead{Writes: x.req.Writes, Values: x.evaluation.values}
 	if a.Room, a.Locks = x.owner.headerBytes(); a.Room == 0 {
 		x.owner.ready()
 		return

@@ -14,18 +14,19 @@ import (
 // intent is the part of a transaction that lies in this partition. It is latched, validated and
 // evaluated as a unit.
 type intent struct {
-	in       *intents // set when the intent starts a view.Task
-	owner    intentOwner
-	req      *kv.Commit // only Start, Reads, Spans and Writes are used
-	guard    txn.Guard
-	declared declared
-	task     *view.Task  // in-flight evaluation or encoding task, or nil
-	timer    *view.Timer // nil unless the request is timed
-	locks    bool        // the keys stay locked after evaluation, until the outcome is known
-	filled   bool        // the latches hold the written values
-	encoded  []byte      // writes encoded in advance, starting at offset room; or nil
-	room     int
-	latch    [1]txn.Latch
+	in         *intents // set when the intent starts a view.Task
+	owner      intentOwner
+	req        *kv.Commit // only Start, Reads, Spans and Writes are used
+	guard      txn.Guard
+	declared   declared
+	evaluation evaluation
+	task       *view.Task  // in-flight evaluation or encoding task, or nil
+	timer      *view.Timer // nil unless the request is timed
+	locks      bool        // the keys stay locked after evaluation, until the outcome is known
+	filled     bool        // the latches hold the written values
+	encoded    []byte      // writes encoded in advance, starting at offset room; or nil
+	room       int
+	latch      [1]txn.Latch // storage for a single latch, to save an allocation
 }
 
 // intentOwner is the commit, Prepare or claim that an intent belongs to, and receives the result of
@@ -56,11 +57,15 @@ type intentOwner interface {
 	awaited(waiter *intent)
 }
 
-// declared holds the data derived from an intent's request during latching and evaluation.
+// declared holds the data derived from an intent's request when its latches are built.
 type declared struct {
-	bytes  int                 // total size of the written keys and values
-	blind  bool                // no reads, conditions or additions, so no evaluation
-	at     []int               // latch index of each write; nil for a single write and latch
+	bytes int   // total size of the written keys and values
+	blind bool  // no reads, conditions or additions, so no evaluation
+	at    []int // latch index of each write; nil for a single write and latch
+}
+
+// evaluation holds the results of evaluating an intent's writes under its latches.
+type evaluation struct {
 	newest kv.Timestamp        // newest version timestamp seen during evaluation
 	values []command.Value     // evaluated values; nil if the request's values apply
 	bases  []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
@@ -180,7 +185,7 @@ func (x *intent) latchOf(write int) *txn.Latch {
 
 // written returns the evaluated value of write i.
 func (x *intent) written(i int) (v []byte, tombstone bool) {
-	return command.Written(x.req.Writes, x.declared.values, i)
+	return command.Written(x.req.Writes, x.evaluation.values, i)
 }
 
 // fillLatches stores the evaluated value of each write in its latch.
@@ -196,7 +201,7 @@ func (x *intent) fillLatches() {
 func (x *intent) sums() (sums []int64) {
 	for i := range x.req.Writes {
 		if x.req.Writes[i].Kind == kv.WriteAdd {
-			sums = append(sums, x.declared.values[i].Sum)
+			sums = append(sums, x.evaluation.values[i].Sum)
 		}
 	}
 	return sums

@@ -193,15 +193,15 @@ func modified(p kv.PartitionID, key kv.Key, start kv.Timestamp, id, by kv.TxID) 
 // it also computes the sum. Under an add lock, both depend on the other holders (rules F11, F12).
 func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	w := &x.req.Writes[i]
-	x.declared.newest = max(x.declared.newest, v.Timestamp)
-	if w.Kind == kv.WriteAdd && x.declared.values == nil {
-		x.declared.values = make([]command.Value, len(x.req.Writes))
+	x.evaluation.newest = max(x.evaluation.newest, v.Timestamp)
+	if w.Kind == kv.WriteAdd && x.evaluation.values == nil {
+		x.evaluation.values = make([]command.Value, len(x.req.Writes))
 	}
 	if x.latchOf(i).Mode == txn.Add {
-		if x.declared.bases == nil {
-			x.declared.bases = make([]view.FoundVersion, len(x.req.Writes))
+		if x.evaluation.bases == nil {
+			x.evaluation.bases = make([]view.FoundVersion, len(x.req.Writes))
 		}
-		x.declared.bases[i], x.declared.values[i] = *v, command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
+		x.evaluation.bases[i], x.evaluation.values[i] = *v, command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
 		return nil
 	}
 	if !meets(&w.Expect, v) {
@@ -218,7 +218,7 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 	if err != nil {
 		return err
 	}
-	x.declared.values[i] = command.Value{Bytes: strconv.AppendInt(nil, sum, 10), Sum: sum}
+	x.evaluation.values[i] = command.Value{Bytes: strconv.AppendInt(nil, sum, 10), Sum: sum}
 	return nil
 }
 

@@ -24,7 +24,7 @@ func (l *leader) admit(id RequestID, req *kv.Request) {
 	switch {
 	case req.Commit != nil:
 		l.commits.admit(id, req)
-	case l.barrier.seal != unsealed && (req.Read != nil || req.Scan != nil):
+	case l.seal != unsealed && (req.Read != nil || req.Scan != nil):
 		l.sink.Reply(id, nil, l.sealed())
 	case req.Read != nil:
 		l.reads.admit(id, req)
@@ -56,7 +56,7 @@ func (l *leader) run() {
 			l.reads.readReady(a.Owner.(*read))
 		} else {
 			l.distributed.fold()
-			l.timestamps.closed()
+			l.advanceClosed()
 			return
 		}
 	}

@@ -66,7 +66,7 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 // the newest closed timestamp if that is recent enough, which saves a request to the oracle, and
 // requests a timestamp otherwise.
 func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
-	if t := rs.timestamps.closing.newest; r.at == 0 && notBefore <= t && t >= rs.retained.gc {
+	if t := rs.closing.newest; r.at == 0 && notBefore <= t && t >= rs.retained.gc {
 		r.at = t
 	}
 	if r.at == 0 || rs.unproven(r.at) {

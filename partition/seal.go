@@ -28,18 +28,18 @@ func (p *Partition) Seal(generation kv.Generation) (drained bool) {
 	if l == nil || l.restoring {
 		return false
 	}
-	if l.barrier.seal == unsealed && l.barrier.phase != barrierShut && l.desc.Generation == generation {
-		l.barrier.seal = sealProposed
-		l.proposals.Add(sealEntry{&l.barrier})
+	if l.seal == unsealed && l.barrier.phase != barrierShut && l.desc.Generation == generation {
+		l.seal = sealProposed
+		l.proposals.Add(sealEntry{l.services})
 	}
-	return l.barrier.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
+	return l.seal == sealDurable && l.describeInFlight(l.desc.Span) == ""
 }
 
 // Sealed reports whether this replica leads the partition, and knows that its seal is committed.
-func (p *Partition) Sealed() bool { return p.lead != nil && p.lead.barrier.seal == sealDurable }
+func (p *Partition) Sealed() bool { return p.lead != nil && p.lead.seal == sealDurable }
 
 // sealEntry is the command that seals a partition.
-type sealEntry struct{ barrier *splitBarrier }
+type sealEntry struct{ in *services }
 
 func (sealEntry) EncodedLen() int { return 1 }
 
@@ -48,7 +48,7 @@ func (sealEntry) Append(dst []byte) []byte { return append(dst, byte(command.Kin
 func (sealEntry) Taken() {}
 
 func (e sealEntry) Committed() bool {
-	e.barrier.seal = sealDurable
+	e.in.seal = sealDurable
 	return false
 }
 

@@ -26,8 +26,10 @@ type services struct {
 	requests    lead.Requests
 	proposals   lead.Proposals
 	timestamps  timestamps
+	closing     closing
 	distributed distributedLayer
 	barrier     splitBarrier
+	seal        sealPhase
 
 	admitted  int  // key and value bytes of running commits and unapplied locks
 	restoring bool // whether the locks are still being loaded from disk

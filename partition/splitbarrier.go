@@ -9,9 +9,8 @@ import (
 )
 
 // splitBarrier blocks requests for the keys that a split is moving out of the partition
-// (docs/design/splits.md). It also rejects new work in a sealed partition.
+// (docs/design/splits.md).
 type splitBarrier struct {
-	seal     sealPhase
 	phase    barrierPhase
 	keys     kv.Span
 	splitOff []*kv.Descriptor // most recently split-off partitions, for redirects
@@ -44,7 +43,7 @@ func (p *Partition) Drain(from kv.Key) {
 // Otherwise it expedites the remaining work and describes one unfinished operation.
 func (p *Partition) Shut() (left string) {
 	l := p.lead
-	if l.barrier.seal != unsealed {
+	if l.seal != unsealed {
 		return "the drop of its keyspace"
 	}
 	if left = l.describeInFlight(l.barrier.keys); left != "" {
