@@ -31,7 +31,7 @@ type claim struct {
 	intent
 	read         *read      // waits for the keys; nil once it has proceeded
 	since, until kv.Instant // set when it is granted
-	over         bool
+	ended        bool
 	ticket       lead.Ticket
 }
 
@@ -80,7 +80,7 @@ func (k *claim) size() int {
 	return n
 }
 
-func (k *claim) wanted() bool { return !k.over }
+func (k *claim) active() bool { return !k.ended }
 
 func (k *claim) transaction() kv.TxID { return kv.TxID{} }
 
@@ -124,18 +124,18 @@ func (k *claim) blocked() bool { return false }
 
 func (k *claim) unblocked() {}
 
-// refuse responds with err. It is not expected to run, because a claim has nothing to evaluate.
-func (k *claim) refuse(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
+// reject responds with err. It is not expected to run, because a claim has nothing to evaluate.
+func (k *claim) reject(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
-func (k *claim) refuseOnValue(_ kv.Key, err *kv.Error) { k.refuse(err) }
+func (k *claim) rejectOnValue(_ kv.Key, err *kv.Error) { k.reject(err) }
 
 // end releases a claim and unblocks the requests behind it.
 func (k *claim) end() {
-	if k.over {
+	if k.ended {
 		return
 	}
 	ks, age := k.in, k.guard.Age
-	k.over = true
+	k.ended = true
 	ks.bytes -= k.size()
 	if ks.byAge[age] = slices.DeleteFunc(ks.byAge[age], func(o *claim) bool { return o == k }); len(ks.byAge[age]) == 0 {
 		delete(ks.byAge, age)
@@ -151,8 +151,8 @@ func (ks *claims) release(age kv.Age) {
 	}
 }
 
-// extend makes the claims that a transaction holds last for d from now. They stay in place, because their
-// waiters would pass a new claim.
+// extend makes the claims that a transaction holds last for d from now. They stay in place, because
+// their waiters would pass a new claim.
 func (ks *claims) extend(age kv.Age, d time.Duration) {
 	until := ks.sink.Now().Add(min(d, kv.ClaimTimeoutMax))
 	for _, k := range ks.byAge[age] {
@@ -176,7 +176,8 @@ func (ks *claims) releaseAll() {
 }
 
 // overtakenBy returns the error for a younger commit that has read and now writes a key that k will
-// write, or nil. That commit would fail its validation after the wait, and hold other keys meanwhile.
+// write, or nil. That commit would fail its validation after the wait, and hold other keys
+// meanwhile.
 func (k *claim) overtakenBy(x *intent) *kv.Error {
 	id := x.owner.transaction()
 	const comparisonsMax = 1 << 20
@@ -209,7 +210,7 @@ func (ks *claims) tick() {
 		if k.until <= ks.sink.Now() {
 			k.end()
 		}
-		return k.over
+		return k.ended
 	})
 }
 

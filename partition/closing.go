@@ -11,7 +11,7 @@ import (
 type closing struct {
 	newest        kv.Timestamp
 	next          kv.Timestamp // timestamp waiting to be closed, or 0
-	pending       uint64       // timestamp requests with lower tokens must finish first
+	tokenLimit    uint64       // timestamp requests with lower tokens must finish first
 	number        uint64       // sequence number of the latest call of Close
 	inMemoryLocks int          // transactions locked in memory before Close, still awaited
 	until         kv.Instant   // deadline for waiting for inMemoryLocks to reach 0
@@ -38,7 +38,7 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	}
 	c := &l.closing
 	c.number++
-	c.next, c.pending, c.inMemoryLocks, c.until = t, l.partition.tokens, 0, p.sink.Now().Add(closingWaitMax)
+	c.next, c.tokenLimit, c.inMemoryLocks, c.until = t, l.partition.tokens, 0, p.sink.Now().Add(closingWaitMax)
 	c.inMemoryLocks = l.distributed.markInMemoryLocks(c.number)
 	l.advanceClosed()
 	return true
@@ -48,7 +48,7 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 // there is nothing left to wait for.
 func (s *services) advanceClosed() {
 	c := &s.closing
-	if c.next == 0 || s.timestamps.first < c.pending || c.inMemoryLocks > 0 && s.sink.Now() < c.until {
+	if c.next == 0 || s.timestamps.first < c.tokenLimit || c.inMemoryLocks > 0 && s.sink.Now() < c.until {
 		return
 	}
 	if s.timestamps.withholds(c.next) {

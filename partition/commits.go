@@ -23,13 +23,13 @@ type commits struct {
 type phase uint8
 
 const (
-	phasePreparing  phase = iota // waiting for latches, the engine or participants
-	phaseDrawing                 // waiting for its timestamp
-	phaseValidating              // has its timestamp, and waits for the partitions that it has only read
-	phaseQueued                  // has its timestamp; its command waits to be put into a log entry
-	phaseProposed                // in this term's log, which alone decides the outcome
-	phaseCommitted               // response sent; not yet applied
-	phaseOver
+	phasePreparing         phase = iota // waiting for latches, the engine or participants
+	phaseAwaitingTimestamp              // waiting for its timestamp
+	phaseValidating                     // has its timestamp, and waits for the partitions that it has only read
+	phaseQueued                         // has its timestamp; its command waits to be put into a log entry
+	phaseProposed                       // in this term's log, which alone decides the outcome
+	phaseCommitted                      // response sent; not yet applied
+	phaseEnded
 )
 
 // commit is the state of a running commit, from the time its ID is recorded for duplicate detection
@@ -40,7 +40,7 @@ type commit struct {
 	results        *results
 	phase          phase
 	timestamp      kv.Timestamp
-	token          uint64       // identifies the timestamp request in phaseDrawing
+	token          uint64       // identifies the timestamp request in phaseAwaitingTimestamp
 	tickets        *lead.Ticket // requests waiting for the response, in arrival order
 	outcomeWaiters *lead.Ticket // outcome queries waiting for the decision (rule E4)
 	first          lead.Ticket  // storage for the first ticket, to save an allocation
@@ -65,9 +65,9 @@ func newCommit(in *commits, q *kv.Commit) *commit {
 	return c
 }
 
-// rank returns the age of a commit (rule F7). A plain write ranks by its arrival, but all partitions of
-// a transaction must derive the same age.
-func (cs *commits) rank(q *kv.Commit) kv.Age {
+// ageOf returns the age of a commit (rule F7). The age of a plain write is its arrival, but all
+// partitions of a transaction must derive the same age.
+func (cs *commits) ageOf(q *kv.Commit) kv.Age {
 	switch {
 	case !q.Age.IsZero():
 		return q.Age
@@ -83,7 +83,8 @@ func ageAt(t kv.Timestamp, id kv.TxID) (age kv.Age) {
 	return age
 }
 
-// awaitsSums reports whether the commit lies in one partition and waits for its add locks to be folded.
+// awaitsSums reports whether the commit lies in one partition and waits for its add locks to be
+// folded.
 func (c *commit) awaitsSums() bool { return c.results != nil && c.results.unfolded }
 
 // admit handles an arriving commit, which may be a duplicate (rule C1). If the commit belongs to
@@ -97,7 +98,7 @@ func (cs *commits) admit(id RequestID, req *kv.Request) {
 	}
 	if cs.outcomes.ownTerm(q.Term) {
 		if e := cs.seen.Look(q.ID); e.Status != txn.Unknown {
-			cs.outcomes.answerSeen(id, q, e)
+			cs.outcomes.respondToDuplicate(id, q, e)
 			return
 		}
 		if !cs.outcomes.beforeWindow(q.AsOf) {
@@ -126,12 +127,12 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	c := newCommit(cs, q)
-	c.timer, c.locks, c.guard.Age = t, len(q.Parts) > 0, cs.rank(q)
+	c.timer, c.locks, c.guard.Age = t, len(q.Parts) > 0, cs.ageOf(q)
 	if err := c.declare(cs.opts.EncodeAheadBytes); err != nil {
 		cs.sink.Reply(id, nil, err)
 		return
 	}
-	if cs.admitted > 0 && cs.admitted+c.declared.bytes > cs.opts.CommitBytesMax {
+	if cs.admittedBytes > 0 && cs.admittedBytes+c.declared.bytes > cs.opts.CommitBytesMax {
 		cs.sink.Reply(id, nil, cs.overloaded("bytes of unapplied commits", cs.opts.CommitBytesMax))
 		return
 	}
@@ -140,7 +141,7 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	if !c.declared.blind && cs.distributed.contended(c) {
-		cs.enter(c, id)
+		cs.register(c, id)
 		cs.distributed.prepareOwnPart(c)
 		return
 	}
@@ -148,35 +149,35 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		cs.sink.Reply(id, nil, cs.overloaded("commits waiting for the same key", cs.opts.WaitersPerKeyMax))
 		return
 	}
-	cs.enter(c, id)
+	cs.register(c, id)
 	if len(q.Parts) > 0 {
 		c.coordination = cs.distributed.coordinate(c)
 		c.coordination.begin()
 	}
 }
 
-func (cs *commits) enter(c *commit, id RequestID) {
+func (cs *commits) register(c *commit, id RequestID) {
 	cs.seen.Start(c.req.ID, c.req.AsOf, c)
-	cs.admitted += c.declared.bytes
+	cs.admittedBytes += c.declared.bytes
 	cs.requests.Add(&c.first, id, c)
 	c.tickets = &c.first
 }
 
-// wanted reports whether the commit's ID is still marked as running in the set of seen IDs.
+// active reports whether the commit's ID is still marked as running in the set of seen IDs.
 // Checking for an abort mark would not be enough, because that mark may have been evicted (rule
 // I7).
-func (c *commit) wanted() bool {
+func (c *commit) active() bool {
 	if c.in.running(c) {
 		return true
 	}
-	c.in.over(c)
+	c.in.end(c)
 	return false
 }
 
 func (c *commit) transaction() kv.TxID { return c.req.ID }
 
-// blocked makes the commit take add locks instead of its own, if it can. A commit with reads here keeps
-// its place, because a younger writer could invalidate them in between.
+// blocked makes the commit take add locks instead of its own, if it can. A commit with reads here
+// keeps its place, because a younger writer could invalidate them in between.
 func (c *commit) blocked() bool {
 	if len(c.req.Reads)+len(c.req.Spans) > 0 || !c.in.distributed.contended(c) {
 		return false
@@ -187,20 +188,20 @@ func (c *commit) blocked() bool {
 
 func (c *commit) unblocked() {}
 
-func (c *commit) refuse(err *kv.Error) { c.in.abort(c, err) }
+func (c *commit) reject(err *kv.Error) { c.in.abort(c, err) }
 
-// refuseOnValue aborts a commit because of a key's value. The error reveals that value, so it is
+// rejectOnValue aborts a commit because of a key's value. The error reveals that value, so it is
 // served like a strong read of the key: after the version is applied, and under the lease.
-func (c *commit) refuseOnValue(key kv.Key, err *kv.Error) {
+func (c *commit) rejectOnValue(key kv.Key, err *kv.Error) {
 	err.Partition = c.in.id
 	err = c.addTiming(err)
 	known := &view.Result{Err: err}
 	keys := []kv.Key{key}
-	for t := c.in.kill(c); t != nil; {
+	for t := c.in.markAborted(c); t != nil; {
 		next := t.Copy
 		c.in.requests.Remove(t)
 		if t.Outcome {
-			c.in.outcomes.answerAborted(t, err)
+			c.in.outcomes.respondAborted(t, err)
 		} else {
 			r := &read{in: c.in.reads, keys: keys, at: txn.Strong, task: view.Task{Known: known}}
 			c.in.reads.await(r, t.ID)
@@ -234,7 +235,7 @@ func (c *commit) ready() {
 	if sums := c.sums(); sums != nil {
 		c.results = &results{sums: sums}
 	}
-	c.in.ask(c)
+	c.in.requestTimestamp(c)
 }
 
 func (cs *commits) running(c *commit) bool {
@@ -242,21 +243,21 @@ func (cs *commits) running(c *commit) bool {
 	return e.Status == txn.Running && e.Owner == c
 }
 
-// ask requests the commit timestamp. The commit must hold all its latches and have validated its
-// reads (rule B2). From now on, reads wait for the commit (rule B3).
-func (cs *commits) ask(c *commit) {
+// requestTimestamp requests the commit timestamp. The commit must hold all its latches and have
+// validated its reads (rule B2). From now on, reads wait for the commit (rule B3).
+func (cs *commits) requestTimestamp(c *commit) {
 	cs.table.Asked(&c.guard)
-	c.phase = phaseDrawing
+	c.phase = phaseAwaitingTimestamp
 	c.timer.Begin(cs.sink.Now())
-	c.token = cs.timestamps.draw(c)
+	c.token = cs.timestamps.request(c)
 }
 
-func (c *commit) drawn(ts kv.Timestamp) {
-	c.in.drawn(c, ts)
+func (c *commit) timestampReceived(ts kv.Timestamp) {
+	c.in.propose(c, ts)
 }
 
-// drawn proposes a commit once it has received its timestamp.
-func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
+// propose proposes a commit once it has received its timestamp.
+func (cs *commits) propose(c *commit, ts kv.Timestamp) {
 	if q := c.req; ts <= q.Start || ts <= q.AsOf {
 		cs.abort(c, cs.futureTimestamp(max(q.Start, q.AsOf)))
 		return
@@ -273,7 +274,7 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 	c.fillLatches()
 	cs.table.Propose(&c.guard, ts)
 	c.phase = phaseQueued
-	if c.coordination != nil && c.coordination.drawn() {
+	if c.coordination != nil && c.coordination.timestampReceived() {
 		return
 	}
 	cs.proposals.Add(c)
@@ -283,10 +284,10 @@ func (cs *commits) drawn(c *commit, ts kv.Timestamp) {
 // provided that this node was the leader then, so the response requires the lease.
 func (cs *commits) validated(c *commit) {
 	cs.table.Drop(&c.guard)
-	cs.over(c)
+	cs.end(c)
 	c.results = &results{unwritten: true}
 	cs.seen.Finish(c.req.ID, c.req.AsOf, c.timestamp, c.results)
-	cs.answerAll(c)
+	cs.respondToAll(c)
 }
 
 func (c *commit) Taken() { c.phase = phaseProposed }
@@ -302,9 +303,9 @@ func (c *commit) Committed() bool {
 	c.phase = phaseCommitted
 	c.timer.End(c.in.sink.Now(), view.Agreeing)
 	if !c.awaitsSums() {
-		c.in.answerAll(c)
+		c.in.respondToAll(c)
 	}
-	c.in.answerOutcomeWaiters(c)
+	c.in.respondToOutcomeWaiters(c)
 	c.in.feeds.committed(&c.guard, c.timestamp)
 	if c.coordination == nil {
 		return true
@@ -312,155 +313,64 @@ func (c *commit) Committed() bool {
 	return c.coordination.committed()
 }
 
-func (cs *commits) answerOutcomeWaiters(c *commit) {
-	for t := c.outcomeWaiters; t != nil; t = t.Copy {
-		cs.outcomes.answerCommitted(t, c.timestamp, nil)
-	}
-	c.outcomeWaiters = nil
-}
-
 // Applied finishes the commit once its versions are in the engine.
 func (c *commit) Applied() {
 	c.in.feeds.applied(&c.guard, c.timestamp)
 	c.in.table.Applied(&c.guard)
-	c.in.over(c)
+	c.in.end(c)
 	var owner any
 	if c.results != nil {
 		owner = c.results
 	}
 	c.in.seen.Finish(c.req.ID, c.req.AsOf, c.timestamp, owner)
-	c.in.answerOutcomeWaiters(c)
-}
-
-// answerAll sends a success response to every request that waits for the commit.
-func (cs *commits) answerAll(c *commit) {
-	var told results
-	if c.results != nil {
-		told = *c.results
-	}
-	// Keep the timing for later duplicates only if the client requested it, because results are
-	// retained for a long time.
-	if told.timing = c.timer.Timing(); c.timer != nil && !c.timer.Unasked {
-		c.results = new(told)
-	}
-	for t := c.tickets; t != nil; t = t.Copy {
-		cs.outcomes.answerCommitted(t, c.timestamp, &told)
-	}
-	c.tickets = nil
+	c.in.respondToOutcomeWaiters(c)
 }
 
 // abort aborts a commit that is not proposed. It first marks the ID as aborted, then releases the
 // latches, and only then responds to the waiting requests (rule C3).
 func (cs *commits) abort(c *commit, err *kv.Error) {
 	err = c.addTiming(err)
-	ts := cs.kill(c)
-	for t := ts; t != nil; t = t.Copy {
-		cs.outcomes.answerAborted(t, err)
+	for t := cs.markAborted(c); t != nil; t = t.Copy {
+		cs.outcomes.respondAborted(t, err)
 	}
 	for t := c.outcomeWaiters; t != nil; t = t.Copy {
-		cs.outcomes.answerAborted(t, err)
+		cs.outcomes.respondAborted(t, err)
 	}
 	c.outcomeWaiters = nil
 }
 
-// kill marks the commit's ID as aborted and releases its latches or locks. It returns the list of
-// tickets that still need a response.
-func (cs *commits) kill(c *commit) *lead.Ticket {
+// markAborted marks the commit's ID as aborted and releases its latches or locks. It returns the
+// list of tickets that still need a response.
+func (cs *commits) markAborted(c *commit) *lead.Ticket {
 	invariant.Check(c.phase < phaseQueued, "a proposed commit must not be aborted outside the log: %v", c.req.ID)
 	cs.seen.Abort(c.req.ID, c.req.AsOf)
-	ts := c.tickets
+	tickets := c.tickets
 	c.tickets = nil
-	if c.phase == phaseDrawing {
+	if c.phase == phaseAwaitingTimestamp {
 		cs.timestamps.take(c.token)
 	}
 	if c.phase == phaseValidating {
 		cs.retract(c)
 	}
-	cs.over(c)
+	cs.end(c)
 	c.task = nil
 	cs.releaseGuard(&c.guard)
 	if c.coordination != nil {
-		c.coordination.killed()
+		c.coordination.aborted()
 	}
-	return ts
+	return tickets
 }
 
-// retract removes the pending versions and the locks of a commit that has a timestamp, but is not queued.
+// retract removes the pending versions and the locks of a commit that has a timestamp, but is not
+// queued.
 func (cs *commits) retract(c *commit) {
 	cs.table.Withdraw(&c.guard)
 	cs.timestamps.release(c.timestamp)
 }
 
-func (cs *commits) over(c *commit) {
-	c.phase = phaseOver
-	cs.admitted -= c.declared.bytes
-}
-
-// await makes request id wait for the outcome of a running commit. If more than Options.CopiesMax
-// requests wait, the oldest fails as ambiguous.
-func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
-	cs.requests.Add(t, id, c)
-	copies := 1
-	end := &c.tickets
-	for *end != nil {
-		end = &(*end).Copy
-		copies++
-	}
-	*end = t
-	if copies > cs.opts.CopiesMax {
-		oldest := c.tickets
-		c.tickets = oldest.Copy
-		cs.requests.Answer(oldest, nil, cs.ambiguous(c, "too many retries of it are waiting"))
-	}
-}
-
-func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
-	e := kv.Errorf(kv.Ambiguous, "commit %v may or may not have happened because %s; query its outcome", c.req.ID, why)
-	e.Partition, e.ID = cs.id, c.req.ID
-	return e
-}
-
-// leave removes a ticket from the commit's wait lists.
-func (c *commit) leave(t *lead.Ticket) {
-	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
-		for p := list; *p != nil; p = &(*p).Copy {
-			if *p == t {
-				*p = t.Copy
-				return
-			}
-		}
-	}
-}
-
-func (c *commit) Canceled(t *lead.Ticket) {
-	c.leave(t)
-	if c.tickets == nil && c.phase < phaseQueued {
-		c.in.abort(c, c.in.aborted(c.req.ID))
-	}
-}
-
-func (c *commit) Expired(t *lead.Ticket) {
-	c.leave(t)
-	switch {
-	case c.phase >= phaseQueued && t.Outcome:
-		c.in.sink.Reply(t.ID, nil, c.in.waitedTooLong())
-		return
-	case c.phase >= phaseQueued:
-		c.in.sink.Reply(t.ID, nil, c.in.ambiguous(c, "its log entry was not committed in time"))
-		return
-	}
-	err := kv.Errorf(kv.Aborted, "commit %v waited too long in partition %d; retry it with a new ID", c.req.ID, c.in.id)
-	err.Partition = c.in.id
-	err = c.addTiming(err)
-	c.in.outcomes.answerAborted(t, err)
-	c.in.abort(c, err)
-}
-
-func (c *commit) Deposed(t *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
-	if c.phase >= phaseProposed && !t.Outcome {
-		return c.in.ambiguous(c, "the leader that proposed it was replaced")
-	}
-	return c.in.partition.notLeader(leader, term)
+func (cs *commits) end(c *commit) {
+	c.phase = phaseEnded
+	cs.admittedBytes -= c.declared.bytes
 }
 
 // wounded returns the error for a commit that was aborted in favor of an older transaction. by is

@@ -85,13 +85,13 @@ func (ds *distributed) tick() {
 	ds.coordinator.expireValidations()
 }
 
-func (ds *distributed) answered(token uint64, resp *kv.Response, err *kv.Error) (known bool) {
+func (ds *distributed) handleResponse(token uint64, resp *kv.Response, err *kv.Error) (known bool) {
 	c, ok := ds.remote.byToken[token]
 	if !ok {
 		return false
 	}
 	delete(ds.remote.byToken, token)
-	c.by.answered(c.i, resp, err)
+	c.caller.handleResponse(c.i, resp, err)
 	return true
 }
 
@@ -132,7 +132,7 @@ func (ds *distributed) outcome(id RequestID, q *kv.OutcomeOf) bool {
 		return true
 	}
 	if r := ds.resolver.records[q.ID]; r != nil {
-		ds.outcomes.answerCommitted(&lead.Ticket{ID: id, Outcome: true}, r.timestamp, nil)
+		ds.outcomes.respondCommitted(&lead.Ticket{ID: id, Outcome: true}, r.timestamp, nil)
 		return true
 	}
 	return false
@@ -141,7 +141,7 @@ func (ds *distributed) outcome(id RequestID, q *kv.OutcomeOf) bool {
 func (ds *distributed) join(id kv.TxID, t *lead.Ticket) bool {
 	// The anchor key's version does not exist until the anchor's own part is resolved (rule F15).
 	if r := ds.resolver.records[id]; r != nil {
-		ds.outcomes.answerCommitted(t, r.timestamp, &results{unfolded: r.participants[0].Partition == ds.id})
+		ds.outcomes.respondCommitted(t, r.timestamp, &results{unfolded: r.participants[0].Partition == ds.id})
 		return true
 	}
 	r := ds.recoverer.recoveries[id]

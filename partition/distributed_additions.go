@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// commutingKeysMax limits the keys and spans of a part that takes add locks, because each addition
-	// is compared with each read.
+	// commutingKeysMax limits the keys and spans of a part that takes add locks, because each
+	// addition is compared with each read.
 	commutingKeysMax = 1024
 	// holdersMax limits the add locks on one key, because each admission checks them all.
 	holdersMax = 4096
@@ -32,14 +32,14 @@ func (s *services) commuting(x *intent) (writes []int) {
 	return writes
 }
 
-// counter is the state of a key on which parts hold add locks, or are evaluated for one. Nothing else
-// can write the key while its counter exists.
+// counter is the state of a key on which parts hold add locks, or are evaluated for one. Nothing
+// else can write the key while its counter exists.
 type counter struct {
-	key     kv.Key
-	users   int // additions that refer to the counter
-	crossed int // those whose transactions span several partitions
-	// sum is the value at the timestamp newest, which is that of the last fold or else the key's newest
-	// version. Both are set once loaded is true.
+	key              kv.Key
+	users            int // additions that refer to the counter
+	distributedUsers int // users whose transactions span several partitions
+	// sum is the value at the timestamp newest, which is that of the last fold or else the key's
+	// newest version. Both are set once loaded is true.
 	sum     int64
 	newest  kv.Timestamp
 	loaded  bool
@@ -66,7 +66,7 @@ type adding struct {
 	probe        probe
 	foldingSince kv.Instant
 	duplicate    bool    // the part was resolved before (rule F13)
-	alone        *commit // the part's commit, if that has no other part (rule F16)
+	localCommit  *commit // the part's commit, if that has no other part (rule F16)
 }
 
 // load sets the sum from the key's newest version, unless it is already known: folds that are not
@@ -78,8 +78,8 @@ func (k *counter) load(v *view.FoundVersion) {
 	}
 }
 
-// consistent reports whether the bounds of every holder, and the 64-bit range, hold whichever of the
-// other holders commit before it (rule F11).
+// consistent reports whether the bounds of every holder, and the 64-bit range, hold whichever of
+// the other holders commit before it (rule F11).
 func (k *counter) consistent() bool {
 	low, high := k.sum, k.sum
 	for _, a := range k.holders {
@@ -104,8 +104,8 @@ func (p *prepared) attach(key kv.Key, value command.Addition) *addition {
 		k = &counter{key: slices.Clone(key)}
 		p.in.counters[string(key)] = k
 	}
-	if k.users++; p.alone == nil {
-		k.crossed++
+	if k.users++; p.localCommit == nil {
+		k.distributedUsers++
 	}
 	a := &addition{Addition: value, part: p, counter: k}
 	p.additions = append(p.additions, a)
@@ -122,13 +122,14 @@ func (p *prepared) withdraw() {
 	}
 }
 
-// detach ends the part's additions. It must be called when the part's latches or locks are released.
+// detach ends the part's additions. It must be called when the part's latches or locks are
+// released.
 func (p *prepared) detach() {
 	p.withdraw()
 	for _, a := range p.additions {
 		k := a.counter
-		if k.users--; p.alone == nil {
-			k.crossed--
+		if k.users--; p.localCommit == nil {
+			k.distributedUsers--
 		}
 		if k.users == 0 {
 			delete(p.in.counters, string(k.key))
@@ -148,8 +149,8 @@ func (p *prepared) unblocked() {
 }
 
 // admitAdditions makes an evaluated part a holder of its counters, and reports whether it did.
-// Otherwise the part waits again: for a stalled fold, or for exclusive locks on the keys whose result
-// depends on the order of the holders (rule F11).
+// Otherwise the part waits again: for a stalled fold, or for exclusive locks on the keys whose
+// result depends on the order of the holders (rule F11).
 func (p *prepared) admitAdditions() bool {
 	if h := p.stalledFold(); h != nil {
 		p.detach()
@@ -173,13 +174,13 @@ func (p *prepared) admitAdditions() bool {
 		l.Mode = txn.Exclusive
 	}
 	if p.encoded = nil; !p.in.table.Acquire(&p.guard) {
-		p.refuse(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
+		p.reject(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
 	}
 	return false
 }
 
-// stalledFold returns a holder of one of the part's counters that has long been waiting for its fold,
-// or nil. Further holders would commit, and then keep all their locks too.
+// stalledFold returns a holder of one of the part's counters that has long been waiting for its
+// fold, or nil. Further holders would commit, and then keep all their locks too.
 func (p *prepared) stalledFold() *prepared {
 	if len(p.additions) == 0 {
 		return nil

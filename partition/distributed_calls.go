@@ -10,14 +10,14 @@ import (
 
 // remoteCaller receives the responses to its calls to other partitions.
 type remoteCaller interface {
-	// answered delivers the response to the call that was made with index i.
-	answered(i int, resp *kv.Response, err *kv.Error)
+	// handleResponse delivers the response to the call that was made with index i.
+	handleResponse(i int, resp *kv.Response, err *kv.Error)
 }
 
 // remoteRequest is an in-flight call to another partition.
 type remoteRequest struct {
-	by remoteCaller
-	i  int
+	caller remoteCaller
+	i      int
 }
 
 // pendingCall tracks the timeout of a call. It can remain queued after the response has arrived.
@@ -35,17 +35,17 @@ const (
 	callBytesPerTimeout = 16 << 20
 )
 
-// ask sends a request to the leader of another partition, and passes the response to by.answered
-// with index i. by may be nil if the response does not matter. The response may never arrive, and
-// it is ignored if it arrives after the term has ended (rule A5).
-func (ca *remoteRequests) ask(req *kv.Request, by remoteCaller, i int) {
-	token := ca.partition.callTokens
-	ca.partition.callTokens++
-	if by != nil {
-		ca.byToken[token] = remoteRequest{by, i}
-		ca.asked.Push(pendingCall{token, ca.sink.Now(), ValueBytes(req.Prepare) / callBytesPerTimeout})
+// send sends a request to the leader of another partition, and passes the response to caller
+// with index i. caller may be nil if the response does not matter. The response may never arrive,
+// and it is ignored if it arrives after the term has ended (rule A5).
+func (rr *remoteRequests) send(req *kv.Request, caller remoteCaller, i int) {
+	token := rr.partition.callTokens
+	rr.partition.callTokens++
+	if caller != nil {
+		rr.byToken[token] = remoteRequest{caller, i}
+		rr.timeouts.Push(pendingCall{token, rr.sink.Now(), ValueBytes(req.Prepare) / callBytesPerTimeout})
 	}
-	ca.sink.Call(ca.partition, token, req.Partition, req)
+	rr.sink.Call(rr.partition, token, req.Partition, req)
 }
 
 // ValueBytes returns the total size of the values in a Prepare, or 0 if q is nil.
@@ -59,20 +59,20 @@ func ValueBytes(q *kv.Prepare) (n int) {
 }
 
 // tick fails the calls that have timed out, so that their callers retry them (rules F1, H7).
-func (ca *remoteRequests) tick() {
-	q, late := &ca.asked, ca.sink.Now().Add(-callTimeout)
+func (rr *remoteRequests) tick() {
+	q, late := &rr.timeouts, rr.sink.Now().Add(-callTimeout)
 	for q.Len() > 0 {
 		x := *q.At(0)
-		c, waits := ca.byToken[x.token]
+		c, waits := rr.byToken[x.token]
 		if waits && x.at > late {
 			return
 		}
 		q.Pop()
 		if waits && x.more > 0 {
-			q.Push(pendingCall{x.token, ca.sink.Now(), x.more - 1})
+			q.Push(pendingCall{x.token, rr.sink.Now(), x.more - 1})
 		} else if waits {
-			delete(ca.byToken, x.token)
-			c.by.answered(c.i, nil, kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again", ca.id, callTimeout))
+			delete(rr.byToken, x.token)
+			c.caller.handleResponse(c.i, nil, kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again", rr.id, callTimeout))
 		}
 	}
 }
@@ -81,25 +81,25 @@ func (ca *remoteRequests) tick() {
 type retrier interface{ retry(i int) }
 
 type retry struct {
-	at  kv.Instant
-	who retrier
-	i   int
+	at     kv.Instant
+	caller retrier
+	i      int
 }
 
 // retryAfter is the delay before a failed call is retried.
 const retryAfter = 100 * time.Millisecond
 
-// retryLater schedules a call of who.retry(i) after retryAfter.
-func (ca *remoteRequests) retryLater(who retrier, i int) {
-	ca.retries.Push(retry{at: ca.sink.Now().Add(retryAfter), who: who, i: i})
+// retryLater schedules a call of caller.retry(i) after retryAfter.
+func (rr *remoteRequests) retryLater(caller retrier, i int) {
+	rr.retries.Push(retry{at: rr.sink.Now().Add(retryAfter), caller: caller, i: i})
 }
 
 // retryTick runs the retries that are due.
-func (ca *remoteRequests) retryTick() {
-	q, now := &ca.retries, ca.sink.Now()
+func (rr *remoteRequests) retryTick() {
+	q, now := &rr.retries, rr.sink.Now()
 	for n := q.Len(); n > 0 && q.At(0).at <= now; n-- {
 		x, _ := q.Pop()
-		x.who.retry(x.i)
+		x.caller.retry(x.i)
 	}
 }
 
@@ -116,15 +116,15 @@ func retryable(err *kv.Error) bool {
 // remoteRequests tracks the leader's calls to other partitions.
 type remoteRequests struct {
 	*services
-	byToken map[uint64]remoteRequest // in-flight calls of this term; never iterated
-	asked   txn.FIFO[pendingCall]    // timeout queue; may include completed calls
-	retries txn.FIFO[retry]          // scheduled retries, in time order
+	byToken  map[uint64]remoteRequest // in-flight calls of this term; never iterated
+	timeouts txn.FIFO[pendingCall]    // timeout queue; may include completed calls
+	retries  txn.FIFO[retry]          // scheduled retries, in time order
 }
 
 func (ds *distributed) calledKey(token uint64) kv.Key {
 	var participants []mvcc.Participant
 	call := ds.remote.byToken[token]
-	switch by := call.by.(type) {
+	switch by := call.caller.(type) {
 	case *record:
 		participants = by.participants
 	case *recovery:

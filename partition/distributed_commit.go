@@ -64,9 +64,9 @@ func (o *distributedCommit) begin() {
 	}
 }
 
-func (o *distributedCommit) ready() { o.in.locked(o.c) }
+func (o *distributedCommit) ready() { o.in.lockOwnPart(o.c) }
 
-func (o *distributedCommit) drawn() bool {
+func (o *distributedCommit) timestampReceived() bool {
 	if o.staging == nil {
 		o.handOn() // the waiters resume only after the caller has queued the record
 		return false
@@ -86,16 +86,16 @@ func (o *distributedCommit) handOn() {
 func (o *distributedCommit) committed() bool {
 	if o.staging != nil {
 		o.staging.logged = true
-		o.in.commits.answerOutcomeWaiters(o.c)
+		o.in.commits.respondToOutcomeWaiters(o.c)
 		o.in.commits.feeds.committed(&o.c.guard, o.c.timestamp)
 	}
 	o.in.resolver.add(o.record(o.c))
 	return o.c.guard.Awaited()
 }
 
-func (o *distributedCommit) killed() { o.in.abortParticipants(o.c) }
+func (o *distributedCommit) aborted() { o.in.abortParticipants(o.c) }
 
-func (o *distributedCommit) asked(t *lead.Ticket, q *kv.OutcomeOf) bool {
+func (o *distributedCommit) handleOutcomeQuery(t *lead.Ticket, q *kv.OutcomeOf) bool {
 	if o.staging == nil {
 		return false
 	}
@@ -118,9 +118,9 @@ func (o *distributedCommit) headerBytes() (bytes int, locks bool) {
 	return command.RecordHeaderLen(&o.attempt, o.participants) + binary.MaxVarintLen64*len(o.participants), o.staging != nil
 }
 
-// answered handles a participant's response to a Prepare. Responses are ignored once the commit has
-// left the preparing phase (rule H4).
-func (o *distributedCommit) answered(i int, resp *kv.Response, err *kv.Error) {
+// handleResponse handles a participant's response to a Prepare. Responses are ignored once the
+// commit has left the preparing phase (rule H4).
+func (o *distributedCommit) handleResponse(i int, resp *kv.Response, err *kv.Error) {
 	c := o.c
 	o.in.timePart(c, i, resp, err)
 	if err == nil && o.staging != nil && !o.acks.Has(i) {

@@ -52,7 +52,7 @@ func (co *coordinator) inParallel(q *kv.Commit) bool {
 
 func (co *coordinator) prepareAt(c *commit, i int) {
 	p := &c.req.Parts[i]
-	co.remote.ask(&kv.Request{
+	co.remote.send(&kv.Request{
 		Partition: p.Partition, Generation: p.Generation, Trace: c.timer != nil,
 		Prepare: &kv.Prepare{
 			Attempt: distributedOf(c).attempt, InMemory: distributedOf(c).staging != nil,
@@ -61,14 +61,14 @@ func (co *coordinator) prepareAt(c *commit, i int) {
 	}, distributedOf(c), i)
 }
 
-// locked converts the latches of the anchor's own part into locks, so that an older transaction can
-// wound (abort) the commit (rules F2, H2). It requests the timestamp if all participants have
-// already acknowledged.
-func (co *coordinator) locked(c *commit) {
+// lockOwnPart converts the latches of the anchor's own part into locks, so that an older
+// transaction can wound (abort) the commit (rules F2, H2). It requests the timestamp if all
+// participants have already acknowledged.
+func (co *coordinator) lockOwnPart(c *commit) {
 	co.table.Lock(&c.guard)
 	distributedOf(c).locked = true
 	if distributedOf(c).acks.All() {
-		co.commits.ask(c)
+		co.commits.requestTimestamp(c)
 	}
 }
 
@@ -76,7 +76,7 @@ func (co *coordinator) locked(c *commit) {
 // anchor's own part is locked too (rule H5).
 func (co *coordinator) prepared(c *commit) {
 	if distributedOf(c).locked {
-		co.commits.ask(c)
+		co.commits.requestTimestamp(c)
 	}
 }
 
@@ -85,6 +85,6 @@ func (co *coordinator) prepared(c *commit) {
 // H9).
 func (co *coordinator) abortParticipants(c *commit) {
 	for i := range c.req.Parts {
-		co.remote.ask(&kv.Request{Partition: c.req.Parts[i].Partition, Resolve: &kv.Resolve{ID: c.req.ID}}, nil, i)
+		co.remote.send(&kv.Request{Partition: c.req.Parts[i].Partition, Resolve: &kv.Resolve{ID: c.req.ID}}, nil, i)
 	}
 }

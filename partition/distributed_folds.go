@@ -15,10 +15,10 @@ type folds struct {
 	committed []*prepared // the parts in phase folding, by commit timestamp
 	changed   bool        // one of them may have become foldable
 	pass      uint64
-	// A fold at or below wanted queries the holders that it waits for. Other folds wait for their
-	// outcomes, which normally arrive within one commit latency and cost no further message.
-	wanted kv.Timestamp
-	ticked kv.Timestamp // the newest commit timestamp at the last tick
+	// A fold at or below urgentUpTo queries the holders that it waits for. Other folds wait for
+	// their outcomes, which normally arrive within one commit latency and cost no further message.
+	urgentUpTo kv.Timestamp
+	ticked     kv.Timestamp // the newest commit timestamp at the last tick
 }
 
 // add queues a part whose transaction has committed.
@@ -29,15 +29,15 @@ func (fs *folds) add(p *prepared) {
 	})
 	fs.committed, fs.changed = slices.Insert(fs.committed, i, p), true
 	if p.urgent() {
-		fs.want(p.finalOutcome.commit)
+		fs.expedite(p.finalOutcome.commit)
 	}
 }
 
-func (fs *folds) want(c kv.Timestamp) { fs.wanted, fs.changed = max(fs.wanted, c), true }
+func (fs *folds) expedite(c kv.Timestamp) { fs.urgentUpTo, fs.changed = max(fs.urgentUpTo, c), true }
 
 // tick expedites the folds that have waited for a whole tick.
 func (fs *folds) tick(newestCommit kv.Timestamp) {
-	fs.want(fs.ticked)
+	fs.expedite(fs.ticked)
 	fs.ticked = newestCommit
 }
 
@@ -68,12 +68,12 @@ func (fs *folds) try(p *prepared) (folded bool) {
 	}
 	for _, a := range p.additions {
 		k := a.counter
-		if k.foldable = 0; c > fs.wanted || k.probed {
+		if k.foldable = 0; c > fs.urgentUpTo || k.probed {
 			continue
 		}
 		k.probed = true
 		for _, h := range k.holders {
-			if h.part.floor() < fs.wanted {
+			if h.part.floor() < fs.urgentUpTo {
 				h.part.raiseFloor()
 			}
 		}
@@ -81,8 +81,8 @@ func (fs *folds) try(p *prepared) (folded bool) {
 	return false
 }
 
-// floor returns a timestamp that the part cannot commit at or below, if it is undecided. A part that
-// is not acknowledged yet will commit above every timestamp that is known now (rule B2).
+// floor returns a timestamp that the part cannot commit at or below, if it is undecided. A part
+// that is not acknowledged yet will commit above every timestamp that is known now (rule B2).
 func (p *prepared) floor() kv.Timestamp {
 	switch {
 	case p.phase > locked:
@@ -92,7 +92,7 @@ func (p *prepared) floor() kv.Timestamp {
 	case p.phase == locking, p.unclaimed:
 		return mvcc.MaxTimestamp
 	}
-	return max(p.since.at, p.probe.undecided)
+	return max(p.lowerBound.at, p.probe.undecided)
 }
 
 // fold computes the sums of a committed part, and resolves it.
@@ -108,7 +108,8 @@ func (p *prepared) fold() {
 	p.in.queueResolution(p)
 }
 
-// foldCommand returns the encoded resolution of a committed part that has add locks or the anchor key.
+// foldCommand returns the encoded resolution of a committed part that has add locks or the anchor
+// key.
 func (p *prepared) foldCommand() []byte {
 	c := command.Command{Kind: command.KindFold, Attempt: kv.Attempt{ID: p.ID}, First: p.neverResolved(), Locks: make([]mvcc.Lock, len(p.guard.Latches))}
 	for i := range c.Locks {
@@ -157,10 +158,10 @@ func (q prober) retry(int) {
 	p, x := q.p, &q.p.probe
 	x.reads = slices.DeleteFunc(append(x.reads, x.next...), func(r *read) bool { return !p.in.requests.Has(&r.ticket) })
 	x.sent, x.next = p.in.newestKnown(), nil
-	p.in.remote.ask(p.in.outcomeRequest(p, kv.AskRead, 0), q, 0)
+	p.in.remote.send(p.in.outcomeRequest(p, kv.AskRead, 0), q, 0)
 }
 
-func (q prober) answered(_ int, resp *kv.Response, err *kv.Error) {
+func (q prober) handleResponse(_ int, resp *kv.Response, err *kv.Error) {
 	p, x := q.p, &q.p.probe
 	switch f, final := finalOutcomeOf(resp, err); {
 	case p.phase > locked || p.finalOutcome.known:
@@ -182,6 +183,6 @@ func (q prober) answered(_ int, resp *kv.Response, err *kv.Error) {
 		q.start()
 	}
 	for _, r := range reads {
-		p.in.lockedReads.lockAnswered(r)
+		p.in.lockedReads.waitEnded(r)
 	}
 }

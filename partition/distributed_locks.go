@@ -13,7 +13,7 @@ import (
 // anchorQuery tracks a participant's queries to a transaction's anchor about the outcome. They are
 // sent when other requests wait for the transaction's locks.
 type anchorQuery struct {
-	ask     kv.AskKind
+	kind    kv.AskKind
 	pending bool
 	at      kv.Instant // time of the latest query, initially the arrival time
 }
@@ -65,7 +65,7 @@ func (pa *participant) admitResolve(id RequestID, q *kv.Resolve) {
 		pa.confirm(id, q)
 	case p.phase < locking:
 		// The Prepare was a late duplicate, or the transaction aborted (rules H9, P12).
-		p.refuse(pa.aborted(p.ID))
+		p.reject(pa.aborted(p.ID))
 		pa.confirm(id, q)
 	case p.phase == unlocking:
 		pa.sink.Reply(id, pa.acknowledgement(), nil)
@@ -89,7 +89,7 @@ func (pa *participant) confirm(id RequestID, q *kv.Resolve) {
 		pa.sink.Reply(id, pa.acknowledgement(), nil)
 		return
 	}
-	b := &barrier{in: pa}
+	b := &barrierEntry{in: pa}
 	b.tickets = &lead.Ticket{}
 	pa.requests.Add(b.tickets, id, b)
 	pa.proposals.Add(b)
@@ -110,7 +110,7 @@ func (pa *participant) recordOutcome(p *prepared, f finalOutcome) {
 	case inMemory:
 		// A part that is locked only in memory cannot have committed, so it is a late duplicate or
 		// was aborted (rule P12).
-		p.refuse(pa.aborted(p.ID))
+		p.reject(pa.aborted(p.ID))
 	}
 }
 
@@ -122,8 +122,8 @@ func (pa *participant) resolve(p *prepared) {
 	}
 }
 
-// queueResolution proposes the removal of the locks. Resolutions enter the log in the order of these
-// calls, which folds rely on.
+// queueResolution proposes the removal of the locks. Resolutions enter the log in the order of
+// these calls, which folds rely on.
 func (pa *participant) queueResolution(p *prepared) {
 	p.phase = resolving
 	r, committed := &resolution{p: p}, p.finalOutcome.commit != 0
@@ -131,16 +131,16 @@ func (pa *participant) queueResolution(p *prepared) {
 		r.fold = p.foldCommand()
 	}
 	pa.proposals.AddDeferred(r)
-	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal must
-	// precede the add locks that are admitted without regard to it.
+	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal
+	// must precede the add locks that are admitted without regard to it.
 	if p.withdraw(); p.urgent() || p.unclaimed {
 		pa.proposals.FlushDeferred()
 	}
 	if p.guard.Waiters() > 0 {
 		p.handOn()
 	}
-	if committed && p.alone != nil {
-		p.answerSums()
+	if committed && p.localCommit != nil {
+		p.respondWithSums()
 	}
 }
 
@@ -148,20 +148,20 @@ func (pa *participant) queueResolution(p *prepared) {
 func (p *prepared) urgent() bool { return p.guard.Waiters() > 0 || len(p.readers) > 0 }
 
 // neverResolved reports whether the keys are known to have no versions from this transaction yet.
-// Had the transaction been resolved here before, in any term, its commit timestamp would not be above
-// prepared.since.
+// Had the transaction been resolved here before, in any term, its commit timestamp would not be
+// above prepared.lowerBound.
 func (p *prepared) neverResolved() bool {
-	return p.since.proven && p.finalOutcome.commit > p.since.at
+	return p.lowerBound.proven && p.finalOutcome.commit > p.lowerBound.at
 }
 
 // handOnBytesMax is the size of a part's writes up to which its values stay in memory while it is
 // locked. The next writer of a key may need them before they are applied.
 const handOnBytesMax = 4 << 10
 
-// handOn lets the waiting writers pass the locks, whose resolution must be queued ahead of all later
-// commands (rule F8). It returns false if the writers must wait until the resolution is applied:
-// the part has add locks, its values are only in the engine, or it may be a late duplicate below newer
-// versions.
+// handOn lets the waiting writers pass the locks, whose resolution must be queued ahead of all
+// later commands (rule F8). It returns false if the writers must wait until the resolution is
+// applied: the part has add locks, its values are only in the engine, or it may be a late duplicate
+// below newer versions.
 func (p *prepared) handOn() bool {
 	if len(p.additions) > 0 {
 		return false
@@ -235,7 +235,7 @@ func (r *resolution) Applied() {
 func (p *prepared) awaited(waiter *intent) {
 	switch p.phase {
 	case folding:
-		p.in.folds.want(p.finalOutcome.commit)
+		p.in.folds.expedite(p.finalOutcome.commit)
 	case resolving:
 		p.in.proposals.FlushDeferred()
 		p.handOn()
@@ -244,10 +244,10 @@ func (p *prepared) awaited(waiter *intent) {
 			p.in.sink.Hasten(p.in.partition)
 		}
 	}
-	p.in.queryAnchor(p, pushKind(p, &waiter.guard))
+	p.in.queryAnchor(p, queryKind(p, &waiter.guard))
 }
 
-func pushKind(h *prepared, waiter *txn.Guard) kv.AskKind {
+func queryKind(h *prepared, waiter *txn.Guard) kv.AskKind {
 	if waiter.OlderThan(&h.guard) {
 		return kv.AskWound
 	}
@@ -257,23 +257,23 @@ func pushKind(h *prepared, waiter *txn.Guard) kv.AskKind {
 // queryAnchor sends an outcome query to the transaction's anchor, unless an equivalent one is in
 // flight. It skips locks that only the client has requested so far (unclaimed), because the anchor
 // may not have received the transaction yet and would abort it.
-func (pa *participant) queryAnchor(p *prepared, ask kv.AskKind) {
-	if p.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.ask == kv.AskWound || p.anchorQuery.ask == ask) {
+func (pa *participant) queryAnchor(p *prepared, kind kv.AskKind) {
+	if p.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.kind == kv.AskWound || p.anchorQuery.kind == kind) {
 		return
 	}
-	p.anchorQuery.ask, p.anchorQuery.pending, p.anchorQuery.at = ask, true, pa.sink.Now()
-	pa.remote.ask(pa.outcomeRequest(p, ask, 0), p, int(ask))
+	p.anchorQuery.kind, p.anchorQuery.pending, p.anchorQuery.at = kind, true, pa.sink.Now()
+	pa.remote.send(pa.outcomeRequest(p, kind, 0), p, int(kind))
 }
 
-func (pa *participant) outcomeRequest(p *prepared, ask kv.AskKind, at kv.Timestamp) *kv.Request {
+func (pa *participant) outcomeRequest(p *prepared, kind kv.AskKind, at kv.Timestamp) *kv.Request {
 	return &kv.Request{Partition: p.Partition, Outcome: &kv.OutcomeOf{
-		ID: p.ID, Term: p.Term, AsOf: p.AsOf, Anchor: p.Anchor, Ask: ask, At: at,
+		ID: p.ID, Term: p.Term, AsOf: p.AsOf, Anchor: p.Anchor, Ask: kind, At: at,
 	}}
 }
 
-// answered handles the anchor's response to queryAnchor.
-func (p *prepared) answered(ask int, resp *kv.Response, err *kv.Error) {
-	if int(p.anchorQuery.ask) == ask {
+// handleResponse handles the anchor's response to queryAnchor.
+func (p *prepared) handleResponse(kind int, resp *kv.Response, err *kv.Error) {
+	if int(p.anchorQuery.kind) == kind {
 		p.anchorQuery.pending = false
 	}
 	if p.phase != locked && p.phase != inMemory {
@@ -308,7 +308,7 @@ func (p *prepared) retry(_ int) {
 		return
 	}
 	p.in.table.Waiters(&p.guard, func(oldest *txn.Guard) bool {
-		p.in.queryAnchor(p, pushKind(p, oldest))
+		p.in.queryAnchor(p, queryKind(p, oldest))
 		return false
 	})
 }

@@ -8,12 +8,13 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// A coordinator cannot log a sum with its record while other transactions hold add locks on the key.
-// It then sends its own part to itself in a Prepare, and treats it like any other (rules F15, F16).
+// A coordinator cannot log a sum with its record while other transactions hold add locks on the
+// key. It then sends its own part to itself in a Prepare, and treats it like any other (rules F15,
+// F16).
 
-// contended reports whether a commit should take add locks, because others are using a key that it adds
-// to. Commits in one partition follow each other faster without locks, so they join only transactions
-// over several partitions.
+// contended reports whether a commit should take add locks, because others are using a key that it
+// adds to. Commits in one partition follow each other faster without locks, so they join only
+// transactions over several partitions.
 func (ds *distributed) contended(c *commit) bool {
 	if c.coordination != nil && (distributedOf(c).staging != nil || distributedOf(c).ownPart) {
 		return false
@@ -26,7 +27,7 @@ func (ds *distributed) contended(c *commit) bool {
 		key := c.req.Writes[i].Key
 		k := ds.participant.counters[string(key)]
 		if len(c.req.Parts) == 0 {
-			return k != nil && k.crossed > 0
+			return k != nil && k.distributedUsers > 0
 		}
 		return k != nil || ds.table.Holder(key) != nil
 	})
@@ -51,7 +52,7 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	o.acks.Grow()
 
 	ds.releaseGuard(&c.guard)
-	ds.admitted -= c.declared.bytes
+	ds.admittedBytes -= c.declared.bytes
 	c.req = &kv.Commit{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Start: q.Start, Age: q.Age, Parts: append(slices.Clip(q.Parts), own)}
 	c.guard.Latches, c.declared, c.encoded = nil, declared{blind: true}, nil
 	c.evaluation = evaluation{}
@@ -59,8 +60,8 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	co.prepareAt(c, len(q.Parts))
 }
 
-// aloneCommit returns the running commit whose only part is the Prepare q, or nil.
-func (pa *participant) aloneCommit(q *kv.Prepare) *commit {
+// localCommitOf returns the running commit whose only part is the Prepare q, or nil.
+func (pa *participant) localCommitOf(q *kv.Prepare) *commit {
 	if q.Partition != pa.id {
 		return nil
 	}
@@ -70,9 +71,9 @@ func (pa *participant) aloneCommit(q *kv.Prepare) *commit {
 	return nil
 }
 
-// answerSums responds to a commit whose only part has been folded.
-func (p *prepared) answerSums() {
-	c := p.alone
+// respondWithSums responds to a commit whose only part has been folded.
+func (p *prepared) respondWithSums() {
+	c := p.localCommit
 	sums, additions := c.results.sums, p.additions
 	for i, w := range c.req.Parts[0].Writes {
 		if w.Kind != kv.WriteAdd {
@@ -84,7 +85,7 @@ func (p *prepared) answerSums() {
 		sums = sums[1:]
 	}
 	c.results.unfolded = false
-	p.in.commits.answerAll(c)
+	p.in.commits.respondToAll(c)
 }
 
 // takeAddLocks switches the latches of the part's commuting additions to txn.Add.

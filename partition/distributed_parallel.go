@@ -79,16 +79,16 @@ func (s stagePart) retry(i int) {
 	if o.staging.decided || o.staging.acks.Has(i) {
 		return
 	}
-	distributedOf(s.c).in.remote.ask(stageRequest(&o.attempt, s.c.timestamp, o.participants[i], false), s, i)
+	distributedOf(s.c).in.remote.send(stageRequest(&o.attempt, s.c.timestamp, o.participants[i], false), s, i)
 }
 
 func stageRequest(a *kv.Attempt, c kv.Timestamp, to mvcc.Participant, recover bool) *kv.Request {
 	return &kv.Request{Partition: to.Partition, Stage: &kv.Stage{ID: a.ID, AsOf: a.AsOf, Commit: c, Term: to.Term, Recover: recover}}
 }
 
-// answered handles a participant's response to a Stage. Success means that its part is durable.
-// kv.Aborted means that it will never be, which aborts the transaction (rules P5, P8).
-func (s stagePart) answered(i int, resp *kv.Response, err *kv.Error) {
+// handleResponse handles a participant's response to a Stage. Success means that its part is
+// durable. kv.Aborted means that it will never be, which aborts the transaction (rules P5, P8).
+func (s stagePart) handleResponse(i int, resp *kv.Response, err *kv.Error) {
 	o := distributedOf(s.c).staging
 	switch {
 	case o.decided:
@@ -113,7 +113,7 @@ func (co *coordinator) commitIfAllStaged(c *commit) {
 	}
 	s.decided = true
 	c.phase = phaseCommitted
-	co.commits.answerAll(c)
+	co.commits.respondToAll(c)
 	co.notifyCommitted(c, func(t *lead.Ticket) bool { return t.Reads })
 	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, participants: distributedOf(c).participants, guard: &c.guard})
 	distributedOf(c).handOn()
@@ -129,7 +129,7 @@ func (co *coordinator) notifyCommitted(c *commit, which func(*lead.Ticket) bool)
 			continue
 		}
 		*p = t.Copy
-		co.outcomes.answerCommitted(t, c.timestamp, nil)
+		co.outcomes.respondCommitted(t, c.timestamp, nil)
 	}
 }
 
@@ -185,10 +185,10 @@ func (co *coordinator) withdraw(c *commit, err *kv.Error) {
 	err = c.addTiming(err)
 	co.seen.Abort(c.req.ID, c.req.AsOf)
 	co.table.Withdraw(&c.guard)
-	co.commits.over(c)
+	co.commits.end(c)
 	for _, list := range []**lead.Ticket{&c.tickets, &c.outcomeWaiters} {
 		for t := *list; t != nil; t = t.Copy {
-			co.outcomes.answerAborted(t, err)
+			co.outcomes.respondAborted(t, err)
 		}
 		*list = nil
 	}
@@ -202,9 +202,9 @@ func (co *coordinator) outcomeOfStaging(t *lead.Ticket, q *kv.OutcomeOf, c *comm
 	reads := q.Ask == kv.AskRead
 	switch {
 	case reads && q.At != 0 && q.At < c.timestamp:
-		co.outcomes.answerUndecided(t)
+		co.outcomes.respondUndecided(t)
 	case c.phase == phaseCommitted && (reads || q.Ask == kv.AskFinal || distributedOf(c).staging.logged):
-		co.outcomes.answerCommitted(t, c.timestamp, nil)
+		co.outcomes.respondCommitted(t, c.timestamp, nil)
 	case q.Ask == kv.AskFinal:
 		co.commits.await(c, t, t.ID)
 	default:

@@ -41,8 +41,8 @@ const (
 	resolved
 )
 
-// prepared is the local part of a transaction that is anchored in another partition, or that takes add
-// locks at its anchor. It exists from the arrival of the Prepare until the locks are resolved.
+// prepared is the local part of a transaction that is anchored in another partition, or that takes
+// add locks at its anchor. It exists from the arrival of the Prepare until the locks are resolved.
 type prepared struct {
 	intent
 	kv.Attempt
@@ -61,7 +61,7 @@ type prepared struct {
 	// (rule H3).
 	oldest       kv.Timestamp
 	finalOutcome finalOutcome
-	since        since
+	lowerBound   lowerBound
 	anchorQuery  anchorQuery
 	staged       staged // parallel commit state
 	// savedLatches counts the latches, from the first, that are either shared or whose writes the
@@ -76,9 +76,9 @@ type prepared struct {
 	prev, next *prepared // list in arrival order
 }
 
-// since is a lower bound on a prepared transaction's commit timestamp. It is recorded when the
+// lowerBound is a lower bound on a prepared transaction's commit timestamp. It is recorded when the
 // locks are committed or, in a parallel commit, taken in memory.
-type since struct {
+type lowerBound struct {
 	// at is the newest timestamp known at that moment. The commit timestamp is requested after the
 	// acknowledgment, so it is above at (rule B2). at is 0 if an earlier leader may have
 	// acknowledged the locks.
@@ -89,8 +89,8 @@ type since struct {
 	proven bool
 }
 
-func (pa *participant) sinceNow() since {
-	return since{at: pa.newestKnown(), proven: pa.timestamps.answered}
+func (pa *participant) lowerBoundNow() lowerBound {
+	return lowerBound{at: pa.newestKnown(), proven: pa.timestamps.received}
 }
 
 // admitPrepare handles a Prepare by validating and locking the transaction's reads and writes in
@@ -118,11 +118,11 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, pa.sealed())
 		return
 	}
-	if pa.barrier.refuses(req) {
+	if pa.barrier.rejects(req) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return
 	}
-	if q.InMemory && pa.promisedNever(q) {
+	if q.InMemory && pa.promisedNotToStage(q) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return
 	}
@@ -140,10 +140,10 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	if q.Ahead && q.Age.IsZero() {
 		p.Age = ageAt(q.AsOf, q.ID)
 	}
-	p.guard.Age, p.guard.Attempt, p.alone = p.Age, &p.Attempt, pa.aloneCommit(q)
+	p.guard.Age, p.guard.Attempt, p.localCommit = p.Age, &p.Attempt, pa.localCommitOf(q)
 	p.takeAddLocks()
 	switch {
-	case pa.admitted > 0 && pa.admitted+p.declared.bytes > pa.opts.CommitBytesMax:
+	case pa.admittedBytes > 0 && pa.admittedBytes+p.declared.bytes > pa.opts.CommitBytesMax:
 		pa.sink.Reply(id, nil, pa.overloaded("bytes of unapplied commits", pa.opts.CommitBytesMax))
 		return
 	case len(pa.byID) >= pa.opts.PreparedMax:
@@ -153,7 +153,7 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, pa.overloaded("commits waiting for the same key", pa.opts.WaitersPerKeyMax))
 		return
 	}
-	pa.admitted += p.declared.bytes
+	pa.admittedBytes += p.declared.bytes
 	pa.add(p)
 	p.tickets = &lead.Ticket{}
 	pa.requests.Add(p.tickets, id, p)
@@ -188,7 +188,7 @@ func (p *prepared) acknowledgement() *kv.Response {
 	return resp
 }
 
-func (p *prepared) wanted() bool { return p.phase == preparing }
+func (p *prepared) active() bool { return p.phase == preparing }
 
 func (p *prepared) transaction() kv.TxID { return p.ID }
 
@@ -198,20 +198,20 @@ func (p *prepared) blocked() bool { return false }
 // locks in memory instead.
 func (p *prepared) ready() {
 	if p.oldest < p.in.retained.gcProposed {
-		p.refuse(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
+		p.reject(limits.TooOld(p.in.id, p.oldest, p.in.retained.gcProposed))
 		return
 	}
 	if !p.admitAdditions() {
 		return
 	}
-	if p.alone != nil {
-		p.alone.results.sums = p.sums()
+	if p.localCommit != nil {
+		p.localCommit.results.sums = p.sums()
 	}
 	if p.declared.bytes <= handOnBytesMax {
 		p.fillLatches()
 	}
 	if p.staged.inMemory {
-		p.in.hold(p)
+		p.in.lockInMemory(p)
 		return
 	}
 	p.phase, p.unapplied = locking, true
@@ -226,55 +226,19 @@ func (pa *participant) acknowledge(p *prepared) {
 	p.tickets = nil
 }
 
-func (p *prepared) refuse(err *kv.Error) {
+func (p *prepared) reject(err *kv.Error) {
 	p.addTiming(err)
 	for t := p.in.dropPrepare(p); t != nil; t = t.Copy {
 		p.in.requests.Answer(t, nil, err)
 	}
 }
 
-// refuseOnValue rejects a Prepare because of a key's value. The error reveals that value, so it
+// rejectOnValue rejects a Prepare because of a key's value. The error reveals that value, so it
 // waits for a new barrier entry, which proves that the version is applied and that this node is
 // still the leader.
-func (p *prepared) refuseOnValue(_ kv.Key, err *kv.Error) {
+func (p *prepared) rejectOnValue(_ kv.Key, err *kv.Error) {
 	p.addTiming(err)
-	p.in.proposals.Add(&barrier{in: p.in, tickets: p.in.dropPrepare(p), err: err})
-}
-
-// barrier is a no-op command. Once it is applied, all earlier commands are applied too, and this
-// node is known to have been the leader when it was proposed.
-type barrier struct {
-	in      *participant
-	tickets *lead.Ticket // requests waiting for the barrier
-	err     *kv.Error    // error to respond with, or nil to acknowledge
-}
-
-func (b *barrier) EncodedLen() int { return 1 }
-
-func (b *barrier) Append(dst []byte) []byte { return append(dst, byte(command.KindBarrier)) }
-
-func (b *barrier) Taken() {}
-
-func (b *barrier) Committed() bool { return true }
-
-func (b *barrier) Applied() {
-	for t := b.tickets; t != nil; t = t.Copy {
-		switch {
-		case !b.in.requests.Has(t): // the request has already timed out
-		case b.err != nil:
-			b.in.requests.Answer(t, nil, b.err)
-		default:
-			b.in.requests.Answer(t, b.in.acknowledgement(), nil)
-		}
-	}
-}
-
-func (b *barrier) Canceled(*lead.Ticket) {}
-
-func (b *barrier) Expired(t *lead.Ticket) { b.in.sink.Reply(t.ID, nil, b.in.waitedTooLong()) }
-
-func (b *barrier) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
-	return b.in.partition.notLeader(leader, term)
+	p.in.proposals.Add(&barrierEntry{in: p.in, tickets: p.in.dropPrepare(p), err: err})
 }
 
 // dropPrepare discards a Prepare that is not proposed. It returns the list of tickets that still
@@ -284,11 +248,11 @@ func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 	p.phase, p.task = resolved, nil
 	pa.releaseGuard(&p.guard)
 	pa.releaseClosing(p)
-	pa.admitted -= p.declared.bytes
+	pa.admittedBytes -= p.declared.bytes
 	pa.remove(p)
-	ts := p.tickets
+	tickets := p.tickets
 	p.tickets = nil
-	return ts
+	return tickets
 }
 
 func (p *prepared) Taken() {}
@@ -298,7 +262,7 @@ func (p *prepared) Taken() {}
 // in the lock table.
 func (p *prepared) Committed() bool {
 	if !p.staged.inMemory {
-		p.since = p.in.sinceNow()
+		p.lowerBound = p.in.lowerBoundNow()
 		p.in.table.Lock(&p.guard)
 	}
 	p.phase = locked
@@ -317,7 +281,7 @@ func (p *prepared) Committed() bool {
 // Applied frees the request once the locks are in the engine, and resumes the reads that waited for
 // them.
 func (p *prepared) Applied() {
-	p.in.admitted -= p.declared.bytes
+	p.in.admittedBytes -= p.declared.bytes
 	p.unapplied = false
 	p.req, p.declared = nil, declared{}
 	p.evaluation = evaluation{}
@@ -328,7 +292,7 @@ func (p *prepared) resumeReaders() {
 	readers := p.readers
 	p.readers = nil
 	for _, r := range readers {
-		p.in.lockedReads.lockAnswered(r)
+		p.in.lockedReads.waitEnded(r)
 	}
 }
 
@@ -412,7 +376,7 @@ func (p *prepared) Expired(t *lead.Ticket) {
 	p.in.sink.Reply(t.ID, nil, p.in.waitedTooLong())
 	if p.phase == preparing {
 		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d; retry it with a new ID", p.ID, p.in.id)
-		p.refuse(err)
+		p.reject(err)
 	}
 }
 

@@ -21,9 +21,9 @@ type lockedReads struct {
 // reads the engine. A transaction that prepares after that point receives a timestamp above the
 // read's.
 type conflicts struct {
-	locks []lockConflict // in key order
-	asked map[*prepared]int
-	left  int // number of outcome queries and unapplied locks that the read waits for
+	locks   []lockConflict // in key order
+	queried map[*prepared]int
+	left    int // number of outcome queries and unapplied locks that the read waits for
 }
 
 type lockConflict struct {
@@ -52,7 +52,7 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 		lr.requests.Add(&r.ticket, id, r)
 	}
 	for i := range conflictsOf(r).locks { // in key order
-		lr.askFor(r, conflictsOf(r).locks[i].p)
+		lr.queryOutcome(r, conflictsOf(r).locks[i].p)
 	}
 	if conflictsOf(r).left == 0 {
 		lr.serveRead(r)
@@ -67,29 +67,29 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // coordinator has not requested yet (unclaimed).
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
-	if !remote || p.unclaimed || r.at != txn.Strong && p.since.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
+	if !remote || p.unclaimed || r.at != txn.Strong && p.lowerBound.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
 		return
 	}
 	if r.conflicts == nil {
-		r.conflicts = &conflicts{asked: map[*prepared]int{}}
+		r.conflicts = &conflicts{queried: map[*prepared]int{}}
 	}
 	conflictsOf(r).locks = append(conflictsOf(r).locks, lockConflict{key, p, p.adds(key)})
 }
 
-// askFor queries a transaction's anchor for the outcome, once per read (rule D8).
-func (lr *lockedReads) askFor(r *read, p *prepared) {
-	if _, done := conflictsOf(r).asked[p]; done || p.finalOutcome.known || p.staged.durable {
+// queryOutcome queries a transaction's anchor for the outcome, once per read (rule D8).
+func (lr *lockedReads) queryOutcome(r *read, p *prepared) {
+	if _, done := conflictsOf(r).queried[p]; done || p.finalOutcome.known || p.staged.durable {
 		return
 	}
-	n := len(conflictsOf(r).asked)
-	conflictsOf(r).asked[p] = n
+	n := len(conflictsOf(r).queried)
+	conflictsOf(r).queried[p] = n
 	conflictsOf(r).left++
 	if len(p.additions) > 0 {
 		p.probe.next = append(p.probe.next, r)
 		prober{p}.start()
 		return
 	}
-	lockQuery{lr, r, p}.ask(n)
+	lockQuery{lr, r, p}.send(n)
 }
 
 // lockQuery is a read's query for the outcome of one transaction.
@@ -99,22 +99,22 @@ type lockQuery struct {
 	p  *prepared
 }
 
-func (q lockQuery) ask(i int) {
+func (q lockQuery) send(i int) {
 	at := q.r.at
 	if at == txn.Strong {
 		at = 0
 	}
-	q.in.remote.ask(q.in.participant.outcomeRequest(q.p, kv.AskRead, at), q, i)
+	q.in.remote.send(q.in.participant.outcomeRequest(q.p, kv.AskRead, at), q, i)
 }
 
 func (q lockQuery) waits() bool { return q.in.requests.Has(&q.r.ticket) }
 
-func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
+func (q lockQuery) handleResponse(i int, resp *kv.Response, err *kv.Error) {
 	if !q.waits() {
 		return // the read was canceled
 	}
 	if q.p.staged.inMemory {
-		if !q.answeredStaged(i, resp, err) {
+		if !q.handleStagedResponse(i, resp, err) {
 			return
 		}
 	} else if f, ok := finalOutcomeOf(resp, err); ok && q.p.phase == locked {
@@ -123,12 +123,12 @@ func (q lockQuery) answered(i int, resp *kv.Response, err *kv.Error) {
 		q.in.remote.retryLater(q, i)
 		return
 	}
-	q.in.lockAnswered(q.r)
+	q.in.waitEnded(q.r)
 }
 
-// lockAnswered records that a query or lock that the read waited for has completed, and serves the
+// waitEnded records that a query or lock that the read waited for has completed, and serves the
 // read after the last one.
-func (lr *lockedReads) lockAnswered(r *read) {
+func (lr *lockedReads) waitEnded(r *read) {
 	if !lr.requests.Has(&r.ticket) {
 		return // the read was canceled
 	}
@@ -140,7 +140,7 @@ func (lr *lockedReads) lockAnswered(r *read) {
 
 func (q lockQuery) retry(i int) {
 	if q.waits() {
-		q.ask(i)
+		q.send(i)
 	}
 }
 
@@ -172,8 +172,8 @@ func (k lockConflict) seen(r *read) kv.Timestamp {
 }
 
 // awaitLocks makes the read wait for locks that it must see and that are committed but not applied.
-// The read takes their values from the engine (docs/adr/0025). For an add lock, it waits until the fold
-// is applied (rule F14).
+// The read takes their values from the engine (docs/adr/0025). For an add lock, it waits until the
+// fold is applied (rule F14).
 func (lr *lockedReads) awaitLocks(r *read) {
 	var newest kv.Timestamp
 	var unfolded *prepared // usually the last to be folded; the read then checks again
@@ -195,7 +195,7 @@ func (lr *lockedReads) awaitLocks(r *read) {
 	if unfolded != nil {
 		unfolded.readers = append(unfolded.readers, r)
 		conflictsOf(r).left++
-		lr.participant.folds.want(newest)
+		lr.participant.folds.expedite(newest)
 		lr.proposals.FlushDeferred()
 	}
 	if conflictsOf(r).left > 0 {

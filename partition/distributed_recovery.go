@@ -23,13 +23,13 @@ type recoverer struct {
 // participants know whether all parts are durable, so it queries them (rule P9). The anchor's own
 // part is restored like a participant's part, with this partition as its anchor.
 type recovery struct {
-	in           *recoverer
-	attempt      kv.Attempt
-	timestamp    kv.Timestamp
-	participants []mvcc.Participant
-	acks         *txn.AckSet  // participants whose part is durable
-	over         bool         // whether the decision entry is queued
-	tickets      *lead.Ticket // requests waiting for the decision
+	in             *recoverer
+	attempt        kv.Attempt
+	timestamp      kv.Timestamp
+	participants   []mvcc.Participant
+	acks           *txn.AckSet  // participants whose part is durable
+	decisionQueued bool         // whether the decision entry is queued
+	tickets        *lead.Ticket // requests waiting for the decision
 }
 
 // recover asks every participant of an undecided parallel commit whether its locks are in its log
@@ -43,14 +43,14 @@ func (rc *recoverer) recover(k *mvcc.Record) {
 }
 
 func (r *recovery) retry(i int) {
-	if !r.over && !r.acks.Has(i) {
-		r.in.remote.ask(stageRequest(&r.attempt, r.timestamp, r.participants[i], true), r, i)
+	if !r.decisionQueued && !r.acks.Has(i) {
+		r.in.remote.send(stageRequest(&r.attempt, r.timestamp, r.participants[i], true), r, i)
 	}
 }
 
-func (r *recovery) answered(i int, _ *kv.Response, err *kv.Error) {
+func (r *recovery) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 	switch {
-	case r.over:
+	case r.decisionQueued:
 	case err == nil && r.acks.Answered(i):
 		r.decide(r.timestamp)
 	case err == nil:
@@ -62,7 +62,7 @@ func (r *recovery) answered(i int, _ *kv.Response, err *kv.Error) {
 }
 
 func (r *recovery) decide(commit kv.Timestamp) {
-	r.over = true
+	r.decisionQueued = true
 	d := &decision{in: r.in.coordinator, by: r, attempt: &r.attempt, commit: commit, guard: &txn.Guard{}}
 	if commit != 0 {
 		d.participants = r.participants
@@ -88,9 +88,9 @@ func (r *recovery) decided(committed bool) {
 	err := r.in.aborted(r.attempt.ID)
 	for t := r.tickets; t != nil; t = t.Copy {
 		if committed {
-			r.in.outcomes.answerCommitted(t, r.timestamp, nil)
+			r.in.outcomes.respondCommitted(t, r.timestamp, nil)
 		} else {
-			r.in.outcomes.answerAborted(t, err)
+			r.in.outcomes.respondAborted(t, err)
 		}
 	}
 	r.tickets = nil
@@ -99,7 +99,7 @@ func (r *recovery) decided(committed bool) {
 		return
 	}
 	for i := range r.participants {
-		r.in.remote.ask(&kv.Request{Partition: r.participants[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}, nil, i)
+		r.in.remote.send(&kv.Request{Partition: r.participants[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}, nil, i)
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *recovery) decided(committed bool) {
 func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 	t := &lead.Ticket{ID: id, Outcome: true}
 	if q.Ask == kv.AskRead && q.At != 0 && q.At < r.timestamp {
-		r.in.outcomes.answerUndecided(t)
+		r.in.outcomes.respondUndecided(t)
 		return
 	}
 	r.join(t)
@@ -138,17 +138,17 @@ func (r *recovery) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.E
 	return r.in.partition.notLeader(leader, term)
 }
 
-// restoring receives the result of a new leader's scan for locks and records. All entries of
+// restoreScan receives the result of a new leader's scan for locks and records. All entries of
 // earlier leaders are applied, and this leader proposes nothing until the scan completes, so the
 // result is its exact initial state.
-type restoring struct{ in *recoverer }
+type restoreScan struct{ in *recoverer }
 
 func (rc *recoverer) restore() {
 	rc.restoring = true
-	rc.sink.Read(&view.Task{Partition: rc.id, Term: rc.term, Restore: &view.Restore{Span: rc.desc.Span}, Owner: restoring{rc}})
+	rc.sink.Read(&view.Task{Partition: rc.id, Term: rc.term, Restore: &view.Restore{Span: rc.desc.Span}, Owner: restoreScan{rc}})
 }
 
-func (x restoring) evaluated(_ *view.Task, r *view.Result) {
+func (x restoreScan) evaluated(_ *view.Task, r *view.Result) {
 	if r.Err != nil {
 		x.in.remote.retryLater(x, 0)
 		return
@@ -169,7 +169,7 @@ func (x restoring) evaluated(_ *view.Task, r *view.Result) {
 	x.in.partition.lead.unpark()
 }
 
-func (x restoring) retry(_ int) { x.in.distributed.restore() }
+func (x restoreScan) retry(_ int) { x.in.distributed.restore() }
 
 // restoreLocks rebuilds the lock table from the locks on disk.
 func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.RestoredAddition) {

@@ -34,14 +34,14 @@ func (rv *resolver) add(r *record) {
 
 func (r *record) retry(i int) {
 	if !r.acks.Has(i) {
-		r.in.remote.ask(&kv.Request{
+		r.in.remote.send(&kv.Request{
 			Partition: r.participants[i].Partition,
 			Resolve:   &kv.Resolve{ID: r.attempt.ID, Commit: r.timestamp},
 		}, r, i)
 	}
 }
 
-func (r *record) answered(i int, _ *kv.Response, err *kv.Error) {
+func (r *record) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 	if err != nil {
 		r.in.remote.retryLater(r, i)
 		return

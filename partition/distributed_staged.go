@@ -24,18 +24,18 @@ type staged struct {
 	closingNumber uint64 // closing.number of the closed-timestamp update waiting for this part, or 0
 }
 
-// hold locks a validated part in memory and acknowledges it (rule P1). The locks do not outlive
-// this term.
-func (pa *participant) hold(p *prepared) {
+// lockInMemory locks a validated part in memory and acknowledges it (rule P1). The locks do not
+// outlive this term.
+func (pa *participant) lockInMemory(p *prepared) {
 	pa.table.Lock(&p.guard)
-	p.phase, p.since = inMemory, pa.sinceNow()
+	p.phase, p.lowerBound = inMemory, pa.lowerBoundNow()
 	pa.acknowledge(p)
 }
 
-// promisedNever reports whether the transaction must not be locked in memory, because this leader
-// has promised never to stage it (rule P7). It also returns true if the transaction is so old that
-// such a promise would have been evicted from the set of seen IDs.
-func (pa *participant) promisedNever(q *kv.Prepare) bool {
+// promisedNotToStage reports whether the transaction must not be locked in memory, because this
+// leader has promised never to stage it (rule P7). It also returns true if the transaction is so
+// old that such a promise would have been evicted from the set of seen IDs.
+func (pa *participant) promisedNotToStage(q *kv.Prepare) bool {
 	return pa.seen.Look(q.ID).Status == txn.Aborted || q.AsOf <= pa.seen.Window()
 }
 
@@ -53,7 +53,7 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 	case p != nil && p.staged.at == q.Commit && p.phase == locking:
 		pa.awaitStaged(p, id)
 	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term, pa.closedAt(q.Commit), p.alreadyResolved(q.Commit):
-		pa.refuseStage(id, q, p)
+		pa.rejectStage(id, q, p)
 	default:
 		pa.stage(p, id, q.Commit)
 	}
@@ -70,7 +70,7 @@ func (pa *participant) closedAt(c kv.Timestamp) bool {
 // live transaction requests its timestamp after the acknowledgment, so its c is above every
 // timestamp known then (rule B2).
 func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
-	return c <= p.since.at
+	return c <= p.lowerBound.at
 }
 
 func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
@@ -90,10 +90,10 @@ func (pa *participant) awaitStaged(p *prepared, id RequestID) {
 	pa.requests.Add(t, id, p)
 }
 
-// refuseStage rejects a Stage request with a promise that the transaction will never be staged here
+// rejectStage rejects a Stage request with a promise that the transaction will never be staged here
 // in the given term. The recipient may abort the transaction while a deposed coordinator is still
 // collecting acknowledgments, so the promise must hold for the rest of the term (rule P7).
-func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
+func (pa *participant) rejectStage(id RequestID, q *kv.Stage, p *prepared) {
 	if q.Term == pa.term {
 		if pa.seen.Full(pa.sink.Heard()) {
 			pa.sink.Reply(id, nil, pa.overloaded("recent transaction IDs", pa.opts.SeenIDsMax))
@@ -102,7 +102,7 @@ func (pa *participant) refuseStage(id RequestID, q *kv.Stage, p *prepared) {
 		pa.seen.Abort(q.ID, q.AsOf)
 	}
 	if p != nil && p.phase < locking {
-		p.refuse(pa.aborted(p.ID))
+		p.reject(pa.aborted(p.ID))
 	}
 	pa.sink.Reply(id, nil, pa.aborted(q.ID))
 }
@@ -114,9 +114,9 @@ func (s *staged) ignored(p *prepared, at kv.Timestamp) bool {
 	return s.inMemory && s.at > at
 }
 
-// answeredStaged handles the anchor's response to a read's query about a parallel commit. It
+// handleStagedResponse handles the anchor's response to a read's query about a parallel commit. It
 // returns false if it has scheduled a retry of the query.
-func (q lockQuery) answeredStaged(i int, resp *kv.Response, err *kv.Error) bool {
+func (q lockQuery) handleStagedResponse(i int, resp *kv.Response, err *kv.Error) bool {
 	p := q.p
 	f, ok := finalOutcomeOf(resp, err)
 	switch {

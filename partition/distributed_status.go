@@ -93,8 +93,8 @@ func statusOf(role, state string, a *kv.Attempt, since time.Duration) kv.Transac
 }
 
 var coordinatorStates = [...]string{
-	phasePreparing: "preparing", phaseDrawing: "drawing", phaseValidating: "preparing",
-	phaseQueued: "proposed", phaseProposed: "proposed", phaseCommitted: "committed", phaseOver: "over",
+	phasePreparing: "preparing", phaseAwaitingTimestamp: "drawing", phaseValidating: "preparing",
+	phaseQueued: "proposed", phaseProposed: "proposed", phaseCommitted: "committed", phaseEnded: "over",
 }
 
 func (c *commit) status() kv.TransactionStatus {
@@ -121,8 +121,8 @@ var participantStates = [...]string{preparing: "preparing", inMemory: "locked in
 
 func (p *prepared) status() kv.TransactionStatus {
 	since := time.Duration(0)
-	if p.phase >= locked || p.since.at != 0 {
-		since = p.in.observedSince(p.since.at)
+	if p.phase >= locked || p.lowerBound.at != 0 {
+		since = p.in.observedSince(p.lowerBound.at)
 	} else {
 		for t := p.tickets; t != nil; t = t.Copy { // the last ticket is the oldest
 			since = time.Duration(p.in.sink.Now() - t.Arrived)

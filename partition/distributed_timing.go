@@ -16,8 +16,8 @@ func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Err
 	}
 	p := partTiming(t, c, i)
 	p.Elapsed = time.Duration(co.sink.Now() - t.Admitted)
-	told := reportedTiming(resp, err)
-	p.Node, p.Spent = told.Node, told.Spent
+	reported := reportedTiming(resp, err)
+	p.Node, p.Spent = reported.Node, reported.Spent
 }
 
 // timeStaged records the timing of a participant whose part has become durable. The reported timing
@@ -29,8 +29,8 @@ func (co *coordinator) timeStaged(c *commit, i int, resp *kv.Response) {
 	}
 	p := partTiming(t, c, i)
 	p.Staged = time.Duration(co.sink.Now() - distributedOf(c).staging.begun)
-	if told := reportedTiming(resp, nil); told.Node != 0 {
-		p.Node, p.Spent = told.Node, told.Spent
+	if reported := reportedTiming(resp, nil); reported.Node != 0 {
+		p.Node, p.Spent = reported.Node, reported.Spent
 	}
 }
 
@@ -52,12 +52,12 @@ func (p *prepared) addTiming(err *kv.Error) {
 }
 
 // reportedTiming returns the timing in a response or error, or the zero value if there is none.
-func reportedTiming(resp *kv.Response, err *kv.Error) (told kv.Timing) {
+func reportedTiming(resp *kv.Response, err *kv.Error) (reported kv.Timing) {
 	switch {
 	case err != nil && err.Timing != nil:
 		return *err.Timing
 	case err == nil && resp != nil && resp.Timing != nil:
 		return *resp.Timing
 	}
-	return told
+	return reported
 }

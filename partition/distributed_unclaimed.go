@@ -22,7 +22,7 @@ func (pa *participant) claim(p *prepared) bool {
 	if p.phase == locked {
 		// The commit timestamp is requested after this acknowledgment, not after the one sent to
 		// the client.
-		p.since = pa.sinceNow()
+		p.lowerBound = pa.lowerBoundNow()
 		// Query the anchor for the outcome if requests already wait for the locks. That was not
 		// allowed before the coordinator's Prepare arrived.
 		p.retry(0)
@@ -40,7 +40,7 @@ func (pa *participant) dropUnclaimed() {
 		switch {
 		case !p.unclaimed:
 		case p.phase == preparing:
-			p.refuse(pa.unclaimedTooLong(p.ID))
+			p.reject(pa.unclaimedTooLong(p.ID))
 		case p.phase == locked: // durable locks must be removed by a log entry
 			p.finalOutcome = finalOutcome{known: true}
 			pa.resolve(p)

@@ -73,7 +73,7 @@ type anchored struct {
 	timestamp    kv.Timestamp
 	participants []mvcc.Participant
 	acks         *txn.AckSet
-	asker        remoteCaller // a *record, a *recovery or a stagePart
+	caller       remoteCaller // a *record, a *recovery or a stagePart
 }
 
 // anchoredFor returns the anchored transactions whose commit timestamp is at least age old, ordered
@@ -167,19 +167,19 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) {
 	room := kv.LostWritesPageBytes
 	for _, a := range ds.anchoredFor(unresolvedAfter) {
-		_, committed := a.asker.(*record)
-		_, recovering := a.asker.(*recovery)
+		_, committed := a.caller.(*record)
+		_, recovering := a.caller.(*recovery)
 		for i := range a.participants {
 			k := a.participants[i].Span.Start.Keyspace()
 			drained := slices.Contains(s.Drained, k)
 			switch {
 			case a.acks.Has(i), !drained && !slices.Contains(s.Undrained, k):
 			case committed:
-				a.asker.answered(i, nil, nil)
+				a.caller.handleResponse(i, nil, nil)
 			case drained, !recovering:
-				a.asker.answered(i, nil, ds.aborted(a.attempt.ID))
+				a.caller.handleResponse(i, nil, ds.aborted(a.attempt.ID))
 			case slices.ContainsFunc(s.Saved, func(w kv.LostWrite) bool { return w.ID == a.attempt.ID }):
-				a.asker.answered(i, nil, nil)
+				a.caller.handleResponse(i, nil, nil)
 			case room > 0:
 				w := kv.LostWrite{ID: a.attempt.ID, AsOf: a.attempt.AsOf, Dropped: k, Key: a.attempt.Anchor}
 				unsaved, room = append(unsaved, w), room-w.Bytes()

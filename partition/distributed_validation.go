@@ -9,29 +9,31 @@ import (
 )
 
 const (
-	// validationTimeout limits how long a commit waits for the partitions that it has only read. Meanwhile
-	// it delays the readers of its writes and the closed timestamp, as a parallel commit does.
+	// validationTimeout limits how long a commit waits for the partitions that it has only read.
+	// Meanwhile it delays the readers of its writes and the closed timestamp, as a parallel commit
+	// does.
 	validationTimeout = closingWaitMax
-	// validationPause is how long a leader then uses locks for all commits. An unavailable or distant
-	// partition thus delays each leader for about a twentieth of the time.
+	// validationPause is how long a leader then uses locks for all commits. An unavailable or
+	// distant partition thus delays each leader for about a twentieth of the time.
 	validationPause = 5 * time.Second
 )
 
-// validation coordinates a commit that writes only this partition. The other partitions take no locks, and
-// log nothing (rules K3 to K7):
+// validation coordinates a commit that writes only this partition. The other partitions take no
+// locks, and log nothing (rules K3 to K7):
 //
 //	anchor   lock and validate ─► obtain c ─┐                    ┌─► log the writes at c
 //	others                                  └─► unchanged at c? ─┘
 //
-// If one of them cannot tell, the commit starts over as the embedded two-phase commit.
+// If one of them cannot validate its reads, the commit starts over as the embedded two-phase
+// commit.
 type validation struct {
 	*distributedCommit
 	left  int // partitions that have not confirmed their reads
 	until kv.Instant
 }
 
-// validates reports whether q can commit without locks in its other partitions. A long transaction takes
-// locks, because starting over would let writers pass its claims and waste its work.
+// validates reports whether q can commit without locks in its other partitions. A long transaction
+// takes locks, because starting over would let writers pass its claims and waste its work.
 func (co *coordinator) validates(q *kv.Commit) bool {
 	needsLocks := func(p kv.Part) bool { return len(p.Writes)+len(p.Spans) > 0 || len(p.Reads) > kv.GetManyKeysMax }
 	if q.Start == 0 || slices.ContainsFunc(q.Parts, needsLocks) || co.observedSince(q.Start) > kv.ClaimTimeoutMax {
@@ -44,36 +46,36 @@ func (v *validation) begin() {}
 
 func (v *validation) ready() {
 	v.in.table.Lock(&v.c.guard)
-	v.in.commits.ask(v.c)
+	v.in.commits.requestTimestamp(v.c)
 }
 
-// drawn asks the other partitions. The writes are already pending versions, so only reads at or above the
-// commit timestamp wait for them (rule K5).
-func (v *validation) drawn() bool {
+// timestampReceived sends the validations to the other partitions. The writes are already pending
+// versions, so only reads at or above the commit timestamp wait for them (rule K5).
+func (v *validation) timestampReceived() bool {
 	c, co := v.c, v.in
 	c.phase = phaseValidating
 	v.left, v.until = len(c.req.Parts), co.sink.Now().Add(validationTimeout)
 	co.timestamps.withhold(c.timestamp)
 	co.validations = append(co.validations, v)
-	v.ask(c.timestamp, v)
+	v.sendValidations(c.timestamp, v)
 	return true
 }
 
-// ask has each other partition validate its reads up to at. by may be nil.
-func (v *validation) ask(at kv.Timestamp, by remoteCaller) {
+// sendValidations has each other partition validate its reads up to at. caller may be nil.
+func (v *validation) sendValidations(at kv.Timestamp, caller remoteCaller) {
 	c, co := v.c, v.in
 	for i, p := range c.req.Parts {
 		q := &kv.Read{Keys: make([]kv.Key, len(p.Reads)), Unchanged: c.req.Start, Timestamp: at, Claim: c.guard.Age}
 		for j, m := range p.Reads {
 			q.Keys[j] = m.Key
 		}
-		co.remote.ask(&kv.Request{Partition: p.Partition, Generation: p.Generation, Trace: c.timer != nil && !c.timer.Unasked, Read: q}, by, i)
+		co.remote.send(&kv.Request{Partition: p.Partition, Generation: p.Generation, Trace: c.timer != nil && !c.timer.Unasked, Read: q}, caller, i)
 	}
 }
 
 func (v *validation) running() bool { return v.c.phase == phaseValidating }
 
-func (v *validation) answered(i int, resp *kv.Response, err *kv.Error) {
+func (v *validation) handleResponse(i int, resp *kv.Response, err *kv.Error) {
 	c, co := v.c, v.in
 	if !v.running() {
 		return
@@ -99,15 +101,15 @@ func (v *validation) propose() {
 	v.handOn()
 }
 
-// startOver gives up the timestamp and the locks. The locks cannot be kept, because older writers have
-// begun to wait for them without a wound.
+// startOver gives up the timestamp and the locks. The locks cannot be kept, because older writers
+// have begun to wait for them without a wound.
 func (v *validation) startOver() {
 	c, co := v.c, v.in
 	co.commits.retract(c)
 	c.phase, c.timestamp = phasePreparing, 0
 	c.encoded, c.filled = nil, false
 	for t := c.outcomeWaiters; t != nil; t = t.Copy {
-		co.outcomes.answerUndecided(t)
+		co.outcomes.respondUndecided(t)
 	}
 	c.outcomeWaiters = nil
 	if !co.table.Acquire(&c.guard) {
@@ -137,10 +139,11 @@ func (co *coordinator) expireValidations() {
 
 func (v *validation) committed() bool { return true }
 
-// killed ends the claims in the other partitions, as the client expects of any commit.
-func (v *validation) killed() {
-	if v.left == 0 { // they have not been asked
-		v.ask(v.c.req.Start, nil)
+// aborted ends the transaction's claims in the other partitions, as the client expects of any
+// commit.
+func (v *validation) aborted() {
+	if v.left == 0 { // no validation has been sent
+		v.sendValidations(v.c.req.Start, nil)
 	}
 }
 

@@ -6,22 +6,24 @@
 // Rule IDs such as A5 refer to docs/design/transactions.md, and c stands for a commit timestamp. A
 // put passes through these steps:
 //
-//	kv.Request ─► Partition.Request
-//	                  │
-//	              commits.admit      detects duplicates and checks the term (C1)
-//	                  │
-//	              txn.Table          latches all keys (C2)
-//	                  │
-//	              intents.granted    checks for locks, validates reads, evaluates writes (C3)
-//	                  │
-//	              timestamps.draw    only now requests a timestamp from the oracle (B2)
-//	                  │
-//	              lead.Proposals     batches all queued commands into one log entry
-//	                  │
-//	              commit.Committed   responds to the client (C6); machine.Machine then
-//	                  │              applies the entry on every replica
-//	                  │
-//	              commit.Applied     removes the pending version, marks the ID as committed
+//	Partition.Request          receives the request from the node
+//	    │
+//	commits.admit              detects duplicates and checks the term (C1)
+//	    │
+//	txn.Table.Acquire          latches all keys (C2)
+//	    │
+//	intents.granted            checks for locks, validates reads, evaluates writes (C3)
+//	    │
+//	commits.requestTimestamp   only now requests a timestamp from the oracle (B2)
+//	    │
+//	commits.propose            turns the writes into pending versions, and queues the command
+//	    │
+//	lead.Proposals.Take        batches all queued commands into one log entry
+//	    │
+//	commit.Committed           responds to the client (C6); machine.Machine then applies the entry
+//	    │                      on every replica
+//	    │
+//	commit.Applied             removes the pending version, marks the ID as committed
 //
 // A leader consists of components that each own their state:
 //
@@ -32,8 +34,8 @@
 //	claims     revocable locks on the reads of transactions that lose conflicts
 //	intents    latching, validation and evaluation of a transaction's local part
 //
-// They share the services of the term: pending requests, proposals, timestamp requests, the latch
-// table and the set of seen transaction IDs.
+// They share the services of the term: pending requests, proposals, timestamp requests, the closed
+// timestamp, the latch table and the set of seen transaction IDs.
 //
 // The subpackages are:
 //
@@ -72,12 +74,18 @@
 //	  logs {decide}: record COMMITTED or deleted
 //	resolver: as above
 //
-// A transaction that writes only its anchor needs neither protocol. The other partitions confirm its reads
-// at c, and log nothing (validation).
+// A transaction that writes only its anchor needs neither protocol. The other partitions confirm
+// its reads at c, and log nothing (validation).
 //
-// A new leader first loads the locks and records from its disk (recoverer). A read that encounters
-// locks queries their anchors for the outcome (lockedReads). Additions to one key share a counter, and
-// folds turns them into versions (rules F10 to F16).
+// The layer also consists of components:
+//
+//	coordinator      commits that are anchored here, until their outcome is in the log
+//	resolver         records of committed transactions, until all participants have confirmed
+//	participant      the locks of each prepared part, until they are resolved
+//	folds            committed add locks, which become versions in timestamp order (F10 to F16)
+//	lockedReads      reads that encounter locks, and query their anchors for the outcome
+//	recoverer        a new leader's scan for locks and records, and the undecided commits it finds
+//	remoteRequests   requests to other partitions, with their timeouts and retries
 //
 // # Invariants
 //

@@ -71,7 +71,7 @@ func (x *intent) entry(c preEncodable, size int) []byte {
 	x.encoded = nil // ownership passes to the log
 	var buf [256]byte
 	head := c.head(binary.AppendUvarint(append(buf[:0], command.Format), uint64(size)))
-	from := x.room - len(head)
+	from := x.headerRoom - len(head)
 	if from < 0 {
 		return nil
 	}

@@ -16,11 +16,11 @@ import (
 // not search the engine. A long-polling request waits here for a change before it becomes a read.
 type feeds struct {
 	*services
-	reads   *reads
-	recent  recentWrites
-	waiting []*waitingFeed // in arrival order
-	on      bool           // whether applied writes are being recorded in recent
-	asked   kv.Instant     // arrival time of the latest request
+	reads       *reads
+	recent      recentWrites
+	waiting     []*waitingFeed // in arrival order
+	tracking    bool           // whether applied writes are being recorded in recent
+	lastRequest kv.Instant     // arrival time of the latest request
 }
 
 // feedRetention is how long a write is tracked for feeds, and how long tracking continues after the
@@ -41,32 +41,32 @@ func (fs *feeds) admit(id RequestID, req *kv.Request) {
 		fs.sink.Reply(id, nil, err)
 		return
 	}
-	fs.asked = fs.sink.Now()
-	if !fs.on {
-		fs.on = true
-		fs.timestamps.draw(fs)
+	fs.lastRequest = fs.sink.Now()
+	if !fs.tracking {
+		fs.tracking = true
+		fs.timestamps.request(fs)
 	}
 	f := req.Scan.Feed
 	if f.Wait <= 0 || !fs.recent.covers(f.After) || fs.recent.any(req.Scan.Span, f.After) {
 		fs.read(id, req)
 		return
 	}
-	w := &waitingFeed{in: fs, req: req, until: fs.asked.Add(min(f.Wait, kv.FeedWaitMax))}
+	w := &waitingFeed{in: fs, req: req, until: fs.lastRequest.Add(min(f.Wait, kv.FeedWaitMax))}
 	fs.requests.Add(&w.ticket, id, w)
 	fs.waiting = append(fs.waiting, w)
 }
 
-// drawn receives the timestamp that was requested when write tracking began. Every untracked
-// version in the engine is below it, so fs.recent is complete above it.
-func (fs *feeds) drawn(t kv.Timestamp) { fs.recent.from(t) }
+// timestampReceived receives the timestamp that was requested when write tracking began. Every
+// untracked version in the engine is below it, so fs.recent is complete above it.
+func (fs *feeds) timestampReceived(t kv.Timestamp) { fs.recent.from(t) }
 
 // read starts the read for a feed request. Unless the request specifies a timestamp, any already
 // allocated timestamp that advances the feed will do.
 func (fs *feeds) read(id RequestID, req *kv.Request) {
 	q := req.Scan
 	r := &read{in: fs.reads, at: q.Timestamp, task: view.Task{Scan: q, Timer: fs.newTimer(req.Trace)}}
-	if heard := fs.sink.Heard(); r.at == 0 && heard > q.Feed.After {
-		r.at = heard
+	if observed := fs.sink.Heard(); r.at == 0 && observed > q.Feed.After {
+		r.at = observed
 	}
 	if r.at == 0 {
 		fs.reads.requestTimestamp(r, id)
@@ -107,7 +107,7 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 // applied records a transaction's applied writes in fs.recent, and resumes the feed requests that
 // wait for them.
 func (fs *feeds) applied(g *txn.Guard, at kv.Timestamp) {
-	if !fs.on || at == 0 {
+	if !fs.tracking || at == 0 {
 		return
 	}
 	for i := range g.Latches {
@@ -135,8 +135,8 @@ func (fs *feeds) tick() {
 		w.resume()
 		return true
 	})
-	if fs.on && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.asked.Add(feedRetention) {
-		fs.on, fs.recent = false, recentWrites{}
+	if fs.tracking && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.lastRequest.Add(feedRetention) {
+		fs.tracking, fs.recent = false, recentWrites{}
 	}
 	if old := fs.sink.Heard().UnixMillis() - feedRetention.Milliseconds(); old > 0 {
 		fs.recent.forget(kv.MakeTimestamp(old, 0))

@@ -10,7 +10,7 @@ import (
 func TestOnlySmallValuesAreHandedOn(t *testing.T) {
 	for bytes, want := range map[int]bool{handOnBytesMax / 2: true, handOnBytesMax: false} {
 		w := ledWorld(t, Options{})
-		w.p.lead.timestamps.answered = true // as after the leader's first timestamp
+		w.p.lead.timestamps.received = true // as after the leader's first timestamp
 		q := prepareOf(1, "k")
 		q.Writes[0].Value = make([]byte, bytes)
 		w.p.Request(1, &kv.Request{Prepare: q})

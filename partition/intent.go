@@ -24,29 +24,29 @@ type intent struct {
 	timer      *view.Timer // nil unless the request is timed
 	locks      bool        // the keys stay locked after evaluation, until the outcome is known
 	filled     bool        // the latches hold the written values
-	encoded    []byte      // writes encoded in advance, starting at offset room; or nil
-	room       int
+	encoded    []byte      // writes encoded in advance, starting at offset headerRoom; or nil
+	headerRoom int
 	latch      [1]txn.Latch // storage for a single latch, to save an allocation
 }
 
 // intentOwner is the commit, Prepare or claim that an intent belongs to, and receives the result of
-// its evaluation. After wanted returns true, one of ready, refuse and refuseOnValue is called,
+// its evaluation. After active returns true, one of ready, reject and rejectOnValue is called,
 // unless the intent's latches are dropped first.
 type intentOwner interface {
-	// wanted reports whether the intent should proceed. It returns false if the intent has already
+	// active reports whether the intent should proceed. It returns false if the intent has already
 	// ended, for example by an abort (rule I7).
-	wanted() bool
+	active() bool
 	// ready is called when all latches are held, no lock conflicts, the reads are valid and the
 	// writes are evaluated.
 	ready()
-	// refuse is called when the intent fails.
-	refuse(err *kv.Error)
-	// refuseOnValue is called when the intent fails because of a key's current value.
-	refuseOnValue(key kv.Key, err *kv.Error)
+	// reject is called when the intent fails.
+	reject(err *kv.Error)
+	// rejectOnValue is called when the intent fails because of a key's current value.
+	rejectOnValue(key kv.Key, err *kv.Error)
 	// transaction returns the transaction's ID, or zero for a claim.
 	transaction() kv.TxID
-	// blocked is called before the intent waits for another. It reports whether the owner has given up
-	// its latches instead.
+	// blocked is called before the intent waits for another. It reports whether the owner has given
+	// up its latches instead.
 	blocked() bool
 	// unblocked is called when nothing conflicts with the intent, before it is evaluated.
 	unblocked()

@@ -22,7 +22,7 @@ type intents struct {
 // granted evaluates an intent that has received all its latches, unless it must wait for another
 // transaction.
 func (in *intents) granted(x *intent) {
-	if !x.owner.wanted() {
+	if !x.owner.active() {
 		in.table.Drop(&x.guard)
 		return
 	}
@@ -42,8 +42,8 @@ func (in *intents) granted(x *intent) {
 	in.evaluate(x)
 }
 
-// passes reports whether neither an older waiter nor a lock conflicts with a latched intent. Otherwise
-// the intent has released its latches, normally to wait (rules C2, F1, F7, F9).
+// passes reports whether neither an older waiter nor a lock conflicts with a latched intent.
+// Otherwise the intent has released its latches, normally to wait (rules C2, F1, F7, F9).
 func (in *intents) passes(x *intent) bool {
 	for {
 		g := in.table.Elder(&x.guard)
@@ -60,7 +60,7 @@ func (in *intents) passes(x *intent) bool {
 				continue
 			}
 			if err := k.overtakenBy(x); err != nil {
-				x.owner.refuse(err)
+				x.owner.reject(err)
 				return false
 			}
 		}
@@ -84,7 +84,7 @@ type evaluator interface {
 // read from the engine only if the key has no pending version.
 func (in *intents) evaluate(x *intent) {
 	if key := in.pendingConflict(x); key != nil {
-		x.owner.refuse(in.conflict(x, key, in.pendingWriter(key)))
+		x.owner.reject(in.conflict(x, key, in.pendingWriter(key)))
 		return
 	}
 	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: x.req.Spans}
@@ -100,7 +100,7 @@ func (in *intents) evaluate(x *intent) {
 		}
 		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Tombstone: p.Tombstone}
 		if err := x.resolve(i, &v); err != nil {
-			x.owner.refuseOnValue(w.Key, err)
+			x.owner.rejectOnValue(w.Key, err)
 			return
 		}
 	}
@@ -122,18 +122,18 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 	x.timer.Read(x.in.sink.Now(), r)
 	switch {
 	case r.Err != nil:
-		x.owner.refuse(r.Err)
+		x.owner.reject(r.Err)
 		return
 	case t.Ahead != nil:
-		x.encoded, x.room = r.Encoded, t.Ahead.Room
+		x.encoded, x.headerRoom = r.Encoded, t.Ahead.Room
 		x.owner.ready()
 		return
 	case r.Conflict != nil:
-		x.owner.refuse(x.in.conflict(x, r.Conflict, r.Writer))
+		x.owner.reject(x.in.conflict(x, r.Conflict, r.Writer))
 		return
 	// The proposed GC threshold is at least that of the engine snapshot that was just read.
 	case (len(x.req.Reads) > 0 || len(x.req.Spans) > 0) && x.req.Start < x.in.retained.gcProposed:
-		x.owner.refuse(limits.TooOld(x.in.id, x.req.Start, x.in.retained.gcProposed))
+		x.owner.reject(limits.TooOld(x.in.id, x.req.Start, x.in.retained.gcProposed))
 		return
 	}
 	next := 0
@@ -145,7 +145,7 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		v := &r.Versions[next]
 		next++
 		if err := x.resolve(i, v); err != nil {
-			x.owner.refuseOnValue(w.Key, err)
+			x.owner.rejectOnValue(w.Key, err)
 			return
 		}
 	}

@@ -11,8 +11,8 @@ type distributedLayer interface {
 	// admit handles a Prepare, Stage or Resolve. It returns false for any other request.
 	admit(id RequestID, req *kv.Request) bool
 	coordinate(c *commit) coordination
-	// contended reports whether a preparing commit should take add locks, and prepareOwnPart makes it
-	// do so. The commit then has no latches of its own.
+	// contended reports whether a preparing commit should take add locks, and prepareOwnPart makes
+	// it do so. The commit then has no latches of its own.
 	contended(c *commit) bool
 	prepareOwnPart(c *commit)
 	// fold resolves the committed add locks whose turn has come.
@@ -20,8 +20,8 @@ type distributedLayer interface {
 	// restore loads the locks and records when leadership begins.
 	restore()
 	tick()
-	// answered delivers the response to a call to another partition.
-	answered(token uint64, resp *kv.Response, err *kv.Error) (known bool)
+	// handleResponse delivers the response to a call to another partition.
+	handleResponse(token uint64, resp *kv.Response, err *kv.Error) (known bool)
 	// readLocked takes over a read if it encounters locks, and reports whether it did.
 	readLocked(r *read, id RequestID) (waits bool)
 	// cancelRead stops tracking a canceled read.
@@ -52,17 +52,19 @@ type coordination interface {
 	begin()
 	// ready is called when the local part is latched, validated and evaluated.
 	ready()
-	// drawn is called when the commit receives its timestamp. It reports whether it has proposed
-	// the commit itself.
-	drawn() (own bool)
+	// timestampReceived is called when the commit receives its timestamp. It reports whether it has
+	// proposed the commit itself.
+	timestampReceived() (handled bool)
 	// handOn is called when a writer waits for the locks of the proposed commit.
 	handOn()
 	// committed is called when the entry is committed. It reports whether a request is waiting for
 	// the entry to be applied.
 	committed() (waits bool)
-	// killed is called when the commit is aborted before it is proposed.
-	killed()
-	asked(t *lead.Ticket, q *kv.OutcomeOf) (own bool)
+	// aborted is called when the commit is aborted before it is proposed.
+	aborted()
+	// handleOutcomeQuery is called for a query about the proposed commit. It reports whether it has
+	// taken over the query.
+	handleOutcomeQuery(t *lead.Ticket, q *kv.OutcomeOf) (handled bool)
 	// encodedLen returns the length of the header that precedes the versions in the log.
 	encodedLen() int
 	append(dst []byte) []byte

@@ -51,7 +51,7 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 	case r.Err != nil:
 		k.in.requests.Answer(&k.ticket, nil, r.Err)
 	case r.Committed != 0:
-		k.in.answerCommitted(&k.ticket, r.Committed, &results{sums: r.Sums})
+		k.in.respondCommitted(&k.ticket, r.Committed, &results{sums: r.Sums})
 	default:
 		k.in.notFound(k, r.Horizon)
 	}
@@ -68,7 +68,7 @@ func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 		e.Partition = o.id
 		o.requests.Answer(&k.ticket, nil, e)
 	case k.commit == nil:
-		o.answerAborted(&k.ticket, nil)
+		o.respondAborted(&k.ticket, nil)
 	case k.term != o.term:
 		e := kv.Errorf(kv.StaleTerm, "commit %v is for term %d, but partition %d is in term %d; retry it with a new ID", k.id, k.term, o.id, o.term)
 		e.Partition, e.Term = o.id, o.term

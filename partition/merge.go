@@ -2,8 +2,8 @@ package partition
 
 import "github.com/kvd-db/kvd/kv"
 
-// Freeze blocks all keys for a merge, until Reopen. The node calls it after Shut has succeeded for the
-// whole span, and when a frozen replica begins to lead (rules X12, X13).
+// Freeze blocks all keys for a merge, until Reopen. The node calls it after Shut has succeeded for
+// the whole span, and when a frozen replica begins to lead (rules X12, X13).
 func (p *Partition) Freeze() {
 	l := p.lead
 	l.barrier.phase, l.barrier.keys, l.barrier.frozen = barrierShut, l.desc.Span, true

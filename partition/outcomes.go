@@ -33,9 +33,9 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 	case txn.Running:
 		o.outcomeOfRunning(t, q, e.Owner.(*commit))
 	case txn.Committed:
-		o.answerCommitted(t, e.Timestamp, nil)
+		o.respondCommitted(t, e.Timestamp, nil)
 	case txn.Aborted:
-		o.answerAborted(t, nil)
+		o.respondAborted(t, nil)
 	default:
 		full := o.seen.Full(o.sink.Heard())
 		if o.beforeWindow(q.AsOf) {
@@ -47,7 +47,7 @@ func (o *outcomes) admit(id RequestID, q *kv.OutcomeOf) {
 			return
 		}
 		o.seen.Abort(q.ID, q.AsOf)
-		o.answerAborted(t, nil)
+		o.respondAborted(t, nil)
 	}
 }
 
@@ -65,24 +65,24 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 	// A commit in one partition waits for no lock once it has its own, so it need not be wounded.
 	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery || q.Ask == kv.AskWound && (c.coordination == nil || c.awaitsSums())
 	switch {
-	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.asked(t, q):
+	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.handleOutcomeQuery(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
-		o.answerUndecided(t) // the commit is above this read's timestamp, whatever its outcome
+		o.respondUndecided(t) // the commit is above this read's timestamp, whatever its outcome
 	case c.phase == phaseCommitted:
-		o.answerCommitted(t, c.timestamp, nil)
+		o.respondCommitted(t, c.timestamp, nil)
 	case c.phase >= phaseQueued && q.Ask == kv.AskFinal:
 		o.commits.await(c, t, t.ID) // already proposed, so it can no longer be aborted; wait for it
-	case c.phase >= phaseQueued, c.phase >= phaseDrawing && nonAborting:
+	case c.phase >= phaseQueued, c.phase >= phaseAwaitingTimestamp && nonAborting:
 		o.requests.Add(t, t.ID, c)
 		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
 	case nonAborting:
-		o.answerUndecided(t)
+		o.respondUndecided(t)
 	case q.Ask == kv.AskWound:
 		o.commits.abort(c, o.commits.wounded(c, kv.TxID{}))
-		o.answerAborted(t, nil)
+		o.respondAborted(t, nil)
 	default:
 		o.commits.abort(c, o.aborted(c.req.ID))
-		o.answerAborted(t, nil)
+		o.respondAborted(t, nil)
 	}
 }
 
@@ -99,14 +99,14 @@ func (o *outcomes) beforeWindow(asOf kv.Timestamp) bool {
 	return asOf <= o.seen.Window()
 }
 
-// answerSeen handles a duplicate of a commit that was seen in this term.
-func (o *outcomes) answerSeen(id RequestID, q *kv.Commit, e txn.Entry) {
+// respondToDuplicate handles a duplicate of a commit that was seen in this term.
+func (o *outcomes) respondToDuplicate(id RequestID, q *kv.Commit, e txn.Entry) {
 	t := &lead.Ticket{ID: id}
 	switch e.Status {
 	case txn.Running:
 		c := e.Owner.(*commit)
 		if c.phase == phaseCommitted {
-			o.answerCommitted(t, c.timestamp, c.results)
+			o.respondCommitted(t, c.timestamp, c.results)
 			return
 		}
 		o.commits.await(c, t, id)
@@ -114,13 +114,13 @@ func (o *outcomes) answerSeen(id RequestID, q *kv.Commit, e txn.Entry) {
 		o.requests.Answer(t, nil, o.aborted(q.ID))
 	case txn.Committed:
 		res, _ := e.Owner.(*results)
-		o.answerCommitted(t, e.Timestamp, res)
+		o.respondCommitted(t, e.Timestamp, res)
 	}
 }
 
-// answerCommitted responds to a ticket that the transaction committed at ts. The ticket need not
+// respondCommitted responds to a ticket that the transaction committed at ts. The ticket need not
 // have been added to the pending requests.
-func (o *outcomes) answerCommitted(t *lead.Ticket, ts kv.Timestamp, res *results) {
+func (o *outcomes) respondCommitted(t *lead.Ticket, ts kv.Timestamp, res *results) {
 	resp := &kv.Response{Timestamp: ts, Term: o.term, Heard: max(o.sink.Heard(), ts)}
 	if t.Outcome {
 		resp.Outcome = kv.OutcomeCommitted
@@ -143,9 +143,9 @@ func (o *outcomes) answerCommitted(t *lead.Ticket, ts kv.Timestamp, res *results
 	o.requests.Answer(t, resp, nil)
 }
 
-// answerAborted responds to a ticket that the transaction is permanently aborted. A commit request
+// respondAborted responds to a ticket that the transaction is permanently aborted. A commit request
 // receives err as the reason.
-func (o *outcomes) answerAborted(t *lead.Ticket, err *kv.Error) {
+func (o *outcomes) respondAborted(t *lead.Ticket, err *kv.Error) {
 	if t.Outcome {
 		o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeAborted, Term: o.term, Heard: o.sink.Heard()}, nil)
 		return
@@ -153,8 +153,8 @@ func (o *outcomes) answerAborted(t *lead.Ticket, err *kv.Error) {
 	o.requests.Answer(t, nil, err)
 }
 
-// answerUndecided responds that the transaction is undecided, and can only commit above the
+// respondUndecided responds that the transaction is undecided, and can only commit above the
 // timestamp of the querying read.
-func (o *outcomes) answerUndecided(t *lead.Ticket) {
+func (o *outcomes) respondUndecided(t *lead.Ticket) {
 	o.requests.Answer(t, &kv.Response{Outcome: kv.OutcomeUnknown, Term: o.term, Heard: o.sink.Heard()}, nil)
 }

@@ -111,9 +111,9 @@ func (p *Partition) Drawn(token uint64, ts kv.Timestamp) {
 	}
 	// Set this even if the request was abandoned, since its timestamp was still allocated in this
 	// term.
-	l.timestamps.answered = true
-	if d := l.timestamps.take(token); d != nil {
-		d.drawn(ts)
+	l.timestamps.received = true
+	if w := l.timestamps.take(token); w != nil {
+		w.timestampReceived(ts)
 		l.run()
 	}
 }
@@ -133,7 +133,7 @@ func (p *Partition) ReadDone(t *view.Task, r *view.Result) {
 
 // Answered delivers the response to a Sink.Call.
 func (p *Partition) Answered(token uint64, resp *kv.Response, err *kv.Error) {
-	if l := p.lead; l != nil && l.distributed.answered(token, resp, err) {
+	if l := p.lead; l != nil && l.distributed.handleResponse(token, resp, err) {
 		l.run()
 	}
 }
@@ -182,8 +182,8 @@ func (p *Partition) SetDescriptor(d *kv.Descriptor) {
 	}
 }
 
-// stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any claim
-// that is not extended.
+// stalledAfter is the least age at which a lock counts as stalled (rule F7). It exceeds that of any
+// claim that is not extended.
 const stalledAfter = kv.ClaimTimeoutMax + 200*time.Millisecond
 
 // Tick evicts old transaction IDs from duplicate detection (rule I6), handles timeouts and retries,

@@ -411,9 +411,9 @@ func (w *walk) leftovers() string {
 	}
 	commands, bytes := w.p.Inflight()
 	l := w.p.lead
-	if commands != 0 || bytes != 0 || w.p.Waiting() != 0 || l.table.Len() != 0 || l.table.Waiting() != 0 || l.admitted != 0 {
+	if commands != 0 || bytes != 0 || w.p.Waiting() != 0 || l.table.Len() != 0 || l.table.Waiting() != 0 || l.admittedBytes != 0 {
 		return fmt.Sprintf("left over: %d commands, %d bytes, %d requests, %d keys, %d guards, %d bytes admitted",
-			commands, bytes, w.p.Waiting(), l.table.Len(), l.table.Waiting(), l.admitted)
+			commands, bytes, w.p.Waiting(), l.table.Len(), l.table.Waiting(), l.admittedBytes)
 	}
 	return ""
 }

@@ -25,8 +25,8 @@ type read struct {
 	task      view.Task
 	conflicts any // *conflicts if the read encountered locks, else nil
 
-	token   uint64 // identifies the timestamp request
-	drawing bool
+	token             uint64 // identifies the timestamp request
+	awaitingTimestamp bool
 
 	notBefore kv.Timestamp // lower bound for the requested timestamp
 }
@@ -41,14 +41,14 @@ func (rs *reads) admit(id RequestID, req *kv.Request) {
 	switch {
 	case q.Validates():
 		rs.claims.release(q.Claim) // their waiters will commit above the validated timestamp
-		rs.askUnchanged(r, id, q.Unchanged)
+		rs.readUnchanged(r, id, q.Unchanged)
 	case q.Protect != nil && q.Protect.Extend:
 		rs.claims.extend(q.Claim, q.Protect.For)
 		rs.sink.Reply(id, &kv.Response{Found: make([]bool, len(q.Keys)), Term: rs.term}, nil)
 	case !q.Claim.IsZero():
 		rs.claims.add(r, id)
 	case q.Unchanged != 0:
-		rs.askUnchanged(r, id, q.Unchanged)
+		rs.readUnchanged(r, id, q.Unchanged)
 	case q.Timestamp != 0 || q.NotBefore != 0:
 		rs.readAt(r, id, q.NotBefore)
 	case q.Newest:
@@ -69,7 +69,7 @@ func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
 	if t := rs.closing.newest; r.at == 0 && notBefore <= t && t >= rs.retained.gc {
 		r.at = t
 	}
-	if r.at == 0 || rs.unproven(r.at) {
+	if r.at == 0 || rs.unobserved(r.at) {
 		r.notBefore = notBefore
 		rs.requestTimestamp(r, id)
 		return
@@ -77,10 +77,10 @@ func (rs *reads) readAt(r *read, id RequestID, notBefore kv.Timestamp) {
 	rs.await(r, id)
 }
 
-// askUnchanged starts a query for how long previously read keys have remained unchanged. The query
+// readUnchanged starts a query for how long previously read keys have remained unchanged. The query
 // extends to the request's timestamp, or to a newly allocated one.
-func (rs *reads) askUnchanged(r *read, id RequestID, before kv.Timestamp) {
-	if r.at != 0 && !rs.unproven(r.at) {
+func (rs *reads) readUnchanged(r *read, id RequestID, before kv.Timestamp) {
+	if r.at != 0 && !rs.unobserved(r.at) {
 		rs.await(r, id)
 		return
 	}
@@ -113,9 +113,9 @@ func (rs *reads) admitScan(id RequestID, req *kv.Request) {
 	r.timeIfWaiting()
 }
 
-// unproven reports whether ts is above every timestamp that this node has observed, so that the
+// unobserved reports whether ts is above every timestamp that this node has observed, so that the
 // oracle may not have allocated it yet (rule D1).
-func (rs *reads) unproven(ts kv.Timestamp) bool {
+func (rs *reads) unobserved(ts kv.Timestamp) bool {
 	return ts > rs.sink.Heard()
 }
 
@@ -126,17 +126,17 @@ func (rs *reads) unproven(ts kv.Timestamp) bool {
 // higher.
 func (rs *reads) requestTimestamp(r *read, id RequestID) {
 	rs.requests.Add(&r.ticket, id, r)
-	r.drawing = true
-	r.token = rs.timestamps.draw(r)
+	r.awaitingTimestamp = true
+	r.token = rs.timestamps.request(r)
 }
 
-// drawn continues the read with its timestamp. The read must not look for in-flight writes before
-// the timestamp is known (rule D1).
-func (r *read) drawn(ts kv.Timestamp) {
-	r.drawing = false
+// timestampReceived continues the read with its timestamp. The read must not look for in-flight
+// writes before the timestamp is known (rule D1).
+func (r *read) timestampReceived(ts kv.Timestamp) {
+	r.awaitingTimestamp = false
 	r.task.Timer.End(r.in.sink.Now(), view.Drawing)
-	if asked := max(r.at, r.notBefore); asked >= ts {
-		r.in.requests.Answer(&r.ticket, nil, r.addTiming(r.in.futureTimestamp(asked)))
+	if requested := max(r.at, r.notBefore); requested >= ts {
+		r.in.requests.Answer(&r.ticket, nil, r.addTiming(r.in.futureTimestamp(requested)))
 		return
 	}
 	if r.at == 0 {
@@ -200,7 +200,7 @@ func (rs *reads) serveKnown(t *lead.Ticket, res *view.Result) {
 }
 
 func (r *read) Canceled(_ *lead.Ticket) {
-	if r.drawing {
+	if r.awaitingTimestamp {
 		r.in.timestamps.take(r.token)
 	}
 	r.in.table.Forget(&r.await)

@@ -31,8 +31,8 @@ type services struct {
 	barrier     splitBarrier
 	seal        sealPhase
 
-	admitted  int  // key and value bytes of running commits and unapplied locks
-	restoring bool // whether the locks are still being loaded from disk
+	admittedBytes int  // key and value bytes of running commits and unapplied locks
+	restoring     bool // whether the locks are still being loaded from disk
 }
 
 func newServices(p *Partition, term kv.Term, desc *kv.Descriptor) *services {

@@ -22,8 +22,8 @@ type barrierPhase uint8
 const (
 	barrierOpen     barrierPhase = iota
 	barrierDraining              // no new writes or locks on the moving keys; running ones finish
-	// In barrierShut, no request for the keys is served, because the split entry may be committed and
-	// another leader may own them.
+	// In barrierShut, no request for the keys is served, because the split entry may be committed
+	// and another leader may own them.
 	barrierShut
 )
 
@@ -103,10 +103,10 @@ func (l *leader) mustPark(q *kv.Request) bool {
 	return q.Read != nil && !q.Read.Claim.IsZero() && !q.Read.Validates()
 }
 
-// refuses reports whether a new Prepare must be rejected because of the split. Making it wait could
+// rejects reports whether a new Prepare must be rejected because of the split. Making it wait could
 // deadlock: its transaction holds locks elsewhere, which may block the transactions that the split
 // is waiting for.
-func (g *splitBarrier) refuses(q *kv.Request) bool {
+func (g *splitBarrier) rejects(q *kv.Request) bool {
 	return g.frozen || g.phase == barrierDraining && touches(q, g.keys)
 }
 

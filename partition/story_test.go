@@ -267,7 +267,7 @@ func (s *story) show() {
 	}
 	s.say("waiting %d, in flight %d commands, %d bytes", s.p.Waiting(), commands, bytes)
 	if l := s.p.lead; l != nil {
-		s.say("keys latched or pending %d, ids seen %d, window %s, admitted %d bytes", l.table.Len(), l.seen.Len(), stamp(l.seen.Window()), l.admitted)
+		s.say("keys latched or pending %d, ids seen %d, window %s, admitted %d bytes", l.table.Len(), l.seen.Len(), stamp(l.seen.Window()), l.admittedBytes)
 		s.say("G %s, proposed %s; H %s, proposed %s", stamp(l.retained.gc), stamp(l.retained.gcProposed), stamp(l.retained.horizon), stamp(l.retained.horizonProposed))
 	}
 }

@@ -11,31 +11,31 @@ import (
 type timestamps struct {
 	partition *Partition
 	first     uint64 // token of the first request in queue
-	queue     txn.FIFO[draw]
+	queue     txn.FIFO[timestampRequest]
 	withheld  []kv.Timestamp // of the commits that are validating, in ascending order
-	// answered is true once a timestamp request of this term has completed. The node's observed
+	// received is true once a timestamp request of this term has completed. The node's observed
 	// timestamp is then above all timestamps allocated before the term.
-	answered bool
+	received bool
 }
 
 // timestampWaiter receives a requested timestamp.
 type timestampWaiter interface {
-	drawn(ts kv.Timestamp)
+	timestampReceived(ts kv.Timestamp)
 }
 
-// draw is one timestamp request. Its waiter is nil once the request has completed or was abandoned.
-type draw struct {
-	timestampWaiter timestampWaiter
-	// heard is the observed timestamp at the time of the request. The result will be above it (rule
-	// B1).
-	heard kv.Timestamp
+// timestampRequest is one request to the oracle.
+type timestampRequest struct {
+	waiter timestampWaiter // nil once the request has completed or was abandoned
+	// observed is the node's observed timestamp at the time of the request. The result will be
+	// above it (rule B1).
+	observed kv.Timestamp
 }
 
-// draw requests a timestamp from the oracle on behalf of d and returns the request's token.
-func (s *timestamps) draw(d timestampWaiter) uint64 {
+// request sends a timestamp request to the oracle on behalf of w, and returns the request's token.
+func (s *timestamps) request(w timestampWaiter) uint64 {
 	token := s.partition.tokens
 	s.partition.tokens++
-	s.queue.Push(draw{d, s.partition.sink.Heard()})
+	s.queue.Push(timestampRequest{w, s.partition.sink.Heard()})
 	s.partition.sink.Draw(s.partition, token)
 	return token
 }
@@ -45,14 +45,14 @@ func (s *timestamps) take(token uint64) timestampWaiter {
 	if token < s.first || token-s.first >= uint64(s.queue.Len()) {
 		return nil
 	}
-	d := s.queue.At(int(token - s.first))
-	asker := d.timestampWaiter
-	d.timestampWaiter = nil
-	for s.queue.Len() > 0 && s.queue.At(0).timestampWaiter == nil {
+	r := s.queue.At(int(token - s.first))
+	w := r.waiter
+	r.waiter = nil
+	for s.queue.Len() > 0 && s.queue.At(0).waiter == nil {
 		s.queue.Pop()
 		s.first++
 	}
-	return asker
+	return w
 }
 
 // withhold keeps the closed timestamp and the GC threshold below ts, until release (rule K6).
@@ -72,5 +72,5 @@ func (s *timestamps) withholds(ts kv.Timestamp) bool {
 
 // below reports whether a commit that is not queued yet could have a timestamp at or below ts.
 func (s *timestamps) below(ts kv.Timestamp) bool {
-	return s.queue.Len() > 0 && s.queue.At(0).heard < ts || s.withholds(ts)
+	return s.queue.Len() > 0 && s.queue.At(0).observed < ts || s.withholds(ts)
 }

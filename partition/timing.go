@@ -7,10 +7,10 @@ import (
 
 // waitTimer is like newTimer, for a request that has to wait. With Options.TimeAll it returns a
 // timer even if the client did not request timing.
-func (s *services) waitTimer(asked bool) *view.Timer {
-	t := s.newTimer(asked || s.opts.TimeAll)
+func (s *services) waitTimer(requested bool) *view.Timer {
+	t := s.newTimer(requested || s.opts.TimeAll)
 	if t != nil {
-		t.Unasked = !asked
+		t.Unasked = !requested
 	}
 	return t
 }
@@ -30,20 +30,20 @@ func (c *commit) addTiming(err *kv.Error) *kv.Error {
 		return err
 	}
 	switch {
-	case c.phase == phaseDrawing:
+	case c.phase == phaseAwaitingTimestamp:
 		t.End(c.in.sink.Now(), view.Drawing)
 	case c.task == nil && (c.coordination == nil || !c.coordination.waits()):
 		t.End(c.in.sink.Now(), view.Waiting)
 	}
-	told := *err
-	told.Timing = t.Timing()
-	return &told
+	timed := *err
+	timed.Timing = t.Timing()
+	return &timed
 }
 
 // addTiming attaches the time spent so far to the error that ends a read.
 func (r *read) addTiming(err *kv.Error) *kv.Error {
 	s := view.Waiting
-	if r.drawing {
+	if r.awaitingTimestamp {
 		s = view.Drawing
 	}
 	r.task.Timer.End(r.in.sink.Now(), s)

@@ -6,30 +6,30 @@ import "github.com/kvd-db/kvd/invariant"
 // Two-phase commit uses it to count Prepare acknowledgments (rules H4, H5) and confirmations that
 // locks were resolved (rules H7, H8). Participants are numbered from 0.
 type AckSet struct {
-	answered []bool
-	left     int
+	responded []bool
+	left      int
 }
 
 // NewAckSet returns an AckSet for n participants.
 func NewAckSet(n int) *AckSet { return &AckSet{make([]bool, n), n} }
 
 // Grow adds a participant, which has not responded yet.
-func (r *AckSet) Grow() { r.answered, r.left = append(r.answered, false), r.left+1 }
+func (r *AckSet) Grow() { r.responded, r.left = append(r.responded, false), r.left+1 }
 
 // Answered records the response of participant i and reports whether it was the last one missing.
 // Duplicate responses are ignored.
 func (r *AckSet) Answered(i int) bool {
-	invariant.Check(i >= 0 && i < len(r.answered), "response from a participant that is out of range: %d of %d", i, len(r.answered))
-	if r.answered[i] {
+	invariant.Check(i >= 0 && i < len(r.responded), "response from a participant that is out of range: %d of %d", i, len(r.responded))
+	if r.responded[i] {
 		return false
 	}
-	r.answered[i] = true
+	r.responded[i] = true
 	r.left--
 	return r.left == 0
 }
 
 // Has reports whether participant i has responded.
-func (r *AckSet) Has(i int) bool { return r.answered[i] }
+func (r *AckSet) Has(i int) bool { return r.responded[i] }
 
 // All reports whether every participant has responded.
 func (r *AckSet) All() bool { return r.left == 0 }

@@ -28,8 +28,8 @@ func byPriority(a, b *Guard) int {
 }
 
 // breakTie orders the attempts of guards with equal ages. AsOf comes before the ID, so that a retry
-// rarely wounds the copy to which it has lost. A guard without an attempt comes last, so that a claim
-// never wounds its own transaction.
+// rarely wounds the copy to which it has lost. A guard without an attempt comes last, so that a
+// claim never wounds its own transaction.
 func breakTie(a, b *kv.Attempt) int {
 	switch {
 	case a == b:

@@ -138,7 +138,7 @@ func (t *Table) reassignAwaits(l *Latch) {
 // before returns the in-flight write of the same key that a read at r must wait for instead of l,
 // or nil if there is none.
 func (l *Latch) before(r kv.Timestamp) *Latch {
-	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == asked {
+	if p := l.position.prev; l.guard.state != pending && p != nil && p.guard.state == awaitingTimestamp {
 		return p
 	}
 	return l.position.key.pendingAt(r)

@@ -1,8 +1,9 @@
-// Package txn implements concurrency control for the leader of one partition. It consists of pure data
-// structures, which package partition drives; it has no access to the log, the engine or a clock.
+// Package txn implements concurrency control for the leader of one partition. It consists of pure
+// data structures, which package partition drives; it has no access to the log, the engine or a
+// clock.
 //
-// Transactions read without locks, and are validated when they commit. Every commit, Prepare and claim
-// is a Guard, and all take the same way (c is the commit timestamp):
+// Transactions read without locks, and are validated when they commit. Every commit, Prepare and
+// claim is a Guard, and all follow the same path (c is the commit timestamp):
 //
 //	Acquire ─► latches ─► does a lock or an older waiter conflict? ── yes ─► Wait, oldest first;
 //	              ▲                      │ no                                wound a younger holder
@@ -19,9 +20,9 @@
 //	     └─────────┬─────────┘
 //	     pending version, on which the next writer builds, until Applied
 //
-// A guard waits only for older guards and for holders that it wounds, so there is no deadlock, and the
-// oldest transaction always proceeds. An Await at c waits only for lower timestamps. It replaces the
-// shared locks of a transaction that writes a single partition (rules K3 to K7).
+// A guard waits only for older guards and for holders that it wounds, so there is no deadlock, and
+// the oldest transaction always proceeds. An Await at c waits only for lower timestamps. It
+// replaces the shared locks of a transaction that writes a single partition (rules K3 to K7).
 //
 // The main types, with the rules of docs/design/transactions.md that they implement:
 //
@@ -37,10 +38,10 @@
 // a prepared transaction are also stored on disk, while those of a coordinator's local part exist
 // only in memory. The table treats both alike; the caller tells them apart by Guard.Owner.
 //
-// Latches are granted regardless of locks. After a grant, the caller checks Elder and Blocker, and calls
-// Wait if either finds a conflict. Likewise, an Await ignores keys that are only locked, because another
-// partition decides the outcome of those writes. The caller finds such locks with LockOn and
-// LocksIn and queries their anchor partitions (rule D8).
+// Latches are granted regardless of locks. After a grant, the caller checks Elder and Blocker, and
+// calls Wait if either finds a conflict. Likewise, an Await ignores keys that are only locked,
+// because another partition decides the outcome of those writes. The caller finds such locks with
+// LockOn and LocksIn and queries their anchor partitions (rule D8).
 //
 // Invariants:
 //   - A guard either holds all its latches or waits. It waits only for guards that were queued

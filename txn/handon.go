@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// HandOn lets other writers pass the locks of a proposed guard, once the entry that releases them is
-// queued for the log (rule F8). Its writes remain pending versions, for which reads wait, until
+// HandOn lets other writers pass the locks of a proposed guard, once the entry that releases them
+// is queued for the log (rule F8). Its writes remain pending versions, for which reads wait, until
 // Applied.
 func (t *Table) HandOn(g *Guard) {
 	invariant.Check(g.locks != nil && g.state == pending, "HandOn requires a proposed guard that holds locks")
@@ -16,9 +16,9 @@ func (t *Table) HandOn(g *Guard) {
 }
 
 // HandOnResolved is like HandOn for a guard that is not proposed, because another partition decided
-// its transaction. If c is not 0, the transaction committed at c, and the Write fields of the latches
-// become pending versions until Unlock. Reads do not wait for those versions. They must find them
-// with LocksOn or LocksIn, as they find any other lock.
+// its transaction. If c is not 0, the transaction committed at c, and the Write fields of the
+// latches become pending versions until Unlock. Reads do not wait for those versions. They must
+// find them with LocksOn or LocksIn, as they find any other lock.
 func (t *Table) HandOnResolved(g *Guard, c kv.Timestamp) {
 	invariant.Check(g.state == locked && !g.locks.handedOn, "HandOnResolved requires a guard that holds locks")
 	for i := range g.Latches {

@@ -15,15 +15,16 @@ const (
 	// Adjacent Blind latches in a queue can be granted together, because their guards request
 	// timestamps in queue order within one event-loop iteration (rule C5b).
 	Blind Mode = 3
-	// Add is the mode for additions that commute (rule F10). It is compatible with other Add latches.
-	// A guard with such a latch must become a lock, and must neither be proposed nor handed on.
+	// Add is the mode for additions that commute (rule F10). It is compatible with other Add
+	// latches. A guard with such a latch must become a lock, and must neither be proposed nor
+	// handed on.
 	Add Mode = 4
 )
 
-// joint reports whether several guards can lock a key in this mode.
-func (m Mode) joint() bool { return m == Shared || m == Add }
+// shareable reports whether several guards can lock a key in this mode.
+func (m Mode) shareable() bool { return m == Shared || m == Add }
 
-func conflicts(a, b Mode) bool { return a != b || !a.joint() }
+func conflicts(a, b Mode) bool { return a != b || !a.shareable() }
 
 // Latch covers one key or one span for a Guard. When the guard is proposed, each key latch that is
 // not Shared becomes a pending version of its key.
@@ -110,9 +111,9 @@ type keyState struct {
 	writers int       // number of latches in queue that are not Shared
 	adders  int       // number of Add latches in queue
 	pending latchList // pending versions, by ascending timestamp
-	// asked is the last latch in queue whose guard has requested a timestamp. The guards ahead of
-	// it have requested theirs too.
-	asked *Latch
+	// lastUndecided is the last latch in queue whose guard has requested a timestamp. The guards
+	// ahead of it have requested theirs too.
+	lastUndecided *Latch
 	// lock is the exclusive lock. It is not in queue, and it joins pending once it is proposed.
 	lock     *Latch
 	shared   latchList // Shared locks or Add locks, in the order taken; empty if lock is set
@@ -138,10 +139,10 @@ func (k *keyState) empty() bool {
 // yet, or nil. The writes ahead of it in the queue are in the same state. While the key is locked,
 // only the lock holder can have requested a timestamp.
 func (k *keyState) undecided() *Latch {
-	if k.lock != nil && k.lock.guard.state == asked {
+	if k.lock != nil && k.lock.guard.state == awaitingTimestamp {
 		return k.lock
 	}
-	return k.asked
+	return k.lastUndecided
 }
 
 // pendingAt returns the newest pending version that a read at r must wait for, or nil. It skips the
@@ -158,13 +159,13 @@ func (k *keyState) pendingAt(r kv.Timestamp) *Latch {
 type state uint8
 
 const (
-	idle    state = iota // not queued yet, or finished
-	waiting              // queued, and waiting for some latches
-	held                 // holds all its latches
-	asked                // holds latches or locks, and has requested its timestamp
-	pending              // proposed but not applied
-	locked               // has converted its latches into locks
-	parked               // holds no latch, and waits for another guard's locks or reservations
+	idle              state = iota // not queued yet, or finished
+	waiting                        // queued, and waiting for some latches
+	held                           // holds all its latches
+	awaitingTimestamp              // holds latches or locks, and has requested a timestamp
+	pending                        // proposed but not applied
+	locked                         // has converted its latches into locks
+	parked                         // holds no latch, and waits for another guard's locks or reservations
 )
 
 // Guard is the set of latches of one request. The request proceeds only when it holds all of them
@@ -190,7 +191,9 @@ type Guard struct {
 
 // Held reports whether the guard holds all its latches and is not proposed yet. It returns false
 // once the latches have been converted into locks.
-func (g *Guard) Held() bool { return g.locks == nil && (g.state == held || g.state == asked) }
+func (g *Guard) Held() bool {
+	return g.locks == nil && (g.state == held || g.state == awaitingTimestamp)
+}
 
 // Locked reports whether the guard holds locks, which it does from Lock or Restore until Unlock or
 // Applied.
@@ -198,4 +201,4 @@ func (g *Guard) Locked() bool { return g.locks != nil }
 
 // Asked reports whether the guard has requested its commit timestamp and is not proposed yet. It
 // may hold either latches or locks.
-func (g *Guard) Asked() bool { return g.state == asked }
+func (g *Guard) Asked() bool { return g.state == awaitingTimestamp }

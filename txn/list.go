@@ -64,7 +64,8 @@ func (k *keyState) lockOf(holder *Guard, l *Latch) *Latch {
 	return nil
 }
 
-// Waiters returns the number of guards that wait for g's locks, without those that wait behind them.
+// Waiters returns the number of guards that wait for g's locks, without those that wait behind
+// them.
 func (g *Guard) Waiters() int {
 	if g.locks == nil {
 		return 0

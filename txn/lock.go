@@ -55,7 +55,7 @@ func (t *Table) Restore(g *Guard) {
 		l := &g.Latches[i]
 		l.guard = g
 		if !l.Wide {
-			l.position.key = t.state(l.Span.Start)
+			l.position.key = t.findOrCreate(l.Span.Start)
 		}
 	}
 	t.beginLocks(g)
@@ -88,7 +88,7 @@ func (k *keyState) setLock(l *Latch) {
 	if k.lock != nil || last != nil && (conflicts(l.Mode, last.Mode) || last.guard == l.guard) {
 		violated("a guard must not contain a key twice: %x", k.key)
 	}
-	if l.Mode.joint() {
+	if l.Mode.shareable() {
 		k.shared.push(l)
 	} else {
 		k.lock = l
@@ -151,7 +151,7 @@ func (t *Table) dropLocks(g *Guard) {
 			continue
 		}
 		k := l.position.key
-		if l.Mode.joint() {
+		if l.Mode.shareable() {
 			k.shared.remove(l)
 		} else {
 			k.lock = nil

@@ -9,7 +9,7 @@ import (
 // for its writes (rules B3, D3). For guards that share a key, Asked must be called in grant order.
 func (t *Table) Asked(g *Guard) {
 	invariant.Check(g.state == held || g.state == locked, "a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
-	g.state = asked
+	g.state = awaitingTimestamp
 	if g.locks != nil {
 		return
 	}
@@ -26,7 +26,7 @@ func (t *Table) Asked(g *Guard) {
 		if k.lock != nil {
 			violated("a guard must not request a timestamp while another guard's lock blocks it (rule C2): %x", k.key)
 		}
-		k.asked = l
+		k.lastUndecided = l
 	}
 }
 
@@ -35,7 +35,7 @@ func (t *Table) Asked(g *Guard) {
 // the next writer will receive a timestamp above c. Locks are kept until the guard is applied or
 // hands them on (rules H5, F8).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
-	invariant.Check(g.state == asked, "a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
+	invariant.Check(g.state == awaitingTimestamp, "a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
 	g.state = pending
 	for i := range g.Latches {
 		if l := &g.Latches[i]; g.locks == nil && (l.Wide || l.Mode == Shared) {

@@ -28,8 +28,9 @@ func (r *reservations) olderThan(g *Guard) int {
 	return i
 }
 
-// elder returns the younger of e and the youngest guard that is older than l's and conflicts with l.
-// Blind latches do not wait for each other, because they could then no longer be granted together.
+// elder returns the younger of e and the youngest guard that is older than l's and conflicts with
+// l. Blind latches do not wait for each other, because they could then no longer be granted
+// together.
 func (r *reservations) elder(l *Latch, e *Guard) *Guard {
 	if l.Mode != Exclusive && int(r.modes[l.Mode]) == len(r.latches) {
 		return e
@@ -45,9 +46,9 @@ func (r *reservations) elder(l *Latch, e *Guard) *Guard {
 	return e
 }
 
-// Elder returns a waiting guard that is older than the granted guard g and conflicts with it, or nil.
-// Of several it returns the youngest, so that the waiters of a key form a chain, and a release wakes
-// only its head.
+// Elder returns a waiting guard that is older than the granted guard g and conflicts with it, or
+// nil. Of several it returns the youngest, so that the waiters of a key form a chain, and a release
+// wakes only its head.
 func (t *Table) Elder(g *Guard) (e *Guard) {
 	if t.reserving == 0 {
 		return nil
@@ -82,7 +83,8 @@ func (t *Table) reserve(g *Guard) {
 	}
 }
 
-// unreserve removes the reservations of a guard, if any, and queues the guards that waited for them.
+// unreserve removes the reservations of a guard, if any, and queues the guards that waited for
+// them.
 func (t *Table) unreserve(g *Guard) {
 	if !g.reserves {
 		return
@@ -101,8 +103,9 @@ func (t *Table) unreserve(g *Guard) {
 	t.wake(g)
 }
 
-// Sweep marks the locks that already existed at its previous call as stalled. The guards that wait for
-// those have no reservations, so that a transaction with an unreachable anchor blocks only its own keys.
+// Sweep marks the locks that already existed at its previous call as stalled. The guards that wait
+// for those have no reservations, so that a transaction with an unreachable anchor blocks only its
+// own keys.
 func (t *Table) Sweep() {
 	t.stalled, t.swept = t.swept, t.sequence
 	if t.reserving == 0 {

@@ -64,7 +64,7 @@ func (n *naive) granted(x *item) {
 		n.wait(x, b)
 	case x.guard.hasBlind() || n.rng.IntN(2) == 0:
 		n.table.Asked(x.guard)
-		x.state = asked
+		x.state = awaitingTimestamp
 	case n.rng.IntN(2) == 0:
 		n.lock(x)
 	}
@@ -111,7 +111,7 @@ func (n *naive) goOn(x *item) bool {
 	case x == nil || x.state == pending:
 		return false
 	case n.rng.IntN(3) == 0:
-		if x.state == asked {
+		if x.state == awaitingTimestamp {
 			n.met.askedUnlocked++
 		}
 		n.table.Unlock(x.guard)
@@ -119,7 +119,7 @@ func (n *naive) goOn(x *item) bool {
 		n.unlocked(x)
 	case x.state == locked:
 		n.table.Asked(x.guard)
-		x.state = asked
+		x.state = awaitingTimestamp
 	default:
 		n.propose(x)
 	}

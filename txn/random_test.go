@@ -170,7 +170,7 @@ func (n *naive) act() {
 // proposeNext proposes the first asked guard: those asked in one step are answered in order.
 func (n *naive) proposeNext() bool {
 	for _, x := range n.active {
-		if x.state == asked {
+		if x.state == awaitingTimestamp {
 			n.propose(x)
 			n.finish(x)
 			return true
@@ -227,7 +227,7 @@ func (n *naive) inLogWithLocks() (of []*item) {
 }
 
 func (n *naive) drop() {
-	x := n.pick([]state{waiting, held, asked}[n.rng.IntN(3)])
+	x := n.pick([]state{waiting, held, awaitingTimestamp}[n.rng.IntN(3)])
 	if n.rng.IntN(3) == 0 {
 		x = n.randomParked()
 	}
@@ -251,7 +251,7 @@ func (n *naive) read() {
 	ks := []kv.Key{kv.Key(n.randomKey()), kv.Key(n.randomKey())}
 	all := n.rng.IntN(3) == 0
 	for _, x := range slices.Concat(n.active, n.locked, n.log) {
-		if (x.state == asked || x.state == pending && x.c <= r.await.At) && (writesKey(x, ks) || all && writesKey(x, everyKey)) {
+		if (x.state == awaitingTimestamp || x.state == pending && x.c <= r.await.At) && (writesKey(x, ks) || all && writesKey(x, everyKey)) {
 			r.set = append(r.set, x)
 			if x.guard.Locked() {
 				n.met.lockedReads++

@@ -89,12 +89,12 @@ func (t *Table) NextGranted() *Guard {
 func (t *Table) Acquire(g *Guard) bool {
 	invariant.Check(g.state == idle, "Acquire requires an idle guard")
 	g.arrival = t.sequence + 1
-	return t.declare(g, t.waitersMax)
+	return t.enqueue(g, t.waitersMax)
 }
 
-// declare inserts the guard's latches into their queues. If a queue already has waitersMax latches,
+// enqueue inserts the guard's latches into their queues. If a queue already has waitersMax latches,
 // it undoes the insertions and returns false.
-func (t *Table) declare(g *Guard, waitersMax int) bool {
+func (t *Table) enqueue(g *Guard, waitersMax int) bool {
 	t.sequence++
 	g.state, g.waits, g.order = waiting, int32(len(g.Latches)), t.sequence
 	t.waiting++
@@ -126,7 +126,7 @@ func (t *Table) dropFirst(g *Guard, n int) {
 }
 
 func (t *Table) insertKey(l *Latch, waitersMax int) bool {
-	k := t.state(l.Span.Start)
+	k := t.findOrCreate(l.Span.Start)
 	if k.length >= waitersMax {
 		l.position.key = nil
 		t.removeIfEmpty(k)
@@ -252,10 +252,10 @@ func (t *Table) leave(l *Latch) {
 // unqueue removes a key latch from its queue without granting other latches.
 func (t *Table) unqueue(l *Latch) {
 	k := l.position.key
-	if k.asked == l {
-		k.asked = nil
-		if p := l.position.prev; p != nil && p.guard.state == asked {
-			k.asked = p
+	if k.lastUndecided == l {
+		k.lastUndecided = nil
+		if p := l.position.prev; p != nil && p.guard.state == awaitingTimestamp {
+			k.lastUndecided = p
 		}
 	}
 	k.queue.remove(l)
@@ -288,11 +288,11 @@ func (t *Table) release(l *Latch) {
 // the whole run must request its timestamps in the same event-loop iteration.
 func (t *Table) advance(k *keyState) {
 	l := k.queue.head
-	if l == nil || l.held && !l.Mode.joint() {
+	if l == nil || l.held && !l.Mode.shareable() {
 		return
 	}
 	for mode := l.Mode; l != nil && l.Mode == mode; l = l.position.next {
-		if l.blocks > 0 && !mode.joint() {
+		if l.blocks > 0 && !mode.shareable() {
 			return
 		}
 		if l.blocks == 0 && !l.held {
@@ -304,8 +304,8 @@ func (t *Table) advance(k *keyState) {
 	}
 }
 
-// state returns the keyState of key, creating it if necessary.
-func (t *Table) state(key kv.Key) *keyState {
+// findOrCreate returns the keyState of key, creating it if necessary.
+func (t *Table) findOrCreate(key kv.Key) *keyState {
 	t.probe.key = key
 	if k, ok := t.keys.Get(&t.probe); ok {
 		return k

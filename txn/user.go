@@ -42,8 +42,8 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 	return user
 }
 
-// Holder returns the guard that has the exclusive lock on key, or else the first one in the queue for
-// its latch. It returns nil if there is neither.
+// Holder returns the guard that has the exclusive lock on key, or else the first one in the queue
+// for its latch. It returns nil if there is neither.
 func (t *Table) Holder(key kv.Key) *Guard {
 	if k := t.find(key); k != nil {
 		if l := cmp.Or(k.lock, k.queue.head); l != nil {

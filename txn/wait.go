@@ -86,9 +86,9 @@ func (k *keyState) blocker(l *Latch, b *Guard) *Guard {
 	return earlierBlocker(b, l, first)
 }
 
-// Wait releases the latches of the granted guard g, and parks it behind a guard that Blocker or Elder
-// has returned. A parked guard delays only younger ones (rules C2, F7). NextGranted returns g again
-// once it has reacquired its latches, and Drop cancels the wait.
+// Wait releases the latches of the granted guard g, and parks it behind a guard that Blocker or
+// Elder has returned. A parked guard delays only younger ones (rules C2, F7). NextGranted returns g
+// again once it has reacquired its latches, and Drop cancels the wait.
 func (t *Table) Wait(g, holder *Guard) {
 	invariant.Check(g.state == held, "Wait requires a guard that holds its latches")
 	invariant.Check(holder.locks != nil || holder.reserves, "Wait requires a holder that has locks or reservations")
@@ -118,7 +118,7 @@ func (t *Table) wake(g *Guard) {
 	g.waiters = nil
 	for _, w := range waiters {
 		w.state, w.holder = idle, nil
-		t.declare(w, math.MaxInt)
+		t.enqueue(w, math.MaxInt)
 	}
 }
 

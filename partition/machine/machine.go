@@ -72,7 +72,8 @@ func (m *Machine) SetDescriptor(d *kv.Descriptor) {
 	m.changed = true
 }
 
-// SetMergingInto freezes the replica for a merge, or thaws it if id is 0. The next Finish writes it.
+// SetMergingInto freezes the replica for a merge, or thaws it if id is 0. The next Finish writes
+// it.
 func (m *Machine) SetMergingInto(id kv.PartitionID) { m.state.MergingInto, m.changed = id, true }
 
 // SetCounters records the latest measurement of the replica's size. The next Finish writes it. This
@@ -102,7 +103,8 @@ func (m *Machine) Finish(b *mvcc.Batch) error {
 }
 
 func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Error {
-	// Frozen replicas are merged at different log indexes, so their state must not change (rule X13).
+	// Frozen replicas are merged at different log indexes, so their state must not change (rule
+	// X13).
 	if m.state.MergingInto != 0 && (c.Kind == command.KindHorizon || c.Kind == command.KindGC) {
 		return nil
 	}

@@ -17,7 +17,7 @@ type Follow struct {
 	replica   kv.ReplicaID
 	applied   kv.LogIndex
 	locks     []followerLock // locks that the read's first attempt found, in key order
-	asked     []kv.Attempt
+	queried   []kv.Attempt
 	responses []anchorResponse
 	left      int
 }
@@ -25,7 +25,7 @@ type Follow struct {
 // followerLock is a lock that a follower read encountered.
 type followerLock struct {
 	key     kv.Key
-	attempt int // index of the lock's transaction in Follow.asked
+	attempt int // index of the lock's transaction in Follow.queried
 }
 
 // anchorResponse is an anchor's response to a follower read's outcome query.
@@ -41,9 +41,9 @@ const FollowLocksMax = 1024
 // FollowerTask returns a task for a follower read. The timestamp at must be closed at a log index
 // that the replica has applied. The task's result is the response, unless Unanswered reports that
 // it encountered locks; see Questions.
-func FollowerTask(id lead.RequestID, q *kv.Request, at, heard kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex) *Task {
+func FollowerTask(id lead.RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex) *Task {
 	t := &Task{
-		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Heard: heard,
+		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Heard: observed,
 		Follow: &Follow{replica: replica, applied: applied},
 	}
 	if q.Trace {
@@ -81,7 +81,7 @@ func (t *Task) executeFollower(r *mvcc.Reader) *Result {
 	if err := t.checkFollower(&kept); err != nil {
 		return Failed(err)
 	}
-	if f.asked == nil {
+	if f.queried == nil {
 		locks, more, err := t.exclusiveLocks(r)
 		if err != nil {
 			return Failed(err)
@@ -159,16 +159,16 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 		k := &res.Locks[i]
 		n, ok := numbers[k.ID]
 		if !ok {
-			n = len(f.asked)
+			n = len(f.queried)
 			numbers[k.ID] = n
-			f.asked = append(f.asked, k.Attempt)
+			f.queried = append(f.queried, k.Attempt)
 			qs = append(qs, &kv.Request{Partition: k.Partition, Outcome: &kv.OutcomeOf{
 				ID: k.ID, Term: k.Term, AsOf: k.AsOf, Anchor: k.Anchor, Ask: kv.AskRead, At: t.At,
 			}})
 		}
 		f.locks = append(f.locks, followerLock{key: k.Key, attempt: n})
 	}
-	f.responses, f.left = make([]anchorResponse, len(f.asked)), len(f.asked)
+	f.responses, f.left = make([]anchorResponse, len(f.queried)), len(f.queried)
 	return qs, true
 }
 
@@ -202,7 +202,7 @@ func (t *Task) Again() (*Task, bool) {
 	again := *t
 	for _, k := range f.locks {
 		if c := f.responses[k.attempt].commit; c != 0 {
-			again.Candidates = append(again.Candidates, Candidate{Key: k.key, ID: f.asked[k.attempt].ID, Timestamp: c})
+			again.Candidates = append(again.Candidates, Candidate{Key: k.key, ID: f.queried[k.attempt].ID, Timestamp: c})
 		}
 	}
 	return &again, true

@@ -67,11 +67,11 @@ func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 	return err
 }
 
-func limit(asked, most int) int {
-	if asked <= 0 || asked > most {
+func limit(requested, most int) int {
+	if requested <= 0 || requested > most {
 		return most
 	}
-	return asked
+	return requested
 }
 
 func (p *scanPage) full() bool { return p.keys <= 0 || p.bytes <= 0 }

@@ -90,8 +90,9 @@ type Result struct {
 	Encoded   []byte      // result of an Ahead task: the encoded writes
 	Locks     []mvcc.Lock // locks that a follower read encountered, in key order
 	Found     any         // result of a Look with Serve unset
-	// Reached is about when the last change of a page was written, if the page leaves a watcher of a
-	// revisioned keyspace behind. It is an estimate for metrics, and must not be observed as a timestamp.
+	// Reached is about when the last change of a page was written, if the page leaves a watcher of
+	// a revisioned keyspace behind. It is an estimate for metrics, and must not be observed as a
+	// timestamp.
 	Reached kv.Timestamp
 
 	moreLocks bool // Locks is incomplete
@@ -204,7 +205,7 @@ func (t *Task) ExecuteAtHand(n mvcc.Newest) (*Result, bool) {
 	if v.missed {
 		return nil, false
 	}
-	n.CountHits(v.told)
+	n.CountHits(v.hits)
 	return res, true
 }
 
@@ -219,7 +220,7 @@ type versions interface {
 type cachedVersions struct {
 	mvcc.Newest
 	missed bool
-	told   int // number of cache hits
+	hits   int // number of cache hits
 }
 
 var errNotCached = kv.Errorf(kv.Internal, "a version is missing from the version cache; please report this bug")
@@ -230,7 +231,7 @@ func (a *cachedVersions) Get(k kv.Key, ts kv.Timestamp) (mvcc.Version, bool, err
 		a.missed = true
 		return v, false, errNotCached
 	}
-	a.told++
+	a.hits++
 	return v, true, nil
 }
 

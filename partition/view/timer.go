@@ -112,7 +112,7 @@ func (t *Task) Tell(r *Result) {
 	case r.Err != nil:
 		r.Err = t.Refuse(r.Err, r)
 	case r.Response != nil:
-		r.Response.Timing = t.told(r)
+		r.Response.Timing = t.timing(r)
 	}
 }
 
@@ -123,14 +123,14 @@ func (t *Task) Refuse(err *kv.Error, r *Result) *kv.Error {
 		return err
 	}
 	e := *err
-	e.Timing = t.told(r)
+	e.Timing = t.timing(r)
 	return &e
 }
 
-func (t *Task) told(r *Result) *kv.Timing {
-	told := t.Timer.Spent
+func (t *Task) timing(r *Result) *kv.Timing {
+	spent := t.Timer.Spent
 	if r != nil {
-		told.Storage += r.Took
+		spent.Storage += r.Took
 	}
-	return &told
+	return &spent
 }

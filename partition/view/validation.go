@@ -5,8 +5,8 @@ import (
 	"github.com/kvd-db/kvd/partition/limits"
 )
 
-// executeValidation checks that no key has changed between a transaction's reads and its commit timestamp,
-// which is the task's (rule K4).
+// executeValidation checks that no key has changed between a transaction's reads and its commit
+// timestamp, which is the task's (rule K4).
 func (t *Task) executeValidation(view versions) *Result {
 	start := t.Read.Unchanged
 	if err := t.checkRetained(view, start); err != nil {
