@@ -45,7 +45,9 @@ func (ks *claims) add(r *read, id RequestID) {
 	part := &kv.Commit{}
 	if p := q.Protect; p != nil {
 		ks.release(q.Claim)
-		part.Reads, part.Spans, part.Writes = p.Reads, p.Spans, p.Writes
+		part.Reads = p.Reads
+		part.Spans = p.Spans
+		part.Writes = p.Writes
 	} else {
 		for _, key := range q.Keys {
 			part.Writes = append(part.Writes, kv.Write{Kind: kv.WritePut, Key: key})
@@ -57,7 +59,8 @@ func (ks *claims) add(r *read, id RequestID) {
 		ks.sink.Reply(id, nil, err)
 		return
 	}
-	k.guard.Age, k.declared.blind = q.Claim, true
+	k.guard.Age = q.Claim
+	k.declared.blind = true
 	if ks.bytes+k.size() > claimBytesMax || !ks.table.Acquire(&k.guard) {
 		ks.proceed(r, id) // too many claims or waiters: read without a claim
 		return
@@ -137,7 +140,8 @@ func (k *claim) end() {
 	ks, age := k.in, k.guard.Age
 	k.ended = true
 	ks.bytes -= k.size()
-	if ks.byAge[age] = slices.DeleteFunc(ks.byAge[age], func(o *claim) bool { return o == k }); len(ks.byAge[age]) == 0 {
+	ks.byAge[age] = slices.DeleteFunc(ks.byAge[age], func(o *claim) bool { return o == k })
+	if len(ks.byAge[age]) == 0 {
 		delete(ks.byAge, age)
 	}
 	ks.releaseGuard(&k.guard)
@@ -181,12 +185,15 @@ func (ks *claims) releaseAll() {
 func (k *claim) overtakenBy(x *intent) *kv.Error {
 	id := x.owner.transaction()
 	const comparisonsMax = 1 << 20
-	if reads := len(x.req.Reads) + len(x.req.Spans); id.IsZero() || reads == 0 || reads*len(x.req.Writes) > comparisonsMax {
+	reads := len(x.req.Reads) + len(x.req.Spans)
+	if id.IsZero() || reads == 0 || reads*len(x.req.Writes) > comparisonsMax {
 		return nil
 	}
 	for i := range x.req.Writes {
 		if key := x.req.Writes[i].Key; k.writes(key) && x.reads(key) {
-			err := limits.KeyError(kv.Conflict, key, "claimed by another transaction, which commit %v would overtake; claim the key or read it again, then commit with a new ID", id)
+			err := limits.KeyError(kv.Conflict, key,
+				"claimed by another transaction, which commit %v would overtake; claim the key or read it again, then commit with a new ID",
+				id)
 			err.Partition = k.in.id
 			return err
 		}

@@ -38,7 +38,9 @@ func (p *Partition) Close(t kv.Timestamp) bool {
 	}
 	c := &l.closing
 	c.number++
-	c.next, c.tokenLimit, c.inMemoryLocks, c.until = t, l.partition.tokens, 0, p.sink.Now().Add(closingWaitMax)
+	c.next = t
+	c.tokenLimit = l.partition.tokens
+	c.until = p.sink.Now().Add(closingWaitMax)
 	c.inMemoryLocks = l.distributed.markInMemoryLocks(c.number)
 	l.advanceClosed()
 	return true
@@ -55,6 +57,7 @@ func (s *services) advanceClosed() {
 		return
 	}
 	t := c.next
-	c.newest, c.next = max(c.newest, t), 0
+	c.newest = max(c.newest, t)
+	c.next = 0
 	s.sink.Closed(s.partition, t)
 }

@@ -20,7 +20,8 @@ func (cs *commits) respondToAll(c *commit) {
 	}
 	// Keep the timing for later duplicates only if the client requested it, because results are
 	// retained for a long time.
-	if res.timing = c.timer.Timing(); c.timer != nil && !c.timer.Unasked {
+	res.timing = c.timer.Timing()
+	if c.timer != nil && !c.timer.Unasked {
 		c.results = new(res)
 	}
 	for t := c.tickets; t != nil; t = t.Copy {
@@ -49,7 +50,8 @@ func (cs *commits) await(c *commit, t *lead.Ticket, id RequestID) {
 
 func (cs *commits) ambiguous(c *commit, why string) *kv.Error {
 	e := kv.Errorf(kv.Ambiguous, "commit %v may or may not have happened because %s; query its outcome", c.req.ID, why)
-	e.Partition, e.ID = cs.id, c.req.ID
+	e.Partition = cs.id
+	e.ID = c.req.ID
 	return e
 }
 

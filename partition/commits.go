@@ -61,7 +61,8 @@ type results struct {
 
 func newCommit(in *commits, q *kv.Commit) *commit {
 	c := &commit{in: in}
-	c.owner, c.req = c, q
+	c.owner = c
+	c.req = q
 	return c
 }
 
@@ -127,7 +128,9 @@ func (cs *commits) start(id RequestID, q *kv.Commit, t *view.Timer) {
 		return
 	}
 	c := newCommit(cs, q)
-	c.timer, c.locks, c.guard.Age = t, len(q.Parts) > 0, cs.ageOf(q)
+	c.timer = t
+	c.locks = len(q.Parts) > 0
+	c.guard.Age = cs.ageOf(q)
 	if err := c.declare(cs.opts.EncodeAheadBytes); err != nil {
 		cs.sink.Reply(id, nil, err)
 		return
@@ -263,7 +266,8 @@ func (cs *commits) propose(c *commit, ts kv.Timestamp) {
 		return
 	}
 	if ts <= c.evaluation.newest {
-		invariant.Violated("a commit timestamp must be above all versions under its latches (rule B4): %d, %d", ts, c.evaluation.newest)
+		invariant.Violated("a commit timestamp must be above all versions under its latches (rule B4): %d, %d",
+			ts, c.evaluation.newest)
 	}
 	c.timestamp = ts
 	c.timer.End(cs.sink.Now(), view.Drawing)
@@ -379,7 +383,11 @@ func (cs *commits) wounded(c *commit, by kv.TxID) *kv.Error {
 	if c.req.Age.IsZero() && c.req.Start == 0 { // a plain write does not expect a conflict, and is sent again
 		return cs.aborted(c.req.ID)
 	}
-	e := kv.Errorf(kv.Conflict, "transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID", c.req.ID)
-	e.Partition, e.Key, e.ID = cs.id, c.coordination.anchor(), by
+	e := kv.Errorf(kv.Conflict,
+		"transaction %v was aborted because an older transaction is waiting for its locks; retry it with a new ID",
+		c.req.ID)
+	e.Partition = cs.id
+	e.Key = c.coordination.anchor()
+	e.ID = by
 	return e
 }

@@ -76,6 +76,8 @@ type Restore = view.Restore
 // FollowerTask is the former name of view.FollowerTask.
 //
 // Deprecated: Use view.FollowerTask.
-func FollowerTask(id RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex) *ReadTask {
+func FollowerTask(
+	id RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex,
+) *ReadTask {
 	return view.FollowerTask(id, q, at, observed, replica, applied)
 }

@@ -33,12 +33,32 @@ func newDistributed(l *leader) distributedLayer {
 	s := l.services
 	ds := &distributed{services: s, outcomes: &l.outcomes}
 	ds.remote = remoteRequests{services: s, byToken: make(map[uint64]remoteRequest)}
-	ds.coordinator = coordinator{services: s, commits: &l.commits, outcomes: &l.outcomes, remote: &ds.remote, resolver: &ds.resolver, undecided: make(map[kv.TxID]kv.Timestamp)}
+	ds.coordinator = coordinator{
+		services:  s,
+		commits:   &l.commits,
+		outcomes:  &l.outcomes,
+		remote:    &ds.remote,
+		resolver:  &ds.resolver,
+		undecided: make(map[kv.TxID]kv.Timestamp),
+	}
 	ds.resolver = resolver{services: s, remote: &ds.remote, records: make(map[kv.TxID]*record)}
-	ds.participant = participant{services: s, commits: &l.commits, feeds: &l.feeds, remote: &ds.remote, lockedReads: &ds.lockedReads, byID: make(map[kv.TxID]*prepared), counters: map[string]*counter{}}
+	ds.participant = participant{
+		services:    s,
+		commits:     &l.commits,
+		feeds:       &l.feeds,
+		remote:      &ds.remote,
+		lockedReads: &ds.lockedReads,
+		byID:        make(map[kv.TxID]*prepared),
+		counters:    map[string]*counter{},
+	}
 	ds.recoverer = recoverer{
-		services: s, outcomes: &l.outcomes, remote: &ds.remote, coordinator: &ds.coordinator, resolver: &ds.resolver, participant: &ds.participant,
-		recoveries: make(map[kv.TxID]*recovery),
+		services:    s,
+		outcomes:    &l.outcomes,
+		remote:      &ds.remote,
+		coordinator: &ds.coordinator,
+		resolver:    &ds.resolver,
+		participant: &ds.participant,
+		recoveries:  make(map[kv.TxID]*recovery),
 	}
 	ds.lockedReads = lockedReads{services: s, reads: &l.reads, remote: &ds.remote, participant: &ds.participant}
 	return ds
@@ -96,7 +116,8 @@ func (ds *distributed) handleResponse(token uint64, resp *kv.Response, err *kv.E
 }
 
 func (ds *distributed) len() int {
-	return len(ds.participant.byID) + len(ds.resolver.records) + len(ds.coordinator.undecided) + len(ds.coordinator.validations)
+	return len(ds.participant.byID) + len(ds.resolver.records) +
+		len(ds.coordinator.undecided) + len(ds.coordinator.validations)
 }
 
 func (ds *distributed) blocks(id kv.TxID) bool {
@@ -104,7 +125,10 @@ func (ds *distributed) blocks(id kv.TxID) bool {
 		return !p.finalOutcome.known
 	}
 	c, running := ds.seen.Look(id).Owner.(*commit)
-	return running && c.coordination != nil && (c.phase < phaseQueued || distributedOf(c).staging != nil && c.phase < phaseCommitted)
+	if !running || c.coordination == nil {
+		return false
+	}
+	return c.phase < phaseQueued || distributedOf(c).staging != nil && c.phase < phaseCommitted
 }
 
 func (ds *distributed) anchoredIn(s kv.Span) string {
@@ -113,7 +137,8 @@ func (ds *distributed) anchoredIn(s kv.Span) string {
 		if !s.Contains(a.Anchor) {
 			return
 		}
-		if x := fmt.Sprintf("transaction %v, which is waiting for partitions %v", a.ID, missing(participants, acks)); first == "" || x < first {
+		x := fmt.Sprintf("transaction %v, which is waiting for partitions %v", a.ID, missing(participants, acks))
+		if first == "" || x < first {
 			first = x
 		}
 	}

@@ -25,7 +25,8 @@ func (s *services) commuting(x *intent) (writes []int) {
 	}
 	for i := range q.Writes {
 		w := &q.Writes[i]
-		if w.Kind == kv.WriteAdd && (w.Expect.Kind == kv.ExpectNothing || w.Expect.Kind == kv.ExpectBetween) && !x.reads(w.Key) && s.version() >= kv.VersionAdditions {
+		commutes := w.Kind == kv.WriteAdd && (w.Expect.Kind == kv.ExpectNothing || w.Expect.Kind == kv.ExpectBetween)
+		if commutes && !x.reads(w.Key) && s.version() >= kv.VersionAdditions {
 			writes = append(writes, i)
 		}
 	}
@@ -104,7 +105,8 @@ func (p *prepared) attach(key kv.Key, value command.Addition) *addition {
 		k = &counter{key: slices.Clone(key)}
 		p.in.counters[string(key)] = k
 	}
-	if k.users++; p.localCommit == nil {
+	k.users++
+	if p.localCommit == nil {
 		k.distributedUsers++
 	}
 	a := &addition{Addition: value, part: p, counter: k}
@@ -128,7 +130,8 @@ func (p *prepared) detach() {
 	p.withdraw()
 	for _, a := range p.additions {
 		k := a.counter
-		if k.users--; p.localCommit == nil {
+		k.users--
+		if p.localCommit == nil {
 			k.distributedUsers--
 		}
 		if k.users == 0 {
@@ -161,7 +164,8 @@ func (p *prepared) admitAdditions() bool {
 	for _, a := range p.additions {
 		k := a.counter
 		k.load(&p.evaluation.bases[a.write])
-		if k.holders = append(k.holders, a); !k.loaded || len(k.holders) > holdersMax || !k.consistent() {
+		k.holders = append(k.holders, a)
+		if !k.loaded || len(k.holders) > holdersMax || !k.consistent() {
 			rejected = append(rejected, p.latchOf(a.write))
 		}
 	}
@@ -173,7 +177,8 @@ func (p *prepared) admitAdditions() bool {
 	for _, l := range rejected {
 		l.Mode = txn.Exclusive
 	}
-	if p.encoded = nil; !p.in.table.Acquire(&p.guard) {
+	p.encoded = nil
+	if !p.in.table.Acquire(&p.guard) {
 		p.reject(p.in.overloaded("commits waiting for the same key", p.in.opts.WaitersPerKeyMax))
 	}
 	return false

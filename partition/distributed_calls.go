@@ -72,7 +72,9 @@ func (rr *remoteRequests) tick() {
 			q.Push(pendingCall{x.token, rr.sink.Now(), x.more - 1})
 		} else if waits {
 			delete(rr.byToken, x.token)
-			c.caller.handleResponse(c.i, nil, kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again", rr.id, callTimeout))
+			err := kv.Errorf(kv.Timeout, "a call from partition %d received no response within %v; try again",
+				rr.id, callTimeout)
+			c.caller.handleResponse(c.i, nil, err)
 		}
 	}
 }

@@ -115,7 +115,8 @@ func (o *distributedCommit) append(dst []byte) []byte {
 
 func (o *distributedCommit) headerBytes() (bytes int, locks bool) {
 	// Reserve space for the participants' terms, which may not be known yet.
-	return command.RecordHeaderLen(&o.attempt, o.participants) + binary.MaxVarintLen64*len(o.participants), o.staging != nil
+	terms := binary.MaxVarintLen64 * len(o.participants)
+	return command.RecordHeaderLen(&o.attempt, o.participants) + terms, o.staging != nil
 }
 
 // handleResponse handles a participant's response to a Prepare. Responses are ignored once the
@@ -149,7 +150,13 @@ func (o *distributedCommit) retry(i int) {
 }
 
 func (o *distributedCommit) record(c *commit) *record {
-	return &record{in: o.in.resolver, attempt: o.attempt, timestamp: c.timestamp, participants: o.participants, acks: txn.NewAckSet(len(o.participants))}
+	return &record{
+		in:           o.in.resolver,
+		attempt:      o.attempt,
+		timestamp:    c.timestamp,
+		participants: o.participants,
+		acks:         txn.NewAckSet(len(o.participants)),
+	}
 }
 
 // decided finishes a parallel commit at the coordinator, once the decision is applied.

@@ -26,8 +26,16 @@ type coordinator struct {
 func (co *coordinator) begin(c *commit) *distributedCommit {
 	q := c.req
 	o := &distributedCommit{
-		c: c, in: co,
-		attempt:      kv.Attempt{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Age: c.guard.Age, Partition: co.id, Anchor: q.Writes[0].Key},
+		c:  c,
+		in: co,
+		attempt: kv.Attempt{
+			ID:        q.ID,
+			Term:      q.Term,
+			AsOf:      q.AsOf,
+			Age:       c.guard.Age,
+			Partition: co.id,
+			Anchor:    q.Writes[0].Key,
+		},
 		participants: make([]mvcc.Participant, len(q.Parts)),
 		acks:         txn.NewAckSet(len(q.Parts)),
 	}

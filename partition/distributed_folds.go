@@ -23,17 +23,22 @@ type folds struct {
 
 // add queues a part whose transaction has committed.
 func (fs *folds) add(p *prepared) {
-	p.phase, p.foldingSince = folding, p.in.sink.Now()
+	p.phase = folding
+	p.foldingSince = p.in.sink.Now()
 	i, _ := slices.BinarySearchFunc(fs.committed, p.finalOutcome.commit, func(o *prepared, c kv.Timestamp) int {
 		return cmp.Compare(o.finalOutcome.commit, c)
 	})
-	fs.committed, fs.changed = slices.Insert(fs.committed, i, p), true
+	fs.committed = slices.Insert(fs.committed, i, p)
+	fs.changed = true
 	if p.urgent() {
 		fs.expedite(p.finalOutcome.commit)
 	}
 }
 
-func (fs *folds) expedite(c kv.Timestamp) { fs.urgentUpTo, fs.changed = max(fs.urgentUpTo, c), true }
+func (fs *folds) expedite(c kv.Timestamp) {
+	fs.urgentUpTo = max(fs.urgentUpTo, c)
+	fs.changed = true
+}
 
 // tick expedites the folds that have waited for a whole tick.
 func (fs *folds) tick(newestCommit kv.Timestamp) {
@@ -50,12 +55,16 @@ func (fs *folds) run() {
 	}
 }
 
+// try folds a part if no holder of its keys can commit before it. Otherwise it blocks those keys
+// for the rest of the pass and, if the fold is urgent, queries the anchors of their holders.
 func (fs *folds) try(p *prepared) (folded bool) {
 	c, ready := p.finalOutcome.commit, true
 	for _, a := range p.additions {
 		k := a.counter
 		if k.pass != fs.pass {
-			k.pass, k.foldable, k.probed = fs.pass, mvcc.MaxTimestamp, false
+			k.pass = fs.pass
+			k.foldable = mvcc.MaxTimestamp
+			k.probed = false
 			for _, h := range k.holders {
 				k.foldable = min(k.foldable, h.part.floor())
 			}
@@ -68,7 +77,10 @@ func (fs *folds) try(p *prepared) (folded bool) {
 	}
 	for _, a := range p.additions {
 		k := a.counter
-		if k.foldable = 0; c > fs.urgentUpTo || k.probed {
+		// The parts that follow in this pass have higher timestamps, and must not be folded into
+		// the key before this one.
+		k.foldable = 0
+		if c > fs.urgentUpTo || k.probed {
 			continue
 		}
 		k.probed = true
@@ -98,10 +110,12 @@ func (p *prepared) floor() kv.Timestamp {
 // fold computes the sums of a committed part, and resolves it.
 func (p *prepared) fold() {
 	c := p.finalOutcome.commit
-	if p.duplicate = c <= p.additions[0].counter.newest; !p.duplicate {
+	p.duplicate = c <= p.additions[0].counter.newest
+	if !p.duplicate {
 		for _, a := range p.additions {
 			k := a.counter
-			k.sum, k.newest = k.sum+a.Delta, c
+			k.sum += a.Delta
+			k.newest = c
 			a.sum = k.sum
 		}
 	}
@@ -111,14 +125,20 @@ func (p *prepared) fold() {
 // foldCommand returns the encoded resolution of a committed part that has add locks or the anchor
 // key.
 func (p *prepared) foldCommand() []byte {
-	c := command.Command{Kind: command.KindFold, Attempt: kv.Attempt{ID: p.ID}, First: p.neverResolved(), Locks: make([]mvcc.Lock, len(p.guard.Latches))}
+	c := command.Command{
+		Kind:    command.KindFold,
+		Attempt: kv.Attempt{ID: p.ID},
+		First:   p.neverResolved(),
+		Locks:   make([]mvcc.Lock, len(p.guard.Latches)),
+	}
 	for i := range c.Locks {
 		c.Locks[i].Strength, c.Locks[i].Key = lockOf(&p.guard.Latches[i])
 	}
 	if !p.duplicate {
 		c.Timestamp = p.finalOutcome.commit
 		for _, a := range p.additions {
-			c.Versions = append(c.Versions, command.Version{Key: a.counter.key, Value: strconv.AppendInt(nil, a.sum, 10)})
+			sum := strconv.AppendInt(nil, a.sum, 10)
+			c.Versions = append(c.Versions, command.Version{Key: a.counter.key, Value: sum})
 		}
 		slices.SortFunc(c.Versions, func(a, b command.Version) int { return slices.Compare(a.Key, b.Key) })
 	}
@@ -157,7 +177,8 @@ func (q prober) start() {
 func (q prober) retry(int) {
 	p, x := q.p, &q.p.probe
 	x.reads = slices.DeleteFunc(append(x.reads, x.next...), func(r *read) bool { return !p.in.requests.Has(&r.ticket) })
-	x.sent, x.next = p.in.newestKnown(), nil
+	x.sent = p.in.newestKnown()
+	x.next = nil
 	p.in.remote.send(p.in.outcomeRequest(p, kv.AskRead, 0), q, 0)
 }
 
@@ -176,9 +197,12 @@ func (q prober) handleResponse(_ int, resp *kv.Response, err *kv.Error) {
 		x.undecided = x.sent
 	}
 	reads := x.reads
-	x.pending, x.reads, p.in.folds.changed = false, nil, true
+	x.pending = false
+	x.reads = nil
+	p.in.folds.changed = true
 	if p.finalOutcome.known {
-		reads, x.next = append(reads, x.next...), nil
+		reads = append(reads, x.next...)
+		x.next = nil
 	} else if len(x.next) > 0 {
 		q.start()
 	}

@@ -47,7 +47,8 @@ func (pa *participant) remove(p *prepared) {
 	} else {
 		p.next.prev = p.prev
 	}
-	p.prev, p.next = nil, nil
+	p.prev = nil
+	p.next = nil
 	p.detach()
 	p.resumeReaders()
 }
@@ -131,9 +132,10 @@ func (pa *participant) queueResolution(p *prepared) {
 		r.fold = p.foldCommand()
 	}
 	pa.proposals.AddDeferred(r)
+	p.withdraw()
 	// An unclaimed lock that outlived this leader could still commit (rule H10), so its removal
 	// must precede the add locks that are admitted without regard to it.
-	if p.withdraw(); p.urgent() || p.unclaimed {
+	if p.urgent() || p.unclaimed {
 		pa.proposals.FlushDeferred()
 	}
 	if p.guard.Waiters() > 0 {
@@ -258,10 +260,15 @@ func queryKind(h *prepared, waiter *txn.Guard) kv.AskKind {
 // flight. It skips locks that only the client has requested so far (unclaimed), because the anchor
 // may not have received the transaction yet and would abort it.
 func (pa *participant) queryAnchor(p *prepared, kind kv.AskKind) {
-	if p.unclaimed || p.phase != locked && p.phase != inMemory || p.anchorQuery.pending && (p.anchorQuery.kind == kv.AskWound || p.anchorQuery.kind == kind) {
+	if p.unclaimed || p.phase != locked && p.phase != inMemory {
 		return
 	}
-	p.anchorQuery.kind, p.anchorQuery.pending, p.anchorQuery.at = kind, true, pa.sink.Now()
+	if p.anchorQuery.pending && (p.anchorQuery.kind == kv.AskWound || p.anchorQuery.kind == kind) {
+		return
+	}
+	p.anchorQuery.kind = kind
+	p.anchorQuery.pending = true
+	p.anchorQuery.at = pa.sink.Now()
 	pa.remote.send(pa.outcomeRequest(p, kind, 0), p, int(kind))
 }
 

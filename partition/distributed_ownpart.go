@@ -37,7 +37,8 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 	co, q := &ds.coordinator, c.req
 	if c.coordination == nil {
 		o := co.begin(c)
-		o.staging, c.coordination = nil, o
+		o.staging = nil
+		c.coordination = o
 		o.begin()
 	}
 	if v, ok := c.coordination.(*validation); ok {
@@ -47,14 +48,24 @@ func (ds *distributed) prepareOwnPart(c *commit) {
 		c.results = &results{unfolded: true}
 	}
 	own, o := kv.Part{Partition: ds.id, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}, distributedOf(c)
-	o.ownPart, o.locked = true, false
+	o.ownPart = true
+	o.locked = false
 	o.participants = append(o.participants, mvcc.Participant{Partition: ds.id, Span: extent(&own)})
 	o.acks.Grow()
 
 	ds.releaseGuard(&c.guard)
 	ds.admittedBytes -= c.declared.bytes
-	c.req = &kv.Commit{ID: q.ID, Term: q.Term, AsOf: q.AsOf, Start: q.Start, Age: q.Age, Parts: append(slices.Clip(q.Parts), own)}
-	c.guard.Latches, c.declared, c.encoded = nil, declared{blind: true}, nil
+	c.req = &kv.Commit{
+		ID:    q.ID,
+		Term:  q.Term,
+		AsOf:  q.AsOf,
+		Start: q.Start,
+		Age:   q.Age,
+		Parts: append(slices.Clip(q.Parts), own),
+	}
+	c.guard.Latches = nil
+	c.declared = declared{blind: true}
+	c.encoded = nil
 	c.evaluation = evaluation{}
 	ds.table.Acquire(&c.guard)
 	co.prepareAt(c, len(q.Parts))
@@ -80,7 +91,8 @@ func (p *prepared) respondWithSums() {
 			continue
 		}
 		if len(additions) > 0 && additions[0].write == i {
-			sums[0], additions = additions[0].sum, additions[1:]
+			sums[0] = additions[0].sum
+			additions = additions[1:]
 		}
 		sums = sums[1:]
 	}

@@ -51,7 +51,8 @@ func (e *stageEntry) Append(dst []byte) []byte {
 func (e *stageEntry) Entry(size int) []byte { return e.c.intent.entry(e, size) }
 
 func (e *stageEntry) head(dst []byte) []byte {
-	return appendStageHeader(dst, &e.c.intent, &distributedOf(e.c).attempt, e.c.timestamp, distributedOf(e.c).participants)
+	o := distributedOf(e.c)
+	return appendStageHeader(dst, &e.c.intent, &o.attempt, e.c.timestamp, o.participants)
 }
 
 func (e *stageEntry) tail(dst []byte) []byte { return appendStageTail(dst, &e.c.intent) }
@@ -83,7 +84,10 @@ func (s stagePart) retry(i int) {
 }
 
 func stageRequest(a *kv.Attempt, c kv.Timestamp, to mvcc.Participant, recover bool) *kv.Request {
-	return &kv.Request{Partition: to.Partition, Stage: &kv.Stage{ID: a.ID, AsOf: a.AsOf, Commit: c, Term: to.Term, Recover: recover}}
+	return &kv.Request{
+		Partition: to.Partition,
+		Stage:     &kv.Stage{ID: a.ID, AsOf: a.AsOf, Commit: c, Term: to.Term, Recover: recover},
+	}
 }
 
 // handleResponse handles a participant's response to a Stage. Success means that its part is
@@ -115,7 +119,14 @@ func (co *coordinator) commitIfAllStaged(c *commit) {
 	c.phase = phaseCommitted
 	co.commits.respondToAll(c)
 	co.notifyCommitted(c, func(t *lead.Ticket) bool { return t.Reads })
-	co.proposals.Add(&decision{in: co, by: distributedOf(c), attempt: &distributedOf(c).attempt, commit: c.timestamp, participants: distributedOf(c).participants, guard: &c.guard})
+	co.proposals.Add(&decision{
+		in:           co,
+		by:           distributedOf(c),
+		attempt:      &distributedOf(c).attempt,
+		commit:       c.timestamp,
+		participants: distributedOf(c).participants,
+		guard:        &c.guard,
+	})
 	distributedOf(c).handOn()
 }
 
@@ -210,7 +221,8 @@ func (co *coordinator) outcomeOfStaging(t *lead.Ticket, q *kv.OutcomeOf, c *comm
 	default:
 		t.Reads = reads
 		co.requests.Add(t, t.ID, c)
-		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
+		t.Copy = c.outcomeWaiters
+		c.outcomeWaiters = t
 	}
 }
 

@@ -126,9 +126,20 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 		pa.sink.Reply(id, nil, pa.aborted(q.ID))
 		return
 	}
-	p := &prepared{in: pa, Attempt: q.Attempt, arrivedAt: pa.sink.Now(), unclaimed: q.Ahead, staged: staged{inMemory: q.InMemory}}
+	p := &prepared{
+		in:        pa,
+		Attempt:   q.Attempt,
+		arrivedAt: pa.sink.Now(),
+		unclaimed: q.Ahead,
+		staged:    staged{inMemory: q.InMemory},
+	}
 	p.anchorQuery.at = p.arrivedAt
-	p.intent = intent{owner: p, req: &kv.Commit{Start: q.Start, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}, locks: true, timer: pa.newTimer(req.Trace)}
+	p.intent = intent{
+		owner: p,
+		req:   &kv.Commit{Start: q.Start, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes},
+		locks: true,
+		timer: pa.newTimer(req.Trace),
+	}
 	p.oldest = q.Start
 	if p.oldest == 0 {
 		p.oldest = q.AsOf
@@ -140,7 +151,9 @@ func (pa *participant) admitPrepare(id RequestID, req *kv.Request) {
 	if q.Ahead && q.Age.IsZero() {
 		p.Age = ageAt(q.AsOf, q.ID)
 	}
-	p.guard.Age, p.guard.Attempt, p.localCommit = p.Age, &p.Attempt, pa.localCommitOf(q)
+	p.guard.Age = p.Age
+	p.guard.Attempt = &p.Attempt
+	p.localCommit = pa.localCommitOf(q)
 	p.takeAddLocks()
 	switch {
 	case pa.admittedBytes > 0 && pa.admittedBytes+p.declared.bytes > pa.opts.CommitBytesMax:
@@ -214,7 +227,8 @@ func (p *prepared) ready() {
 		p.in.lockInMemory(p)
 		return
 	}
-	p.phase, p.unapplied = locking, true
+	p.phase = locking
+	p.unapplied = true
 	p.timer.Begin(p.in.sink.Now())
 	p.in.proposals.Add(p)
 }
@@ -245,7 +259,8 @@ func (p *prepared) rejectOnValue(_ kv.Key, err *kv.Error) {
 // need a response.
 func (pa *participant) dropPrepare(p *prepared) *lead.Ticket {
 	invariant.Check(p.phase < locking, "a proposed Prepare must not be dropped outside the log: %v", p.ID)
-	p.phase, p.task = resolved, nil
+	p.phase = resolved
+	p.task = nil
 	pa.releaseGuard(&p.guard)
 	pa.releaseClosing(p)
 	pa.admittedBytes -= p.declared.bytes
@@ -283,7 +298,8 @@ func (p *prepared) Committed() bool {
 func (p *prepared) Applied() {
 	p.in.admittedBytes -= p.declared.bytes
 	p.unapplied = false
-	p.req, p.declared = nil, declared{}
+	p.req = nil
+	p.declared = declared{}
 	p.evaluation = evaluation{}
 	p.resumeReaders()
 }
@@ -375,7 +391,8 @@ func (p *prepared) Expired(t *lead.Ticket) {
 	p.leave(t)
 	p.in.sink.Reply(t.ID, nil, p.in.waitedTooLong())
 	if p.phase == preparing {
-		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d; retry it with a new ID", p.ID, p.in.id)
+		err := kv.Errorf(kv.Aborted, "transaction %v waited too long in partition %d; retry it with a new ID",
+			p.ID, p.in.id)
 		p.reject(err)
 	}
 }

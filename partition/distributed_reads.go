@@ -67,7 +67,11 @@ func (lr *lockedReads) readLocked(r *read, id RequestID) (waits bool) {
 // coordinator has not requested yet (unclaimed).
 func noteLock(r *read, key kv.Key, g *txn.Guard) {
 	p, remote := g.Owner.(*intent).owner.(*prepared)
-	if !remote || p.unclaimed || r.at != txn.Strong && p.lowerBound.at >= r.at && !p.finalOutcome.known || p.staged.ignored(p, r.at) {
+	if !remote || p.unclaimed {
+		return
+	}
+	acknowledgedLater := r.at != txn.Strong && p.lowerBound.at >= r.at && !p.finalOutcome.known
+	if acknowledgedLater || p.staged.ignored(p, r.at) {
 		return
 	}
 	if r.conflicts == nil {

@@ -35,8 +35,15 @@ type recovery struct {
 // recover asks every participant of an undecided parallel commit whether its locks are in its log
 // (staged). A participant that has not staged them by then never will.
 func (rc *recoverer) recover(k *mvcc.Record) {
-	r := &recovery{in: rc, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))}
-	rc.recoveries[k.ID], rc.coordinator.undecided[k.ID] = r, k.Timestamp
+	r := &recovery{
+		in:           rc,
+		attempt:      k.Attempt,
+		timestamp:    k.Timestamp,
+		participants: k.Participants,
+		acks:         txn.NewAckSet(len(k.Participants)),
+	}
+	rc.recoveries[k.ID] = r
+	rc.coordinator.undecided[k.ID] = k.Timestamp
 	for i := range r.participants {
 		r.retry(i)
 	}
@@ -95,11 +102,18 @@ func (r *recovery) decided(committed bool) {
 	}
 	r.tickets = nil
 	if committed {
-		r.in.resolver.add(&record{in: r.in.resolver, attempt: r.attempt, timestamp: r.timestamp, participants: r.participants, acks: txn.NewAckSet(len(r.participants))})
+		r.in.resolver.add(&record{
+			in:           r.in.resolver,
+			attempt:      r.attempt,
+			timestamp:    r.timestamp,
+			participants: r.participants,
+			acks:         txn.NewAckSet(len(r.participants)),
+		})
 		return
 	}
 	for i := range r.participants {
-		r.in.remote.send(&kv.Request{Partition: r.participants[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}, nil, i)
+		abort := &kv.Request{Partition: r.participants[i].Partition, Resolve: &kv.Resolve{ID: r.attempt.ID}}
+		r.in.remote.send(abort, nil, i)
 	}
 }
 
@@ -116,7 +130,8 @@ func (r *recovery) outcome(id RequestID, q *kv.OutcomeOf) {
 
 // join makes a request wait until the recovery has committed or aborted the transaction.
 func (r *recovery) join(t *lead.Ticket) {
-	t.Copy, r.tickets = r.tickets, t
+	t.Copy = r.tickets
+	r.tickets = t
 	r.in.requests.Add(t, t.ID, r)
 }
 
@@ -145,7 +160,12 @@ type restoreScan struct{ in *recoverer }
 
 func (rc *recoverer) restore() {
 	rc.restoring = true
-	rc.sink.Read(&view.Task{Partition: rc.id, Term: rc.term, Restore: &view.Restore{Span: rc.desc.Span}, Owner: restoreScan{rc}})
+	rc.sink.Read(&view.Task{
+		Partition: rc.id,
+		Term:      rc.term,
+		Restore:   &view.Restore{Span: rc.desc.Span},
+		Owner:     restoreScan{rc},
+	})
 }
 
 func (x restoreScan) evaluated(_ *view.Task, r *view.Result) {
@@ -164,7 +184,13 @@ func (x restoreScan) evaluated(_ *view.Task, r *view.Result) {
 			x.in.recover(k)
 			continue
 		}
-		x.in.resolver.add(&record{in: x.in.resolver, attempt: k.Attempt, timestamp: k.Timestamp, participants: k.Participants, acks: txn.NewAckSet(len(k.Participants))})
+		x.in.resolver.add(&record{
+			in:           x.in.resolver,
+			attempt:      k.Attempt,
+			timestamp:    k.Timestamp,
+			participants: k.Participants,
+			acks:         txn.NewAckSet(len(k.Participants)),
+		})
 	}
 	x.in.partition.lead.unpark()
 }
@@ -177,11 +203,19 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.Restored
 		k := &locks[i]
 		p := pa.byID[k.ID]
 		if p == nil {
-			p = &prepared{in: pa, Attempt: k.Attempt, phase: locked, arrivedAt: pa.sink.Now(), staged: staged{inMemory: k.Staged != 0, at: k.Staged}}
+			p = &prepared{
+				in:        pa,
+				Attempt:   k.Attempt,
+				phase:     locked,
+				arrivedAt: pa.sink.Now(),
+				staged:    staged{inMemory: k.Staged != 0, at: k.Staged},
+			}
 			p.anchorQuery.at = p.arrivedAt
 			// p.oldest remains 0, because the read timestamp is unknown and may be arbitrarily old.
 			p.owner = p
-			p.guard.Owner, p.guard.Age, p.guard.Attempt = &p.intent, p.Age, &p.Attempt
+			p.guard.Owner = &p.intent
+			p.guard.Age = p.Age
+			p.guard.Attempt = &p.Attempt
 			pa.add(p)
 		}
 		x := txn.Latch{Span: kv.Span{Start: k.Key}, Mode: txn.Exclusive}
@@ -192,7 +226,8 @@ func (pa *participant) restoreLocks(locks []mvcc.Lock, additions []view.Restored
 			a := p.attach(k.Key, additions[0].Addition)
 			a.counter.load(&additions[0].Base)
 			a.counter.holders = append(a.counter.holders, a)
-			x.Mode, additions = txn.Add, additions[1:]
+			x.Mode = txn.Add
+			additions = additions[1:]
 		}
 		p.guard.Latches = append(p.guard.Latches, x)
 	}

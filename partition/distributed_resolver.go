@@ -56,7 +56,10 @@ func (r *record) handleResponse(i int, _ *kv.Response, err *kv.Error) {
 type forget struct{ r *record }
 
 func (f *forget) command() *command.Command {
-	return &command.Command{Kind: command.KindForget, Attempt: kv.Attempt{ID: f.r.attempt.ID, Anchor: f.r.attempt.Anchor}}
+	return &command.Command{
+		Kind:    command.KindForget,
+		Attempt: kv.Attempt{ID: f.r.attempt.ID, Anchor: f.r.attempt.Anchor},
+	}
 }
 
 func (f *forget) EncodedLen() int { return 1 + len(kv.TxID{}) + command.BytesLen(f.r.attempt.Anchor) }

@@ -28,7 +28,8 @@ type staged struct {
 // outlive this term.
 func (pa *participant) lockInMemory(p *prepared) {
 	pa.table.Lock(&p.guard)
-	p.phase, p.lowerBound = inMemory, pa.lowerBoundNow()
+	p.phase = inMemory
+	p.lowerBound = pa.lowerBoundNow()
 	pa.acknowledge(p)
 }
 
@@ -52,7 +53,8 @@ func (pa *participant) admitStage(id RequestID, q *kv.Stage) {
 		pa.sink.Reply(id, p.acknowledgement(), nil)
 	case p != nil && p.staged.at == q.Commit && p.phase == locking:
 		pa.awaitStaged(p, id)
-	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term, pa.closedAt(q.Commit), p.alreadyResolved(q.Commit):
+	case q.Recover, p == nil, p.phase != inMemory, q.Term != pa.term,
+		pa.closedAt(q.Commit), p.alreadyResolved(q.Commit):
 		pa.rejectStage(id, q, p)
 	default:
 		pa.stage(p, id, q.Commit)
@@ -75,9 +77,13 @@ func (p *prepared) alreadyResolved(c kv.Timestamp) bool {
 
 func (pa *participant) stage(p *prepared, id RequestID, c kv.Timestamp) {
 	if c <= p.evaluation.newest {
-		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d", c, p.evaluation.newest)
+		invariant.Violated("a commit timestamp must be above all versions under its locks (rule B4): %d, %d",
+			c, p.evaluation.newest)
 	}
-	p.phase, p.unapplied, p.staged.at, p.timer = locking, true, c, p.timer.Again(pa.sink.Now())
+	p.phase = locking
+	p.unapplied = true
+	p.staged.at = c
+	p.timer = p.timer.Again(pa.sink.Now())
 	pa.folds.changed = true
 	pa.releaseClosing(p)
 	pa.awaitStaged(p, id)

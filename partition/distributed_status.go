@@ -88,22 +88,35 @@ func (ds *distributed) listed() (all []listed) {
 
 func statusOf(role, state string, a *kv.Attempt, since time.Duration) kv.TransactionStatus {
 	return kv.TransactionStatus{
-		Role: role, State: state, ID: a.ID, Age: a.Age, Anchor: a.Partition, AnchorKey: slices.Clone(a.Anchor), Since: max(since, 0),
+		Role:      role,
+		State:     state,
+		ID:        a.ID,
+		Age:       a.Age,
+		Anchor:    a.Partition,
+		AnchorKey: slices.Clone(a.Anchor),
+		Since:     max(since, 0),
 	}
 }
 
 var coordinatorStates = [...]string{
-	phasePreparing: "preparing", phaseAwaitingTimestamp: "drawing", phaseValidating: "preparing",
-	phaseQueued: "proposed", phaseProposed: "proposed", phaseCommitted: "committed", phaseEnded: "over",
+	phasePreparing:         "preparing",
+	phaseAwaitingTimestamp: "drawing",
+	phaseValidating:        "preparing",
+	phaseQueued:            "proposed",
+	phaseProposed:          "proposed",
+	phaseCommitted:         "committed",
+	phaseEnded:             "over",
 }
 
 func (c *commit) status() kv.TransactionStatus {
-	s := statusOf("coordinator", coordinatorStates[c.phase], &distributedOf(c).attempt, time.Duration(c.in.sink.Now()-c.first.Arrived))
+	since := time.Duration(c.in.sink.Now() - c.first.Arrived)
+	s := statusOf("coordinator", coordinatorStates[c.phase], &distributedOf(c).attempt, since)
 	switch o := distributedOf(c); {
 	case c.phase == phasePreparing:
 		s.Missing = missing(o.participants, o.acks)
 	case o.staging != nil && c.phase >= phaseQueued && c.phase < phaseCommitted:
-		s.State, s.Missing = "staging", missing(o.participants, o.staging.acks)
+		s.State = "staging"
+		s.Missing = missing(o.participants, o.staging.acks)
 	}
 	return s
 }
@@ -117,7 +130,16 @@ func missing(participants []mvcc.Participant, acks *txn.AckSet) (ids []kv.Partit
 	return ids
 }
 
-var participantStates = [...]string{preparing: "preparing", inMemory: "locked in memory", locking: "locking", locked: "locked", folding: "resolving", resolving: "resolving", unlocking: "resolving", resolved: "over"}
+var participantStates = [...]string{
+	preparing: "preparing",
+	inMemory:  "locked in memory",
+	locking:   "locking",
+	locked:    "locked",
+	folding:   "resolving",
+	resolving: "resolving",
+	unlocking: "resolving",
+	resolved:  "over",
+}
 
 func (p *prepared) status() kv.TransactionStatus {
 	since := time.Duration(0)

@@ -17,7 +17,8 @@ func (co *coordinator) timePart(c *commit, i int, resp *kv.Response, err *kv.Err
 	p := partTiming(t, c, i)
 	p.Elapsed = time.Duration(co.sink.Now() - t.Admitted)
 	reported := reportedTiming(resp, err)
-	p.Node, p.Spent = reported.Node, reported.Spent
+	p.Node = reported.Node
+	p.Spent = reported.Spent
 }
 
 // timeStaged records the timing of a participant whose part has become durable. The reported timing
@@ -30,7 +31,8 @@ func (co *coordinator) timeStaged(c *commit, i int, resp *kv.Response) {
 	p := partTiming(t, c, i)
 	p.Staged = time.Duration(co.sink.Now() - distributedOf(c).staging.begun)
 	if reported := reportedTiming(resp, nil); reported.Node != 0 {
-		p.Node, p.Spent = reported.Node, reported.Spent
+		p.Node = reported.Node
+		p.Spent = reported.Spent
 	}
 }
 

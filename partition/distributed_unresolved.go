@@ -46,7 +46,8 @@ func (p *Partition) Unresolved() kv.Unresolved {
 		if x.phase == preparing {
 			continue
 		}
-		u.Count, u.Age = u.Count+1, max(u.Age, time.Duration(now-x.arrivedAt))
+		u.Count++
+		u.Age = max(u.Age, time.Duration(now-x.arrivedAt))
 		// The arrival time resets on a leader change, so also estimate the age from AsOf.
 		if x.AsOf != 0 {
 			u.Age = max(u.Age, ds.observedSince(x.AsOf)-ds.opts.SeenWindow)
@@ -54,7 +55,8 @@ func (p *Partition) Unresolved() kv.Unresolved {
 		awaited[x.Anchor.Keyspace()] = true
 	}
 	for _, a := range ds.anchoredFor(unresolvedAfter) {
-		u.Count, u.Age = u.Count+1, max(u.Age, ds.observedSince(a.timestamp))
+		u.Count++
+		u.Age = max(u.Age, ds.observedSince(a.timestamp))
 		for i := range a.participants {
 			if !a.acks.Has(i) {
 				awaited[a.participants[i].Span.Start.Keyspace()] = true
@@ -62,7 +64,8 @@ func (p *Partition) Unresolved() kv.Unresolved {
 		}
 	}
 	u.Keyspaces = slices.Sorted(maps.Keys(awaited))
-	u.Lost, ds.lost.unsent = ds.lost.unsent, nil
+	u.Lost = ds.lost.unsent
+	ds.lost.unsent = nil
 	return u
 }
 
@@ -125,10 +128,11 @@ func (p *Partition) Settle(s *kv.Settlement) {
 // unsaved returns the key of the next exclusive lock that the core has not saved, or nil if there
 // is none.
 func (p *prepared) unsaved() kv.Key {
-	for ; p.savedLatches < len(p.guard.Latches); p.savedLatches++ {
+	for p.savedLatches < len(p.guard.Latches) {
 		if x := &p.guard.Latches[p.savedLatches]; x.Mode != txn.Shared {
 			return x.Span.Start
 		}
+		p.savedLatches++ // a shared lock has no write to save
 	}
 	return nil
 }
@@ -153,7 +157,8 @@ func (pa *participant) settle(s *kv.Settlement) (unsaved view.LockValues) {
 			for i := p.savedLatches; i < len(p.guard.Latches) && room > 0; i++ {
 				if x := &p.guard.Latches[i]; x.Mode != txn.Shared {
 					w := kv.LostWrite{ID: p.ID, AsOf: p.AsOf, Dropped: anchor, Key: x.Span.Start}
-					unsaved, room = append(unsaved, w), room-w.Bytes()
+					unsaved = append(unsaved, w)
+					room -= w.Bytes()
 				}
 			}
 		}
@@ -182,7 +187,8 @@ func (ds *distributed) settleRecords(s *kv.Settlement) (unsaved []kv.LostWrite) 
 				a.caller.handleResponse(i, nil, nil)
 			case room > 0:
 				w := kv.LostWrite{ID: a.attempt.ID, AsOf: a.attempt.AsOf, Dropped: k, Key: a.attempt.Anchor}
-				unsaved, room = append(unsaved, w), room-w.Bytes()
+				unsaved = append(unsaved, w)
+				room -= w.Bytes()
 			}
 		}
 	}

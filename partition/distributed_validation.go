@@ -54,7 +54,8 @@ func (v *validation) ready() {
 func (v *validation) timestampReceived() bool {
 	c, co := v.c, v.in
 	c.phase = phaseValidating
-	v.left, v.until = len(c.req.Parts), co.sink.Now().Add(validationTimeout)
+	v.left = len(c.req.Parts)
+	v.until = co.sink.Now().Add(validationTimeout)
 	co.timestamps.withhold(c.timestamp)
 	co.validations = append(co.validations, v)
 	v.sendValidations(c.timestamp, v)
@@ -69,7 +70,12 @@ func (v *validation) sendValidations(at kv.Timestamp, caller remoteCaller) {
 		for j, m := range p.Reads {
 			q.Keys[j] = m.Key
 		}
-		co.remote.send(&kv.Request{Partition: p.Partition, Generation: p.Generation, Trace: c.timer != nil && !c.timer.Unasked, Read: q}, caller, i)
+		co.remote.send(&kv.Request{
+			Partition:  p.Partition,
+			Generation: p.Generation,
+			Trace:      c.timer != nil && !c.timer.Unasked,
+			Read:       q,
+		}, caller, i)
 	}
 }
 
@@ -87,7 +93,8 @@ func (v *validation) handleResponse(i int, resp *kv.Response, err *kv.Error) {
 	case err != nil: // a Prepare will either succeed or be rejected with the reason
 		v.startOver()
 	default:
-		if v.left--; v.left == 0 {
+		v.left--
+		if v.left == 0 {
 			v.propose()
 		}
 	}
@@ -106,8 +113,10 @@ func (v *validation) propose() {
 func (v *validation) startOver() {
 	c, co := v.c, v.in
 	co.commits.retract(c)
-	c.phase, c.timestamp = phasePreparing, 0
-	c.encoded, c.filled = nil, false
+	c.phase = phasePreparing
+	c.timestamp = 0
+	c.encoded = nil
+	c.filled = false
 	for t := c.outcomeWaiters; t != nil; t = t.Copy {
 		co.outcomes.respondUndecided(t)
 	}

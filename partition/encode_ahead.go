@@ -32,7 +32,8 @@ func (in *intents) finishEvaluation(x *intent) {
 		return
 	}
 	a := &view.Ahead{Writes: x.req.Writes, Values: x.evaluation.values}
-	if a.Room, a.Locks = x.owner.headerBytes(); a.Room == 0 {
+	a.Room, a.Locks = x.owner.headerBytes()
+	if a.Room == 0 {
 		x.owner.ready()
 		return
 	}
@@ -81,7 +82,8 @@ func (x *intent) entry(c preEncodable, size int) []byte {
 	const checkedMax = 2 << 20
 	if invariant.Expensive && len(data) <= checkedMax {
 		now := c.Append(binary.AppendUvarint([]byte{command.Format}, uint64(size)))
-		invariant.Check(bytes.Equal(data, now), "a pre-encoded entry must equal its regular encoding: %x, %x", data, now)
+		invariant.Check(bytes.Equal(data, now), "a pre-encoded entry must equal its regular encoding: %x, %x",
+			data, now)
 	}
 	return data
 }

@@ -96,7 +96,8 @@ func (fs *feeds) committed(g *txn.Guard, at kv.Timestamp) {
 		return
 	}
 	fs.waiting = slices.DeleteFunc(fs.waiting, func(w *waitingFeed) bool {
-		if at <= w.req.Scan.Feed.After || !slices.ContainsFunc(g.Latches, func(l txn.Latch) bool { return l.Mode != txn.Shared && w.req.Scan.Span.Contains(l.Span.Start) }) {
+		watched := func(l txn.Latch) bool { return l.Mode != txn.Shared && w.req.Scan.Span.Contains(l.Span.Start) }
+		if at <= w.req.Scan.Feed.After || !slices.ContainsFunc(g.Latches, watched) {
 			return false
 		}
 		w.resume()
@@ -136,7 +137,8 @@ func (fs *feeds) tick() {
 		return true
 	})
 	if fs.tracking && fs.recent.since != 0 && len(fs.waiting) == 0 && now >= fs.lastRequest.Add(feedRetention) {
-		fs.tracking, fs.recent = false, recentWrites{}
+		fs.tracking = false
+		fs.recent = recentWrites{}
 	}
 	if old := fs.sink.Heard().UnixMillis() - feedRetention.Milliseconds(); old > 0 {
 		fs.recent.forget(kv.MakeTimestamp(old, 0))

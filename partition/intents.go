@@ -48,9 +48,10 @@ func (in *intents) passes(x *intent) bool {
 	for {
 		g := in.table.Elder(&x.guard)
 		if g == nil {
-			if g = in.table.Blocker(&x.guard); g == nil {
-				return true
-			}
+			g = in.table.Blocker(&x.guard)
+		}
+		if g == nil {
+			return true
 		}
 		other := g.Owner.(*intent).owner
 		if k, ok := other.(*claim); ok {
@@ -65,7 +66,8 @@ func (in *intents) passes(x *intent) bool {
 			}
 		}
 		if !x.owner.blocked() {
-			if in.table.Wait(&x.guard, g); g.Locked() {
+			in.table.Wait(&x.guard, g)
+			if g.Locked() {
 				other.awaited(x)
 			}
 		}
@@ -125,7 +127,8 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		x.owner.reject(r.Err)
 		return
 	case t.Ahead != nil:
-		x.encoded, x.headerRoom = r.Encoded, t.Ahead.Room
+		x.encoded = r.Encoded
+		x.headerRoom = t.Ahead.Room
 		x.owner.ready()
 		return
 	case r.Conflict != nil:
@@ -184,8 +187,10 @@ func (in *intents) conflict(x *intent, key kv.Key, by kv.TxID) *kv.Error {
 }
 
 func modified(p kv.PartitionID, key kv.Key, start kv.Timestamp, id, by kv.TxID) *kv.Error {
-	e := limits.KeyError(kv.Conflict, key, "modified after %v, when commit %v read it; read it again and commit with a new ID", start, id)
-	e.Partition, e.ID = p, by
+	e := limits.KeyError(kv.Conflict, key,
+		"modified after %v, when commit %v read it; read it again and commit with a new ID", start, id)
+	e.Partition = p
+	e.ID = by
 	return e
 }
 
@@ -201,7 +206,8 @@ func (x *intent) resolve(i int, v *view.FoundVersion) *kv.Error {
 		if x.evaluation.bases == nil {
 			x.evaluation.bases = make([]view.FoundVersion, len(x.req.Writes))
 		}
-		x.evaluation.bases[i], x.evaluation.values[i] = *v, command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
+		x.evaluation.bases[i] = *v
+		x.evaluation.values[i] = command.Value{Bytes: command.AdditionOf(w).Encode(), AddLock: true}
 		return nil
 	}
 	if !meets(&w.Expect, v) {
@@ -249,10 +255,12 @@ func integerOf(v *view.FoundVersion) (n int64, ok bool) {
 func add(w *kv.Write, v *view.FoundVersion) (int64, *kv.Error) {
 	n, ok := integerOf(v)
 	if !ok {
-		return 0, limits.KeyError(kv.Invalid, w.Key, "cannot add to the value because it is not a 64-bit decimal integer")
+		return 0, limits.KeyError(kv.Invalid, w.Key,
+			"cannot add to the value because it is not a 64-bit decimal integer")
 	}
 	if w.Delta > 0 && n > math.MaxInt64-w.Delta || w.Delta < 0 && n < math.MinInt64-w.Delta {
-		return 0, limits.KeyError(kv.Invalid, w.Key, "the value is %d, and adding %d would overflow a 64-bit integer", n, w.Delta)
+		return 0, limits.KeyError(kv.Invalid, w.Key, "the value is %d, and adding %d would overflow a 64-bit integer",
+			n, w.Delta)
 	}
 	return n + w.Delta, nil
 }

@@ -11,7 +11,12 @@ func (p *Partition) Load() Load {
 	if l == nil {
 		return Load{}
 	}
-	return Load{Requests: l.requests.Len(), CommitBytes: l.admittedBytes, SeenIDs: l.seen.Len(), Draws: l.timestamps.queue.Len()}
+	return Load{
+		Requests:    l.requests.Len(),
+		CommitBytes: l.admittedBytes,
+		SeenIDs:     l.seen.Len(),
+		Draws:       l.timestamps.queue.Len(),
+	}
 }
 
 // WithDefaults returns the options with zero fields set to their defaults.

@@ -23,7 +23,8 @@ func (o *outcomes) lookUp(k *lookup, id RequestID) {
 		o.sink.Reply(id, nil, o.partition.notLeader(0, k.term)) // only a later leader can respond (rule E5)
 		return
 	}
-	k.ticket.ID, k.ticket.Outcome = id, k.commit == nil
+	k.ticket.ID = id
+	k.ticket.Outcome = k.commit == nil
 	if o.distributed.join(k.id, &k.ticket) {
 		return
 	}
@@ -64,14 +65,18 @@ func (k *lookup) evaluated(_ *view.Task, r *view.Result) {
 func (o *outcomes) notFound(k *lookup, horizon kv.Timestamp) {
 	switch {
 	case horizon != 0 && k.asOf <= horizon:
-		e := kv.Errorf(kv.Expired, "commit %v dates from %v, but outcomes are kept only since %v; this attempt was not executed, and the outcome of earlier attempts is unknown", k.id, k.asOf, horizon)
+		e := kv.Errorf(kv.Expired,
+			"commit %v dates from %v, but outcomes are kept only since %v; this attempt was not executed, and the outcome of earlier attempts is unknown",
+			k.id, k.asOf, horizon)
 		e.Partition = o.id
 		o.requests.Answer(&k.ticket, nil, e)
 	case k.commit == nil:
 		o.respondAborted(&k.ticket, nil)
 	case k.term != o.term:
-		e := kv.Errorf(kv.StaleTerm, "commit %v is for term %d, but partition %d is in term %d; retry it with a new ID", k.id, k.term, o.id, o.term)
-		e.Partition, e.Term = o.id, o.term
+		e := kv.Errorf(kv.StaleTerm, "commit %v is for term %d, but partition %d is in term %d; retry it with a new ID",
+			k.id, k.term, o.id, o.term)
+		e.Partition = o.id
+		e.Term = o.term
 		o.requests.Answer(&k.ticket, nil, e)
 	default:
 		o.requests.Answer(&k.ticket, nil, o.aborted(k.id))

@@ -10,7 +10,10 @@ import (
 // transaction that holds locks (rule J2).
 func (p *Partition) ProposeGC(g kv.Timestamp) bool {
 	l := p.lead
-	if l == nil || l.restoring || g <= l.retained.gcProposed || g > l.retained.horizonProposed || l.timestamps.below(g) || l.distributed.lockedBelow(g) {
+	if l == nil || l.restoring || g <= l.retained.gcProposed || g > l.retained.horizonProposed {
+		return false
+	}
+	if l.timestamps.below(g) || l.distributed.lockedBelow(g) {
 		return false
 	}
 	l.retained.gcProposed = g // validation uses the new threshold before it is applied (rule C3)
@@ -22,7 +25,10 @@ func (p *Partition) ProposeGC(g kv.Timestamp) bool {
 // not an increase or is less than kv.OutcomeHorizon in the past (rule I2).
 func (p *Partition) ProposeHorizon(h kv.Timestamp) bool {
 	l := p.lead
-	if l == nil || h <= l.retained.horizonProposed || h.UnixMillis()+kv.OutcomeHorizon.Milliseconds() > p.sink.Heard().UnixMillis() {
+	if l == nil || h <= l.retained.horizonProposed {
+		return false
+	}
+	if h.UnixMillis()+kv.OutcomeHorizon.Milliseconds() > p.sink.Heard().UnixMillis() {
 		return false
 	}
 	l.retained.horizonProposed = h
@@ -47,7 +53,8 @@ func (p *Partition) ProposeDescriptor(d *kv.Descriptor, replaces kv.Generation) 
 	if p.lead == nil {
 		return false
 	}
-	p.lead.proposals.Add(&maintenanceCommand{command.Command{Kind: command.KindDescriptor, Descriptor: d, Generation: replaces}})
+	c := command.Command{Kind: command.KindDescriptor, Descriptor: d, Generation: replaces}
+	p.lead.proposals.Add(&maintenanceCommand{c})
 	return true
 }
 

@@ -6,7 +6,9 @@ import "github.com/kvd-db/kvd/kv"
 // the whole span, and when a frozen replica begins to lead (rules X12, X13).
 func (p *Partition) Freeze() {
 	l := p.lead
-	l.barrier.phase, l.barrier.keys, l.barrier.frozen = barrierShut, l.desc.Span, true
+	l.barrier.phase = barrierShut
+	l.barrier.keys = l.desc.Span
+	l.barrier.frozen = true
 }
 
 // CalledKey returns a key of the participant to which the Stage or Resolve request with the given

@@ -63,7 +63,8 @@ func (o *outcomes) lookUpOutcome(id RequestID, q *kv.OutcomeOf) {
 // outcomeOfRunning handles an outcome query for a commit that is running here (rules E2 to E4).
 func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) {
 	// A commit in one partition waits for no lock once it has its own, so it need not be wounded.
-	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery || q.Ask == kv.AskWound && (c.coordination == nil || c.awaitsSums())
+	nonAborting := q.Ask == kv.AskRead || q.Ask == kv.AskQuery ||
+		q.Ask == kv.AskWound && (c.coordination == nil || c.awaitsSums())
 	switch {
 	case c.phase >= phaseQueued && c.coordination != nil && c.coordination.handleOutcomeQuery(t, q):
 	case c.phase >= phaseQueued && q.Ask == kv.AskRead && q.At != 0 && q.At < c.timestamp:
@@ -74,7 +75,8 @@ func (o *outcomes) outcomeOfRunning(t *lead.Ticket, q *kv.OutcomeOf, c *commit) 
 		o.commits.await(c, t, t.ID) // already proposed, so it can no longer be aborted; wait for it
 	case c.phase >= phaseQueued, c.phase >= phaseAwaitingTimestamp && nonAborting:
 		o.requests.Add(t, t.ID, c)
-		t.Copy, c.outcomeWaiters = c.outcomeWaiters, t
+		t.Copy = c.outcomeWaiters
+		c.outcomeWaiters = t
 	case nonAborting:
 		o.respondUndecided(t)
 	case q.Ask == kv.AskWound:
@@ -128,13 +130,15 @@ func (o *outcomes) respondCommitted(t *lead.Ticket, ts kv.Timestamp, res *result
 		return
 	}
 	if res != nil && res.unfolded {
-		e := kv.Errorf(kv.Ambiguous, "the sums of the commit at %v wait for earlier additions to its keys; send it again with the same ID", ts)
+		e := kv.Errorf(kv.Ambiguous,
+			"the sums of the commit at %v wait for earlier additions to its keys; send it again with the same ID", ts)
 		e.Partition = o.id
 		o.requests.Answer(t, nil, e)
 		return
 	}
 	if res != nil {
-		resp.Sums, resp.Timing = res.sums, res.timing
+		resp.Sums = res.sums
+		resp.Timing = res.timing
 		if res.unwritten {
 			o.reads.serveKnown(t, &view.Result{Response: resp})
 			return

@@ -233,6 +233,8 @@ func (p *Partition) Blocks(id kv.TxID) bool {
 
 func (p *Partition) notLeader(leader kv.NodeID, term kv.Term) *kv.Error {
 	e := kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d; send the request to the leader", p.id)
-	e.Partition, e.Leader, e.Term = p.id, leader, term
+	e.Partition = p.id
+	e.Leader = leader
+	e.Term = term
 	return e
 }

@@ -91,7 +91,8 @@ func (rs *reads) readUnchanged(r *read, id RequestID, before kv.Timestamp) {
 // readNewest starts a read of the newest versions. Any write that the read does not wait for will
 // receive a timestamp above the one observed now (rule D11).
 func (rs *reads) readNewest(r *read, id RequestID) {
-	r.at, r.task.Until = txn.Strong, rs.sink.Heard()
+	r.at = txn.Strong
+	r.task.Until = rs.sink.Heard()
 	rs.await(r, id)
 }
 
@@ -147,7 +148,8 @@ func (r *read) timestampReceived(ts kv.Timestamp) {
 
 // await waits for the in-flight writes that the read may have to see, and then serves it.
 func (rs *reads) await(r *read, id RequestID) {
-	r.await.Owner, r.await.At = r, r.at
+	r.await.Owner = r
+	r.await.At = r.at
 	if rs.nothingToAwait(r) {
 		rs.serveOrCheckLocks(r, id)
 		return
@@ -174,8 +176,12 @@ func (rs *reads) readReady(r *read) {
 
 func (rs *reads) fillTask(r *read, id RequestID) {
 	t := &r.task
-	t.Request, t.Partition, t.Term, t.Serve = id, rs.id, rs.term, true
-	t.At, t.Heard = r.at, rs.sink.Heard()
+	t.Request = id
+	t.Partition = rs.id
+	t.Term = rs.term
+	t.Serve = true
+	t.At = r.at
+	t.Heard = rs.sink.Heard()
 	if t.Scan != nil && t.Scan.Feed != nil {
 		rs.feeds.complete(t)
 	}

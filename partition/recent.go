@@ -59,8 +59,10 @@ func (x *recentWrites) drop(n int) {
 	if x.since != 0 {
 		x.from(x.since)
 	}
-	if x.list = slices.Delete(x.list, 0, n); len(x.list) == 0 {
-		x.list, x.room = nil, nil
+	x.list = slices.Delete(x.list, 0, n)
+	if len(x.list) == 0 {
+		x.list = nil
+		x.room = nil
 	}
 }
 

@@ -52,8 +52,10 @@ type retained struct {
 }
 
 func (r *retained) applied(gc, horizon kv.Timestamp) {
-	r.gc, r.horizon = max(r.gc, gc), max(r.horizon, horizon)
-	r.gcProposed, r.horizonProposed = max(r.gcProposed, r.gc), max(r.horizonProposed, r.horizon)
+	r.gc = max(r.gc, gc)
+	r.horizon = max(r.horizon, horizon)
+	r.gcProposed = max(r.gcProposed, r.gc)
+	r.horizonProposed = max(r.horizonProposed, r.horizon)
 }
 
 func (s *services) limits() limits.Limits {
@@ -78,7 +80,8 @@ func (s *services) releaseGuard(g *txn.Guard) {
 }
 
 func (s *services) overloaded(what string, limit int) *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later", s.id, what, limit)
+	e := kv.Errorf(kv.Unavailable, "partition %d is overloaded: %s have reached the limit of %d; try again later",
+		s.id, what, limit)
 	e.Partition = s.id
 	return e
 }
@@ -90,13 +93,15 @@ func (s *services) aborted(id kv.TxID) *kv.Error {
 }
 
 func (s *services) waitedTooLong() *kv.Error {
-	e := kv.Errorf(kv.Unavailable, "the request timed out after waiting %v in partition %d; try again later", s.opts.WaitMax, s.id)
+	e := kv.Errorf(kv.Unavailable, "the request timed out after waiting %v in partition %d; try again later",
+		s.opts.WaitMax, s.id)
 	e.Partition = s.id
 	return e
 }
 
 func (s *services) futureTimestamp(ts kv.Timestamp) *kv.Error {
-	e := kv.Errorf(kv.Future, "timestamp %v is in the future for partition %d; use a timestamp that the cluster has issued", ts, s.id)
+	e := kv.Errorf(kv.Future,
+		"timestamp %v is in the future for partition %d; use a timestamp that the cluster has issued", ts, s.id)
 	e.Partition = s.id
 	return e
 }

@@ -32,7 +32,8 @@ const splitOffMax = 4
 // Drain starts a split at the key from. New writes at or above that key wait until Reopen.
 func (p *Partition) Drain(from kv.Key) {
 	if l := p.lead; l != nil {
-		l.barrier.phase, l.barrier.keys = barrierDraining, kv.Span{Start: from, End: l.desc.Span.End}
+		l.barrier.phase = barrierDraining
+		l.barrier.keys = kv.Span{Start: from, End: l.desc.Span.End}
 		l.claims.releaseAll()
 		l.run()
 	}
@@ -46,7 +47,8 @@ func (p *Partition) Shut() (left string) {
 	if l.seal != unsealed {
 		return "the drop of its keyspace"
 	}
-	if left = l.describeInFlight(l.barrier.keys); left != "" {
+	left = l.describeInFlight(l.barrier.keys)
+	if left != "" {
 		l.proposals.FlushDeferred()
 		l.sink.Hasten(p)
 		return left
@@ -66,7 +68,8 @@ func (p *Partition) Reopen(upper *kv.Descriptor) {
 	l.barrier.phase = barrierOpen
 	l.barrier.frozen = false
 	if upper != nil {
-		l.barrier.splitOff = append([]*kv.Descriptor{upper}, l.barrier.splitOff[:min(len(l.barrier.splitOff), splitOffMax-1)]...)
+		kept := l.barrier.splitOff[:min(len(l.barrier.splitOff), splitOffMax-1)]
+		l.barrier.splitOff = append([]*kv.Descriptor{upper}, kept...)
 	}
 	l.unpark()
 	l.run()
@@ -147,5 +150,6 @@ func touches(q *kv.Request, s kv.Span) bool {
 
 func partTouches(reads []kv.ReadMark, spans []kv.Span, writes []kv.Write, s kv.Span) bool {
 	return slices.ContainsFunc(writes, func(w kv.Write) bool { return s.Contains(w.Key) }) ||
-		slices.ContainsFunc(reads, func(r kv.ReadMark) bool { return s.Contains(r.Key) }) || slices.ContainsFunc(spans, s.Overlaps)
+		slices.ContainsFunc(reads, func(r kv.ReadMark) bool { return s.Contains(r.Key) }) ||
+		slices.ContainsFunc(spans, s.Overlaps)
 }

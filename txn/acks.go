@@ -14,12 +14,16 @@ type AckSet struct {
 func NewAckSet(n int) *AckSet { return &AckSet{make([]bool, n), n} }
 
 // Grow adds a participant, which has not responded yet.
-func (r *AckSet) Grow() { r.responded, r.left = append(r.responded, false), r.left+1 }
+func (r *AckSet) Grow() {
+	r.responded = append(r.responded, false)
+	r.left++
+}
 
 // Answered records the response of participant i and reports whether it was the last one missing.
 // Duplicate responses are ignored.
 func (r *AckSet) Answered(i int) bool {
-	invariant.Check(i >= 0 && i < len(r.responded), "response from a participant that is out of range: %d of %d", i, len(r.responded))
+	invariant.Check(i >= 0 && i < len(r.responded), "response from a participant that is out of range: %d of %d",
+		i, len(r.responded))
 	if r.responded[i] {
 		return false
 	}

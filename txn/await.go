@@ -123,11 +123,14 @@ func (t *Table) reassignAwaits(l *Latch) {
 	for n := l.awaits; n != nil; {
 		next := n.next
 		if l.guard.state == pending && n.read.At >= l.Write.Timestamp {
-			n.next, stay = stay, n
+			n.next = stay
+			stay = n
 		} else if to := l.before(n.read.At); to != nil {
-			n.next, to.awaits = to.awaits, n
+			n.next = to.awaits
+			to.awaits = n
 		} else {
-			n.next, done = done, n
+			n.next = done
+			done = n
 		}
 		n = next
 	}
@@ -149,7 +152,8 @@ func (t *Table) finishAwaits(l *Latch) {
 	var done *awaitNode
 	for n := l.awaits; n != nil; {
 		next := n.next
-		n.next, done = done, n
+		n.next = done
+		done = n
 		n = next
 	}
 	l.awaits = nil

@@ -14,7 +14,8 @@ func (q *FIFO[T]) Push(x T) {
 	if q.head > 0 && len(q.items) == cap(q.items) && q.head >= len(q.items)/2 {
 		n := copy(q.items, q.items[q.head:])
 		clear(q.items[n:])
-		q.items, q.head = q.items[:n], 0
+		q.items = q.items[:n]
+		q.head = 0
 	}
 	q.items = append(q.items, x)
 }
@@ -28,10 +29,12 @@ func (q *FIFO[T]) Pop() (x T, ok bool) {
 		return x, false
 	}
 	var zero T
-	x, q.items[q.head] = q.items[q.head], zero
+	x = q.items[q.head]
+	q.items[q.head] = zero
 	q.head++
 	if q.head == len(q.items) {
-		q.items, q.head = q.items[:0], 0
+		q.items = q.items[:0]
+		q.head = 0
 	}
 	return x, true
 }

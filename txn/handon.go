@@ -28,7 +28,8 @@ func (t *Table) HandOnResolved(g *Guard, c kv.Timestamp) {
 		}
 		k := l.position.key
 		if newest := k.pending.tail; newest != nil && newest.Write.Timestamp >= c {
-			violated("the versions of a key must have ascending timestamps (rule B4): %x resolved at %d after %d", k.key, c, newest.Write.Timestamp)
+			violated("the versions of a key must have ascending timestamps (rule B4): %x resolved at %d after %d",
+				k.key, c, newest.Write.Timestamp)
 		}
 		l.Write.Timestamp = c
 		k.pending.push(l)

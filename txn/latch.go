@@ -78,7 +78,8 @@ type position struct {
 type latchList struct{ head, tail *Latch }
 
 func (q *latchList) push(l *Latch) {
-	l.position.prev, l.position.next = q.tail, nil
+	l.position.prev = q.tail
+	l.position.next = nil
 	if q.tail == nil {
 		q.head = l
 	} else {
@@ -99,7 +100,8 @@ func (q *latchList) remove(l *Latch) {
 	} else {
 		next.position.prev = prev
 	}
-	l.position.prev, l.position.next = nil, nil
+	l.position.prev = nil
+	l.position.next = nil
 }
 
 // keyState holds the latches, locks and pending versions of one key. It is removed from the tree
@@ -132,7 +134,8 @@ func (k *keyState) count(l *Latch, n int) {
 }
 
 func (k *keyState) empty() bool {
-	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil && len(k.reserved.latches) == 0
+	return k.queue.head == nil && k.pending.head == nil && k.lock == nil && k.shared.head == nil &&
+		len(k.reserved.latches) == 0
 }
 
 // undecided returns the last write of the key that has requested a timestamp and not received it

@@ -70,12 +70,14 @@ func (t *Table) Restore(g *Guard) {
 
 func (t *Table) beginLocks(g *Guard) {
 	for i := range g.Latches {
-		invariant.Check(g.Latches[i].Mode != Blind, "a Blind latch is held together with others and cannot become a lock: use Exclusive")
+		invariant.Check(g.Latches[i].Mode != Blind,
+			"a Blind latch is held together with others and cannot become a lock: use Exclusive")
 	}
 	invariant.Check(t.Blocker(g) == nil, "two guards must not hold conflicting locks (rule C2)")
 	t.sequence++
 	t.locks++
-	g.state, g.locks = locked, &locks{order: t.sequence}
+	g.state = locked
+	g.locks = &locks{order: t.sequence}
 }
 
 func (t *Table) lockSpan(l *Latch) {

@@ -8,14 +8,16 @@ import (
 // Asked records that the guard is about to request its commit timestamp. From now on, reads wait
 // for its writes (rules B3, D3). For guards that share a key, Asked must be called in grant order.
 func (t *Table) Asked(g *Guard) {
-	invariant.Check(g.state == held || g.state == locked, "a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
+	invariant.Check(g.state == held || g.state == locked,
+		"a guard must hold all its latches or locks before it requests a timestamp (rule B2)")
 	g.state = awaitingTimestamp
 	if g.locks != nil {
 		return
 	}
 	t.unreserve(g)
 	if invariant.Expensive {
-		invariant.Check(t.Blocker(g) == nil, "a guard must not request a timestamp while another guard's lock blocks it (rule C2)")
+		invariant.Check(t.Blocker(g) == nil,
+			"a guard must not request a timestamp while another guard's lock blocks it (rule C2)")
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -35,7 +37,8 @@ func (t *Table) Asked(g *Guard) {
 // the next writer will receive a timestamp above c. Locks are kept until the guard is applied or
 // hands them on (rules H5, F8).
 func (t *Table) Propose(g *Guard, c kv.Timestamp) {
-	invariant.Check(g.state == awaitingTimestamp, "a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
+	invariant.Check(g.state == awaitingTimestamp,
+		"a guard must request its timestamp under latches or locks before it is proposed (rule B2)")
 	g.state = pending
 	for i := range g.Latches {
 		if l := &g.Latches[i]; g.locks == nil && (l.Wide || l.Mode == Shared) {
@@ -57,7 +60,8 @@ func (t *Table) makePending(l *Latch, c kv.Timestamp) {
 	k := l.position.key
 	newest := k.pending.tail
 	if newest != nil && newest.Write.Timestamp >= c {
-		violated("the versions of a key must have ascending timestamps (rule B4): %x proposed at %d after %d", k.key, c, newest.Write.Timestamp)
+		violated("the versions of a key must have ascending timestamps (rule B4): %x proposed at %d after %d",
+			k.key, c, newest.Write.Timestamp)
 	}
 	if l.position.prev != nil {
 		violated("the writes of a key must be proposed in grant order: %x", k.key)

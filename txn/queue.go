@@ -19,7 +19,8 @@ func (r *reservations) remove(g *Guard) {
 	i := r.olderThan(g)
 	r.modes[r.latches[i].Mode]--
 	copy(r.latches[1:], r.latches[:i]) // usually the oldest leaves
-	r.latches[0], r.latches = nil, r.latches[1:]
+	r.latches[0] = nil
+	r.latches = r.latches[1:]
 }
 
 // olderThan returns the number of reservations whose guards are older than g.
@@ -55,7 +56,8 @@ func (t *Table) Elder(g *Guard) (e *Guard) {
 	}
 	for i := range g.Latches {
 		l := &g.Latches[i]
-		if e = t.reservedSpans.elder(l, e); !l.Wide {
+		e = t.reservedSpans.elder(l, e)
+		if !l.Wide {
 			e = l.position.key.reserved.elder(l, e)
 			continue
 		}
@@ -107,7 +109,8 @@ func (t *Table) unreserve(g *Guard) {
 // for those have no reservations, so that a transaction with an unreachable anchor blocks only its
 // own keys.
 func (t *Table) Sweep() {
-	t.stalled, t.swept = t.swept, t.sequence
+	t.stalled = t.swept
+	t.swept = t.sequence
 	if t.reserving == 0 {
 		return
 	}

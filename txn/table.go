@@ -96,7 +96,9 @@ func (t *Table) Acquire(g *Guard) bool {
 // it undoes the insertions and returns false.
 func (t *Table) enqueue(g *Guard, waitersMax int) bool {
 	t.sequence++
-	g.state, g.waits, g.order = waiting, int32(len(g.Latches)), t.sequence
+	g.state = waiting
+	g.waits = int32(len(g.Latches))
+	g.order = t.sequence
 	t.waiting++
 	for i := range g.Latches {
 		l := &g.Latches[i]
@@ -218,7 +220,8 @@ func (t *Table) grant(g *Guard) {
 // parked guard stops waiting, and an idle guard is left unchanged.
 func (t *Table) Drop(g *Guard) {
 	invariant.Check(g.state != pending, "a proposed guard must not be released before the log decides its outcome")
-	invariant.Check(g.locks == nil, "locks must be released with Unlock, once their transaction's outcome is known (rule F4)")
+	invariant.Check(g.locks == nil,
+		"locks must be released with Unlock, once their transaction's outcome is known (rule F4)")
 	switch g.state {
 	case idle:
 	case parked:
@@ -272,7 +275,8 @@ func (t *Table) release(l *Latch) {
 		if d.guard.state != waiting || d.guard.order != x.order {
 			continue
 		}
-		if d.blocks--; d.blocks > 0 {
+		d.blocks--
+		if d.blocks > 0 {
 			continue
 		}
 		if d.Wide {
@@ -312,7 +316,8 @@ func (t *Table) findOrCreate(key kv.Key) *keyState {
 	}
 	var k *keyState
 	if n := len(t.free); n > 0 {
-		k, t.free = t.free[n-1], t.free[:n-1]
+		k = t.free[n-1]
+		t.free = t.free[:n-1]
 	} else {
 		k = &keyState{}
 	}

@@ -14,7 +14,8 @@ func (t *Table) User(s kv.Span) (user *Guard) {
 	seen := map[*Guard]bool{} // a guard may have thousands of keys
 	look := func(l *Latch) bool {
 		if l != nil && user == nil && !seen[l.guard] {
-			seen[l.guard], user = true, l.guard.userOf(s)
+			seen[l.guard] = true
+			user = l.guard.userOf(s)
 		}
 		return user == nil
 	}

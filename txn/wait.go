@@ -98,7 +98,8 @@ func (t *Table) Wait(g, holder *Guard) {
 		t.reserve(g)
 	}
 	t.dropFirst(g, len(g.Latches))
-	g.state, g.holder = parked, holder
+	g.state = parked
+	g.holder = holder
 	i, _ := slices.BinarySearchFunc(holder.waiters, g, byAge)
 	holder.waiters = slices.Insert(holder.waiters, i, g)
 }
@@ -109,7 +110,8 @@ func (t *Table) unpark(g *Guard) {
 	i, ok := slices.BinarySearchFunc(h.waiters, g, byAge)
 	invariant.Check(ok, "a parked guard is missing from its holder's waiters")
 	h.waiters = slices.Delete(h.waiters, i, i+1)
-	g.state, g.holder = idle, nil
+	g.state = idle
+	g.holder = nil
 }
 
 // wake queues the guards that wait for g, oldest first.
@@ -117,7 +119,8 @@ func (t *Table) wake(g *Guard) {
 	waiters := g.waiters
 	g.waiters = nil
 	for _, w := range waiters {
-		w.state, w.holder = idle, nil
+		w.state = idle
+		w.holder = nil
 		t.enqueue(w, math.MaxInt)
 	}
 }

@@ -35,7 +35,8 @@ func (a Addition) Encode() []byte {
 // DecodeAddition is the inverse of Addition.Encode.
 func DecodeAddition(b []byte) (Addition, error) {
 	if len(b) != additionBytes {
-		return Addition{}, kv.Errorf(kv.Corruption, "the value of an add lock has %d bytes instead of %d; replace this replica", len(b), additionBytes)
+		return Addition{}, kv.Errorf(kv.Corruption,
+			"the value of an add lock has %d bytes instead of %d; replace this replica", len(b), additionBytes)
 	}
 	at := func(i int) int64 { return int64(binary.BigEndian.Uint64(b[8*i:])) }
 	return Addition{at(0), at(1), at(2)}, nil

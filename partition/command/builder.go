@@ -22,8 +22,10 @@ const chunkBytes = 256 << 10
 
 // added counts the item that was just appended to last, and starts a new chunk if last is full.
 func (l *encodedList) added() {
-	if l.count++; len(l.last) >= chunkBytes {
-		l.full, l.bytes = append(l.full, l.last), l.bytes+len(l.last)
+	l.count++
+	if len(l.last) >= chunkBytes {
+		l.full = append(l.full, l.last)
+		l.bytes += len(l.last)
 		l.last = make([]byte, 0, chunkBytes+kv.KeyBytesMax)
 	}
 }

@@ -230,7 +230,8 @@ func (d *decoder) timestamp() kv.Timestamp {
 }
 
 func (d *decoder) versions(dst []Version) []Version {
-	if dst = d.optionalVersions(dst); len(dst) == 0 {
+	dst = d.optionalVersions(dst)
+	if len(dst) == 0 {
 		d.Fail("no versions to write")
 	}
 	return dst
@@ -274,7 +275,13 @@ func (d *decoder) descriptor() *kv.Descriptor {
 // decode decodes one command into c, reusing c's memory.
 func decode(b []byte, c *Command) *kv.Error {
 	d := decoder{Reader: codec.NewReader(b)}
-	*c = Command{Kind: Kind(d.Byte()), Versions: c.Versions[:0], Locks: c.Locks[:0], Participants: c.Participants[:0], Rows: c.Rows[:0]}
+	*c = Command{
+		Kind:         Kind(d.Byte()),
+		Versions:     c.Versions[:0],
+		Locks:        c.Locks[:0],
+		Participants: c.Participants[:0],
+		Rows:         c.Rows[:0],
+	}
 	switch c.Kind {
 	case KindWrite:
 		copy(c.ID[:], d.Take(len(c.ID)))
@@ -291,7 +298,8 @@ func decode(b []byte, c *Command) *kv.Error {
 	case KindRevise:
 		d.revise(c)
 	case KindRevoke:
-		c.Revision, c.Attached = kv.Revision(d.timestamp()), d.bytes()
+		c.Revision = kv.Revision(d.timestamp())
+		c.Attached = d.bytes()
 		d.rows(c)
 	case KindImport:
 		d.imported(c)
@@ -305,7 +313,8 @@ func decode(b []byte, c *Command) *kv.Error {
 		return kv.Newer("a command of kind %d: %s", byte(c.Kind), d.Failure())
 	}
 	if d.Failed() {
-		return kv.Errorf(kv.Corruption, "cannot decode a command of kind %d (%d bytes): %s", byte(c.Kind), len(b), d.Failure())
+		return kv.Errorf(kv.Corruption, "cannot decode a command of kind %d (%d bytes): %s",
+			byte(c.Kind), len(b), d.Failure())
 	}
 	return nil
 }

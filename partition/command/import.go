@@ -33,7 +33,8 @@ func (d *decoder) imported(c *Command) {
 	for range d.Count(3) {
 		at := kv.Revision(d.Uvarint())
 		v := d.version()
-		if v.Revision = at; at == 0 {
+		v.Revision = at
+		if at == 0 {
 			d.Fail("version without a revision")
 		}
 		c.Versions = append(c.Versions, v)

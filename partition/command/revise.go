@@ -109,7 +109,8 @@ func (r *Row) len() int {
 }
 
 func (r *Row) append(dst []byte) []byte {
-	if dst = AppendBytes(dst, r.Key); r.Value == nil {
+	dst = AppendBytes(dst, r.Key)
+	if r.Value == nil {
 		return append(dst, rowRemoved)
 	}
 	return AppendBytes(append(dst, rowSet), r.Value)

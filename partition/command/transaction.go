@@ -185,7 +185,8 @@ func (d *decoder) transaction(c *Command) {
 		d.id(&c.ID)
 		c.Timestamp = kv.Timestamp(d.Uint64())
 		c.First = d.bool()
-		if d.lockKeys(c); c.Kind == KindFold {
+		d.lockKeys(c)
+		if c.Kind == KindFold {
 			c.Versions = d.optionalVersions(c.Versions)
 		}
 	case KindForget:
@@ -208,7 +209,9 @@ func (d *decoder) bool() bool {
 func (d *decoder) participants(c *Command) {
 	for range d.Count(4) {
 		c.Participants = append(c.Participants, mvcc.Participant{
-			Partition: kv.PartitionID(d.Uvarint()), Term: kv.Term(d.Uvarint()), Span: kv.Span{Start: d.bytes(), End: d.bytes()},
+			Partition: kv.PartitionID(d.Uvarint()),
+			Term:      kv.Term(d.Uvarint()),
+			Span:      kv.Span{Start: d.bytes(), End: d.bytes()},
 		})
 	}
 }
@@ -237,12 +240,17 @@ func (d *decoder) locks(c *Command) {
 			}
 		} else if rest := d.Rest(); len(rest) > 0 && rest[0] == versionKindAdd {
 			d.Byte()
-			if k.Key, k.Value, k.Write = d.bytes(), d.bytes(), kv.WriteAdd; len(k.Value) != additionBytes {
+			k.Key = d.bytes()
+			k.Value = d.bytes()
+			k.Write = kv.WriteAdd
+			if len(k.Value) != additionBytes {
 				d.Fail("invalid add lock")
 			}
 		} else {
 			v := d.version()
-			k.Key, k.Value, k.Write = v.Key, v.Value, kv.WritePut
+			k.Key = v.Key
+			k.Value = v.Value
+			k.Write = kv.WritePut
 			if v.Tombstone {
 				k.Write = kv.WriteDelete
 			}

@@ -73,7 +73,9 @@ func (s *Requests) All() iter.Seq[*Ticket] {
 
 // Add registers t as the ticket of request id, which waits for w.
 func (s *Requests) Add(t *Ticket, id RequestID, w Work) {
-	t.ID, t.Arrived, t.Work = id, s.to.Now(), w
+	t.ID = id
+	t.Arrived = s.to.Now()
+	t.Work = w
 	s.byID[id] = t
 	t.prev = s.newest
 	if s.newest == nil {
@@ -100,7 +102,8 @@ func (s *Requests) Remove(t *Ticket) {
 	} else {
 		t.next.prev = t.prev
 	}
-	t.prev, t.next = nil, nil
+	t.prev = nil
+	t.next = nil
 }
 
 // Answer removes a ticket and sends its response.

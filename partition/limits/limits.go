@@ -21,7 +21,8 @@ const FullKeyBytesMax = kv.KeyspacePrefixBytes + kv.BucketBytes + kv.KeyBytesMax
 // checkKey rejects a key that is too long or outside this partition.
 func (l Limits) checkKey(k kv.Key) *kv.Error {
 	if len(k) > FullKeyBytesMax {
-		return kv.LimitError("the length of a key in bytes", kv.KeyBytesMax, int64(len(k)-kv.KeyspacePrefixBytes-kv.BucketBytes), "use a shorter key")
+		return kv.LimitError("the length of a key in bytes", kv.KeyBytesMax,
+			int64(len(k)-kv.KeyspacePrefixBytes-kv.BucketBytes), "use a shorter key")
 	}
 	if !l.Descriptor.Span.Contains(k) {
 		return l.wrongPartition(k)
@@ -48,14 +49,16 @@ func (l Limits) CheckSpan(s kv.Span) *kv.Error {
 		return l.wrongPartition(l.Descriptor.Span.End) // first key outside the partition
 	}
 	if max(len(s.Start), len(s.End)) > FullKeyBytesMax+1 { // allows for the successor of the longest key
-		return kv.LimitError("the length of a key in bytes", FullKeyBytesMax, int64(max(len(s.Start), len(s.End))), "use shorter bounds")
+		return kv.LimitError("the length of a key in bytes", FullKeyBytesMax, int64(max(len(s.Start), len(s.End))),
+			"use shorter bounds")
 	}
 	return nil
 }
 
 func (l Limits) wrongPartition(k kv.Key) *kv.Error {
 	e := KeyError(kv.WrongPartition, k, "not in partition %d; look up its partition again", l.Partition)
-	e.Partition, e.Descriptors = l.Partition, append([]*kv.Descriptor{l.Descriptor}, l.SplitOff...)
+	e.Partition = l.Partition
+	e.Descriptors = append([]*kv.Descriptor{l.Descriptor}, l.SplitOff...)
 	return e
 }
 
@@ -65,7 +68,8 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 		return kv.Errorf(kv.Invalid, "the commit has no ID; generate one from 16 random bytes")
 	}
 	if n := len(q.Reads) + len(q.Spans); n+len(q.Writes) > kv.CommitKeysMax {
-		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n+len(q.Writes)), "split the transaction")
+		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n+len(q.Writes)),
+			"split the transaction")
 	} else if n > 0 && q.Start == 0 {
 		return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
 	} else if n+len(q.Writes) == 0 {
@@ -90,7 +94,9 @@ func (l Limits) CheckCommit(q *kv.Commit) *kv.Error {
 // participant checks the contents of its own part.
 func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 	if len(q.Writes) == 0 {
-		return kv.Errorf(kv.Invalid, "commit %v has no write in the partition that received it; send it to the partition of its first write", q.ID)
+		return kv.Errorf(kv.Invalid,
+			"commit %v has no write in the partition that received it; send it to the partition of its first write",
+			q.ID)
 	}
 	keys := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	named := make(map[kv.PartitionID]bool, len(q.Parts))
@@ -98,7 +104,8 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 		p := &q.Parts[i]
 		n := len(p.Reads) + len(p.Spans) + len(p.Writes)
 		if p.Partition == l.Partition || p.Partition == 0 || named[p.Partition] || n == 0 {
-			return kv.Errorf(kv.Invalid, "commit %v has a duplicate, empty or invalid part for partition %d", q.ID, p.Partition)
+			return kv.Errorf(kv.Invalid, "commit %v has a duplicate, empty or invalid part for partition %d",
+				q.ID, p.Partition)
 		}
 		if n > len(p.Writes) && q.Start == 0 {
 			return kv.Errorf(kv.Invalid, "commit %v has reads but no read timestamp", q.ID)
@@ -110,7 +117,8 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 		}
 	}
 	if keys > kv.CommitKeysMax {
-		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(keys), "split the transaction")
+		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(keys),
+			"split the transaction")
 	}
 	if size > kv.CommitBytesMax {
 		return kv.LimitError("the size of a commit in bytes", kv.CommitBytesMax, int64(size), "split the transaction")
@@ -122,10 +130,14 @@ func (l Limits) checkParts(q *kv.Commit, size int) *kv.Error {
 func (l Limits) CheckPrepare(q *kv.Prepare) *kv.Error {
 	n := len(q.Reads) + len(q.Spans) + len(q.Writes)
 	switch {
-	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition && (q.Ahead || q.InMemory) || len(q.Anchor) == 0 || n == 0:
-		return kv.Errorf(kv.Invalid, "the Prepare of transaction %v needs an ID, an anchor (the commit's first written key) in another partition and at least one key or span to lock", q.ID)
+	case q.ID.IsZero() || q.Partition == 0 || q.Partition == l.Partition && (q.Ahead || q.InMemory) ||
+		len(q.Anchor) == 0 || n == 0:
+		return kv.Errorf(kv.Invalid,
+			"the Prepare of transaction %v needs an ID, an anchor (the commit's first written key) in another partition and at least one key or span to lock",
+			q.ID)
 	case n > kv.CommitKeysMax:
-		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n), "split the transaction")
+		return kv.LimitError("the number of keys and spans of a commit", kv.CommitKeysMax, int64(n),
+			"split the transaction")
 	case n > len(q.Writes) && q.Start == 0:
 		return kv.Errorf(kv.Invalid, "transaction %v has reads but no read timestamp", q.ID)
 	}
@@ -154,13 +166,17 @@ func (l Limits) checkWrite(w *kv.Write) *kv.Error {
 		return KeyError(kv.Invalid, w.Key, "unknown write kind %d", w.Kind)
 	}
 	if w.Expect.Kind > kv.ExpectBetween || w.Expect.Kind == kv.ExpectVersion && w.Expect.Version == 0 {
-		return KeyError(kv.Invalid, w.Key, "invalid write condition of kind %d; to require a missing key, expect absence instead of version 0", w.Expect.Kind)
+		return KeyError(kv.Invalid, w.Key,
+			"invalid write condition of kind %d; to require a missing key, expect absence instead of version 0",
+			w.Expect.Kind)
 	}
 	if x := &w.Expect; x.Kind == kv.ExpectBetween && x.Min > x.Max {
-		return KeyError(kv.Invalid, w.Key, "the condition's lower bound %d is above its upper bound %d; swap them", x.Min, x.Max)
+		return KeyError(kv.Invalid, w.Key, "the condition's lower bound %d is above its upper bound %d; swap them",
+			x.Min, x.Max)
 	}
 	if len(w.Value) > kv.ValueBytesMax {
-		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)), "split the value across several keys")
+		return kv.LimitError("the length of a value in bytes", kv.ValueBytesMax, int64(len(w.Value)),
+			"split the value across several keys")
 	}
 	return nil
 }
@@ -203,10 +219,12 @@ func (l Limits) CheckScan(q *kv.Scan) *kv.Error {
 		return kv.Errorf(kv.Invalid, "scan limits must not be negative, got %d keys and %d bytes", q.Keys, q.Bytes)
 	}
 	if q.Keys > kv.ScanPageKeysMax {
-		return kv.LimitError("the number of keys in one scan answer", kv.ScanPageKeysMax, int64(q.Keys), "request a smaller page and continue from its resume key")
+		return kv.LimitError("the number of keys in one scan answer", kv.ScanPageKeysMax, int64(q.Keys),
+			"request a smaller page and continue from its resume key")
 	}
 	if q.Bytes > kv.ScanPageBytesMax {
-		return kv.LimitError("the size of one scan answer in bytes", kv.ScanPageBytesMax, int64(q.Bytes), "request a smaller page and continue from its resume key")
+		return kv.LimitError("the size of one scan answer in bytes", kv.ScanPageBytesMax, int64(q.Bytes),
+			"request a smaller page and continue from its resume key")
 	}
 	if err := l.CheckSpan(q.Span); err != nil {
 		return err
@@ -227,13 +245,16 @@ func (l Limits) checkFeed(q *kv.Scan) *kv.Error {
 	f := q.Feed
 	switch {
 	case q.Reverse || q.KeysOnly || q.CountOnly || q.Newest || q.Keys != 0:
-		return kv.Errorf(kv.Invalid, "a scan of changes returns all keys and values in time order; remove the reverse, keys-only, count-only, newest and key limit options")
+		return kv.Errorf(kv.Invalid,
+			"a scan of changes returns all keys and values in time order; remove the reverse, keys-only, count-only, newest and key limit options")
 	case f.After == 0:
 		return kv.Errorf(kv.Invalid, "a scan of changes needs a start timestamp; obtain one with a read first")
 	case q.Timestamp != 0 && q.Timestamp < f.After:
-		return kv.Errorf(kv.Invalid, "a scan of changes starts after %v, which is later than its end, %v", f.After, q.Timestamp)
+		return kv.Errorf(kv.Invalid, "a scan of changes starts after %v, which is later than its end, %v",
+			f.After, q.Timestamp)
 	case q.NotBefore != 0 || f.Wait != 0 && q.Timestamp != 0:
-		return kv.Errorf(kv.Invalid, "a scan of changes cannot have a staleness bound, and cannot both wait and have an end timestamp")
+		return kv.Errorf(kv.Invalid,
+			"a scan of changes cannot have a staleness bound, and cannot both wait and have an end timestamp")
 	}
 	return l.checkTimestamp(f.After)
 }
@@ -258,7 +279,8 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 		return err
 	}
 	if q.Newest && (q.Timestamp != 0 || q.NotBefore != 0 || !q.Claim.IsZero() || q.Unchanged != 0) {
-		return kv.Errorf(kv.Invalid, "a read of the newest versions cannot have a timestamp, a staleness bound, a claim (a declared intent to write the keys) or a check for unchanged keys")
+		return kv.Errorf(kv.Invalid,
+			"a read of the newest versions cannot have a timestamp, a staleness bound, a claim (a declared intent to write the keys) or a check for unchanged keys")
 	}
 	if q.Unchanged != 0 {
 		return l.checkUnchanged(q)
@@ -273,7 +295,8 @@ func (l Limits) CheckRead(q *kv.Read) *kv.Error {
 
 func (l Limits) checkProtection(p *kv.Protection) *kv.Error {
 	if n := len(p.Reads) + len(p.Spans) + len(p.Writes); n > kv.CommitKeysMax {
-		return kv.LimitError("the number of keys and spans of a claim", kv.CommitKeysMax, int64(n), "split the transaction")
+		return kv.LimitError("the number of keys and spans of a claim", kv.CommitKeysMax, int64(n),
+			"split the transaction")
 	}
 	if _, err := l.checkWrites(p.Writes); err != nil {
 		return err
@@ -284,17 +307,22 @@ func (l Limits) checkProtection(p *kv.Protection) *kv.Error {
 // checkUnchanged validates a query for how long keys have remained unchanged (rule D12).
 func (l Limits) checkUnchanged(q *kv.Read) *kv.Error {
 	if q.Follower || q.NotBefore != 0 || q.Validates() && (q.Timestamp == 0 || q.Protect != nil) {
-		return kv.Errorf(kv.Invalid, "only the leader can check whether keys are unchanged; remove the staleness bound, the claim (the declared intent to write the keys) and the follower option")
+		return kv.Errorf(kv.Invalid,
+			"only the leader can check whether keys are unchanged; remove the staleness bound, the claim (the declared intent to write the keys) and the follower option")
 	}
 	if q.Timestamp != 0 && q.Timestamp < q.Unchanged {
-		return kv.Errorf(kv.Invalid, "the keys were read at %v, which is later than %v, the timestamp up to which they are to be checked", q.Unchanged, q.Timestamp)
+		return kv.Errorf(kv.Invalid,
+			"the keys were read at %v, which is later than %v, the timestamp up to which they are to be checked",
+			q.Unchanged, q.Timestamp)
 	}
 	return l.checkTimestamp(q.Unchanged)
 }
 
 func TooOld(p kv.PartitionID, ts, gc kv.Timestamp) *kv.Error {
-	e := kv.Errorf(kv.TooOld, "timestamp %v is too old: partition %d retains versions only since %v; retry with a newer timestamp", ts, p, gc)
-	e.Partition, e.Oldest = p, gc
+	e := kv.Errorf(kv.TooOld,
+		"timestamp %v is too old: partition %d retains versions only since %v; retry with a newer timestamp", ts, p, gc)
+	e.Partition = p
+	e.Oldest = gc
 	return e
 }
 
@@ -309,7 +337,9 @@ func KeyError(k kv.Kind, key kv.Key, format string, args ...any) *kv.Error {
 // Sealed returns the error for a request to a sealed partition. Its kind makes a client refresh its
 // partition map, and its key stops a coordinator from looking for the partition on other nodes.
 func Sealed(d *kv.Descriptor) *kv.Error {
-	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed", d.Partition)
-	e.Partition, e.Key = d.Partition, d.Span.Start
+	e := kv.Errorf(kv.WrongPartition, "the keyspace of partition %d has been dropped; the request was not executed",
+		d.Partition)
+	e.Partition = d.Partition
+	e.Key = d.Span.Start
 	return e
 }

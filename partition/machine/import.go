@@ -13,14 +13,17 @@ func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) er
 		return err
 	}
 	if m.revisions.newest != initialRevision {
-		return kv.Errorf(kv.Corruption, "cannot import a history into a keyspace that is already at revision %d; replace this replica", m.revisions.newest)
+		return kv.Errorf(kv.Corruption,
+			"cannot import a history into a keyspace that is already at revision %d; replace this replica",
+			m.revisions.newest)
 	}
 	// A duplicate of this page may be applied after later pages.
 	b.Late()
 	position := 0
 	for i := range c.Versions {
 		v := &c.Versions[i]
-		if position++; i == 0 || v.Revision != c.Versions[i-1].Revision {
+		position++
+		if i == 0 || v.Revision != c.Versions[i-1].Revision {
 			position = 0
 		}
 		if err := m.revisedVersion(v, kv.Timestamp(v.Revision), position, b); err != nil {
@@ -32,7 +35,8 @@ func (m *Machine) applyImport(c *command.Command, b *mvcc.Batch, res *Result) er
 		return err
 	}
 	if c.Revision > initialRevision {
-		m.revisions.newest, m.revisions.changed = c.Revision, true
+		m.revisions.newest = c.Revision
+		m.revisions.changed = true
 	}
 	return m.compact(c.Timestamp)
 }

@@ -53,8 +53,10 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte, b *mvcc.Ba
 			return Result{}, err
 		}
 	}
-	m.state.Applied, m.state.AppliedTerm = index, term
-	res.GC, res.Horizon = m.state.GC, m.state.Horizon
+	m.state.Applied = index
+	m.state.AppliedTerm = term
+	res.GC = m.state.GC
+	res.Horizon = m.state.Horizon
 	return res, nil
 }
 
@@ -74,7 +76,10 @@ func (m *Machine) SetDescriptor(d *kv.Descriptor) {
 
 // SetMergingInto freezes the replica for a merge, or thaws it if id is 0. The next Finish writes
 // it.
-func (m *Machine) SetMergingInto(id kv.PartitionID) { m.state.MergingInto, m.changed = id, true }
+func (m *Machine) SetMergingInto(id kv.PartitionID) {
+	m.state.MergingInto = id
+	m.changed = true
+}
 
 // SetCounters records the latest measurement of the replica's size. The next Finish writes it. This
 // is the only part of the state that each replica determines independently.
@@ -125,7 +130,8 @@ func (m *Machine) command(c *command.Command, b *mvcc.Batch, res *Result) *kv.Er
 			m.changed = true
 		}
 	case command.KindSeal:
-		m.state.Sealed, m.changed = true, true
+		m.state.Sealed = true
+		m.changed = true
 	case command.KindDigest:
 		res.Digests = append(res.Digests, c.Digest)
 	case command.KindDescriptor:
@@ -154,7 +160,12 @@ func (m *Machine) transaction(c *command.Command, b *mvcc.Batch, res *Result) er
 		if err := m.write(c, b); err != nil {
 			return err
 		}
-		return b.PutRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordCommitted, Timestamp: c.Timestamp, Participants: c.Participants})
+		return b.PutRecord(&mvcc.Record{
+			Attempt:      c.Attempt,
+			State:        mvcc.RecordCommitted,
+			Timestamp:    c.Timestamp,
+			Participants: c.Participants,
+		})
 	case command.KindResolve, command.KindFold:
 		return m.resolve(c, b)
 	case command.KindForget:
@@ -196,9 +207,13 @@ func (m *Machine) resolve(c *command.Command, b *mvcc.Batch) error {
 		if k.Write != kv.WriteAdd {
 			return put(k.Key, c.Timestamp, id, k.Value, k.Write == kv.WriteDelete)
 		}
-		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int { return bytes.Compare(v.Key, key) })
+		i, found := slices.BinarySearchFunc(c.Versions, k.Key, func(v command.Version, key kv.Key) int {
+			return bytes.Compare(v.Key, key)
+		})
 		if !found {
-			return kv.Errorf(kv.Corruption, "the log has no sum for the add lock of transaction %v on key %x; replace this replica", c.ID, []byte(k.Key))
+			return kv.Errorf(kv.Corruption,
+				"the log has no sum for the add lock of transaction %v on key %x; replace this replica",
+				c.ID, []byte(k.Key))
 		}
 		return put(k.Key, c.Timestamp, id, c.Versions[i].Value, false)
 	})

@@ -40,7 +40,8 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 	case !ok:
 		x.newest = initialRevision
 	case len(v) != 8 || binary.BigEndian.Uint64(v) <= uint64(initialRevision):
-		return kv.Errorf(kv.Corruption, "the stored revision of keyspace %d is invalid (%x); replace this replica", k, v)
+		return kv.Errorf(kv.Corruption, "the stored revision of keyspace %d is invalid (%x); replace this replica",
+			k, v)
 	default:
 		x.newest = kv.Revision(binary.BigEndian.Uint64(v))
 	}
@@ -51,7 +52,8 @@ func (x *revisions) load(k kv.KeyspaceID, b *mvcc.Batch) error {
 // because a new leader may have observed less than its predecessor.
 func (x *revisions) observe(v []byte) error {
 	if len(v) != 8 {
-		return kv.Errorf(kv.Corruption, "the observed timestamp of a revisioned keyspace is invalid (%x); replace this replica", v)
+		return kv.Errorf(kv.Corruption,
+			"the observed timestamp of a revisioned keyspace is invalid (%x); replace this replica", v)
 	}
 	x.observed = max(x.observed, kv.Timestamp(binary.BigEndian.Uint64(v)))
 	return nil
@@ -96,7 +98,9 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 	// A revise command without versions may skip revision numbers (rule R31).
 	jumps := c.Kind == command.KindRevise && len(c.Versions) == 0 && c.Revision > m.revisions.newest
 	if c.Revision != m.revisions.newest+1 && !jumps || ts <= m.state.GC {
-		return kv.Errorf(kv.Corruption, "revision %d cannot follow revision %d with GC threshold %d; replace this replica", c.Revision, m.revisions.newest, m.state.GC)
+		return kv.Errorf(kv.Corruption,
+			"revision %d cannot follow revision %d with GC threshold %d; replace this replica",
+			c.Revision, m.revisions.newest, m.state.GC)
 	}
 	for i := range c.Versions {
 		if err := m.revisedVersion(&c.Versions[i], ts, i, b); err != nil {
@@ -108,7 +112,8 @@ func (m *Machine) revisedVersions(c *command.Command, b *mvcc.Batch) error {
 			return err
 		}
 	}
-	m.revisions.newest, m.revisions.changed = c.Revision, true
+	m.revisions.newest = c.Revision
+	m.revisions.changed = true
 	return nil
 }
 
@@ -147,12 +152,14 @@ func (m *Machine) setRows(rows []command.Row, b *mvcc.Batch) error {
 			return err
 		}
 		if bytes.Equal(r.Key, own) {
-			return kv.Errorf(kv.Corruption, "a log command writes directly to the row that stores the newest revision; replace this replica")
+			return kv.Errorf(kv.Corruption,
+				"a log command writes directly to the row that stores the newest revision; replace this replica")
 		}
 		var err error
 		switch {
 		case bytes.Equal(r.Key, observed): // finish writes this row once per batch
-			err, m.revisions.raised = m.revisions.observe(r.Value), true
+			err = m.revisions.observe(r.Value)
+			m.revisions.raised = true
 		case r.Value == nil:
 			err = b.DeleteRow(r.Key)
 		default:
@@ -176,7 +183,9 @@ func asCorruption(err error) error {
 
 func (m *Machine) checkKey(k kv.Key) error {
 	if !m.state.Descriptor.Span.Contains(k) {
-		return kv.Errorf(kv.Corruption, "a log command writes key %x, which is outside partition %d; replace this replica", []byte(k), m.state.Descriptor.Partition)
+		return kv.Errorf(kv.Corruption,
+			"a log command writes key %x, which is outside partition %d; replace this replica",
+			[]byte(k), m.state.Descriptor.Partition)
 	}
 	return nil
 }
@@ -189,9 +198,11 @@ func (m *Machine) compact(gc kv.Timestamp) error {
 		return nil
 	}
 	if gc > kv.Timestamp(m.revisions.newest) {
-		return kv.Errorf(kv.Corruption, "the new GC threshold %d is above the newest revision %d; replace this replica", gc, m.revisions.newest)
+		return kv.Errorf(kv.Corruption, "the new GC threshold %d is above the newest revision %d; replace this replica",
+			gc, m.revisions.newest)
 	}
-	m.state.GC, m.state.Horizon = gc, max(gc, m.state.Horizon)
+	m.state.GC = gc
+	m.state.Horizon = max(gc, m.state.Horizon)
 	m.changed = true
 	return nil
 }

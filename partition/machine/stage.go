@@ -18,7 +18,12 @@ func (m *Machine) stage(c *command.Command, b *mvcc.Batch) error {
 	if err := m.lock(c, b); err != nil || len(c.Participants) == 0 {
 		return err
 	}
-	return b.PutRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordStaging, Timestamp: c.Timestamp, Participants: c.Participants})
+	return b.PutRecord(&mvcc.Record{
+		Attempt:      c.Attempt,
+		State:        mvcc.RecordStaging,
+		Timestamp:    c.Timestamp,
+		Participants: c.Participants,
+	})
 }
 
 // decide ends a parallel commit at its anchor (rules P6, P8). On commit, the anchor's locks become
@@ -46,7 +51,12 @@ func (m *Machine) decide(c *command.Command, b *mvcc.Batch, res *Result) error {
 		return err
 	}
 	res.Writes++
-	return b.ReplaceRecord(&mvcc.Record{Attempt: c.Attempt, State: mvcc.RecordCommitted, Timestamp: c.Timestamp, Participants: c.Participants})
+	return b.ReplaceRecord(&mvcc.Record{
+		Attempt:      c.Attempt,
+		State:        mvcc.RecordCommitted,
+		Timestamp:    c.Timestamp,
+		Participants: c.Participants,
+	})
 }
 
 // checkStaged asserts that a staged lock commits at the timestamp at which it was staged.

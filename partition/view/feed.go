@@ -40,7 +40,11 @@ func (t *Task) executeFeed(r *mvcc.Reader) *Result {
 	resp := &kv.Response{Timestamp: complete, Term: t.Term, Heard: t.Heard, Changes: make([]kv.Changed, len(changes))}
 	for i := range changes {
 		c := &changes[i]
-		resp.Changes[i] = kv.Changed{Row: kv.Row{Key: c.Key, Value: c.Value, Version: c.Timestamp}, Deleted: c.Tombstone, ID: c.ID}
+		resp.Changes[i] = kv.Changed{
+			Row:     kv.Row{Key: c.Key, Value: c.Value, Version: c.Timestamp},
+			Deleted: c.Tombstone,
+			ID:      c.ID,
+		}
 	}
 	if f.Previous {
 		if err := addPrevious(r, resp, limit(t.Scan.Bytes, kv.ScanPageBytesMax)); err != nil {
@@ -69,7 +73,8 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 			return nil, 0, err
 		}
 		if !ok || v.Timestamp != w.At {
-			return nil, 0, kv.Errorf(kv.Internal, "the version written at %v in partition %d is missing; please report this bug", w.At, t.Partition)
+			return nil, 0, kv.Errorf(kv.Internal,
+				"the version written at %v in partition %d is missing; please report this bug", w.At, t.Partition)
 		}
 		left -= len(w.Key) + len(v.Value)
 		if err := r.Keep(page - left); err != nil {
@@ -82,7 +87,9 @@ func (t *Task) changes(r *mvcc.Reader) ([]mvcc.Changed, kv.Timestamp, error) {
 
 // addCommittedLocks adds the writes of committed transactions that were still locks when the leader
 // checked (rule D8a). The result is sorted by timestamp and then by key.
-func (t *Task) addCommittedLocks(r *mvcc.Reader, changes []mvcc.Changed, complete kv.Timestamp) ([]mvcc.Changed, error) {
+func (t *Task) addCommittedLocks(
+	r *mvcc.Reader, changes []mvcc.Changed, complete kv.Timestamp,
+) ([]mvcc.Changed, error) {
 	for i := range t.Candidates {
 		c := &t.Candidates[i]
 		if c.Timestamp <= t.Scan.Feed.After || c.Timestamp > complete {
@@ -132,12 +139,15 @@ func addPrevious(r *mvcc.Reader, resp *kv.Response, pageBytes int) error {
 		if !ok || v.Tombstone {
 			continue
 		}
-		if size += len(v.Value); size > pageBytes && first > 0 {
-			resp.Changes, resp.Timestamp = resp.Changes[:first], c.Version-1
+		size += len(v.Value)
+		if size > pageBytes && first > 0 {
+			resp.Changes = resp.Changes[:first]
+			resp.Timestamp = c.Version - 1
 			return nil
 		}
 		if size > kv.CommitBytesMax { // the client then reads the values separately
-			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax, int64(size), "watch without previous values, or upgrade the client")
+			return kv.LimitError("the size of what one transaction has overwritten, in bytes", kv.CommitBytesMax,
+				int64(size), "watch without previous values, or upgrade the client")
 		}
 		if err := r.Keep(size); err != nil {
 			return err

@@ -41,7 +41,9 @@ const FollowLocksMax = 1024
 // FollowerTask returns a task for a follower read. The timestamp at must be closed at a log index
 // that the replica has applied. The task's result is the response, unless Unanswered reports that
 // it encountered locks; see Questions.
-func FollowerTask(id lead.RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex) *Task {
+func FollowerTask(
+	id lead.RequestID, q *kv.Request, at, observed kv.Timestamp, replica kv.ReplicaID, applied kv.LogIndex,
+) *Task {
 	t := &Task{
 		Request: id, Partition: q.Partition, Serve: true, Read: q.Read, Scan: q.Scan, At: at, Heard: observed,
 		Follow: &Follow{replica: replica, applied: applied},
@@ -168,7 +170,8 @@ func (t *Task) Questions(res *Result) ([]*kv.Request, bool) {
 		}
 		f.locks = append(f.locks, followerLock{key: k.Key, attempt: n})
 	}
-	f.responses, f.left = make([]anchorResponse, len(f.queried)), len(f.queried)
+	f.responses = make([]anchorResponse, len(f.queried))
+	f.left = len(f.queried)
 	return qs, true
 }
 
@@ -202,7 +205,11 @@ func (t *Task) Again() (*Task, bool) {
 	again := *t
 	for _, k := range f.locks {
 		if c := f.responses[k.attempt].commit; c != 0 {
-			again.Candidates = append(again.Candidates, Candidate{Key: k.key, ID: f.queried[k.attempt].ID, Timestamp: c})
+			again.Candidates = append(again.Candidates, Candidate{
+				Key:       k.key,
+				ID:        f.queried[k.attempt].ID,
+				Timestamp: c,
+			})
 		}
 	}
 	return &again, true

@@ -37,8 +37,10 @@ func (x LockValues) Execute(_ *Task, r *mvcc.Reader) *Result {
 			k.Value = strconv.AppendInt(nil, a.Delta, 10)
 		}
 		if ok {
-			w.Kind, w.Value = k.Write, k.Value
-			page, bytes = append(page, w), bytes+w.Bytes()
+			w.Kind = k.Write
+			w.Value = k.Value
+			page = append(page, w)
+			bytes += w.Bytes()
 		}
 	}
 	return &Result{Found: page}

@@ -15,7 +15,8 @@ func (t *Task) setValidity(resp *kv.Response, newest kv.Timestamp, view versions
 	}
 	// Tombstones below the GC threshold may have been deleted. Since is at least 1, so that the
 	// interval is empty if the node has not observed any timestamp.
-	resp.Since, resp.Timestamp = max(newest, kept.GC, 1), t.Until
+	resp.Since = max(newest, kept.GC, 1)
+	resp.Timestamp = t.Until
 	return &Result{Response: resp}
 }
 

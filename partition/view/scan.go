@@ -27,7 +27,8 @@ type committedLock struct {
 
 // read fills the page by scanning the ranges between the keys that have committed locks.
 func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
-	if p.args.After = t.Scan.After; p.args.After != 0 {
+	p.args.After = t.Scan.After
+	if p.args.After != 0 {
 		// Older tombstones may have been garbage-collected.
 		if err := t.checkRetained(r, p.args.After); err != nil {
 			return err
@@ -37,7 +38,8 @@ func (p *scanPage) read(r *mvcc.Reader, t *Task) error {
 	if err != nil {
 		return err
 	}
-	p.keys, p.bytes = limit(p.args.Keys, kv.ScanPageKeysMax), limit(p.args.Bytes, kv.ScanPageBytesMax)
+	p.keys = limit(p.args.Keys, kv.ScanPageKeysMax)
+	p.bytes = limit(p.args.Bytes, kv.ScanPageBytesMax)
 	left := p.args.Span
 	for i := range locks {
 		k := &locks[i]
@@ -90,7 +92,9 @@ func (p *scanPage) piece(r *mvcc.Reader, s kv.Span) (done bool, err error) {
 		return true, nil
 	}
 	args := p.args
-	args.Span, args.Keys, args.Bytes = s, p.keys, p.bytes
+	args.Span = s
+	args.Keys = p.keys
+	args.Bytes = p.bytes
 	rows, resume, count, err := r.Scan(args)
 	if err != nil {
 		return false, err

@@ -264,7 +264,8 @@ func (t *Task) executeRead(view versions, r *mvcc.Reader) *Result {
 			}
 		}
 		if t.At == txn.Strong {
-			resp.Timestamp, newest = v.Timestamp, max(newest, v.Timestamp)
+			resp.Timestamp = v.Timestamp
+			newest = max(newest, v.Timestamp)
 		}
 		if ok && !v.Tombstone {
 			kept += len(k) + len(v.Value)
@@ -290,7 +291,13 @@ func (t *Task) executeScan(r *mvcc.Reader) *Result {
 	}
 	s := t.Scan
 	args := mvcc.ScanArgs{
-		Span: s.Span, Timestamp: t.At, Reverse: s.Reverse, KeysOnly: s.KeysOnly, CountOnly: s.CountOnly, Keys: s.Keys, Bytes: s.Bytes,
+		Span:      s.Span,
+		Timestamp: t.At,
+		Reverse:   s.Reverse,
+		KeysOnly:  s.KeysOnly,
+		CountOnly: s.CountOnly,
+		Keys:      s.Keys,
+		Bytes:     s.Bytes,
 	}
 	var newest kv.Timestamp
 	args.Newest = &newest
@@ -339,7 +346,8 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 			return Failed(err)
 		}
 		if ok && v.Timestamp > e.Start {
-			res.Conflict, res.Writer = m.Key, v.ID
+			res.Conflict = m.Key
+			res.Writer = v.ID
 			return res
 		}
 	}
@@ -353,7 +361,8 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 			if err != nil {
 				return Failed(err)
 			}
-			res.Conflict, res.Writer = k, v.ID
+			res.Conflict = k
+			res.Writer = v.ID
 			return res
 		}
 	}
@@ -363,7 +372,8 @@ func (e *Evaluation) execute(view versions, r *mvcc.Reader) *Result {
 	kept := 0
 	for i, k := range e.Newest {
 		v, ok, err := view.Get(k, txn.Strong)
-		if kept += len(v.Value); err == nil {
+		kept += len(v.Value)
+		if err == nil {
 			err = r.Keep(kept)
 		}
 		if err != nil {
@@ -385,7 +395,8 @@ func (l *Lookup) execute(r *mvcc.Reader, p kv.PartitionID) *Result {
 	if !ok || !still {
 		return Failed(replicaRemoved(p))
 	}
-	if err := (limits.Limits{Partition: p, Descriptor: kept.Descriptor}).CheckKeys(append([]kv.Key{l.Anchor}, l.Sums...)...); err != nil {
+	applied := limits.Limits{Partition: p, Descriptor: kept.Descriptor}
+	if err := applied.CheckKeys(append([]kv.Key{l.Anchor}, l.Sums...)...); err != nil {
 		return Failed(err)
 	}
 	res := &Result{Horizon: horizon}

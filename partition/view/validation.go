@@ -31,6 +31,7 @@ func (t *Task) executeValidation(view versions) *Result {
 
 func (t *Task) changed(key kv.Key, by kv.TxID) *Result {
 	e := limits.KeyError(kv.Conflict, key, "modified after %v; read it again", t.Read.Unchanged)
-	e.Partition, e.ID = t.Partition, by
+	e.Partition = t.Partition
+	e.ID = by
 	return &Result{Err: e}
 }
