@@ -2,6 +2,7 @@ package partition
 
 import (
 	"cmp"
+	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -16,51 +17,89 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// TestStories runs the scripts under testdata, one situation each. The commands:
+// TestStories runs the scripts in testdata. Each script begins with a comment that says which
+// behavior it protects. The output of a command lists the partition's effects in order.
 //
-//	lead term=T [slowly]             a term begins; everything in the log is applied, and what is locked is read, or by a later read
-//	depose [survive=N]               it ends; N entries in flight are committed all the same
-//	heard TS                         the node hears of a timestamp
-//	commit r=R id=I [term= asof= start=]   with one line per part:
-//	    put K V | del K | add K N  [if-absent | if-version TS | if-value V] ;  read K ; span A B
-//	get r=R K... [at=TS | not-before=TS] [claim=AGE]    scan r=R A B [at=TS] [reverse] [count] [keys=N]
-//	changes r=R A B after=TS [at=TS] [wait] [bytes=N] [previous]   what has changed in a span (rules W)
-//	newest r=R K...                  a read of newest versions (rule D11); get unchanged=TS: the keys were read at TS before (D12)
+// A line such as "# Shows A1, C5b." names the design rules that a script covers. Package sim checks
+// that every rule is covered, and TestStoriesShowMutants that a rule's planted bugs change the
+// output of such a script. A file name that starts with "parallel" selects parallel commit, and
+// "additions" and "unlocked" select the cluster versions with add locks and with validation.
+//
+// In the following commands, R numbers a request and I a transaction. A timestamp (TS) is a number,
+// or seconds with the suffix s. The output calls the GC threshold G, and the outcome horizon H.
+//
+// Requests from clients:
+//
+//	commit r=R id=I [term= asof= start= age=]   followed by one line per operation:
+//	    put K V | del K | add K N  [if-absent | if-version TS | if-value V]
+//	    read K | span A B
+//	    part P                                  the following lines belong to partition P
+//	get r=R K... [at=TS | not-before=TS] [claim=AGE] [unchanged=TS]
+//	newest r=R K...                             read the newest versions (rule D11)
+//	scan r=R A B [at=TS] [reverse] [count] [keys=N]
+//	changes r=R A B after=TS [at=TS] [wait] [bytes=N] [previous]
 //	outcome r=R id=I K [term= asof=]
-//	prepare r=R id=I anchor=K [p=8] [term=1 asof= start= age=] [ahead]   with lines as for commit; a client's copy
-//	lock r=R id=I anchor=K ...       as prepare, in memory
-//	stage r=R id=I at=TS [term=1 asof=] [recover]
-//	resolve r=R id=I [at=TS]         ask r=R id=I K wound|query|read [at=TS] [term= asof=]
-//	answered #N [ok | never | committed=TS | aborted | undecided | KIND]   the answer to a call
-//	deliver #N r=R                   a call to this partition arrives as request R
-//	protect r=R K claim=AGE          a read of K that claims its lines, as for commit, for a second
-//	extend r=R K claim=AGE           the claims of that age last for another second
-//	leads P...                       which other partitions this node leads
-//	close TS                         the node closes a timestamp that it has drawn
-//	follow r=R get K... | scan A B [keys=N] at=TS [applied=N] [replica=N]   a read at a replica that does not lead
-//	anchor N [committed=TS | aborted | undecided | KIND]   the answer to its question N
-//	drawn #N TS                      cancel r=R
-//	take [max=BYTES]                 the next entry is handed to the log
-//	commit-entry | apply             the oldest entry in flight is committed | all committed are applied
-//	snapshot                         the oldest read is executed; finish delivers it
-//	read                             both
-//	tick [now=SECONDS]               gc TS | horizon TS | digest N
-//	time SECONDS                     the clock advances without a tick
-//	collect                          what G allows is collected
-//	drain K | shut | reopen          the steps of a split at K; reopen gives it up
-//	seal [generation=1]              the core orders the seal
-//	unresolved                       what the leader reports to the core
-//	gone K drained|undrained [saved] the core says that the keyspace of K is gone, and that it has saved what was reported
-//	settle                           everything is answered, committed and applied
-//	show                             what is left
-//	transactions [max=N]             those that are listed, with their locks
+//	protect r=R K claim=AGE                     read K, and claim the following lines for a second
+//	extend r=R K claim=AGE                      extend the claims of that age by a second
+//	cancel r=R
 //
-// A commit's lines after "part P" are for partition P; age=N gives it an age.
-// A timestamp is a number, or seconds with an s. The output is the effects in order. Which rules a script shows, it
-// says in a line "# Shows A1, C5b.": each rule must be in one (package sim), and with the planted bug of a rule
-// one that shows it must come out differently (TestStoriesShowMutants).
+// Requests from other partitions:
+//
+//	prepare r=R id=I anchor=K [p=8 term=1 asof= start= age=] [ahead]
+//	                                  with lines as in commit; ahead makes it an early Prepare
+//	lock r=R id=I anchor=K ...        like prepare, but locks in memory
+//	stage r=R id=I at=TS [term=1 asof=] [recover]
+//	resolve r=R id=I [at=TS]
+//	ask r=R id=I K wound|query|read [at=TS] [term= asof=]
+//	deliver #N r=R                    deliver this partition's call to itself as request R
+//
+// Completions of the partition's effects:
+//
+//	drawn #N TS           the oracle responds to timestamp request N
+//	answered #N [ok | never | committed=TS | aborted | undecided | KIND]
+//	                      another partition responds to call N
+//	take [max=BYTES]      hand the next entry to the log
+//	commit-entry          commit the oldest entry in flight
+//	apply                 apply all committed entries
+//	snapshot | finish     execute the oldest read task | deliver its result
+//	read                  snapshot, then finish
+//	settle                complete timestamp requests, reads and entries until none is left
+//
+// Events of the node:
+//
+//	lead term=T [slowly]  begin a term; with slowly, the locks are loaded only by a later read
+//	depose [survive=N]    end the term; N entries in flight are still committed
+//	leads P...            set the other partitions that this node leads
+//	heard TS              set the observed timestamp
+//	close TS              close a timestamp
+//	tick [now=SECONDS]    tick the partition
+//	time SECONDS          advance the clock without a tick
+//	gc TS | horizon TS | digest N     propose a maintenance command
+//	collect               collect the garbage below the GC threshold
+//	drain K | shut | reopen           run the steps of a split at K; reopen abandons it
+//	seal [generation=1]   seal the partition
+//	gone K drained|undrained [saved]  the core reports that K's keyspace is deleted and, with
+//	                                  saved, that it has saved the reported writes
+//
+// Follower reads:
+//
+//	follow r=R get K... | scan A B [keys=N] at=TS [applied=N] [replica=N]
+//	anchor N [committed=TS | aborted | undecided | KIND]   an anchor responds to query N
+//
+// Inspection:
+//
+//	show                  print the leader's remaining state
+//	unresolved            print the leader's report to the core
+//	transactions [max=N]  list the transactions with their locks
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
+		script, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := string(script); !strings.HasPrefix(text, "# ") || strings.HasPrefix(text, "# Shows ") {
+			t.Errorf("%s must begin with a comment that says which behavior it protects", path)
+		}
 		s := newStory(t, path)
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			s.t = t
