@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// benchSink answers nothing by itself: it counts.
+// benchSink records a partition's effects, and completes them only in turn.
 type benchSink struct {
 	last    *view.Task
 	p       *Partition
@@ -42,14 +42,15 @@ func benchPartition() *benchSink {
 	s := &benchSink{heard: kv.MakeTimestamp(1<<40, 0)}
 	s.p = New(testPartition, Options{}, s)
 	s.p.Lead(2, &kv.Descriptor{Partition: testPartition, Span: kv.Span{Start: kv.Key("a"), End: kv.Key("z")}}, 0, 0)
-	s.p.ReadDone(s.last, &view.Result{Restored: &view.Restored{}}) // what a new leader asks first
+	s.p.ReadDone(s.last, &view.Result{Restored: &view.Restored{}}) // completes the new leader's scan for locks
 	return s
 }
 
-// turn answers all draws, proposes, commits and applies: what a loop does in one round.
+// turn runs one event-loop iteration: it delivers all timestamps, then proposes, commits and
+// applies.
 func (s *benchSink) turn(index kv.LogIndex) {
 	asked := s.tokens
-	s.tokens = s.spare[:0] // draws asked for now are answered in the next turn
+	s.tokens = s.spare[:0] // timestamps requested from now on arrive in the next iteration
 	for _, token := range asked {
 		s.heard++
 		s.p.Drawn(token, s.heard)
@@ -61,8 +62,8 @@ func (s *benchSink) turn(index kv.LogIndex) {
 	s.p.Applied(index, 0, 0)
 }
 
-// BenchmarkPut is the whole way of a blind put through the loop, in turns of so many; keys are
-// drawn from 100,000, or all the same.
+// BenchmarkPut measures the leader's work for a blind put, with several batch sizes. The puts write
+// either 100,000 different keys or a single one.
 func BenchmarkPut(b *testing.B) {
 	value := make([]byte, 100)
 	for _, size := range []int{1, 64, 1024} {
@@ -102,7 +103,7 @@ func BenchmarkPut(b *testing.B) {
 	}
 }
 
-// BenchmarkStrongRead is a read of one key with nothing under way.
+// BenchmarkStrongRead measures a read of one key without in-flight writes.
 func BenchmarkStrongRead(b *testing.B) {
 	s := benchPartition()
 	req := &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key("key")}}}
@@ -112,8 +113,8 @@ func BenchmarkStrongRead(b *testing.B) {
 	}
 }
 
-// BenchmarkExecute is what the reader pool does for a read of one key, strong and at a timestamp:
-// the latter also looks at the G of the state that it reads.
+// BenchmarkExecute measures the reader pool's work for a strong read of one key, and for a read at
+// a timestamp, which must also check the GC threshold.
 func BenchmarkExecute(b *testing.B) {
 	w := newWorld(b, Options{})
 	w.heard = 5

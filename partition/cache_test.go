@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// TestAtHand: what is at hand is found without the engine, unless the task is about more than newest versions.
+// TestAtHand checks that the version cache serves the tasks that need only the newest versions, and
+// no others.
 func TestAtHand(t *testing.T) {
 	w := ledWorld(t, Options{})
 	b := w.engine.NewBatch()
@@ -22,18 +23,18 @@ func TestAtHand(t *testing.T) {
 	}
 	k, absent := kv.Key("k"), kv.Key("other")
 	if res, ok := at(view.Task{Read: &kv.Read{Keys: []kv.Key{k}}}); !ok || len(res.Response.Rows) != 1 || string(res.Response.Rows[0].Value) != "v" {
-		t.Errorf("a read is %+v, %t", res, ok)
+		t.Errorf("a read from the cache returned %+v, %t", res, ok)
 	}
 	marks := []kv.ReadMark{{Key: k}}
 	if res, ok := at(view.Task{Evaluation: &view.Evaluation{Start: 1, Keys: marks}}); !ok || !bytes.Equal(res.Conflict, k) {
-		t.Errorf("an evaluation is %+v, %t", res, ok)
+		t.Errorf("an evaluation from the cache returned %+v, %t", res, ok)
 	}
 	if res, ok := at(view.Task{Evaluation: &view.Evaluation{Newest: []kv.Key{k}}}); !ok || len(res.Versions) != 1 || !res.Versions[0].Present() {
 		t.Errorf("the newest version is %+v, %t", res, ok)
 	}
 	// Nodes time every commit, for their list of slow requests.
 	if _, ok := at(view.Task{Evaluation: &view.Evaluation{Keys: marks}, Timer: &view.Timer{Unasked: true}}); !ok {
-		t.Error("an evaluation that nobody traces needs the engine")
+		t.Error("an evaluation that is timed but not traced was not served from the cache")
 	}
 	many := make([]kv.Key, view.AtHandKeysMax+1)
 	for i := range many {
@@ -50,7 +51,7 @@ func TestAtHand(t *testing.T) {
 		"a traced read":           {Read: &kv.Read{Keys: []kv.Key{k}}, Timer: &view.Timer{}},
 	} {
 		if res, ok := at(task); ok {
-			t.Errorf("%s is answered from what is at hand: %+v", name, res)
+			t.Errorf("%s was served from the cache, but needs the engine: %+v", name, res)
 		}
 	}
 }

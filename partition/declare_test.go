@@ -17,7 +17,7 @@ func spanOf(a, b int) kv.Span {
 	return s
 }
 
-// What is latched covers what was read, in few spans that lie apart and in order.
+// The latched spans cover all spans that were read, and are few, disjoint and sorted.
 func TestMergeSpans(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 2000 {
@@ -28,11 +28,11 @@ func TestMergeSpans(t *testing.T) {
 		}
 		merged := mergeSpans(spans)
 		if len(merged) > spansLatchedMax {
-			t.Fatalf("%d spans", len(merged))
+			t.Fatalf("%d spans are latched, more than spansLatchedMax", len(merged))
 		}
 		for i, m := range merged {
 			if i > 0 && (len(merged[i-1].End) == 0 || string(merged[i-1].End) >= string(m.Start)) {
-				t.Fatalf("%s follows %s", m, merged[i-1])
+				t.Fatalf("span %s is not strictly after %s", m, merged[i-1])
 			}
 		}
 		for _, s := range spans {
@@ -65,7 +65,7 @@ func TestDeclareNamesEachKeyOnce(t *testing.T) {
 		t.Fatalf("latches are %s, not %s", got, want)
 	}
 	if string(c.latchOf(0).Span.Start) != "m" || string(c.latchOf(1).Span.Start) != "c" || c.declared.blind {
-		t.Fatalf("writes are latched by %v", c.declared)
+		t.Fatalf("the writes map to the wrong latches, or count as blind: %v", c.declared)
 	}
 }
 
@@ -84,7 +84,7 @@ func TestDeclareBlind(t *testing.T) {
 			t.Fatal(err)
 		}
 		if c.guard.Latches[0].Mode != x.mode || c.declared.blind != (x.mode == txn.Blind) {
-			t.Errorf("%s: %+v", name, c.declared)
+			t.Errorf("%s: wrong latch mode or blind flag: %+v", name, c.declared)
 		}
 	}
 }

@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestReadsLeaveLocksThatAreNotApplied: a read that nobody waits for any more holds no memory until they are.
+// TestReadsLeaveLocksThatAreNotApplied checks that a canceled read leaves the wait list of an
+// unapplied lock, so that its memory is freed.
 func TestReadsLeaveLocksThatAreNotApplied(t *testing.T) {
 	w := ledWorld(t, Options{})
 	w.p.Request(1, &kv.Request{Prepare: &kv.Prepare{
@@ -21,14 +22,14 @@ func TestReadsLeaveLocksThatAreNotApplied(t *testing.T) {
 	}
 	p := w.p.lead.distributed.(*distributed).participant.byID[testID(1)]
 	if len(p.readers) != 2 {
-		t.Fatalf("%d reads wait for the lock", len(p.readers))
+		t.Fatalf("%d reads wait for the lock, want 2", len(p.readers))
 	}
 	w.p.Cancel(3)
 	if len(p.readers) != 1 || p.readers[0].ticket.ID != 4 {
-		t.Errorf("after one was canceled %d wait", len(p.readers))
+		t.Errorf("%d reads wait after request 3 was canceled, want only request 4", len(p.readers))
 	}
 	w.applyTo(len(w.log))
 	if len(p.readers) != 0 {
-		t.Errorf("when it is applied %d wait", len(p.readers))
+		t.Errorf("%d reads still wait after the lock was applied", len(p.readers))
 	}
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestEncodedAheadIsTheSame: whoever encodes a command, the log gets the same bytes.
+// TestEncodedAheadIsTheSame checks that the log gets the same bytes, whether the event loop or a
+// reader goroutine encodes a command.
 func TestEncodedAheadIsTheSame(t *testing.T) {
 	logs := [2][]logEntry{}
 	for i, from := range []int{0, 1} {
@@ -26,11 +27,11 @@ func TestEncodedAheadIsTheSame(t *testing.T) {
 		logs[i] = w.log
 	}
 	if len(logs[0]) != len(logs[1]) {
-		t.Fatalf("%d entries, and %d encoded ahead", len(logs[0]), len(logs[1]))
+		t.Fatalf("the log has %d entries, but %d with pre-encoding", len(logs[0]), len(logs[1]))
 	}
 	for i := range logs[0] {
 		if !bytes.Equal(logs[0][i].data, logs[1][i].data) {
-			t.Errorf("entry %d is\n%x, and encoded ahead\n%x", i, logs[0][i].data, logs[1][i].data)
+			t.Errorf("entry %d is\n%x, but with pre-encoding\n%x", i, logs[0][i].data, logs[1][i].data)
 		}
 	}
 }

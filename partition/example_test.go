@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// node is the least that a Partition needs around it.
+// node is the minimal environment of a Partition.
 type node struct {
 	heard  kv.Timestamp
 	p      *partition.Partition
@@ -37,7 +37,7 @@ func (n *node) Read(t *view.Task) {
 		panic(err)
 	}
 	defer r.Close()
-	n.p.ReadDone(t, t.Execute(r)) // which locks there are, at the beginning
+	n.p.ReadDone(t, t.Execute(r)) // the new leader's scan for locks
 }
 
 func (n *node) Reply(id partition.RequestID, resp *kv.Response, err *kv.Error) {
@@ -48,7 +48,7 @@ func (n *node) Reply(id partition.RequestID, resp *kv.Response, err *kv.Error) {
 	fmt.Println("request", id, "committed at", uint64(resp.Timestamp))
 }
 
-// A put on its way: one draw, one command, one entry; answered when that is committed.
+// A put needs one timestamp and one log entry, and gets its response when the entry is committed.
 func ExamplePartition() {
 	engine, err := mvcc.Open(mvcc.Options{Dir: "state", FS: mvcc.NewMemFS()})
 	if err != nil {

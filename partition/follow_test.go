@@ -12,12 +12,12 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// follower is the part of a story that a replica which does not lead would play. It reads the same engine.
+// follower holds the state of a script's follower read, which uses the leader's engine.
 type follower struct {
 	task *view.Task
 }
 
-// follow runs a read of a follower until it is answered, or waits for anchors.
+// follow runs a follower read until it has a response or waits for anchors.
 func (s *story) follow(d *datadriven.TestData) {
 	switch d.Cmd {
 	case "follow":
@@ -60,13 +60,13 @@ func (s *story) followOn() {
 	}
 }
 
-// parseAnswer is what a story says of the answer to a call.
+// parseAnswer returns the response to a call that a script's command describes.
 func (s *story) parseAnswer(d *datadriven.TestData, a datadriven.CmdArg) (resp *kv.Response, err *kv.Error) {
 	resp = &kv.Response{Term: kv.Term(s.number(d, "term", 1))}
 	switch a.Key {
 	case "ok", "undecided":
 	case "never":
-		return nil, kv.Errorf(kv.Aborted, "so the story wants it")
+		return nil, kv.Errorf(kv.Aborted, "scripted failure")
 	case "aborted":
 		resp.Outcome = kv.OutcomeAborted
 	case "committed":
@@ -74,7 +74,7 @@ func (s *story) parseAnswer(d *datadriven.TestData, a datadriven.CmdArg) (resp *
 	default:
 		for k := kv.Kind(1); k <= kv.KindMax; k++ {
 			if strings.ReplaceAll(k.String(), " ", "-") == a.Key {
-				return nil, kv.Errorf(k, "so the story wants it")
+				return nil, kv.Errorf(k, "scripted failure")
 			}
 		}
 		s.t.Fatalf("%s: unknown answer %q", d.Pos, a.Key)
@@ -82,8 +82,8 @@ func (s *story) parseAnswer(d *datadriven.TestData, a datadriven.CmdArg) (resp *
 	return resp, nil
 }
 
-// TestFollowLocksMax: a read of a follower asks about so many locks, and leaves what meets more of them to the
-// leader. It does not look for more than it needs to know that.
+// TestFollowLocksMax checks that a follower read queries the anchors of up to FollowLocksMax locks.
+// With more locks, it stops its search early and passes the read to the leader.
 func TestFollowLocksMax(t *testing.T) {
 	w := ledWorld(t, Options{})
 	var all []kv.Key
@@ -113,14 +113,14 @@ func TestFollowLocksMax(t *testing.T) {
 			t.Fatalf("%s: %d locks, %d questions, %t; %v", name, len(res.Locks), len(questions), ok, res.Err)
 		}
 		if !task.Answered(0, &kv.Response{Outcome: kv.OutcomeCommitted, Timestamp: 50}, nil) {
-			t.Fatalf("%s: the answer is refused", name)
+			t.Fatalf("%s: the anchor's response was rejected", name)
 		}
 		again, ok := task.Again()
 		if !ok {
-			t.Fatalf("%s: an answer is missing", name)
+			t.Fatalf("%s: the read still waits for a response", name)
 		}
 		if res := w.execute(again); res.Err != nil || len(res.Response.Rows) != view.FollowLocksMax {
-			t.Fatalf("%s: %v, %+v", name, res.Err, res.Response)
+			t.Fatalf("%s: got %v, %+v; want FollowLocksMax rows", name, res.Err, res.Response)
 		}
 	}
 	lock(2, 2)

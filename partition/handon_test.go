@@ -6,7 +6,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The leader keeps only small values while their keys are locked, so a writer must wait for large ones.
+// The leader keeps only small values while their keys are locked, so a writer must wait for large
+// ones.
 func TestOnlySmallValuesAreHandedOn(t *testing.T) {
 	for bytes, want := range map[int]bool{handOnBytesMax / 2: true, handOnBytesMax: false} {
 		w := ledWorld(t, Options{})

@@ -13,31 +13,31 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// history is what clients saw and what the log holds, judged at the end against a sequential
-// map: timestamps say in which order everything is to have happened.
+// history holds the clients' observations and the log. At the end, both are checked against a
+// sequential map that executes the operations in timestamp order.
 type history struct {
-	clock   int // counts begins and ends
+	clock   int // logical time, advanced when an operation begins or ends
 	ops     []*op
 	byID    map[kv.TxID]*op
 	problem string
-	named   int // conflicts that say who was in the way
-	pending int // those among them that only a pending version can have told
+	named   int // conflicts that name the other transaction
+	pending int // those among them that were found in a pending version
 }
 
-// op is one operation of a client, over all its copies and retries.
+// op is one operation of a client, including its duplicates and retries.
 type op struct {
-	begin, end int // end 0: never answered
+	begin, end int // end is 0 if no response arrived
 
 	commit *kv.Commit
 	told   kv.Outcome
-	c      kv.Timestamp // of the answer, then of the log
+	c      kv.Timestamp // commit timestamp, from the response and later from the log
 	sums   []int64
 
-	read *kv.Read // what a read saw
+	read *kv.Read // the request, if the operation is a read
 	scan *kv.Scan
 	resp *kv.Response
-	// refused is the answer of a commit that found something unexpected: it is a strong
-	// read of one key.
+	// refused is the error of a commit whose condition failed. It counts as a strong read of one
+	// key.
 	refused *kv.Error
 }
 
@@ -66,7 +66,7 @@ func (h *history) ended(o *op) {
 	}
 }
 
-// overtakenBy checks that whoever is said to have overtaken a commit writes the key.
+// overtakenBy checks that the transaction that a conflict names does write the key.
 func (h *history) overtakenBy(o *op, err *kv.Error) {
 	if err.Kind != kv.Conflict || err.ID.IsZero() {
 		return
@@ -80,7 +80,7 @@ func (h *history) overtakenBy(o *op, err *kv.Error) {
 	}
 }
 
-// tell notes an answer about a commit; all answers must agree.
+// tell records a response about a commit. All responses about one commit must agree.
 func (h *history) tell(o *op, told kv.Outcome, c kv.Timestamp, sums []int64) {
 	if o.told != kv.OutcomeUnknown && (o.told != told || o.c != c) {
 		h.fail("commit %v is told outcome %d at %d and then %d at %d", o.commit.ID, o.told, o.c, told, c)
@@ -103,10 +103,10 @@ type stored struct {
 	from int // position in the log
 }
 
-// model is the versions of each key, ascending.
+// model holds the versions of each key, in ascending order.
 type model map[string][]stored
 
-// newest is the version of a key at or below ts; ts 0 if there is none.
+// newest returns the version of a key at or below ts. Its timestamp is 0 if there is none.
 func (m model) newest(k kv.Key, ts kv.Timestamp) stored {
 	vs := m[string(k)]
 	i := sort.Search(len(vs), func(i int) bool { return vs[i].ts > ts })
@@ -116,7 +116,7 @@ func (m model) newest(k kv.Key, ts kv.Timestamp) stored {
 	return vs[i-1]
 }
 
-// next is when the version of a key that was in force at ts ends.
+// next returns the timestamp at which the key's version as of ts is overwritten.
 func (m model) next(k kv.Key, ts kv.Timestamp) kv.Timestamp {
 	vs := m[string(k)]
 	i := sort.Search(len(vs), func(i int) bool { return vs[i].ts > ts })
@@ -173,8 +173,8 @@ func (h *history) checkTold(o *op, c kv.Timestamp) {
 	o.c = c
 }
 
-// judge checks everything: each operation has a place in the order of timestamps that agrees
-// with what it saw and with real time.
+// judge checks that each operation has a position in timestamp order that agrees with its
+// observations and with real time.
 func (h *history) judge(log []logEntry) {
 	m := h.build(log)
 	for _, o := range h.ops {
@@ -185,7 +185,7 @@ func (h *history) judge(log []logEntry) {
 	h.checkOrder(m)
 }
 
-// checkCommit executes the commit on what was there just before its timestamp.
+// checkCommit executes the commit on the state just before its timestamp.
 func (h *history) checkCommit(m model, o *op) {
 	q := o.commit
 	var sums []int64
@@ -226,7 +226,7 @@ func (h *history) checkCommit(m model, o *op) {
 	}
 }
 
-// checkOrder gives each operation the earliest place that real time and what it saw allow.
+// checkOrder gives each operation the earliest position that real time and its observations allow.
 func (h *history) checkOrder(m model) {
 	type event struct {
 		at  int
@@ -242,7 +242,7 @@ func (h *history) checkOrder(m model) {
 	}
 	sort.Slice(events, func(i, j int) bool { return events[i].at < events[j].at })
 	floors := map[*op]kv.Timestamp{}
-	var reached kv.Timestamp // the latest place of what has ended
+	var reached kv.Timestamp // the latest position of any operation that has ended
 	for _, e := range events {
 		if !e.end {
 			floors[e.op] = reached
@@ -255,7 +255,7 @@ func (h *history) checkOrder(m model) {
 	}
 }
 
-// place is the earliest place of an operation that has ended, not before floor.
+// place returns the earliest position, not before floor, of an operation that has ended.
 func (h *history) place(m model, o *op, floor kv.Timestamp) kv.Timestamp {
 	switch {
 	case o.refused != nil:
@@ -277,7 +277,7 @@ func (h *history) place(m model, o *op, floor kv.Timestamp) kv.Timestamp {
 		h.checkRead(m, o)
 	}
 	if at := o.resp.Timestamp; o.read != nil && o.read.Timestamp != 0 || o.scan != nil && o.scan.Timestamp != 0 {
-		return 0 // a look into the past
+		return 0 // a read of the past is not ordered by real time
 	} else if at <= floor {
 		h.fail("a read drew %d after something at %d had ended", at, floor)
 		return at
@@ -349,8 +349,9 @@ func (h *history) checkRead(m model, o *op) {
 	}
 }
 
-// placeNewest is the place of a read of newest versions: as late as its answer says that it held, but after all that had
-// ended when it began, and it held there as well (rule D11).
+// placeNewest returns the position of a read of the newest versions. That is the end of the
+// interval in its response, but not before any operation that had ended when it began. Its result
+// must be valid at that position too (rule D11).
 func (h *history) placeNewest(m model, o *op, floor kv.Timestamp) kv.Timestamp {
 	if o.resp.Since > o.resp.Timestamp {
 		return 0 // the client reads again
@@ -367,7 +368,8 @@ func (h *history) placeNewest(m model, o *op, floor kv.Timestamp) kv.Timestamp {
 	return at
 }
 
-// checkUnchanged judges until when keys are said to have stayed as they were (rule D12).
+// checkUnchanged checks the timestamp up to which a response says that keys were unchanged (rule
+// D12).
 func (h *history) checkUnchanged(m model, o *op, floor kv.Timestamp) {
 	first := txn.Strong
 	for _, k := range o.read.Keys {

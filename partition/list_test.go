@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// transactions prints what is listed, and sees that two lists are the same.
+// transactions prints the listed transactions, and checks that a second call returns the same list.
 func (s *story) transactions(most int) {
 	list, more := s.p.Transactions(most)
 	again, _ := s.p.Transactions(most)
@@ -41,7 +41,8 @@ func lockText(k kv.LockStatus) string {
 	return text + " shared"
 }
 
-// TestListedLocksAreBounded: what does not fit is counted.
+// TestListedLocksAreBounded checks that the locks beyond the size limit are counted, but not
+// listed.
 func TestListedLocksAreBounded(t *testing.T) {
 	const locks = 600 // of more than TransactionsBytesMax/600 bytes each
 	w := ledWorld(t, Options{})

@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/test/planted/bugs"
 )
 
-// notInStories are planted bugs of this package that stories cannot show, and why.
+// notInStories lists the planted bugs of this package that no script can show, with the reason.
 var notInStories = map[invariant.Mutant]string{
 	"FollowerLocksCut": "it needs over a thousand locks; the tests of package view show it",
 	"LatePageShown":    "it is about revisioned keyspaces; the simulator shows it",
@@ -27,8 +27,8 @@ var notInStories = map[invariant.Mutant]string{
 	"RevisionApart":    "it is about revisioned keyspaces; the simulator shows it",
 }
 
-// TestStoriesShowMutants: each planted bug of this package and of txn changes a story that says that it shows
-// a rule which names the bug. The first such story is enough.
+// TestStoriesShowMutants checks that each planted bug of this package and of txn changes the output
+// of a script that covers one of the bug's rules.
 func TestStoriesShowMutants(t *testing.T) {
 	defer invariant.Plant("")
 	paths, err := filepath.Glob("testdata/*")
@@ -59,7 +59,7 @@ func TestStoriesShowMutants(t *testing.T) {
 	}
 }
 
-// plantedHere are the planted bugs of this package and txn.
+// plantedHere returns the planted bugs of this package and of txn.
 func plantedHere(t *testing.T) []invariant.Mutant {
 	t.Helper()
 	hunks, err := bugs.Hunks("partition", "txn")
@@ -75,7 +75,7 @@ func plantedHere(t *testing.T) []invariant.Mutant {
 	return slices.Sorted(maps.Keys(found))
 }
 
-// rulesByMutant are the rules that name a planted bug in brackets.
+// rulesByMutant returns, for each planted bug, the design rules that name it in brackets.
 func rulesByMutant(t *testing.T) map[invariant.Mutant][]string {
 	t.Helper()
 	named := map[invariant.Mutant][]string{}
@@ -93,7 +93,7 @@ func rulesByMutant(t *testing.T) map[invariant.Mutant][]string {
 	return named
 }
 
-// shows are the rules that a story says that it shows: package sim has the test of that line's form.
+// shows returns the rules in a script's "Shows" line. Package sim checks the form of that line.
 func shows(t *testing.T, path string) []string {
 	t.Helper()
 	if m := regexp.MustCompile(`(?m)^# Shows (.*)\.$`).FindStringSubmatch(readFile(t, path)); m != nil {
@@ -111,7 +111,8 @@ func readFile(t *testing.T, path string) string {
 	return string(b)
 }
 
-// deviation is where a story first goes another way with a planted bug; "" if it does not.
+// deviation returns the first output of a script that a planted bug changes, or "" if there is
+// none.
 func deviation(t *testing.T, path string, m invariant.Mutant) (where string) {
 	t.Helper()
 	invariant.Plant(m)
@@ -131,7 +132,7 @@ func deviation(t *testing.T, path string, m invariant.Mutant) (where string) {
 	return ""
 }
 
-// giveUp is a test that a story which cannot go on does not fail, and that hears nothing of its steps.
+// giveUp is a testing.TB that panics instead of failing the test, and discards log messages.
 type giveUp struct{ testing.TB }
 
 func (giveUp) Logf(string, ...any) {}

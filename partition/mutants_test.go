@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/invariant"
 )
 
-// mutants are the planted bugs that histories of one partition show. WindowWaits is none of them: it takes thousands. Stories and
-// the simulator show it.
+// mutants lists the planted bugs that the random histories of one partition detect. WindowWaits
+// would need thousands of histories, so the scripts and the simulator cover it instead.
 var mutants = []invariant.Mutant{
 	invariant.NoTerm, invariant.SelfRestart, invariant.EvalSurvives, invariant.DrawFirst, invariant.ReadNoAwait,
 	invariant.UndecidedNoWait, invariant.NoSeen, invariant.NoHorizon, invariant.LatchToPropose, invariant.PipeNoValidate,
@@ -18,11 +18,11 @@ var mutants = []invariant.Mutant{
 	invariant.NewestLate, invariant.NewestDeleted, invariant.NewestGoesOn,
 }
 
-// walksMax is how many histories a mutant may survive: no more than TestRandomHistories runs.
+// walksMax is the number of histories within which a planted bug must be detected. It does not
+// exceed the number that TestRandomHistories runs.
 const walksMax = 800
 
-// TestMutantsAreCaught shows that the random histories can fail: each rule that is switched
-// off shows.
+// TestMutantsAreCaught checks that the random histories detect each of the planted bugs.
 func TestMutantsAreCaught(t *testing.T) {
 	defer invariant.Plant("")
 	for _, m := range mutants {
@@ -30,7 +30,7 @@ func TestMutantsAreCaught(t *testing.T) {
 			invariant.Plant(m)
 			e := newEngine(t)
 			for seed := range uint64(walksMax) {
-				// What a planted bug leaves lying about is no proof against it.
+				// Leftover state does not count as a detection, because clients cannot observe it.
 				if problem, _ := runWalk(t, e, seed, walkSteps); problem != "" {
 					t.Logf("seed %d: %s", seed, problem)
 					return

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// ask is the only answer that a request gets, once everything has come to rest.
+// ask sends a request, completes all work, and returns the request's only response.
 func (w *world) ask(req *kv.Request) (resp *kv.Response, err *kv.Error) {
 	w.t.Helper()
 	n := 0
@@ -23,7 +23,7 @@ func (w *world) ask(req *kv.Request) (resp *kv.Response, err *kv.Error) {
 	w.quiesce()
 	w.onReply = nil
 	if n != 1 {
-		w.t.Fatalf("%d answers", n)
+		w.t.Fatalf("the request got %d responses, want 1", n)
 	}
 	return resp, err
 }
@@ -57,7 +57,7 @@ func TestLimitsNameThemselves(t *testing.T) {
 		"bound": {Scan: &kv.Scan{Span: kv.Span{Start: append(kv.Key("k"), make([]byte, limits.FullKeyBytesMax+1)...), End: kv.Key("l")}}},
 	} {
 		if _, err := w.ask(req); err == nil || err.Kind != kv.Limit || err.What == "" || err.Got <= err.LimitValue {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want a limit error with its details", name, err)
 		}
 	}
 }
@@ -72,10 +72,10 @@ func TestWrongPartitionBringsTheDescriptor(t *testing.T) {
 	} {
 		_, err := w.ask(req)
 		if err == nil || err.Kind != kv.WrongPartition || len(err.Descriptors) != 1 || err.Descriptors[0].Generation != 1 || w.desc.Span.Contains(err.Key) {
-			t.Errorf("%+v: %+v", req, err)
+			t.Errorf("%+v: got %+v, want WrongPartition with the descriptor and a key outside it", req, err)
 		}
 	}
-	// A generation that differs is no error if the key is here.
+	// A different generation is not an error if the partition contains the key.
 	if _, err := w.ask(&kv.Request{Generation: 99, Commit: put(2, "k", "v")}); err != nil {
 		t.Fatal(err)
 	}
@@ -89,7 +89,7 @@ func TestOverload(t *testing.T) {
 		w.onReply = func(_ RequestID, _ *kv.Response, e *kv.Error) { kind = e.Kind }
 		w.p.Request(99, req)
 		if kind != kv.Unavailable {
-			t.Fatalf("the answer is %v", kind)
+			t.Fatalf("unexpected error kind %v", kind)
 		}
 		w.onReply = nil
 	}
@@ -104,7 +104,8 @@ func TestOverload(t *testing.T) {
 	}
 }
 
-// Prepared transactions are bounded; one that is there already is answered all the same.
+// The number of prepared transactions is limited, but a duplicate Prepare is not subject to the
+// limit.
 func TestPreparedIsBounded(t *testing.T) {
 	w := ledWorld(t, Options{PreparedMax: 1})
 	prepare := func(id int) *kv.Request {
@@ -117,16 +118,16 @@ func TestPreparedIsBounded(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := w.ask(prepare(2)); err == nil || err.Kind != kv.Unavailable {
-		t.Fatalf("beyond the bound the answer is %v", err)
+		t.Fatalf("a Prepare beyond the limit returned %v", err)
 	}
 	if _, err := w.ask(prepare(1)); err != nil {
-		t.Fatalf("the answer to another copy is %v", err)
+		t.Fatalf("a duplicate Prepare returned %v", err)
 	}
 	if _, err := w.ask(&kv.Request{Resolve: &kv.Resolve{ID: testID(1)}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := w.ask(prepare(2)); err != nil {
-		t.Fatalf("when there is room the answer is %v", err)
+		t.Fatalf("a Prepare below the limit returned %v", err)
 	}
 }
 
@@ -138,9 +139,9 @@ func TestSeenSetIsBounded(t *testing.T) {
 		}
 	}
 	w.p.Request(1, &kv.Request{Commit: put(10, "k", "v")})
-	// All are as new as what the node has heard of: the window cannot shrink.
+	// All IDs are as new as the observed timestamp, so none can be evicted.
 	if _, err := w.ask(&kv.Request{Commit: put(11, "l", "v")}); err == nil || err.Kind != kv.Unavailable {
-		t.Fatalf("the answer is %v", err)
+		t.Fatalf("with a full seen set, the commit returned %v", err)
 	}
 	w.heard = kv.MakeTimestamp(5000, 0)
 	late := put(11, "l", "v")
@@ -148,9 +149,9 @@ func TestSeenSetIsBounded(t *testing.T) {
 	if _, err := w.ask(&kv.Request{Commit: late}); err != nil {
 		t.Fatal(err)
 	}
-	// The window has moved over the older ones: they are looked up.
+	// The older IDs have been evicted, and are looked up in the engine.
 	if resp, err := w.ask(&kv.Request{Commit: put(3, "k", "v")}); err != nil || resp.Timestamp == 0 {
-		t.Fatalf("the answer is %v, %v", resp, err)
+		t.Fatalf("after the eviction, the request returned %v, %v", resp, err)
 	}
 }
 
@@ -165,12 +166,12 @@ func TestAnswersNameTermAndHeard(t *testing.T) {
 	} {
 		resp, err := w.ask(req)
 		if err != nil || resp.Term != 2 || resp.Heard < resp.Timestamp || resp.Heard == 0 {
-			t.Errorf("%+v, %v", resp, err)
+			t.Errorf("got %+v, %v; want a response with the term and the observed timestamp", resp, err)
 		}
 	}
 }
 
-// A failing engine fails the commit that is evaluated, and nothing else.
+// An engine error fails only the commit that is being evaluated.
 func TestEngineErrors(t *testing.T) {
 	w := ledWorld(t, Options{})
 	broken := kv.Errorf(kv.Corruption, "a checksum does not match")
@@ -186,19 +187,19 @@ func TestEngineErrors(t *testing.T) {
 		w.finish(w.takeRead(0), &view.Result{Err: broken})
 	}
 	if len(got) != 2 || got[0] != kv.Corruption || got[1] != kv.Corruption {
-		t.Fatalf("the answers are %v", got)
+		t.Fatalf("unexpected responses: %v", got)
 	}
 	if w.p.lead.table.Len() != 0 || w.p.Waiting() != 0 {
-		t.Fatal("something is left")
+		t.Fatal("latches or requests are left after the failure")
 	}
 }
 
 func TestNotLeading(t *testing.T) {
 	w := newWorld(t, Options{})
 	if _, err := w.ask(&kv.Request{Commit: put(1, "k", "v")}); err == nil || err.Kind != kv.NotLeader {
-		t.Fatalf("the answer is %v", err)
+		t.Fatalf("unexpected error: %v", err)
 	}
-	// None of these may matter.
+	// None of these calls may have an effect.
 	w.p.Cancel(1)
 	w.p.Drawn(0, 1)
 	w.p.Tick()
@@ -207,10 +208,10 @@ func TestNotLeading(t *testing.T) {
 	w.p.Unlead(0, 0)
 	w.p.ReadDone(&view.Task{}, &view.Result{})
 	if n, b := w.p.Inflight(); n+b+w.p.Waiting() != 0 || w.p.TakeProposal(1) != nil || w.p.ID() != testPartition {
-		t.Fatal("it does something")
+		t.Fatal("a partition that is not the leader has work in flight, or a wrong ID")
 	}
 	if w.p.ProposeGC(1) || w.p.ProposeHorizon(1) || w.p.ProposeDigest(1) || w.p.ProposeDescriptor(w.desc, 1) {
-		t.Fatal("it proposes")
+		t.Fatal("a partition that is not the leader accepted a proposal")
 	}
 }
 
@@ -219,15 +220,15 @@ func TestProposeDescriptor(t *testing.T) {
 	d := w.desc.Clone()
 	d.Generation, d.Span.End = 2, kv.Key("n")
 	if !w.p.ProposeDescriptor(d, 1) {
-		t.Fatal("refused")
+		t.Fatal("the leader did not propose the descriptor")
 	}
 	w.quiesce()
 	if _, err := w.ask(&kv.Request{Commit: put(1, "p", "v")}); err == nil || err.Kind != kv.WrongPartition || err.Descriptors[0].Generation != 2 {
-		t.Fatalf("the answer is %v", err)
+		t.Fatalf("with the new descriptor, the request returned %v", err)
 	}
 }
 
-// What waits for other entries to go with is bounded: then it goes alone.
+// Deferred commands are proposed without waiting for another command once there are DeferredMax.
 func TestLazyIsBounded(t *testing.T) {
 	w := ledWorld(t, Options{})
 	for i := range lead.DeferredMax {
@@ -241,7 +242,7 @@ func TestLazyIsBounded(t *testing.T) {
 	for i := range lead.DeferredMax {
 		w.p.Request(RequestID(1000+i), &kv.Request{Partition: testPartition, Resolve: &kv.Resolve{ID: testID(i + 1)}})
 		if want := (i + 1) % lead.DeferredMax; w.p.lead.proposals.Deferred() != want {
-			t.Fatalf("after %d: %d wait, want %d", i+1, w.p.lead.proposals.Deferred(), want)
+			t.Fatalf("after %d commands, %d are deferred, want %d", i+1, w.p.lead.proposals.Deferred(), want)
 		}
 	}
 	if n := w.p.lead.proposals.Queued(); n != lead.DeferredMax {
@@ -249,7 +250,7 @@ func TestLazyIsBounded(t *testing.T) {
 	}
 }
 
-// Claims are bounded; beyond that a read does without.
+// The memory of claims is limited. Beyond the limit, a read proceeds without a claim.
 func TestClaimsAreBounded(t *testing.T) {
 	w := ledWorld(t, Options{})
 	p := &kv.Protection{For: kv.ClaimTimeout}

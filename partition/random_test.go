@@ -12,9 +12,9 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// walk is a random history of one partition: clients with late copies and lost answers,
-// draws and reads that take their time, entries that are committed, applied or lost, changes
-// of the leader, windows, horizons and collected garbage. Everything comes from the seed.
+// walk generates a random history of one partition from a seed. It includes late duplicates, lost
+// responses, slow timestamps and reads, lost entries, leader changes, eviction of IDs and garbage
+// collection.
 type walk struct {
 	*world
 	*history
@@ -32,12 +32,13 @@ type walk struct {
 	requests RequestID
 	ids      int
 	old      kv.Timestamp // an older value of heard
-	// collected is the G up to which garbage was collected.
+	// collected is the GC threshold up to which garbage was collected.
 	collected kv.Timestamp
 	sent      []*kv.Commit
 }
 
-// batch is the draws of one turn: they travel together (rule B1).
+// batch holds the timestamp requests of one event-loop iteration, which share an oracle call (rule
+// B1).
 type batch struct {
 	tokens []uint64
 	first  kv.Timestamp // 0: not yet assigned
@@ -57,7 +58,7 @@ func newWalk(t testing.TB, e *mvcc.Engine, seed uint64) *walk {
 	for _, k := range []string{"a", "b", "c"} {
 		w.keys = append(w.keys, kv.Key(prefix+k))
 	}
-	ahead := 0 // nothing here is that large
+	ahead := 0 // the default, which no commit here reaches
 	if seed%2 == 1 {
 		ahead = 1
 	}
@@ -147,7 +148,7 @@ func (w *walk) startOp() {
 		o := w.began(&op{commit: q})
 		w.sendCommit(o)
 		if w.chance(4) {
-			w.sendCommit(o) // a copy that may come much later
+			w.sendCommit(o) // a duplicate that may arrive much later
 		}
 	case 3:
 		q := &kv.Read{Keys: []kv.Key{w.key()}}
@@ -173,7 +174,7 @@ func (w *walk) startOp() {
 	}
 }
 
-// replied is a client that gets an answer, unless it is lost.
+// replied delivers a response to its client, or loses it.
 func (w *walk) replied(id RequestID, resp *kv.Response, err *kv.Error) {
 	o := w.waiting[id]
 	if o == nil {
@@ -184,7 +185,7 @@ func (w *walk) replied(id RequestID, resp *kv.Response, err *kv.Error) {
 	}
 	delete(w.waiting, id)
 	if w.chance(15) {
-		return // lost on the way; a client that insists has sent copies
+		return // the response is lost; the client may have sent duplicates
 	}
 	switch {
 	case o.commit != nil:
@@ -230,7 +231,7 @@ func (w *walk) commitReplied(o *op, resp *kv.Response, err *kv.Error) {
 	}
 }
 
-// ---- the world around
+// ---- environment
 
 func (w *walk) draw() kv.Timestamp {
 	w.oracle += kv.Timestamp(1+w.rng.IntN(100)) << kv.TimestampCounterBits
@@ -289,7 +290,7 @@ func (w *walk) rare() {
 			id := w.order[w.rng.IntN(n)]
 			if w.waiting[id] != nil {
 				delete(w.waiting, id)
-				w.canceled[id] = true // an answer may be under way, with a serving task
+				w.canceled[id] = true // a serving task may still send a response
 				w.p.Cancel(id)
 			}
 		}
@@ -312,7 +313,8 @@ func (w *walk) rare() {
 	}
 }
 
-// retain moves time forward by more than outcomes are kept for, and H and G after it.
+// retain advances time by more than outcomes are kept, and then raises the outcome horizon and the
+// GC threshold.
 func (w *walk) retain() {
 	if w.chance(2) {
 		w.oracle += kv.Timestamp(kv.OutcomeHorizon.Milliseconds()-1000) << kv.TimestampCounterBits
@@ -374,7 +376,7 @@ func (w *walk) step() {
 	}
 }
 
-// settle lets everything finish: whoever waits is answered.
+// settle completes all work, so that every waiting request gets its response.
 func (w *walk) settle() {
 	if _, leads := w.p.Leading(); !leads {
 		w.lead(w.term + 1)
@@ -402,7 +404,7 @@ func (w *walk) settle() {
 	w.fail("it does not come to rest")
 }
 
-// leftovers is what should be gone once everything has finished.
+// leftovers describes the state that remains although all work has finished.
 func (w *walk) leftovers() string {
 	for _, id := range w.order {
 		if w.waiting[id] != nil {
@@ -418,8 +420,8 @@ func (w *walk) leftovers() string {
 	return ""
 }
 
-// runWalk is the problem that clients see in the history of a seed, "" if there is none, and
-// what is left over after it. A broken invariant is a problem.
+// runWalk runs the history of a seed. It returns the problem that clients observed, or "", and the
+// leftover state. A violated invariant counts as a problem.
 func runWalk(t testing.TB, e *mvcc.Engine, seed uint64, steps int) (problem, leftovers string) {
 	w := newWalk(t, e, seed)
 	defer func() {
@@ -455,7 +457,8 @@ func TestRandomHistories(t *testing.T) {
 	}
 }
 
-// TestConflictsNameWhoWasInTheWay: some do; the histories check that it is true.
+// TestConflictsNameWhoWasInTheWay checks that some conflicts name the other transaction. The
+// histories check that the name is correct.
 func TestConflictsNameWhoWasInTheWay(t *testing.T) {
 	e := newEngine(t)
 	named, pending := 0, 0
@@ -471,6 +474,6 @@ func TestConflictsNameWhoWasInTheWay(t *testing.T) {
 		named, pending = named+w.named, pending+w.pending
 	}
 	if named == pending || pending == 0 {
-		t.Errorf("%d conflicts say who was in the way, %d of them by a pending version: both must occur", named, pending)
+		t.Errorf("%d conflicts name the other transaction, %d of them from a pending version; both must occur", named, pending)
 	}
 }

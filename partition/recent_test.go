@@ -13,8 +13,8 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// TestRecentWrites: what is said to be covered is complete, in order, and never ends within a transaction, also after much was
-// forgotten and though some versions come late.
+// TestRecentWrites checks that the list is complete and sorted wherever it claims to be, and that a
+// page never ends within a transaction, despite evictions and versions that arrive late.
 //
 // Shows W2, W3.
 func TestRecentWrites(t *testing.T) {
@@ -49,16 +49,16 @@ func TestRecentWrites(t *testing.T) {
 			t.Fatalf("after %d there are %d writes up to %d, not %d", after, len(got.Writes), got.Complete, len(want))
 		}
 		if x.any(s, after) != slices.ContainsFunc(all, func(w view.Written) bool { return w.At > after && s.Contains(w.Key) }) {
-			t.Fatalf("whether there is anything after %d", after)
+			t.Fatalf("any(%d) disagrees with the model", after)
 		}
 	}
 	if !forgot {
-		t.Error("nothing was forgotten")
+		t.Error("no write was evicted, so the test does not cover eviction")
 	}
 }
 
-// TestRecentWritesGoWithTime: a partition that is followed all the time remembers what was written of late, and not as much as it may, for
-// there may be thousands of them on a node.
+// TestRecentWritesGoWithTime checks that a partition with a permanent feed tracks only recent
+// writes instead of filling its limit, because a node may have thousands of such partitions.
 //
 // Shows W2.
 func TestRecentWritesGoWithTime(t *testing.T) {
@@ -81,14 +81,15 @@ func TestRecentWritesGoWithTime(t *testing.T) {
 	}
 	recent := &w.p.lead.feeds.recent
 	if n := len(recent.list); n == 0 || n > 2*int(feedRetention/time.Second) {
-		t.Errorf("%d of 200 writes are remembered", n)
+		t.Errorf("%d of 200 writes are still tracked", n)
 	}
 	if recent.covers(begin + kv.MakeTimestamp(100_000, 0)) {
-		t.Error("what was forgotten counts as known")
+		t.Error("the list claims to cover evicted writes")
 	}
 }
 
-// TestRecentWritesForgottenBeforeTheyCount: what had to be forgotten before the leader knew from when on its list is complete is not in it.
+// TestRecentWritesForgottenBeforeTheyCount checks that the list does not claim to cover writes that
+// were evicted before the leader received its first timestamp.
 //
 // Shows W2.
 func TestRecentWritesForgottenBeforeTheyCount(t *testing.T) {

@@ -83,7 +83,7 @@ func TestIncompleteRequestsAreInvalid(t *testing.T) {
 		{Stage: &kv.Stage{ID: testID(1), Commit: 3}},
 	} {
 		if _, err := w.ask(req); err == nil || err.Kind != kv.Invalid {
-			t.Errorf("%+v: %v", req, err)
+			t.Errorf("%+v: got %v, want an Invalid error", req, err)
 		}
 	}
 }

@@ -124,7 +124,7 @@ func newStory(t testing.TB, path string) *story {
 	return s
 }
 
-// step is what a line of a script comes to.
+// step runs one command of a script, and returns its output.
 func (s *story) step(d *datadriven.TestData) string {
 	s.run(d)
 	return s.flush()
@@ -357,7 +357,7 @@ func (s *story) stale(d *datadriven.TestData) kv.Stale {
 	return kv.Stale{NotBefore: s.stampArg(d, "not-before", 0)}
 }
 
-// words are the arguments without value.
+// words returns the arguments that have no value.
 func (s *story) words(d *datadriven.TestData) (ws []string) {
 	for _, a := range d.CmdArgs {
 		if len(a.Vals) == 0 {
@@ -402,7 +402,7 @@ func (s *story) parseCommit(d *datadriven.TestData) *kv.Commit {
 	return q
 }
 
-// argument is an argument's text.
+// argument returns the value of a required argument.
 func (s *story) argument(d *datadriven.TestData, name string) string {
 	a, ok := d.Arg(name)
 	if !ok {
@@ -411,7 +411,7 @@ func (s *story) argument(d *datadriven.TestData, name string) string {
 	return a.Vals[0]
 }
 
-// answered answers a call.
+// answered delivers the response to a call.
 func (s *story) answered(d *datadriven.TestData) {
 	token := uint64(s.atoi(strings.TrimPrefix(d.CmdArgs[0].Key, "#")))
 	resp, err := s.parseAnswer(d, d.CmdArgs[1])

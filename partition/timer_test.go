@@ -14,25 +14,25 @@ const ms = kv.Instant(time.Millisecond)
 
 func millis(n int) time.Duration { return time.Duration(n) * time.Millisecond }
 
-// answers are what a world's requests were answered, by id.
+// answers returns a map that collects the responses to the world's requests, by ID.
 func (w *world) answers() map[RequestID]*kv.Response {
 	all := map[RequestID]*kv.Response{}
 	w.onReply = func(id RequestID, r *kv.Response, e *kv.Error) {
 		if e != nil {
-			w.t.Errorf("r%d: %v", id, e)
+			w.t.Errorf("request %d failed: %v", id, e)
 		}
 		all[id] = r
 	}
 	return all
 }
 
-// answerDraw answers the oldest draw at a moment.
+// answerDraw completes the oldest timestamp request at the given time.
 func (w *world) answerDraw(at kv.Instant) {
 	w.now = at
 	w.drawn(w.draws[0], w.heard+1)
 }
 
-// agree has everything queued committed at one moment, and applied at another.
+// agree commits all queued commands at one time, and applies them at another.
 func (w *world) agree(committed, applied kv.Instant) {
 	w.takeAll()
 	w.now = committed
@@ -43,7 +43,7 @@ func (w *world) agree(committed, applied kv.Instant) {
 	w.applyTo(len(w.log))
 }
 
-// readOne executes the oldest read, and says that it took so long.
+// readOne executes the oldest read task, and reports the given duration for it.
 func (w *world) readOne(took time.Duration) *view.Task {
 	t := w.takeRead(0)
 	r := w.execute(t)
@@ -53,7 +53,8 @@ func (w *world) readOne(took time.Duration) *view.Task {
 	return t
 }
 
-// TestTimingOfACommit: a commit that waits for the latch of another, is evaluated, draws and is agreed on.
+// TestTimingOfACommit checks the timing of a commit that waits for a latch, the engine, its
+// timestamp and consensus.
 func TestTimingOfACommit(t *testing.T) {
 	w := ledWorld(t, Options{})
 	got := w.answers()
@@ -63,23 +64,23 @@ func TestTimingOfACommit(t *testing.T) {
 	q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteDelete, Key: kv.Key("k")})
 	w.now = 3 * ms
 	w.p.Request(2, &kv.Request{Commit: q, Trace: true})
-	w.answerDraw(10 * ms) // the first one's: the second has its latches now
+	w.answerDraw(10 * ms) // the first commit's timestamp; the second now gets its latches
 	w.now = 14 * ms
 	if task := w.readOne(millis(2)); !task.Timed() || task.Serve {
-		t.Fatalf("%+v", task)
+		t.Fatalf("the evaluation must be a timed, internal task: %+v", task)
 	}
 	w.answerDraw(20 * ms)
 	w.agree(50*ms, 90*ms)
 	want := &kv.Timing{Spent: kv.Spent{LockWait: millis(7), Draw: millis(6), Consensus: millis(30), Storage: millis(2)}}
 	if !reflect.DeepEqual(got[2].Timing, want) || got[1].Timing != nil {
-		t.Errorf("%+v and %+v, want none and %+v", got[1].Timing, got[2].Timing, want)
+		t.Errorf("the timings are %+v and %+v, want none and %+v", got[1].Timing, got[2].Timing, want)
 	}
 	if resp, err := w.ask(&kv.Request{Commit: q, Trace: true}); err != nil || !reflect.DeepEqual(resp.Timing, want) {
-		t.Errorf("another copy: %+v, %v", resp, err)
+		t.Errorf("a duplicate got %+v, %v", resp, err)
 	}
 }
 
-// prepareOf is what a transaction anchored elsewhere asks of a participant.
+// prepareOf returns a Prepare of a transaction that is anchored in another partition.
 func prepareOf(id int, key string) *kv.Prepare {
 	return &kv.Prepare{
 		Attempt: kv.Attempt{ID: testID(id), Term: 1, AsOf: 1, Partition: testPartition + 1, Anchor: kv.Key("a")},
@@ -87,7 +88,8 @@ func prepareOf(id int, key string) *kv.Prepare {
 	}
 }
 
-// TestTimingOfAPrepare: a participant's is until its locks are committed. What waits for a lock, waits.
+// TestTimingOfAPrepare checks that a participant's timing lasts until its locks are committed, and
+// includes the wait for another lock.
 func TestTimingOfAPrepare(t *testing.T) {
 	w := ledWorld(t, Options{})
 	got := w.answers()
@@ -104,16 +106,16 @@ func TestTimingOfAPrepare(t *testing.T) {
 	w.agree(30*ms, 37*ms)
 	want := &kv.Timing{Spent: kv.Spent{LockWait: millis(20), Consensus: millis(5), Storage: millis(1)}}
 	if !reflect.DeepEqual(got[2].Timing, want) || got[1].Timing != nil || got[3].Timing != nil {
-		t.Errorf("%+v, %+v and %+v, want only %+v", got[1].Timing, got[2].Timing, got[3].Timing, want)
+		t.Errorf("the timings are %+v, %+v and %+v, want only %+v", got[1].Timing, got[2].Timing, got[3].Timing, want)
 	}
 	w.p.Request(4, &kv.Request{Prepare: prepareOf(2, "k"), Trace: true})
 	if !reflect.DeepEqual(got[4].Timing, want) {
-		t.Errorf("another copy: %+v", got[4].Timing)
+		t.Errorf("a duplicate has the timing %+v", got[4].Timing)
 	}
 }
 
-// TestTimingOfTwoPhases: an anchor tells what each participant has told it, and how long that took; it waits
-// for them on nobody's account. Who does not ask has nobody asked.
+// TestTimingOfTwoPhases checks that an anchor reports each participant's timing and response time,
+// and does not count that wait as its own. An untraced commit does not trace its Prepares.
 func TestTimingOfTwoPhases(t *testing.T) {
 	for _, traced := range []bool{true, false} {
 		w := ledWorld(t, Options{})
@@ -136,7 +138,7 @@ func TestTimingOfTwoPhases(t *testing.T) {
 		w.now = 11 * ms
 		w.p.Answered(w.calls[1].token, &kv.Response{Timing: told}, nil)
 		w.now = 21 * ms
-		w.p.Answered(w.calls[0].token, &kv.Response{}, nil) // of an acknowledgement before, perhaps
+		w.p.Answered(w.calls[0].token, &kv.Response{}, nil) // for example from an earlier acknowledgment
 		w.answerDraw(30 * ms)
 		w.agree(40*ms, 50*ms)
 		want := &kv.Timing{Spent: kv.Spent{Draw: millis(9), Consensus: millis(10)}, Parts: []kv.PartTiming{
@@ -147,13 +149,13 @@ func TestTimingOfTwoPhases(t *testing.T) {
 			want = nil
 		}
 		if !reflect.DeepEqual(got[1].Timing, want) {
-			t.Errorf("%+v, want %+v", got[1].Timing, want)
+			t.Errorf("the timing is %+v, want %+v", got[1].Timing, want)
 		}
 	}
 }
 
-// TestTimingOfRefusedPhases: a commit that a participant refuses tells who had answered, and what they had waited
-// for. Who could not be asked has not answered.
+// TestTimingOfRefusedPhases checks that a commit that a participant rejects reports the timing of
+// the participants that responded. An unreachable participant has none.
 func TestTimingOfRefusedPhases(t *testing.T) {
 	w := ledWorld(t, Options{Node: 4})
 	var refusal *kv.Error
@@ -174,14 +176,14 @@ func TestTimingOfRefusedPhases(t *testing.T) {
 		{Partition: testPartition + 3, Node: 8, Elapsed: millis(9), Spent: kv.Spent{LockWait: millis(5)}},
 	}}
 	if refusal == nil || refusal.Kind != kv.Conflict || refusal.Partition != testPartition+3 || !reflect.DeepEqual(refusal.Timing, want) {
-		t.Fatalf("%+v, want %+v", refusal, want)
+		t.Fatalf("got %+v, want a conflict with the timing %+v", refusal, want)
 	}
 	if p := refusal.Timing.Parts; !p[0].Answered() || p[1].Answered() || !p[2].Answered() {
-		t.Errorf("who has answered: %+v", p)
+		t.Errorf("wrong participants count as having responded: %+v", p)
 	}
 }
 
-// TestTimingOfARefusedPrepare: a participant that refuses tells what it has waited for.
+// TestTimingOfARefusedPrepare checks that a participant's rejection includes its timing.
 func TestTimingOfARefusedPrepare(t *testing.T) {
 	w := ledWorld(t, Options{Node: 4})
 	var refusal *kv.Error
@@ -202,20 +204,20 @@ func TestTimingOfARefusedPrepare(t *testing.T) {
 	w.readOne(millis(1))
 	w.agree(30*ms, 37*ms)
 	if want := (&kv.Timing{Node: 4, Spent: kv.Spent{LockWait: millis(25), Storage: millis(1)}}); refusal == nil || refusal.Kind != kv.Expectation || !reflect.DeepEqual(refusal.Timing, want) {
-		t.Errorf("%+v, want %+v", refusal, want)
+		t.Errorf("got %+v, want a failed condition with the timing %+v", refusal, want)
 	}
 	q = prepareOf(3, "k2")
 	w.p.Request(2, &kv.Request{Prepare: q, Trace: true})
 	w.now = 40 * ms
-	w.p.Request(4, &kv.Request{Resolve: &kv.Resolve{ID: q.ID}}) // it is aborted before the engine has answered
+	w.p.Request(4, &kv.Request{Resolve: &kv.Resolve{ID: q.ID}}) // aborts it before the engine has responded
 	if want := (&kv.Timing{Node: 4}); refusal == nil || refusal.Kind != kv.Aborted || !reflect.DeepEqual(refusal.Timing, want) {
-		t.Errorf("%+v, want %+v", refusal, want)
+		t.Errorf("got %+v, want an abort with the timing %+v", refusal, want)
 	}
 }
 
-// TestTimingInParallel: a participant's is until its locks are in memory, and stays what it was told to be; in the
-// second round it tells of both. The anchor's consensus is that of its own part; of the others it tells how long each took to
-// become durable.
+// TestTimingInParallel checks a participant's timing in a parallel commit. The first response
+// covers the time until the locks are in memory, and does not change later. The second covers both
+// rounds.
 func TestTimingInParallel(t *testing.T) {
 	w := ledWorld(t, Options{Commit: Parallel, Node: 4})
 	got := w.answers()
@@ -230,16 +232,18 @@ func TestTimingInParallel(t *testing.T) {
 	w.agree(20*ms, 25*ms)
 	w.p.Request(3, &kv.Request{Stage: stage})
 	if want := (&kv.Timing{Node: 4, Spent: kv.Spent{Storage: millis(1)}}); !reflect.DeepEqual(got[1].Timing, want) {
-		t.Errorf("%+v, want %+v", got[1].Timing, want)
+		t.Errorf("the timing of the first round is %+v, want %+v", got[1].Timing, want)
 	}
 	for _, id := range []RequestID{2, 3} {
 		if want := (&kv.Timing{Node: 4, Spent: kv.Spent{Storage: millis(1), Consensus: millis(8)}}); !reflect.DeepEqual(got[id].Timing, want) {
-			t.Errorf("r%d: %+v, want %+v", id, got[id].Timing, want)
+			t.Errorf("request %d has the timing %+v, want %+v", id, got[id].Timing, want)
 		}
 	}
 }
 
-// TestTimingOfStages: the anchor's part of it. A part that is never staged is not told of.
+// TestTimingOfStages checks the anchor's timing in a parallel commit: the consensus time of its own
+// part, and the time until each other part was durable. A part that is never staged has no such
+// time.
 func TestTimingOfStages(t *testing.T) {
 	first, both := kv.Spent{LockWait: millis(1)}, kv.Spent{LockWait: millis(1), Consensus: millis(2)}
 	for never, want := range map[bool]kv.PartTiming{
@@ -275,7 +279,8 @@ func TestTimingOfStages(t *testing.T) {
 	}
 }
 
-// TestTimingOfReads: a read draws, waits for writes under way, reads, and may have to prove that it was led.
+// TestTimingOfReads checks the timing of reads that wait for a timestamp, in-flight writes, the
+// engine and a confirmation of leadership.
 func TestTimingOfReads(t *testing.T) {
 	w := ledWorld(t, Options{})
 	got := w.answers()
@@ -298,12 +303,12 @@ func TestTimingOfReads(t *testing.T) {
 	}
 	for id, timing := range want {
 		if !reflect.DeepEqual(got[id].Timing, timing) {
-			t.Errorf("r%d: %+v, want %+v", id, got[id].Timing, timing)
+			t.Errorf("request %d has the timing %+v, want %+v", id, got[id].Timing, timing)
 		}
 	}
 }
 
-// TestTimingOfRefusals: what a commit has waited for when it is refused, whatever for.
+// TestTimingOfRefusals checks that a rejected commit reports its timing, in whichever phase it was.
 func TestTimingOfRefusals(t *testing.T) {
 	w := ledWorld(t, Options{WaitMax: time.Second})
 	refusals := map[RequestID]*kv.Error{}
@@ -328,17 +333,17 @@ func TestTimingOfRefusals(t *testing.T) {
 	w.p.Tick()
 	for id, want := range map[RequestID]kv.Spent{2: {LockWait: millis(2000)}, 3: {Draw: millis(1990)}, 4: {Storage: millis(3)}} {
 		if e := refusals[id]; e == nil || e.Timing == nil || e.Timing.Spent != want {
-			t.Errorf("r%d: %+v, want %+v", id, e, want)
+			t.Errorf("request %d got %+v, want an error with the timing %+v", id, e, want)
 		}
 	}
 	for _, id := range []RequestID{1, 5} {
 		if e := refusals[id]; e == nil || e.Timing != nil {
-			t.Errorf("r%d, who has not asked: %+v", id, e)
+			t.Errorf("untraced request %d got %+v", id, e)
 		}
 	}
 }
 
-// TestTimingOfRefusedReads: what a read has waited for when it ends without an answer.
+// TestTimingOfRefusedReads checks that a read that fails reports its timing.
 func TestTimingOfRefusedReads(t *testing.T) {
 	w := ledWorld(t, Options{WaitMax: time.Second})
 	refusals := map[RequestID]*kv.Error{}
@@ -360,11 +365,11 @@ func TestTimingOfRefusedReads(t *testing.T) {
 	w.p.Tick()
 	for id, want := range map[RequestID]kv.Spent{2: {LockWait: millis(1998)}, 3: {Draw: millis(10)}, 4: {Draw: millis(1998)}} {
 		if e := refusals[id]; e == nil || e.Timing == nil || e.Timing.Spent != want {
-			t.Errorf("r%d: %+v, want %+v", id, e, want)
+			t.Errorf("request %d got %+v, want an error with the timing %+v", id, e, want)
 		}
 	}
 	if e := refusals[5]; e == nil || e.Timing != nil {
-		t.Errorf("r5, who has not asked: %+v", e)
+		t.Errorf("untraced request 5 got %+v", e)
 	}
 	w.p.Request(7, &kv.Request{Commit: put(7, "k", "v")})
 	w.p.Request(6, &kv.Request{Read: read("k", 0), Trace: true})
@@ -375,16 +380,18 @@ func TestTimingOfRefusedReads(t *testing.T) {
 	}
 }
 
-// TestTimingOfACheck: a commit without writes is answered like a read, and tells the same as others.
+// TestTimingOfACheck checks that a commit without writes reports its timing, although it is served
+// like a read.
 func TestTimingOfACheck(t *testing.T) {
 	w := ledWorld(t, Options{})
 	q := &kv.Commit{ID: testID(1), Term: 2, AsOf: 1, Start: 3, Reads: []kv.ReadMark{{Key: kv.Key("k")}}}
 	if resp, err := w.ask(&kv.Request{Commit: q, Trace: true}); err != nil || resp.Timing == nil {
-		t.Errorf("%+v, %v", resp, err)
+		t.Errorf("got %+v, %v; want a response with timing", resp, err)
 	}
 }
 
-// TestTimingAtAFollower: the wait for anchors counts, and stays when the read is made again.
+// TestTimingAtAFollower checks that a follower read's timing includes the wait for anchors, also
+// after the read is repeated.
 func TestTimingAtAFollower(t *testing.T) {
 	q := &kv.Request{Read: &kv.Read{Keys: []kv.Key{kv.Key("k")}}, Trace: true}
 	task := view.FollowerTask(1, q, 3, 5, 1, 1)
@@ -393,7 +400,7 @@ func TestTimingAtAFollower(t *testing.T) {
 	res := &view.Result{Response: &kv.Response{}, Took: millis(1)}
 	again.Tell(res)
 	if want := (kv.Spent{LockWait: millis(4), Storage: millis(1)}); !task.Timed() || res.Response.Timing.Spent != want {
-		t.Errorf("%+v, want %+v", res.Response.Timing, want)
+		t.Errorf("the timing is %+v, want %+v", res.Response.Timing, want)
 	}
 	q.Trace = false
 	plain := view.FollowerTask(1, q, txn.Strong, 5, 1, 1)
@@ -401,14 +408,14 @@ func TestTimingAtAFollower(t *testing.T) {
 	plain.Proven(millis(4))
 	res = &view.Result{Response: &kv.Response{}}
 	if plain.Tell(res); plain.Timed() || res.Response.Timing != nil {
-		t.Error("nobody has asked")
+		t.Error("an untraced follower read is timed")
 	}
 	refusal := kv.Errorf(kv.Invalid, "no")
 	res = &view.Result{Err: refusal, Took: millis(2)}
 	if task.Tell(res); refusal.Timing != nil || res.Err.Timing == nil || res.Err.Timing.Spent != (kv.Spent{LockWait: millis(4), Storage: millis(2)}) {
-		t.Errorf("a refusal that the engine's state asked for: %+v", res.Err)
+		t.Errorf("a rejection by the read task has the wrong timing: %+v", res.Err)
 	}
 	if e := task.Refuse(refusal, nil); e.Timing == nil || e.Timing.Spent != (kv.Spent{LockWait: millis(4)}) || plain.Refuse(refusal, nil) != refusal {
-		t.Errorf("a refusal by the node: %+v", e)
+		t.Errorf("a rejection by the node has the wrong timing: %+v", e)
 	}
 }

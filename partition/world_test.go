@@ -16,9 +16,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// world is one replica with everything around a Partition: an engine, a log that commits and
-// applies what it is told to, draws and reads that wait to be answered. Its trace is the
-// effects, in order.
+// world is the environment of one Partition: an engine, a log that commits and applies entries on
+// command, and queues of timestamp requests and reads. Its trace lists the effects in order.
 type world struct {
 	t       testing.TB
 	p       *Partition
@@ -30,16 +29,16 @@ type world struct {
 	heard kv.Timestamp
 	trace []string
 
-	draws    []uint64 // tokens asked for and not answered
+	draws    []uint64 // tokens of the timestamp requests in flight
 	reads    []*view.Task
-	calls    []worldCall // to other partitions, not answered
+	calls    []worldCall // calls to other partitions in flight
 	inflight [][]byte    // entries proposed in this term
 	log      []logEntry
-	applied  int // entries of log
+	applied  int // number of applied entries of log
 	term     kv.Term
 	version  kv.Version
-	slowly   bool             // what is locked is not read at once
-	ledHere  []kv.PartitionID // beside this one
+	slowly   bool             // a new leader does not load its locks at once
+	ledHere  []kv.PartitionID // other partitions that this node leads
 
 	onReply func(id RequestID, resp *kv.Response, err *kv.Error)
 }
@@ -73,7 +72,7 @@ func newWorld(t testing.TB, opts Options) *world {
 	return newWorldOn(t, newEngine(t), kv.Span{Start: kv.Key("a"), End: kv.Key("z")}, opts)
 }
 
-// newWorldOn makes a partition of a span in which nothing was ever written.
+// newWorldOn returns a world with an empty partition for the given span.
 func newWorldOn(t testing.TB, e *mvcc.Engine, span kv.Span, opts Options) *world {
 	w := &world{t: t, engine: e}
 	w.desc = &kv.Descriptor{
@@ -99,7 +98,7 @@ func (w *world) say(format string, args ...any) {
 	w.trace = append(w.trace, fmt.Sprintf(format, args...))
 }
 
-// flush is the trace since the last flush.
+// flush returns the trace since the last flush.
 func (w *world) flush() string {
 	s := strings.Join(w.trace, "\n")
 	w.trace = nil
@@ -150,7 +149,7 @@ func (w *world) Heard() kv.Timestamp { return w.heard }
 
 // ---- events
 
-// lead begins a term: what is in the log is applied, and so is the term's first entry.
+// lead begins a term, after applying the whole log and the term's first entry.
 func (w *world) lead(term kv.Term) {
 	w.term = term
 	w.log = append(w.log, logEntry{term: term})
@@ -214,7 +213,7 @@ func (w *world) applyTo(n int) {
 		e := w.log[w.applied]
 		res, err := w.machine.Apply(kv.LogIndex(2+w.applied), e.term, e.data, b)
 		if err != nil {
-			panic(err) // an entry that cannot be applied is a problem of the history, and catches a planted bug
+			panic(err) // this fails the history, which is how some planted bugs are detected
 		}
 		for _, id := range res.Digests {
 			w.say("digest %d at %d", id, res.Index)
@@ -230,7 +229,7 @@ func (w *world) applyTo(n int) {
 	w.p.Applied(st.Applied, st.GC, st.Horizon)
 }
 
-// execute runs a task on the state of now.
+// execute runs a task on the engine's current state.
 func (w *world) execute(t *view.Task) *view.Result {
 	r, err := w.engine.NewReader()
 	w.must(err)
@@ -238,7 +237,7 @@ func (w *world) execute(t *view.Task) *view.Result {
 	here, ok := t.ExecuteAtHand(w.engine.Newest())
 	res := t.Execute(r)
 	if ok && !reflect.DeepEqual(here, res) {
-		w.t.Errorf("at hand is %+v, and in the engine %+v", here, res)
+		w.t.Errorf("the version cache returned %+v, but the engine %+v", here, res)
 	}
 	return res
 }
@@ -262,7 +261,7 @@ func (w *world) finish(t *view.Task, res *view.Result) {
 	w.Reply(t.Request, res.Response, res.Err)
 }
 
-// quiesce answers and applies everything until nothing is left.
+// quiesce completes timestamp requests, reads and entries until none is left.
 func (w *world) quiesce() {
 	for {
 		switch {

@@ -6,16 +6,16 @@ func TestRollIsCompleteOnce(t *testing.T) {
 	r := NewAckSet(3)
 	for i, want := range []bool{false, false, true} {
 		if got := r.Answered(i); got != want {
-			t.Fatalf("answer %d completes: %v", i, got)
+			t.Fatalf("Answered(%d) returned %v", i, got)
 		}
 		if r.Answered(i) {
-			t.Fatalf("a doubled answer %d completes", i)
+			t.Fatalf("a duplicate response from participant %d completed the set", i)
 		}
 		if !r.Has(i) || r.All() != want {
-			t.Fatalf("after %d: has %v, all %v", i, r.Has(i), r.All())
+			t.Fatalf("after response %d, Has is %v and All is %v", i, r.Has(i), r.All())
 		}
 	}
 	if !NewAckSet(0).All() {
-		t.Fatal("nobody is missing of none")
+		t.Fatal("a set without participants is not complete")
 	}
 }

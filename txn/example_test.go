@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/txn"
 )
 
-// Two blind writers of one key: the second goes on when the first is proposed, not when it
-// is applied; a read waits for both.
+// The second blind writer of a key proceeds when the first is proposed, before it is applied. A
+// read waits for both.
 func ExampleTable() {
 	t := txn.NewTable(100)
 	write := func(name string) *txn.Guard {
@@ -39,8 +39,9 @@ func ExampleTable() {
 	// read
 }
 
-// A transaction over two partitions locks its own part here, waits for the other partition, and
-// draws. Another writer waits, holding nothing; a read waits only once the draw is asked for.
+// A transaction over two partitions locks its local part, waits for the other partition, and
+// requests its timestamp. Another writer waits without holding latches. A read waits only once the
+// timestamp is requested.
 func ExampleTable_Lock() {
 	t := txn.NewTable(100)
 	k := kv.Key("k")

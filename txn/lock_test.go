@@ -38,7 +38,7 @@ func waiters(tb *Table, holder *Guard) (names []string) {
 func wantWaiters(t *testing.T, tb *Table, holder *Guard, want ...string) {
 	t.Helper()
 	if got := waiters(tb, holder); fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Fatalf("for %v wait %v, want %v", holder.Owner, got, want)
+		t.Fatalf("the waiters of %v are %v, want %v", holder.Owner, got, want)
 	}
 }
 
@@ -93,7 +93,7 @@ func TestWaitersComeAgainInOrderOfArrival(t *testing.T) {
 		tb.Wait(g, tb.Blocker(g))
 	}
 	if both.Held() || tb.Waiting() != 0 || tb.Locks() != 2 {
-		t.Fatalf("who waits for locks holds latches, or %d wait for latches", tb.Waiting())
+		t.Fatalf("a guard that waits for locks holds latches, or %d guards wait for latches", tb.Waiting())
 	}
 	wantWaiters(t, tb, h1, "both", "d")
 	wantWaiters(t, tb, h2, "b", "c")
@@ -136,7 +136,7 @@ func TestWaitersComeAgainWithoutTheBound(t *testing.T) {
 		t.Fatalf("%d guards wait for latches, want 2", tb.Waiting())
 	}
 	if tb.Acquire(guard("d", key(Exclusive, "k"))) {
-		t.Fatal("a new one is taken beyond the bound")
+		t.Fatal("a new guard was admitted beyond the limit")
 	}
 }
 
@@ -146,7 +146,7 @@ func TestRestoredLocks(t *testing.T) {
 	tb.Restore(a)
 	tb.Restore(b)
 	if !a.Locked() || a.Held() || a.Asked() || tb.LockOn(kv.Key("d")) != a || tb.LockOn(kv.Key("e")) != nil || tb.LockOn(kv.Key("x")) != nil {
-		t.Fatal("the locks are not what was restored")
+		t.Fatal("the locks differ from the restored ones")
 	}
 	in := func(s kv.Span, most int) (got string) {
 		tb.LocksIn(s, func(k kv.Key, g *Guard) bool {
@@ -178,7 +178,8 @@ func TestRestoredLocks(t *testing.T) {
 	}
 }
 
-// TestReadsAtLocks is rule D3: what is locked is ignored, what draws or is proposed is awaited.
+// TestReadsAtLocks checks that a read ignores a lock until its guard has requested a timestamp
+// (rule D3).
 //
 // Shows D3.
 func TestReadsAtLocks(t *testing.T) {
@@ -195,14 +196,14 @@ func TestReadsAtLocks(t *testing.T) {
 	}
 	tb.Asked(h)
 	if !h.Asked() || h.Held() {
-		t.Fatal("asked under locks is not held under latches")
+		t.Fatal("a guard that requested its timestamp under locks reports the wrong state")
 	}
 	if !tb.AwaitKeys(&Await{At: Strong}, []kv.Key{kv.Key("s")}) {
 		t.Fatal("a shared lock is awaited (rule D7)")
 	}
 	for _, a := range []*Await{{Owner: "r9", At: 9}, {Owner: "r15", At: 15}} {
 		if tb.AwaitKeys(a, keys) {
-			t.Fatalf("%v does not await what draws", a.Owner)
+			t.Fatalf("%v does not wait for a write that has requested its timestamp", a.Owner)
 		}
 	}
 	tb.Propose(h, 20)
@@ -222,7 +223,7 @@ func TestReadsAtLocks(t *testing.T) {
 	tb.Applied(h)
 	wantReady(t, tb, "strong")
 	if tb.Len() != 0 || h.Locked() {
-		t.Fatal("something is left")
+		t.Fatal("keys or locks are left in the table")
 	}
 }
 
@@ -237,7 +238,7 @@ func TestReadOfALockThatIsGivenUp(t *testing.T) {
 	tb.Asked(h)
 	for _, a := range []*Await{{Owner: "r9", At: 9}, {Owner: "strong", At: Strong}} {
 		if tb.AwaitKeys(a, []kv.Key{kv.Key("k")}) {
-			t.Fatalf("%v does not await what draws", a.Owner)
+			t.Fatalf("%v does not wait for a write that has requested its timestamp", a.Owner)
 		}
 	}
 	tb.Unlock(h)
@@ -246,7 +247,7 @@ func TestReadOfALockThatIsGivenUp(t *testing.T) {
 	wantReady(t, tb, "strong")
 }
 
-// TestWithdrawnLock: what is staged may end after later proposals, or never be applied at all.
+// TestWithdrawnLock checks that a staged write may end after later proposals, or never be applied.
 func TestWithdrawnLock(t *testing.T) {
 	tb := NewTable(10)
 	old, h, later := guard("old", key(Blind, "k")), guard("h", key(Exclusive, "k"), key(Shared, "s")), guard("later", key(Blind, "m"))
@@ -269,12 +270,12 @@ func TestWithdrawnLock(t *testing.T) {
 	tb.Applied(later)
 	wantReady(t, tb)
 	if p, ok := tb.Newest(kv.Key("k")); !ok || p.Timestamp != 20 {
-		t.Fatalf("what is staged is at %d", p.Timestamp)
+		t.Fatalf("the staged version is at %d", p.Timestamp)
 	}
 	tb.Withdraw(h)
 	wantReady(t, tb, "both")
 	if tb.Len() != 0 || h.Locked() || tb.Locks() != 0 {
-		t.Fatal("something is left")
+		t.Fatal("keys or locks are left in the table")
 	}
 }
 
@@ -328,7 +329,7 @@ func TestLockChecks(t *testing.T) {
 	broken("a blind lock", func(tb *Table, _, _ *Guard) { tb.Restore(guard("x", key(Blind, "x"))) })
 }
 
-// BenchmarkBlocker is what a put asks of the locks, of which there are so many on other keys.
+// BenchmarkBlocker measures a put's check for locks, while other keys are locked.
 func BenchmarkBlocker(b *testing.B) {
 	for _, locks := range []int{0, 1, 10_000} {
 		b.Run(fmt.Sprintf("locks=%d", locks), func(b *testing.B) {
@@ -341,7 +342,7 @@ func BenchmarkBlocker(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
 				if tb.Blocker(g) != nil {
-					b.Fatal("nothing is in the way")
+					b.Fatal("the guard is blocked by a lock on another key")
 				}
 			}
 		})

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestMutantStrongNoAwaitCoord shows that the planted bug does what its name says and no more: strong
-// reads pass by what is written under locks, and stop at what is written under latches.
+// TestMutantStrongNoAwaitCoord checks that the planted bug is no broader than its name: strong
+// reads pass writes under locks, but still wait for writes under latches.
 func TestMutantStrongNoAwaitCoord(t *testing.T) {
 	invariant.Plant(invariant.StrongNoAwaitCoord)
 	defer invariant.Plant("")

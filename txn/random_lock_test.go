@@ -23,7 +23,7 @@ func firstOf(xs []*item) *item {
 	return xs[0]
 }
 
-// restore puts locks into the empty table: those of a leader that begins.
+// restore puts locks into the empty table, as a new leader does.
 func (n *naive) restore() {
 	for range 4 {
 		x := &item{guard: n.randomGuard(), state: locked}
@@ -42,7 +42,7 @@ func (g *Guard) hasBlind() bool {
 	return slices.ContainsFunc(g.Latches, func(l Latch) bool { return l.Mode == Blind })
 }
 
-// blocker is the first locked of those that conflict.
+// blocker returns the conflicting guard that locked first.
 func (n *naive) blocker(x *item) *item {
 	for _, y := range n.locked {
 		if clash(x, y) {
@@ -52,8 +52,8 @@ func (n *naive) blocker(x *item) *item {
 	return nil
 }
 
-// granted goes on with a guard that has its latches: it waits for a lock, locks as a coordinator
-// does, stays as a prepare does until it is applied, or draws.
+// granted continues with a guard that has its latches. The guard waits for a lock, locks like a
+// coordinator, keeps its latches like a Prepare in flight, or requests its timestamp.
 func (n *naive) granted(x *item) {
 	b := n.blocker(x)
 	if got := n.table.Blocker(x.guard); (got == nil) != (b == nil) || b != nil && got != b.guard {
@@ -94,7 +94,7 @@ func (n *naive) lock(x *item) {
 	n.locked = append(n.locked, x)
 }
 
-// lockHeld locks the first guard that is held: its prepare is applied.
+// lockHeld locks the first guard that holds its latches, as when its Prepare is committed.
 func (n *naive) lockHeld() bool {
 	for _, x := range n.active {
 		if x.state == held {
@@ -105,7 +105,7 @@ func (n *naive) lockHeld() bool {
 	return false
 }
 
-// goOn takes the next step of a guard with locks: it draws, proposes or is aborted.
+// goOn takes the next step of a guard with locks: it requests a timestamp, proposes or aborts.
 func (n *naive) goOn(x *item) bool {
 	switch {
 	case x == nil || x.state == pending:
@@ -126,7 +126,7 @@ func (n *naive) goOn(x *item) bool {
 	return true
 }
 
-// unlocked declares those again that waited.
+// unlocked queues the guards that waited for the locks again.
 func (n *naive) unlocked(x *item) {
 	n.locked = slices.DeleteFunc(n.locked, func(y *item) bool { return y == x })
 	for _, w := range x.waiters {
@@ -147,14 +147,14 @@ func (n *naive) randomParked() *item {
 	return of[n.rng.IntN(len(of))]
 }
 
-// compareLocks looks at all that the table says of locks and pending versions.
+// compareLocks compares the table's locks and pending versions with the model.
 func (n *naive) compareLocks() {
 	if n.table.Locks() != len(n.locked) {
 		n.t.Fatalf("step %d: %d guards with locks, want %d", n.step, n.table.Locks(), len(n.locked))
 	}
 	for _, x := range n.active {
 		if x.state >= held && n.table.Blocker(x.guard) != nil {
-			n.t.Fatalf("step %d: something that conflicts with held latches was locked", n.step)
+			n.t.Fatalf("step %d: a lock was taken that conflicts with held latches", n.step)
 		}
 	}
 	for _, x := range n.locked {

@@ -9,13 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// naive is a table as rule C2 states it, without any index: what is granted, which lock blocks,
-// and which reads are ready, follows from looking at everything.
+// naive is a model of the table that follows rule C2 without any index. It finds the granted
+// guards, the blocking locks and the ready reads by examining all of its state.
 type naive struct {
 	t        *testing.T
 	table    *Table
 	rng      *rand.Rand
-	active   []*item // declared and not finished, in order of declaration
+	active   []*item // queued and not finished, in queue order
 	locked   []*item // with locks, in the order of locking
 	log      []*item // proposed, not applied
 	reads    []*waitingRead
@@ -25,14 +25,14 @@ type naive struct {
 	met      met
 }
 
-// met counts what the histories came by, so that none of it is missed by all of them.
+// met counts the cases that the histories reached, to check that each case occurs.
 type met struct{ restored, again, askedUnlocked, lockedReads, spanBlocked, withdrawn int }
 
 type item struct {
 	guard   *Guard
 	state   state
 	c       kv.Timestamp
-	granted int // the step in which it was
+	granted int // the step in which it was granted
 	arrival int
 	waited  int     // how often it waited for locks
 	waiters []*item // parked, by arrival
@@ -148,7 +148,7 @@ func (n *naive) act() {
 		x.guard.Owner = x
 		n.active = append(n.active, x)
 		if !n.table.Acquire(x.guard) {
-			n.t.Fatal("refused")
+			n.t.Fatal("Acquire rejected a guard")
 		}
 	case 2, 3:
 		n.proposeNext()
@@ -167,7 +167,8 @@ func (n *naive) act() {
 	}
 }
 
-// proposeNext proposes the first asked guard: those asked in one step are answered in order.
+// proposeNext proposes the first guard that awaits its timestamp. Timestamps that were requested in
+// one step arrive in order.
 func (n *naive) proposeNext() bool {
 	for _, x := range n.active {
 		if x.state == awaitingTimestamp {
@@ -215,8 +216,8 @@ func (n *naive) applyNext() bool {
 	return true
 }
 
-// inLogWithLocks are those with locks whose entries may be followed by one that decides: all before them
-// on their keys is applied.
+// inLogWithLocks returns the proposed guards with locks that are ready for their decision, because
+// all earlier writes of their keys are applied.
 func (n *naive) inLogWithLocks() (of []*item) {
 	for i, x := range n.log {
 		if x.guard.Locked() && !slices.ContainsFunc(n.log[:i], func(y *item) bool { return clash(x, y) }) {
@@ -273,7 +274,7 @@ func (n *naive) read() {
 
 var everyKey = []kv.Key{kv.Key("a"), kv.Key("b"), kv.Key("c"), kv.Key("d"), kv.Key("e"), kv.Key("f")}
 
-// settle takes what came free and compares it with what must have.
+// settle takes the granted guards and the ready reads, and compares them with the model.
 func (n *naive) settle() {
 	for g := n.table.NextGranted(); g != nil; g = n.table.NextGranted() {
 		x := g.Owner.(*item)
@@ -300,7 +301,7 @@ func (n *naive) settle() {
 			blocked = blocked || clash(x, y)
 		}
 		if !blocked {
-			n.t.Fatalf("step %d: a guard waits for nothing", n.step)
+			n.t.Fatalf("step %d: a guard waits without a conflict", n.step)
 		}
 	}
 	n.settleReads()
@@ -340,7 +341,7 @@ func TestTableAgainstTheRule(t *testing.T) {
 			for len(n.active)+len(n.locked)+len(n.log) > 0 { // all finish once nothing new comes
 				n.step++
 				if !n.proposeNext() && !n.lockHeld() && !n.applyNext() && !n.goOn(firstOf(n.locked)) {
-					t.Fatal("deadlock")
+					t.Fatal("deadlock: no guard can proceed")
 				}
 				n.settle()
 			}
@@ -351,6 +352,6 @@ func TestTableAgainstTheRule(t *testing.T) {
 		})
 	}
 	if seen.restored == 0 || seen.again == 0 || seen.askedUnlocked == 0 || seen.lockedReads == 0 || seen.spanBlocked == 0 || seen.withdrawn == 0 {
-		t.Errorf("the histories miss something: %+v", seen)
+		t.Errorf("the histories did not reach every case: %+v", seen)
 	}
 }

@@ -33,7 +33,8 @@ func TestSeenStatuses(t *testing.T) {
 	}
 }
 
-// TestWindowDropsWhatIsFinishedAndKeepsWhatRuns: an id leaves the set by its asOf, unless it runs.
+// TestWindowDropsWhatIsFinishedAndKeepsWhatRuns checks that an ID is evicted by its as-of
+// timestamp, unless it is running.
 //
 // Shows I6.
 func TestWindowDropsWhatIsFinishedAndKeepsWhatRuns(t *testing.T) {
@@ -60,8 +61,7 @@ func TestWindowDropsWhatIsFinishedAndKeepsWhatRuns(t *testing.T) {
 	}
 }
 
-// Whatever the order of asOf, no finished id above the window is missing and none at or below
-// it is left.
+// In any order of as-of timestamps, the set keeps exactly the finished IDs above its window.
 func TestWindowIsExact(t *testing.T) {
 	s := NewSeen(1 << 20)
 	asOf := map[uint64]kv.Timestamp{}
@@ -103,6 +103,6 @@ func TestSeenIsBounded(t *testing.T) {
 		s.Start(id(100+n), 50*second, nil)
 	}
 	if !s.Full(50 * second) {
-		t.Fatal("what runs was dropped")
+		t.Fatal("the set evicted running IDs to make room")
 	}
 }

@@ -24,7 +24,7 @@ func acquire(t *testing.T, tb *Table, gs ...*Guard) {
 	}
 }
 
-// wantGranted insists on exactly these grants, in this order.
+// wantGranted checks that exactly these guards are granted, in this order.
 func wantGranted(t *testing.T, tb *Table, want ...string) {
 	t.Helper()
 	got := []string{}
@@ -52,7 +52,7 @@ func TestExclusiveIsFIFO(t *testing.T) {
 	a, b, c := guard("a", key(Exclusive, "k")), guard("b", key(Exclusive, "k")), guard("c", key(Exclusive, "k"))
 	acquire(t, tb, a, b, c)
 	wantGranted(t, tb, "a")
-	tb.Drop(b) // one that waits leaves
+	tb.Drop(b) // a waiting guard leaves
 	wantGranted(t, tb)
 	tb.Drop(a)
 	wantGranted(t, tb, "c")
@@ -94,7 +94,7 @@ func TestBlindWritersOfOneStep(t *testing.T) {
 	tb := NewTable(10)
 	b1, b2, b3, e, b4 := guard("b1", key(Blind, "k")), guard("b2", key(Blind, "k")), guard("b3", key(Blind, "k")), guard("e", key(Exclusive, "k")), guard("b4", key(Blind, "k"))
 	acquire(t, tb, b1, b2, b3, e, b4)
-	wantGranted(t, tb, "b1") // b2 came in another turn than b1's draw
+	wantGranted(t, tb, "b1") // b2 arrived in a later iteration than b1's timestamp request
 	tb.Asked(b1)
 	tb.Propose(b1, 10)
 	wantGranted(t, tb, "b2", "b3")
@@ -148,10 +148,10 @@ func TestQueueIsBounded(t *testing.T) {
 	acquire(t, tb, guard("a", key(Exclusive, "b")), guard("b", key(Exclusive, "b")))
 	refused := guard("c", key(Exclusive, "a"), key(Exclusive, "b"), key(Exclusive, "c"))
 	if tb.Acquire(refused) {
-		t.Fatal("a third latch was taken")
+		t.Fatal("a third latch was admitted beyond the limit")
 	}
 	if refused.Held() || tb.Len() != 1 || tb.Waiting() != 1 {
-		t.Fatalf("something is left of it: %d keys, %d waiting", tb.Len(), tb.Waiting())
+		t.Fatalf("the rejected guard left state behind: %d keys, %d waiting", tb.Len(), tb.Waiting())
 	}
 	acquire(t, tb, guard("d", key(Exclusive, "a"), key(Exclusive, "c")))
 	wantGranted(t, tb, "a", "d")
@@ -178,7 +178,7 @@ func TestAwaits(t *testing.T) {
 	acquire(t, tb, old, b1, b2)
 	tb.NextGranted()
 	if !tb.AwaitKeys(&Await{At: Strong}, keys) {
-		t.Fatal("a latch whose draw is not asked for is awaited")
+		t.Fatal("a read waits for a latch whose guard has not requested a timestamp")
 	}
 	tb.Asked(old)
 	tb.Propose(old, 10)
@@ -196,16 +196,16 @@ func TestAwaits(t *testing.T) {
 	}
 	wantReady(t, tb)
 	tb.Propose(b1, 15)
-	wantReady(t, tb) // b2 may still be below 9, for all that is known
+	wantReady(t, tb) // b2 may still receive a timestamp below 9
 	tb.Propose(b2, 16)
-	wantReady(t, tb, "r9") // nothing at or below 9 is under way
+	wantReady(t, tb, "r9") // no write at or below 9 is in flight
 	if !b2.Awaited() || late.Awaited() {
-		t.Errorf("reads wait for the last write: %v, for a latch whose draw is not asked for: %v", b2.Awaited(), late.Awaited())
+		t.Errorf("reads wait for the last write: %v; for a latch without a timestamp request: %v", b2.Awaited(), late.Awaited())
 	}
 	tb.Forget(reads["gone"])
 	wantGranted(t, tb, "late")
 	tb.Asked(late)
-	tb.Propose(late, 17) // began to draw later: nobody awaits it
+	tb.Propose(late, 17) // requested its timestamp after the reads arrived, so none waits for it
 	tb.Applied(old)
 	wantReady(t, tb, "r10")
 	tb.Applied(b1)
@@ -238,7 +238,7 @@ func TestChecks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			defer func() {
 				if recover() == nil {
-					t.Fatal("nothing was noticed")
+					t.Fatal("no invariant violation was reported")
 				}
 			}()
 			tb := NewTable(10)

@@ -114,7 +114,7 @@ func TestCommandsRoundTrip(t *testing.T) {
 	}
 }
 
-// The bytes are durable: they may be added to, never changed.
+// The encoding is stored on disk, so it may be extended but never changed.
 func TestCommandBytes(t *testing.T) {
 	for i, want := range []string{
 		"\x01" + string(make([]byte, 15)) + "\x01" + "\x00\x00\x00\x00\x00\x00\x00\x05" + "\x00\x00\x00\x00\x00\x00\x00\x0a" + "\x03" +
@@ -130,7 +130,7 @@ func TestCommandBytes(t *testing.T) {
 	}
 }
 
-// Every prefix and every addition is noticed, and called corruption. Unknown kinds are a newer program's.
+// A truncated or extended command is reported as corruption, and an unknown kind as a newer format.
 func TestDamagedCommandsAreRefused(t *testing.T) {
 	for i, c := range testCommands() {
 		b := Append(nil, &c)
@@ -143,7 +143,7 @@ func TestDamagedCommandsAreRefused(t *testing.T) {
 	wantCorrupt(t, 1, append([]byte{byte(KindGC)}, make([]byte, 8)...)) // no timestamp
 	header := append(AppendWriteHeader(nil, testID(1), 1, 2), 0)
 	wantCorrupt(t, 0, header)                                     // writes nothing
-	wantCorrupt(t, 0, append(header[:len(header)-1], 0x81, 0x00)) // a number longer than need be
+	wantCorrupt(t, 0, append(header[:len(header)-1], 0x81, 0x00)) // a uvarint that is not in its shortest form
 	wantKind(t, 0, append(header[:len(header)-1], 1, 9, 1, 'k'), kv.TooNew)
 	for _, data := range [][]byte{nil, {}, {0}, {Format, 5, 1}} {
 		if _, err := decodeEntry(data); err == nil || err.Kind != kv.Corruption {
@@ -180,12 +180,12 @@ func FuzzDecodeEntry(f *testing.F) {
 		cs, err := decodeEntry(data)
 		if err != nil {
 			if err.Kind != kv.Corruption && err.Kind != kv.TooNew {
-				t.Fatalf("%v", err)
+				t.Fatalf("got %v, want a Corruption or TooNew error", err)
 			}
 			return
 		}
 		if again := encodeEntry(cs); !bytes.Equal(again, data) {
-			t.Fatalf("%x decodes to what encodes as %x", data, again)
+			t.Fatalf("%x is encoded as %x after decoding", data, again)
 		}
 	})
 }

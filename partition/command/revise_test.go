@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// The bytes are durable: they may be added to, never changed.
+// The encoding is stored on disk, so it may be extended but never changed.
 func TestReviseBytes(t *testing.T) {
 	const eight = "\x00\x00\x00\x00\x00\x00\x00"
 	versions := []Version{{Key: kv.Key("k"), Head: []byte("he"), Value: []byte("ad")}, {Key: kv.Key("gone"), Tombstone: true}}
@@ -19,7 +19,7 @@ func TestReviseBytes(t *testing.T) {
 		t.Errorf("a revise is %q, not %q", got, want)
 	}
 	if n := ReviseLen(versions, rows); n != len(want) {
-		t.Errorf("its length is reckoned as %d, not %d", n, len(want))
+		t.Errorf("ReviseLen returned %d, want %d", n, len(want))
 	}
 }
 
@@ -33,7 +33,8 @@ func TestRevokeBytes(t *testing.T) {
 	wantCorrupt(t, 0, AppendRevoke(nil, 0, want.Attached, nil))
 }
 
-// TestHeadAndValueAreOne: who reads a command does not see in how many parts its leader had a value.
+// TestHeadAndValueAreOne checks that a version with a Head and a Value is encoded like one whose
+// Value holds both.
 func TestHeadAndValueAreOne(t *testing.T) {
 	for _, head := range []string{"", "h", "a longer head"} {
 		for _, value := range []string{"", "v", string(make([]byte, 1000))} {
@@ -52,7 +53,7 @@ func TestHeadAndValueAreOne(t *testing.T) {
 }
 
 func TestReviseIsRefused(t *testing.T) {
-	wantCorrupt(t, 0, AppendRevise(nil, 0, 0, []Version{{Key: kv.Key("k"), Tombstone: true}}, nil)) // at which revision?
+	wantCorrupt(t, 0, AppendRevise(nil, 0, 0, []Version{{Key: kv.Key("k"), Tombstone: true}}, nil)) // versions without a revision
 	b := AppendRevise(nil, 2, 0, nil, []Row{{Key: kv.Key("k")}})
 	wantKind(t, 0, append(b[:len(b)-1], 2), kv.TooNew)
 }

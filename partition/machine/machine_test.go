@@ -13,7 +13,7 @@ const testPartition kv.PartitionID = 7
 
 func testID(n int) kv.TxID { return kv.TxID{15: byte(n)} }
 
-// world is one replica below the log.
+// world is the state machine and the engine of one replica.
 type world struct {
 	t       testing.TB
 	engine  *mvcc.Engine
@@ -68,7 +68,7 @@ func (w *world) stored() mvcc.ReplicaState {
 	st, ok, err := w.engine.ReplicaState(testPartition)
 	w.must(err)
 	if !ok {
-		w.t.Fatal("the state is gone")
+		w.t.Fatal("the engine has no replica state")
 	}
 	return st
 }
@@ -89,10 +89,10 @@ func TestMachineRetention(t *testing.T) {
 		c           command.Command
 		gc, horizon kv.Timestamp
 	}{
-		{command.Command{Kind: command.KindGC, Timestamp: 50}, 0, 0}, // G never passes H
+		{command.Command{Kind: command.KindGC, Timestamp: 50}, 0, 0}, // the GC threshold never passes the horizon
 		{command.Command{Kind: command.KindHorizon, Timestamp: 100}, 0, 100},
 		{command.Command{Kind: command.KindGC, Timestamp: 50}, 50, 100},
-		{command.Command{Kind: command.KindGC, Timestamp: 40}, 50, 100}, // nor does it go back
+		{command.Command{Kind: command.KindGC, Timestamp: 40}, 50, 100}, // nor does it decrease
 		{command.Command{Kind: command.KindHorizon, Timestamp: 90}, 50, 100},
 		{command.Command{Kind: command.KindGC, Timestamp: 150}, 100, 100},
 	} {
@@ -101,7 +101,7 @@ func TestMachineRetention(t *testing.T) {
 			t.Fatal(err)
 		}
 		if st := w.stored(); res.GC != step.gc || res.Horizon != step.horizon || st.GC != step.gc || st.Horizon != step.horizon {
-			t.Fatalf("after %+v: %+v, stored G %d, H %d", step.c, res, st.GC, st.Horizon)
+			t.Fatalf("after %+v, the result is %+v, the stored GC threshold %d and the horizon %d", step.c, res, st.GC, st.Horizon)
 		}
 	}
 }
@@ -120,11 +120,11 @@ func TestMachineTakesADescriptorOfTheNextGeneration(t *testing.T) {
 			t.Fatal(err)
 		}
 		if (res.Descriptor != nil) != step.taken {
-			t.Fatalf("step %d: taken: %v", i, res.Descriptor)
+			t.Fatalf("step %d: unexpected descriptor in the result: %v", i, res.Descriptor)
 		}
 	}
 	if st := w.stored(); st.Descriptor.Generation != 2 || len(st.Descriptor.Replicas) != 2 {
-		t.Fatalf("stored is %+v", st.Descriptor)
+		t.Fatalf("the stored descriptor is %+v", st.Descriptor)
 	}
 }
 
@@ -140,11 +140,12 @@ func TestMachineConfiguration(t *testing.T) {
 	w.must(w.machine.Finish(b))
 	w.must(b.Commit())
 	if st := w.stored(); string(st.ConfState) != "conf" || st.Descriptor.Generation != 5 || st.Applied != 2 {
-		t.Fatalf("stored is %+v", st)
+		t.Fatalf("the stored state is %+v", st)
 	}
 }
 
-// TestMachineOnlyTheAnchorCarriesTheID: the version of the first written key is the outcome.
+// TestMachineOnlyTheAnchorCarriesTheID checks that only the version of the first written key stores
+// the transaction ID, which proves the outcome.
 //
 // Shows I9.
 func TestMachineOnlyTheAnchorCarriesTheID(t *testing.T) {
@@ -159,7 +160,7 @@ func TestMachineOnlyTheAnchorCarriesTheID(t *testing.T) {
 		v, ok, err := r.Get(kv.Key(k), 10)
 		w.must(err)
 		if !ok || v.ID != want || v.Timestamp != 10 {
-			t.Errorf("%s has %+v", k, v)
+			t.Errorf("key %s has the unexpected version %+v", k, v)
 		}
 	}
 	if c, ok, err := r.FindOutcome(kv.Key("k"), testID(1), 5); err != nil || !ok || c != 10 {
@@ -184,7 +185,8 @@ func TestMachineStopsAtDamage(t *testing.T) {
 	}
 }
 
-// TestMachineCommitsOnce: an id that has an outcome is not committed at another timestamp, whatever way.
+// TestMachineCommitsOnce checks that no kind of command can commit an ID again at another
+// timestamp.
 //
 // Shows C7.
 func TestMachineCommitsOnce(t *testing.T) {
@@ -202,7 +204,7 @@ func TestMachineCommitsOnce(t *testing.T) {
 	decide.Versions = nil
 	for name, x := range map[string]struct {
 		cs     []command.Command
-		entry  bool // all in one
+		entry  bool // all commands share one entry
 		broken bool
 	}{
 		"twice":                   {[]command.Command{put(command.KindWrite, 1, 10), put(command.KindWrite, 2, 11), put(command.KindWrite, 1, 12)}, false, true},
@@ -215,7 +217,7 @@ func TestMachineCommitsOnce(t *testing.T) {
 			w := newWorld(t)
 			defer func() {
 				if r := recover(); (r != nil) != x.broken {
-					t.Errorf("%v", r)
+					t.Errorf("the invariant check did not behave as expected; recovered: %v", r)
 				}
 			}()
 			if x.entry {
@@ -237,7 +239,7 @@ func TestMachineChecks(t *testing.T) {
 			w := newWorld(t)
 			defer func() {
 				if recover() == nil {
-					t.Fatal("nothing was noticed")
+					t.Fatal("no invariant violation was reported")
 				}
 			}()
 			f(w)

@@ -9,7 +9,7 @@ import (
 
 func revisedKey(k string) kv.Key { return kv.MakeKey(1, []byte(k)) }
 
-// newRevisedWorld is a replica of a revisioned keyspace.
+// newRevisedWorld returns a replica of a revisioned keyspace.
 func newRevisedWorld(t testing.TB) *world {
 	w := newWorld(t)
 	st := *w.machine.State()
@@ -46,7 +46,8 @@ func (w *world) wantRevision(want string) {
 	}
 }
 
-// TestRevisionsAreTimestamps: each change of a revision is a version at it, and keeps its place among the others.
+// TestRevisionsAreTimestamps checks that each change becomes a version at its revision, and keeps
+// its position within that revision.
 func TestRevisionsAreTimestamps(t *testing.T) {
 	w := newRevisedWorld(t)
 	w.wantRevision("")
@@ -75,7 +76,8 @@ func TestRevisionsAreTimestamps(t *testing.T) {
 	}
 }
 
-// TestRevisionsGoOn: a machine that is made anew, as after a restart or a batch that was thrown away, knows what was committed.
+// TestRevisionsGoOn checks that a new Machine continues from the stored revision, as after a
+// restart or a discarded batch.
 func TestRevisionsGoOn(t *testing.T) {
 	w := newRevisedWorld(t)
 	again := func() {
@@ -119,10 +121,11 @@ func TestRows(t *testing.T) {
 			t.Errorf("step %d leaves %q, %v", i, got, ok)
 		}
 	}
-	w.wantRevision("") // none was used
+	w.wantRevision("") // no revision was used
 }
 
-// TestLongestKey: what the leader lets through must not stop the replicas. A key that has a lease stands in the key of a row, too.
+// TestLongestKey checks that replicas can apply the longest key that a leader accepts, even within
+// the longer key of a lease's row.
 func TestLongestKey(t *testing.T) {
 	w := newRevisedWorld(t)
 	key, head := string(make([]byte, kv.KeyBytesMax)), make([]byte, 30)
@@ -140,12 +143,13 @@ func TestCompaction(t *testing.T) {
 		res, err := w.apply(command.Command{Kind: command.KindRevise, Timestamp: x.gc})
 		w.must(err)
 		if st := w.stored(); res.GC != x.want || st.GC != x.want || st.Horizon != x.want {
-			t.Errorf("after a compaction to %d: %+v, stored G %d, H %d", x.gc, res, st.GC, st.Horizon)
+			t.Errorf("after a compaction to %d, the result is %+v, the stored GC threshold %d and the horizon %d", x.gc, res, st.GC, st.Horizon)
 		}
 	}
 }
 
-// TestWhatDoesNotFitIsDamage: the log of this replica, or its state, is not what the others have.
+// TestWhatDoesNotFitIsDamage checks that a command that is inconsistent with the replica's state is
+// reported as corruption.
 func TestWhatDoesNotFitIsDamage(t *testing.T) {
 	for name, c := range map[string]command.Command{
 		"a revision is left out":     revise(4, put("a", "1")),
@@ -161,7 +165,7 @@ func TestWhatDoesNotFitIsDamage(t *testing.T) {
 		_, err := w.apply(revise(2, put("a", "1")))
 		w.must(err)
 		if _, err := w.apply(c); kv.KindOf(err) != kv.Corruption {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want a Corruption error", name, err)
 		}
 	}
 	w := newRevisedWorld(t)
@@ -169,11 +173,11 @@ func TestWhatDoesNotFitIsDamage(t *testing.T) {
 	w.must(b.PutRow(command.RevisionRow(1), []byte("odd")))
 	w.must(b.Commit())
 	if _, err := w.apply(revise(2, put("a", "1"))); kv.KindOf(err) != kv.Corruption {
-		t.Errorf("a newest revision that does not decode: %v", err)
+		t.Errorf("an undecodable stored revision returned %v, want a Corruption error", err)
 	}
 }
 
-// BenchmarkRevise is what a put of a revisioned keyspace costs each replica.
+// BenchmarkRevise measures each replica's work for a put in a revisioned keyspace.
 func BenchmarkRevise(b *testing.B) {
 	w := newRevisedWorld(b)
 	value := make([]byte, 100)

@@ -49,8 +49,8 @@ func stagedLock(key string, at kv.Timestamp) *mvcc.Lock {
 	}
 }
 
-// followerScan reads one page, while every anchor reports a commit at committedAt. It returns nil if
-// the scan is passed to the leader.
+// followerScan reads one page, while every anchor reports a commit at committedAt. It returns nil
+// if the scan is passed to the leader.
 func followerScan(t testing.TB, r *mvcc.Reader, scan kv.Scan) *kv.Response {
 	task := FollowerTask(1, &kv.Request{Partition: testPartition, Scan: &scan}, readAt, readAt, 1, 1)
 	res := task.Execute(r)

@@ -118,7 +118,7 @@ func TestRemovedReplicaIsNotEmpty(t *testing.T) {
 	} {
 		task.Partition, task.At = testPartition+1, readAt
 		if err := task.Execute(r).Err; err == nil || err.Kind != kv.Unavailable {
-			t.Errorf("%s: %v", name, err)
+			t.Errorf("%s: got %v, want an Unavailable error", name, err)
 		}
 	}
 }
