@@ -5,24 +5,34 @@
 // Transactions read without locks, and are validated when they commit. Every commit, Prepare and
 // claim is a Guard, and all follow the same path (c is the commit timestamp):
 //
-//	Acquire ─► latches ─► does a lock or an older waiter conflict? ── yes ─► Wait, oldest first;
-//	              ▲                      │ no                                wound a younger holder
-//	              └──────────────────────│───────────────────────────────────────┘
-//	                          validate the reads ── conflict ─► the client retries with the same
-//	                                     │                      age, and then claims its reads
-//	     ┌───────────────────┬───────────┴────────────┬─────────────────────────┐
-//	one partition      several partitions         additions                   claim
-//	Asked, Propose     Lock until the outcome;    Lock together with other    Lock until its commit,
-//	at c               HandOn at c                additions; folded in the    an older request or a
-//	     │             A partition that is only   order of c                  timeout, which its
-//	     │             read takes no guard, but                               client may extend
-//	     │             an Await at c
-//	     └─────────┬─────────┘
-//	     pending version, on which the next writer builds, until Applied
+//	Acquire ─► latches ─► does a lock or an older ── yes ─► Wait, oldest first;
+//	              ▲       waiter conflict?                  wound a younger holder
+//	              │              │ no                                │
+//	              └──────────────│───────────────────────────────────┘
+//	                             │
+//	                     validate the reads ── conflict ─► the client retries with the same
+//	                             │                         age, and then claims its reads
+//	  ┌───────────────┬──────────┴───────┬─────────────────┬────────────────┐
+//	uses one      writes one,        writes several    additions        claim
+//	partition     reads others       partitions
+//	Asked;        Lock; Propose      Lock until the    Lock together    Lock until its
+//	Propose at c  at c; the others   outcome;          with other       commit, an older
+//	  │           validate without   HandOn at c       additions;       request or a timeout,
+//	  │           locks: Await at c      │             folded in the    which its client may
+//	  └───────────────┼──────────────────┘             order of c       extend
+//	      pending version, on which the next writer builds, until Applied
 //
 // A guard waits only for older guards and for holders that it wounds, so there is no deadlock, and
-// the oldest transaction always proceeds. An Await at c waits only for lower timestamps. It
-// replaces the shared locks of a transaction that writes a single partition (rules K3 to K7).
+// the oldest transaction always proceeds.
+//
+// A transaction that writes a single partition normally takes no shared locks in the others (rules
+// K3 to K7). Each of those partitions awaits its in-flight writes up to c, and then checks that the
+// keys are unchanged. Such an Await waits only for lower timestamps, so it cannot be part of a
+// cycle. If a partition cannot validate the reads in time, the commit starts over with locks.
+//
+// A claim keeps younger writers away from the keys that a transaction reads (rule F9). Its client
+// may extend it, up to kv.ClaimExtendedMax in all, and the guard stays locked meanwhile so that no
+// waiter passes. Correctness does not depend on a claim, because the commit is still validated.
 //
 // The main types, with the rules of docs/design/transactions.md that they implement:
 //
