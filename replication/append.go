@@ -193,12 +193,12 @@ func (l *logStore) beginInstall(m *raftpb.Message, s *raftpb.Snapshot) {
 // 50, step 2). It starts step 3, which resets the log to begin after the snapshot. Raft receives
 // its responses when that write completes.
 func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
-	if g.state.gone {
+	if g.gone {
 		return
 	}
 	l := g.log
 	md := l.snapshot.GetMetadata()
-	g.state.applied, g.state.appliedTerm = kv.LogIndex(md.GetIndex()), kv.Term(md.GetTerm())
+	g.applied, g.appliedTerm = kv.LogIndex(md.GetIndex()), kv.Term(md.GetTerm())
 	g.conf, g.desc = conf, desc
 	l.large.kept = nil // the log restarts after the snapshot
 	h := l.hard
@@ -222,7 +222,7 @@ func (l *logStore) resumeWrites() {
 // Checkpoint rewrites the group's few live records at the end of the log, so that an old segment
 // can be deleted (rule S5). It returns false if the group has a write in flight or has stopped.
 func (g *Group) Checkpoint() bool {
-	if !g.Idle() || g.state.gone {
+	if !g.Idle() || g.gone {
 		return false
 	}
 	a, err := g.log.view.Checkpoint(g.set.env.ReadEntry)
@@ -255,7 +255,7 @@ func (g *Group) Compact(to kv.LogIndex) {
 // it started a write. It does nothing if no low-water mark is pending or another write is in
 // flight.
 func (g *Group) WriteLowWater() bool {
-	if g.log.low.Index == 0 || !g.Idle() || g.state.gone {
+	if g.log.low.Index == 0 || !g.Idle() || g.gone {
 		return false
 	}
 	g.log.push(&Append{group: g, Log: wal.Append{Group: g.id}})
@@ -325,10 +325,10 @@ func (l *logStore) FirstIndex() (uint64, error) { return uint64(l.view.FirstInde
 // separately, from an engine snapshot that may be newer.
 func (l *logStore) Snapshot() (*raftpb.Snapshot, error) {
 	g := l.group
-	if g.state.applied == 0 {
+	if g.applied == 0 {
 		return nil, raft.ErrSnapshotTemporarilyUnavailable
 	}
 	return &raftpb.Snapshot{Metadata: &raftpb.SnapshotMetadata{
-		ConfState: g.conf, Index: new(uint64(g.state.applied)), Term: new(uint64(g.state.appliedTerm)),
+		ConfState: g.conf, Index: new(uint64(g.applied)), Term: new(uint64(g.appliedTerm)),
 	}}, nil
 }

@@ -38,8 +38,8 @@ func (g *Group) applicable() kv.LogIndex { return min(g.Commit(), g.LastIndex())
 
 // watch is called when a group passes entries to the applier.
 func (b *backlog) watch(g *Group) {
-	if !g.state.marked {
-		g.state.marked = true
+	if !g.marked {
+		g.marked = true
 		b.marks = append(b.marks, applyMark{g, g.applicable(), g.set.env.Now()})
 	}
 }
@@ -50,17 +50,17 @@ func (b *backlog) tick(now kv.Instant) {
 		m := &b.marks[i]
 		g := m.group
 		switch {
-		case g.state.gone:
-			g.state.marked = false
-		case g.state.applied >= m.index:
+		case g.gone:
+			g.marked = false
+		case g.applied >= m.index:
 			m.index, m.at = g.applicable(), now
-			g.state.marked = g.state.applied < m.index
+			g.marked = g.applied < m.index
 		case now >= m.at.Add(applyLagMax):
 			b.overdue = b.overdue || now >= m.at.Add(applyLagMax+lagReportDelay)
 			b.lagUntil = now.Add(2 * applyLagMax) // by then, the next mark shows whether the lag continues
 		}
 	}
-	b.marks = slices.DeleteFunc(b.marks, func(m applyMark) bool { return !m.group.state.marked })
+	b.marks = slices.DeleteFunc(b.marks, func(m applyMark) bool { return !m.group.marked })
 }
 
 func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
@@ -70,13 +70,13 @@ func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
 // the first event loop, and voters that all lag must not pass the leadership around forever.
 func (t *transfer) passOnIfLagging(now kv.Instant) bool {
 	g := t.group
-	if g.Serves() || !g.set.backlog.overdue || now < g.state.keepsUntil {
+	if g.Serves() || !g.set.backlog.overdue || now < t.keepsUntil {
 		return false
 	}
 	to := t.promptSuccessor()
 	if to == 0 {
 		return false
 	}
-	g.state.keepsUntil, t.why = now.Add(restMin), "this node is still applying earlier writes"
+	t.keepsUntil, t.why = now.Add(restMin), "this node is still applying earlier writes"
 	return t.begin(to)
 }

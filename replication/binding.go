@@ -87,7 +87,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	case raftpb.MsgTimeoutNow:
 		if g.last.role == Candidate && uint64(g.last.term) == m.GetTerm()+1 {
 			g.bind = binding{}
-		} else if uint64(g.last.term) == m.GetTerm() && g.state.applied < g.Commit() {
+		} else if uint64(g.last.term) == m.GetTerm() && g.applied < g.Commit() {
 			g.elect.transfer = m
 		}
 	}

@@ -102,7 +102,7 @@ func (e *election) keepPreVote(from kv.NodeID, f Frame) {
 // afterApply retries a transfer that was waiting for the applier. Raft ignores it in a later term.
 // A node that has begun to shut down since must not become the leader (L91).
 func (e *election) afterApply() {
-	if m, g := e.transfer, e.group; m != nil && !g.state.gone && !g.set.health.stopping {
+	if m, g := e.transfer, e.group; m != nil && !g.gone && !g.set.health.stopping {
 		e.transfer = nil
 		g.receive(g.nodeOf(kv.ReplicaID(m.GetFrom())), Frame{Partition: g.id, Message: m})
 	}
@@ -202,7 +202,7 @@ func (s *Set) campaigns() {
 	}
 	kept := s.lists.campaigns[:0]
 	for _, g := range s.lists.campaigns {
-		if g.elect.at != 0 && !g.state.gone {
+		if g.elect.at != 0 && !g.gone {
 			kept = append(kept, g)
 		} else {
 			g.elect.listed = false
@@ -224,7 +224,7 @@ func (e *election) class() int {
 
 func (e *election) due() bool {
 	g := e.group
-	if now := g.set.env.Now(); g.state.gone || e.at == 0 || now < e.at || now < e.startTime() || g.bound() {
+	if now := g.set.env.Now(); g.gone || e.at == 0 || now < e.at || now < e.startTime() || g.bound() {
 		return false
 	}
 	if g.last.leader != 0 || g.last.role == Leader || !g.isVoter(g.replica) && e.led != g.last.term {

@@ -16,8 +16,8 @@ const Contradicted = "a committed entry"
 func (l *logStore) contradiction(m *raftpb.Message) error {
 	g := l.group
 	commit, commitTerm := l.committed()
-	if commit < g.state.applied {
-		commit, commitTerm = g.state.applied, g.state.appliedTerm
+	if commit < g.applied {
+		commit, commitTerm = g.applied, g.appliedTerm
 	}
 	if commit == 0 || m.GetTerm() < uint64(g.last.term) || g.Installing() {
 		return nil

@@ -68,7 +68,7 @@ func decodeContext(cc *raftpb.ConfChangeV2) (next, upper *kv.Descriptor, err err
 // nodes (rule X6). It also sends the commit index to the followers immediately, because the new
 // partition needs their votes.
 func (g *Group) splitCommitted(index kv.LogIndex) {
-	g.state.lastSplit = index
+	g.lastSplit = index
 	if l := g.log; l.hard.Commit < index {
 		l.hard.Commit = index
 		l.push(&Append{group: g, Log: wal.Append{Group: g.id, HardState: new(l.hard)}})
@@ -78,8 +78,8 @@ func (g *Group) splitCommitted(index kv.LogIndex) {
 
 // LastCut returns the index of the latest split entry committed since the replica was opened, or 0
 // if there is none.
-func (g *Group) LastCut() kv.LogIndex { return g.state.lastSplit }
+func (g *Group) LastCut() kv.LogIndex { return g.lastSplit }
 
 // Replaying reports whether the replica is still applying entries that were known to be committed
 // when it was opened.
-func (g *Group) Replaying() bool { return g.state.applied < g.state.replayTo }
+func (g *Group) Replaying() bool { return g.applied < g.replayTo }

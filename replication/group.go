@@ -63,23 +63,19 @@ type Group struct {
 	bind    binding
 	lead    leaderState
 	elect   election
-	state   lifecycle
-}
+	gone    bool // the replica has stopped and drops all further input
 
-// lifecycle tracks a replica's apply progress and ticks, whether it has stopped, and its membership
-// in the Set's lists.
-type lifecycle struct {
-	applied      kv.LogIndex   // applied index, as reported to Set.Applied
-	appliedTerm  kv.Term       // term of the entry at the applied index
-	replayTo     kv.LogIndex   // commit index at the time the replica was opened
-	lastSplit    kv.LogIndex   // index of the latest split entry committed since it was opened
-	marked       bool          // the group has a mark in the Set's backlog
-	keepsUntil   kv.Instant    // before this time, a lagging applier causes no further transfer
-	listed       bool          // the group is in the Set's list of groups to tick
+	applied     kv.LogIndex // applied index, as reported to Set.Applied
+	appliedTerm kv.Term     // term of the entry at the applied index
+	replayTo    kv.LogIndex // commit index at the time the replica was opened
+	lastSplit   kv.LogIndex // index of the latest split entry committed since it was opened
+
 	stretch      time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
-	dirty        bool          // the group is in the Set's list of groups that may have a Ready
-	gone         bool          // the replica has stopped and drops all further input
 	learnedNodes []replicaNode // nodes of replicas that are not in the descriptor yet
+
+	listed bool // the group is in the Set's list of groups to tick
+	dirty  bool // the group is in the Set's list of groups that may have a Ready
+	marked bool // the group has a mark in the Set's backlog
 }
 
 type replicaNode struct {
@@ -101,7 +97,7 @@ type OpenGroup struct {
 // Open starts a replica and adds it to the Set.
 func (s *Set) Open(o OpenGroup) (*Group, error) {
 	g := &Group{id: o.Descriptor.Partition, replica: o.Replica, set: s, desc: o.Descriptor, conf: o.Conf}
-	g.state.applied, g.state.appliedTerm, g.state.replayTo = o.Applied, o.AppliedTerm, o.HardState.Commit
+	g.applied, g.appliedTerm, g.replayTo = o.Applied, o.AppliedTerm, o.HardState.Commit
 	g.log, g.lead, g.elect = newLogStore(g, o), newLeaderState(g), election{group: g}
 	p, f := s.params, s.flow
 	g.rn.group = g
@@ -126,7 +122,7 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 // Close stops the replica. It responds to no further messages.
 func (g *Group) Close() {
 	g.lead.appends.sendDeferred()
-	g.state.gone = true
+	g.gone = true
 	g.lead.lease.revoke()
 	g.set.remove(g)
 }
@@ -162,7 +158,7 @@ func (g *Group) Descriptor() *kv.Descriptor { return g.desc }
 func (g *Group) Conf() *raftpb.ConfState { return g.conf }
 
 // Applied returns the last index that the state machine has applied.
-func (g *Group) Applied() kv.LogIndex { return g.state.applied }
+func (g *Group) Applied() kv.LogIndex { return g.applied }
 
 // Commit returns Raft's commit index.
 func (g *Group) Commit() kv.LogIndex { return kv.LogIndex(g.rn.BasicStatus().GetCommit()) }
@@ -190,7 +186,7 @@ func (g *Group) Idle() bool { return len(g.log.queue) == 0 && g.log.snapshot == 
 // Serves reports whether the replica is the leader and has applied an entry of its own term. Only
 // then has it applied everything that earlier leaders committed (A6, L16).
 func (g *Group) Serves() bool {
-	return !g.state.gone && g.last.role == Leader && g.state.appliedTerm == g.last.term
+	return !g.gone && g.last.role == Leader && g.appliedTerm == g.last.term
 }
 
 // NodeOf returns the node of a replica, or 0 if it is unknown.
@@ -202,7 +198,7 @@ func (g *Group) nodeOf(id kv.ReplicaID) kv.NodeID {
 	if n := g.desc.NodeOf(id); n != 0 {
 		return n
 	}
-	for _, s := range g.state.learnedNodes {
+	for _, s := range g.learnedNodes {
 		if s.replica == id {
 			return s.node
 		}
@@ -216,10 +212,10 @@ func (g *Group) learnNode(id kv.ReplicaID, n kv.NodeID) {
 		return
 	}
 	const learnedNodesMax = 16
-	if len(g.state.learnedNodes) == learnedNodesMax {
-		g.state.learnedNodes = g.state.learnedNodes[1:]
+	if len(g.learnedNodes) == learnedNodesMax {
+		g.learnedNodes = g.learnedNodes[1:]
 	}
-	g.state.learnedNodes = append(g.state.learnedNodes, replicaNode{id, n})
+	g.learnedNodes = append(g.learnedNodes, replicaNode{id, n})
 }
 
 func (g *Group) hasReplicaOn(n kv.NodeID) bool {
@@ -237,7 +233,7 @@ func (g *Group) joint() bool { return len(g.conf.VotersOutgoing) > 0 }
 
 // refresh reads Raft's status and handles any change of role, term or leader.
 func (g *Group) refresh() {
-	if g.state.gone {
+	if g.gone {
 		return
 	}
 	s := g.rn.BasicStatus()

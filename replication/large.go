@@ -87,10 +87,10 @@ func (s *Set) noteLargeWrite(a *Append, ended bool) {
 	switch {
 	case uint64(n) <= s.flow.MessageBytesMax:
 	case ended:
-		s.clock.largeWrites.bytes -= n
-		s.clock.largeWrites.until = s.env.Now()
+		s.largeWrites.bytes -= n
+		s.largeWrites.until = s.env.Now()
 	default:
-		s.clock.largeWrites.bytes += n
+		s.largeWrites.bytes += n
 	}
 }
 
@@ -100,7 +100,7 @@ func (g *Group) stuck() bool {
 	if g.lead.pendingSince == 0 {
 		return false
 	}
-	b := &g.set.clock.largeWrites
+	b := &g.set.largeWrites
 	since := max(g.lead.pendingSince, b.until)
 	since = since.Add(ExtraTimeout(int(g.lead.uncommitted.bytes+b.bytes) + applyCost*g.log.largeUnapplied()))
 	now, limit := g.set.env.Now(), g.set.params.ProposalAgeMax

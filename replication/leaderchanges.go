@@ -14,7 +14,6 @@ import (
 type leaderChanges struct {
 	since  kv.Instant // time of the first change not yet logged
 	groups []leaderChangeGroup
-	won    []Election // elections won, which only the simulator reads
 	wins   int64
 }
 

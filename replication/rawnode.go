@@ -62,7 +62,7 @@ func (c *rawNode) finish(err *error) {
 
 // do calls into Raft unless the group has stopped.
 func (c *rawNode) do(call func(*raft.RawNode) error) (err error) {
-	if c.group.state.gone {
+	if c.group.gone {
 		return errStopped
 	}
 	defer c.finish(&err)

@@ -29,7 +29,9 @@ type Set struct {
 	backlog backlog
 	logger  raft.Logger
 
+	largeWrites   largeWrites
 	leaderChanges leaderChanges
+	elections     []Election // elections won, which only the simulator reads
 }
 
 // Election identifies an election won by a replica on this node.
@@ -41,17 +43,17 @@ type Election struct {
 // Elections returns the elections won since the last call. For each one, the simulator checks that
 // no earlier leader still has a lease (L74).
 func (s *Set) Elections() []Election {
-	won := s.leaderChanges.won
-	s.leaderChanges.won = nil
+	won := s.elections
+	s.elections = nil
 	return won
 }
 
 func (s *Set) elected(g *Group) {
 	const wonMax = 1 << 16 // bounds the list, which is never drained in production
-	if len(s.leaderChanges.won) == wonMax {
-		s.leaderChanges.won = s.leaderChanges.won[:0]
+	if len(s.elections) == wonMax {
+		s.elections = s.elections[:0]
 	}
-	s.leaderChanges.won = append(s.leaderChanges.won, Election{Partition: g.id, Term: g.last.term})
+	s.elections = append(s.elections, Election{Partition: g.id, Term: g.last.term})
 }
 
 // lists holds the groups that have pending work, so that idle groups cost nothing (L22).
@@ -68,7 +70,6 @@ type clock struct {
 	heartbeatAt kv.Instant // when node heartbeats were last sent
 	tickAt      kv.Instant // time of the last Raft tick
 	ticks       int        // number of Raft ticks so far
-	largeWrites largeWrites
 }
 
 // Options configures a Set.
@@ -171,8 +172,8 @@ func (s *Set) Advance() { s.support.lapse(s.env.Now()) }
 
 // markDirty records that the group's Raft instance may have a Ready, which Drain will process.
 func (g *Group) markDirty() {
-	if !g.state.dirty && !g.state.gone {
-		g.state.dirty = true
+	if !g.dirty && !g.gone {
+		g.dirty = true
 		g.set.lists.dirty = append(g.set.lists.dirty, g)
 	}
 }
@@ -183,7 +184,7 @@ func (s *Set) Drain() {
 	for len(s.lists.dirty) > 0 {
 		g := s.lists.dirty[0]
 		s.lists.dirty = s.lists.dirty[1:]
-		g.state.dirty = false
+		g.dirty = false
 		g.drain()
 	}
 	s.lists.dirty = s.lists.dirty[:0:0]
@@ -199,7 +200,7 @@ func (g *Group) drain() {
 		}
 		g.log.attachPayloads(rd.Entries)
 		for _, m := range rd.Messages {
-			if g.state.gone {
+			if g.gone {
 				return
 			}
 			switch m.GetTo() {
@@ -262,7 +263,7 @@ func (g *Group) apply(m *raftpb.Message) {
 
 // fail permanently stops a damaged replica (rule 56).
 func (g *Group) fail(err error) {
-	if g.state.gone {
+	if g.gone {
 		return
 	}
 	g.Close()
@@ -287,7 +288,7 @@ func (g *Group) send(m *raftpb.Message) {
 }
 
 func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
-	if g.state.gone {
+	if g.gone {
 		return
 	}
 	f := Frame{Partition: g.id, Message: m}
@@ -317,7 +318,7 @@ func (s *Set) FollowersAhead(id kv.PartitionID) bool {
 // they must be durable.
 func (s *Set) Stored(a *Append, pos []wal.Position) {
 	s.noteLargeWrite(a, true)
-	if a.group.state.gone {
+	if a.group.gone {
 		return
 	}
 	a.group.log.stored(a, pos)
@@ -325,11 +326,11 @@ func (s *Set) Stored(a *Append, pos []wal.Position) {
 
 // Applied notifies the Set that the state machine has applied all entries up to index.
 func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses) {
-	if g.state.gone {
+	if g.gone {
 		return
 	}
-	if index > g.state.applied {
-		g.state.applied, g.state.appliedTerm = index, term
+	if index > g.applied {
+		g.applied, g.appliedTerm = index, term
 		g.log.dropLarge(index)
 	}
 	for _, m := range done {

@@ -49,7 +49,7 @@ func (s *Set) sendHeartbeats(now kv.Instant) {
 // needsTick reports whether this replica's Raft clock must advance. Only leaders that are not idle,
 // and replicas that are free to campaign, are ticked (L22).
 func (g *Group) needsTick() bool {
-	if g.state.gone {
+	if g.gone {
 		return false
 	}
 	if g.last.role == Leader {
@@ -60,8 +60,8 @@ func (g *Group) needsTick() bool {
 
 // addAwake adds the group to the awake list if it needs ticks.
 func (s *Set) addAwake(g *Group) {
-	if !g.state.listed && g.needsTick() {
-		g.state.listed = true
+	if !g.listed && g.needsTick() {
+		g.listed = true
 		s.lists.awake = append(s.lists.awake, g)
 	}
 }
@@ -83,7 +83,7 @@ func (s *Set) tickAwake() {
 		if g.needsTick() {
 			kept = append(kept, g)
 		} else {
-			g.state.listed = false
+			g.listed = false
 		}
 	}
 	s.lists.awake = append(kept, s.lists.awake...)
@@ -97,10 +97,10 @@ func (g *Group) tickRaft(diskSlack time.Duration) {
 	s := g.set
 	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
 	slowed := timeout + min(diskSlack, 2*stallMax) + s.jitter.grace
-	g.state.stretch += timeout
+	g.stretch += timeout
 	switch {
-	case g.state.stretch >= slowed:
-		g.state.stretch %= slowed
+	case g.stretch >= slowed:
+		g.stretch %= slowed
 		g.rn.Tick()
 	case g.last.role == Leader && s.clock.ticks%s.params.HeartbeatTicks == 0:
 		g.stepLocal(raftpb.MsgBeat)
@@ -116,7 +116,7 @@ func (g *Group) stepLocal(t raftpb.MessageType) {
 
 func (g *Group) tickLeader() {
 	// Raft may have output from this iteration that has not been drained yet.
-	busy := g.state.dirty
+	busy := g.dirty
 	// Heartbeat responses do not wait for a disk, but a transfer does, so a transfer gets extra
 	// time. The exception is a leader that yields because its own disk is slow.
 	var slack time.Duration
@@ -124,7 +124,7 @@ func (g *Group) tickLeader() {
 		slack = g.diskSlack()
 	}
 	g.tickRaft(slack)
-	if g.state.gone || g.last.role != Leader {
+	if g.gone || g.last.role != Leader {
 		return
 	}
 	g.lead.transfer.proceed(true)
