@@ -31,6 +31,7 @@ type applies struct {
 	tombstones  *tombstones
 	damage      *damage
 	splits      *splits
+	merges      *merges
 	deferred    lead.Deferred[*Apply]
 }
 
@@ -176,7 +177,7 @@ func (s *applies) applied(a *Apply) {
 		r.server.Applied(a.reached.index, a.summary.gc, a.summary.horizon)
 	}
 	s.splits.applied(r, a.fromSplit)
-	s.loop.freezeApplied(r, was.mergingInto)
+	s.merges.freezeApplied(r, was.mergingInto)
 	s.reads.applied(r)
 	if r.removed {
 		s.tombstones.destroy(r)

@@ -32,37 +32,32 @@ const (
 // Apply is a unit of work for the applier, which writes to the engine. While an Apply is in
 // progress, the replica's state machine belongs to the goroutine that runs it.
 type Apply struct {
-	kind    applyKind
-	rep     *replica
+	kind     applyKind
+	rep      *replica
+	deferred bool
+	indexed  bool // the cluster has reached kv.VersionIndexes
+
+	// These fields are the input of applyEntries.
 	entries []*raftpb.Entry
 	confs   []*raftpb.ConfState // configuration after entries[i]; nil for normal entries
 	writes  [][]core.Write      // writes of the system partition, per entry
 	done    replication.Responses
 
-	state     *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
-	making    making             // for applyClaim and applyAdopt
-	snapshot  *Snapshot          // for applyInstall
-	keys      systemKeys         // keys of the system partition, read back after an install
-	digests   []*DigestTask      // consistency checks that the entries requested
-	fromSplit []*kv.Descriptor   // partitions that the entries split off
-	summary   applied            // output: the applied state; input: the latest Counters
-	progress
-	deferred bool
-	indexed  bool // the cluster has reached kv.VersionIndexes
-}
+	// These fields are the result of applyEntries.
+	reached   reached
+	summary   applied          // the applied state; on input, it holds the latest Counters
+	written   mvcc.Tally       // counts an entry twice if it was rerun; the next pass corrects that
+	damage    error            // why the entries after reached could not be applied
+	digests   []*DigestTask    // consistency checks that the entries requested
+	fromSplit []*kv.Descriptor // partitions that the entries split off
 
-// progress tells how far the entries of an Apply were applied.
-type progress struct {
-	reached reached
-	written mvcc.Tally // counts an entry twice if it was rerun; the next pass corrects that
-	damage  error      // why the other entries could not be applied
-}
-
-// making holds the fields of an Apply that concern a replica being created.
-type making struct {
+	// These fields belong to the kinds that create, replace or destroy a replica.
+	state    *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
 	creation *creation          // for applyClaim
 	holder   kv.PartitionID     // result of applyClaim: a partition that has some of the keys, or 0
 	birth    *Birth             // for applyAdopt
+	snapshot *Snapshot          // for applyInstall
+	keys     systemKeys         // result of applyInstall: the keys of the system partition
 	convert  *core.ConvertOrder // for applyRetire and applyMerge
 	merged   []core.DropOrder   // result of applyMerge: the replicas that it has replaced
 }

@@ -23,11 +23,11 @@ func (r *runner) claim(a *Apply) error {
 	}
 	d := &a.state.Descriptor
 	if _, there := r.engine.Replica(d.Partition); there {
-		a.making.holder = d.Partition
+		a.holder = d.Partition
 		return nil
 	}
 	return r.withRetry(func() (err error) {
-		a.making.holder, err = r.engine.ClaimSpan(d.Partition, d.Span)
+		a.holder, err = r.engine.ClaimSpan(d.Partition, d.Span)
 		return err
 	})
 }

@@ -15,18 +15,20 @@ func (n *Node) assemble() {
 	leads, follows := &n.reads.leader, &n.reads.follower
 	out, in := &n.remote.outbound, &n.remote.inbound
 
-	n.health = health{loop: l, space: space{loop: l, retention: &n.maintenance.garbage.retention, rooms: map[kv.NodeID]room{}, least: unlimitedRoom}}
+	n.health = health{loop: l}
+	n.space = space{loop: l, retention: &n.retention, rooms: map[kv.NodeID]room{}, least: unlimitedRoom}
 	*replica = coreReplica{loop: l, locator: locator, health: &n.health, reads: leads}
 	*locator = coreLocator{loop: l, draws: &n.draws}
-	*reports = coreReports{loop: l, logOnly: &n.lifecycle.creations.logOnly, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load}
+	*reports = coreReports{loop: l, logOnly: &n.lifecycle.creations.logOnly, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load, findings: &n.core.findings}
 	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
 	n.core.orders = coreOrders{loop: l, merges: &n.lifecycle.merges, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
-	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: clientDraws{loop: l, requests: &n.requests}}
+	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: &n.clientDraws}
+	n.clientDraws = clientDraws{loop: l, requests: &n.requests}
 	*closing = closedSender{loop: l, proposer: &n.leading.proposer, draws: &n.draws, epoch: first}
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
 
-	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, draws: &n.draws}
-	n.requests.throttle = throttle{loop: l, requests: &n.requests, space: &n.health.space, log: &n.maintenance.log, snapshots: &n.lifecycle.snapshots, engines: map[kv.NodeID]int{}}
+	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, clients: &n.clientDraws, locator: locator, throttle: &n.throttle, space: &n.space}
+	n.throttle = throttle{loop: l, requests: &n.requests, space: &n.space, log: &n.maintenance.log, snapshots: &n.lifecycle.snapshots, engines: map[kv.NodeID]int{}}
 	n.admin = admin{
 		loop: l, health: &n.health, core: replica, locator: locator, requests: &n.requests, load: &n.core.load,
 		checks: &n.maintenance.checks, changes: &n.leading.changes, creations: &n.lifecycle.creations, closedSender: closing, closedReceiver: closed,
@@ -44,7 +46,7 @@ func (n *Node) assemble() {
 
 	n.applies = applies{
 		loop: l, reads: leads, reports: reports, splits: &n.leading.splits, sizes: &n.maintenance.sizes,
-		leaderships: &n.leading.terms, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage,
+		leaderships: &n.leading.terms, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage, merges: &n.lifecycle.merges,
 	}
 	n.maintenance.assemble(n)
 	n.leading.assemble(n)
@@ -66,7 +68,7 @@ func (x *lifecycle) assemble(n *Node) {
 	l := &n.loop
 	x.creations = creations{
 		loop: l, core: &n.core.replica, health: &n.health, reports: &n.core.reports, sizes: &n.maintenance.sizes,
-		applies: &n.applies, tombstones: &x.tombstones, damage: &x.damage, sink: partitionSink{n},
+		applies: &n.applies, tombstones: &x.tombstones, damage: &x.damage, merges: &x.merges, sink: partitionSink{n},
 		creating: map[kv.PartitionID]*creation{}, resetting: map[kv.PartitionID]*resetting{}, stopped: map[kv.PartitionID]*wal.View{},
 	}
 	x.tombstones = tombstones{
@@ -78,7 +80,7 @@ func (x *lifecycle) assemble(n *Node) {
 		loop: l, health: &n.health, creations: &x.creations, tombstones: &x.tombstones,
 		leaderships: &n.leading.terms, missing: map[kv.PartitionID]missing{}, outvoted: map[string]bool{},
 	}
-	x.snapshots = snapshots{loop: l, sizes: &n.maintenance.sizes, applies: &n.applies, damage: &x.damage}
+	x.snapshots = snapshots{loop: l, sizes: &n.maintenance.sizes, applies: &n.applies, damage: &x.damage, merges: &x.merges}
 	x.merges = merges{
 		loop: l, locator: &n.core.locator, splits: &n.leading.splits, leaderships: &n.leading.terms, applies: &n.applies,
 		creations: &x.creations, tombstones: &x.tombstones, damage: &x.damage, log: &n.maintenance.log,
@@ -87,9 +89,9 @@ func (x *lifecycle) assemble(n *Node) {
 
 func (m *maintenance) assemble(n *Node) {
 	l := &n.loop
-	m.sizes = sizes{loop: l, reports: &n.core.reports, retention: &m.garbage.retention}
-	m.garbage = garbageCollection{loop: l, sizes: &m.sizes}
-	m.log = logTruncation{loop: l, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, health: &n.health}
+	m.sizes = sizes{loop: l, reports: &n.core.reports, retention: &n.retention}
+	m.garbage = garbageCollection{loop: l, sizes: &m.sizes, retention: &n.retention}
+	m.log = logTruncation{loop: l, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, health: &n.health, space: &n.space}
 	m.checks = checks{loop: l, admin: &n.admin, comparisons: &m.comparisons}
 	m.comparisons = comparisons{loop: l, locator: &n.core.locator}
 }

@@ -83,11 +83,7 @@ type check struct {
 	until   kv.Instant
 	index   kv.LogIndex
 	got     []kv.ReplicaDigest
-	attempt
-}
 
-// attempt is the retry state of a consistency check.
-type attempt struct {
 	incomplete bool       // some replica will not respond to this attempt
 	again      kv.Instant // earliest time of the next attempt
 	pause      kv.Instant // delay between attempts; doubles, because each reads all data

@@ -26,6 +26,7 @@ type coreReports struct {
 	locator    *coreLocator
 	health     *health
 	load       *loadReports
+	findings   *findings
 	to         kv.NodeID // recipient of the last complete report
 	term       kv.Term   // the core's term at that time, if known
 	at         kv.Instant
@@ -33,7 +34,6 @@ type coreReports struct {
 	accepted   bool       // that leader has responded to a complete report
 	unreported []*replica // replicas that changed since the last report
 	bytes      int64      // total size of all replicas at the last complete report
-	findings   findings
 
 	unresolvedAt kv.Instant // when unresolved transactions were last collected
 }

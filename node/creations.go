@@ -31,6 +31,7 @@ type creations struct {
 	applies    *applies
 	tombstones *tombstones
 	damage     *damage
+	merges     *merges
 	sink       partitionSink
 	creating   map[kv.PartitionID]*creation
 	resetting  map[kv.PartitionID]*resetting
@@ -71,14 +72,14 @@ func (x *creations) formCore(founders []kv.NodeInfo) {
 // until the span is reserved.
 func (x *creations) claim(c *creation) {
 	x.creating[c.desc.Partition], c.claims = c, true
-	x.applies.add(&Apply{kind: applyClaim, state: c.state(), making: making{creation: c}})
+	x.applies.add(&Apply{kind: applyClaim, state: c.state(), creation: c})
 }
 
 // claimed continues the creation if the span was reserved. Otherwise it reports which partition
 // holds the keys, and the core repeats the order later.
 func (x *creations) claimed(a *Apply) {
 	p := a.state.Descriptor.Partition
-	c, holder := a.making.creation, a.making.holder
+	c, holder := a.creation, a.holder
 	if x.creating[p] != c {
 		return
 	}
@@ -196,7 +197,7 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 		return nil, err
 	}
 	r.group = g
-	x.loop.freezeApplied(r, 0)
+	x.merges.freezeApplied(r, 0)
 	x.sizes.reset(r)
 	return r, nil
 }

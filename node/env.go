@@ -15,6 +15,8 @@ import (
 // env implements replication.Env for the node's Raft groups.
 type env struct{ n *Node }
 
+var _ replication.HealthEnv = env{}
+
 func (e env) Now() kv.Instant    { return e.n.loop.now }
 func (e env) Rand(m int64) int64 { return e.n.loop.rng.Int64N(max(m, 1)) }
 
@@ -34,8 +36,8 @@ func (e env) SendHeartbeatAck(to kv.NodeID, a replication.HeartbeatAck) {
 // on disk, and a peer link drops it if the peer does not know the message.
 func (e env) SendHealth(to kv.NodeID, h replication.Health) {
 	if e.n.loop.id.Speaks >= kv.VersionHealth {
-		e.n.health.space.report(&h)
-		h.Pressure = e.n.requests.throttle.engines[e.n.loop.id.Node]
+		e.n.space.report(&h)
+		h.Pressure = e.n.throttle.engines[e.n.loop.id.Node]
 		e.n.loop.send(to, Message{Health: &h})
 	}
 }

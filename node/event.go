@@ -90,8 +90,8 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.groups.HeartbeatAck(from, *m.Ack)
 	case m.Health != nil:
 		n.loop.groups.PeerHealth(from, *m.Health)
-		n.health.space.reported(from, m.Health)
-		n.requests.throttle.reported(from, m.Health.Pressure)
+		n.space.reported(from, m.Health)
+		n.throttle.reported(from, m.Health.Pressure)
 	case m.ClockQuery != nil:
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:
@@ -121,7 +121,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.ClosedGap != nil:
 		n.closed.sender.missed(from, m.ClosedGap)
 	case m.Retain != nil:
-		n.maintenance.garbage.retention.update(m.Retain)
+		n.retention.update(m.Retain)
 		n.core.reports.responded(from)
 	case m.Ability != nil:
 		n.core.replica.machine.Ability(from, *m.Ability)
@@ -188,7 +188,7 @@ func (n *Node) Applied(now kv.Instant, applies []*Apply) {
 		case applyAdopt:
 			n.lifecycle.creations.adopted(a)
 		case applyRetire:
-			n.lifecycle.merges.retired(*a.making.convert)
+			n.lifecycle.merges.retired(*a.convert)
 		case applyMerge:
 			n.lifecycle.merges.converted(a)
 		case applyFlush:

@@ -38,7 +38,7 @@ type notice struct {
 // 0.
 func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 	n.at(now)
-	f, kept := &n.core.reports.findings, []kv.Problem(nil)
+	f, kept := &n.core.findings, []kv.Problem(nil)
 	for _, p := range problems[:min(len(problems), core.FindingsMax)] {
 		kept = append(kept, kv.Problem{Sort: clip(p.Sort, core.FindingKindBytesMax), Text: clip(p.Text, core.FindingTextBytesMax)})
 	}

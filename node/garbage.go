@@ -22,7 +22,7 @@ const (
 type garbageCollection struct {
 	loop      *loop
 	sizes     *sizes
-	retention retention
+	retention *retention
 	horizon   horizonWait
 }
 
@@ -118,7 +118,7 @@ func (r *replica) debt() mvcc.Tally {
 func (k *garbageCollection) tick() {
 	k.horizon.refresh(k.loop)
 	k.upkeep()
-	x := &k.retention
+	x := k.retention
 	if k.loop.now < x.at {
 		return
 	}

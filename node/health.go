@@ -11,7 +11,6 @@ import (
 // health tracks the conditions that keep this node from working normally.
 type health struct {
 	loop       *loop
-	space      space
 	logFull    bool
 	engineFull bool
 	slow       bool // the log accepts no writes

@@ -22,7 +22,6 @@ type loop struct {
 	groups   *replication.Set
 	replicas map[kv.PartitionID]*replica
 	active   []*replica // leaders that are in use and therefore ticked
-	frozen   []*frozenReplica
 	out      *Effects
 	deferred lead.Deferred[Send]
 }

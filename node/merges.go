@@ -25,6 +25,7 @@ type merges struct {
 	tombstones  *tombstones
 	damage      *damage
 	log         *logTruncation
+	frozen      []*frozenReplica
 }
 
 // frozenReplica is a replica that has applied a freeze, and waits for the core's decision.
@@ -64,12 +65,12 @@ func (r *replica) mayBeFrozen() bool {
 }
 
 // freezeApplied reacts if r.applied.mergingInto has changed from was.
-func (l *loop) freezeApplied(r *replica, was kv.PartitionID) {
+func (m *merges) freezeApplied(r *replica, was kv.PartitionID) {
 	switch into := r.applied.mergingInto; {
 	case into == was:
 	case into != 0:
 		r.split = nil
-		l.frozen = append(l.frozen, &frozenReplica{rep: r, into: into, index: r.group.Applied()})
+		m.frozen = append(m.frozen, &frozenReplica{rep: r, into: into, index: r.group.Applied()})
 	case r.leading:
 		r.timestamped.Reopen(nil)
 	}
@@ -78,10 +79,10 @@ func (l *loop) freezeApplied(r *replica, was kv.PartitionID) {
 // report has the freezes flushed, and reports them until the core ends them (rules X14, X15).
 func (m *merges) report() {
 	l := m.loop
-	l.frozen = slices.DeleteFunc(l.frozen, func(f *frozenReplica) bool {
+	m.frozen = slices.DeleteFunc(m.frozen, func(f *frozenReplica) bool {
 		return f.rep.applied.mergingInto != f.into || l.replicas[f.rep.group.Partition()] != f.rep
 	})
-	for _, f := range l.frozen {
+	for _, f := range m.frozen {
 		durable := f.rep.applied.flushed >= f.index
 		if durable == f.durable && l.now < f.reportAt {
 			continue
@@ -114,7 +115,7 @@ func (m *merges) convert(o core.ConvertOrder) {
 	default:
 		s := (&creation{desc: o.Merged, replica: own.ID}).state()
 		s.AppliedTerm = o.Term
-		m.applies.add(&Apply{kind: applyMerge, state: s, making: making{convert: &o}})
+		m.applies.add(&Apply{kind: applyMerge, state: s, convert: &o})
 	}
 }
 
@@ -129,7 +130,7 @@ func (m *merges) retire(o core.ConvertOrder) {
 		m.creations.logOnly.groups[p] = &wal.GroupState{Group: p, View: r.group.View()}
 	}
 	o.Damaged = o.Damaged || m.damage.of(p) != nil
-	m.applies.add(&Apply{kind: applyRetire, state: stubState(p, 0), making: making{convert: &o}})
+	m.applies.add(&Apply{kind: applyRetire, state: stubState(p, 0), convert: &o})
 }
 
 // retired passes the order on, now that no apply of the stopped replica can rewrite its state.
@@ -144,8 +145,8 @@ func (m *merges) retired(o core.ConvertOrder) {
 
 // converted starts the merged replica, and releases the logs of its predecessors.
 func (m *merges) converted(a *Apply) {
-	m.creations.birth(&Birth{Partition: a.Partition(), First: a.making.convert.First})
-	for _, old := range a.making.merged {
+	m.creations.birth(&Birth{Partition: a.Partition(), First: a.convert.First})
+	for _, old := range a.merged {
 		m.loop.send(m.loop.id.Node, Message{Order: &core.Order{Drop: &old}})
 	}
 }
@@ -157,7 +158,7 @@ func (r *runner) merge(a *Apply) error {
 		return err
 	}
 	var old [2]mvcc.ReplicaState
-	for i, p := range []kv.PartitionID{a.making.convert.Lower, a.making.convert.Upper} {
+	for i, p := range []kv.PartitionID{a.convert.Lower, a.convert.Upper} {
 		err := r.withRetry(func() (err error) {
 			old[i], _, err = r.engine.ReplicaState(p)
 			return err
@@ -175,7 +176,7 @@ func (r *runner) merge(a *Apply) error {
 			return err
 		}
 		r.engine.ReleaseSpan(p)
-		a.making.merged = append(a.making.merged, core.DropOrder{Partition: p, Replica: id})
+		a.merged = append(a.merged, core.DropOrder{Partition: p, Replica: id})
 	}
 	r.engine.HoldSpan(a.Partition(), s.Descriptor.Span)
 	if err := b.SetReplicaState(a.Partition(), s); err != nil {

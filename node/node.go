@@ -17,12 +17,16 @@ type Node struct {
 	core        coreLink
 	maintenance maintenance
 	health      health
+	space       space
+	retention   retention
 	requests    requests
+	throttle    throttle
 	admin       admin
 	remote      remoteRequests
 	reads       reads
 	closed      closedTimestamps
 	draws       draws
+	clientDraws clientDraws
 	applies     applies
 	leading     leading
 	lifecycle   lifecycle
@@ -31,20 +35,20 @@ type Node struct {
 
 // coreLink groups the components that interact with the cluster's core.
 type coreLink struct {
-	replica coreReplica // the local replica, if there is one
-	locator coreLocator
-	reports coreReports
-	load    loadReports
-	orders  coreOrders
+	replica  coreReplica // the local replica, if there is one
+	locator  coreLocator
+	reports  coreReports
+	load     loadReports
+	orders   coreOrders
+	findings findings
 }
 
 // maintenance groups the periodic background work on replicas.
 type maintenance struct {
-	sizes   sizes
-	garbage garbageCollection
-	log     logTruncation
-	checks  checks
-
+	sizes       sizes
+	garbage     garbageCollection
+	log         logTruncation
+	checks      checks
 	comparisons comparisons
 }
 
@@ -141,7 +145,7 @@ func (n *Node) TickEvery() time.Duration {
 	if n.draws.paused() {
 		return pacingTick
 	}
-	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.requests.throttle.waiting) > 0 {
+	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.throttle.waiting) > 0 {
 		return tickEvery
 	}
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
@@ -154,7 +158,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.draws.tick()
 	n.remote.outbound.tick()
 	n.applies.tick()
-	n.requests.throttle.tick()
+	n.throttle.tick()
 	// The remaining work runs only once per slowTick. That is shorter than quietTickEvery, so an
 	// idle node runs it at every tick.
 	const slowTick = kv.Instant(45 * time.Millisecond)

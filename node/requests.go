@@ -18,8 +18,10 @@ type requests struct {
 	admin     *admin
 	inbound   *inboundRequests
 	followers *followerReads
-	draws     *draws
-	throttle  throttle
+	clients   *clientDraws
+	locator   *coreLocator
+	throttle  *throttle
+	space     *space
 	waiting   []*replica // replicas that have requests waiting for a leader
 }
 
@@ -35,7 +37,7 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 	r := q.loop.replicas[req.Partition]
 	switch {
 	case req.IsDraw():
-		q.draws.clients.admit(id, req, q.draws.locator.leader())
+		q.clients.admit(id, req, q.locator.leader())
 	case r == nil || r.server == nil:
 		q.reply(id, nil, q.wrongPartition(req.Partition))
 	case q.health.draining && !r.leading:
@@ -61,7 +63,7 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 }
 
 func (q *requests) serve(r *replica, id RequestID, req *kv.Request, prepared *revision.Prepared) {
-	if err := q.health.space.admit(r.group, req); err != nil {
+	if err := q.space.admit(r.group, req); err != nil {
 		q.reply(id, nil, err)
 		return
 	}
@@ -190,7 +192,7 @@ func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 func (q *requests) cancel(id RequestID, p kv.PartitionID) {
 	q.followers.cancel(id)
 	q.throttle.cancel(id)
-	q.draws.clients.waiting.cancel(id)
+	q.clients.waiting.cancel(id)
 	if p == 0 {
 		for _, r := range q.waiting {
 			r.waiting.cancel(id)

@@ -43,6 +43,7 @@ type snapshots struct {
 	sizes   *sizes
 	applies *applies
 	damage  *damage
+	merges  *merges
 	refused []*refusedSnapshot
 }
 
@@ -170,7 +171,7 @@ func (s *snapshots) installed(a *Apply) {
 	s.sizes.reset(r)
 	s.sizes.hurry(r)
 	s.loop.groups.Installed(r.group, conf, a.state.Descriptor.Clone())
-	s.loop.freezeApplied(r, 0)
+	s.merges.freezeApplied(r, 0)
 	if to := r.group.LeaderNode(); to != 0 {
 		s.loop.send(to, Message{Digest: &Digest{Partition: r.group.Partition(), Index: a.state.Applied, Replica: r.group.Replica()}})
 	}

@@ -54,14 +54,14 @@ const (
 // headroom.
 func (n *Node) Room(now kv.Instant, bytes int64) {
 	n.at(now)
-	n.health.space.set(n.loop.id.Node, max(bytes, 0))
+	n.space.set(n.loop.id.Node, max(bytes, 0))
 }
 
 // OutOfSpace reports whether this loop's replica of a partition would reject all new data if it
 // were the leader.
 func (n *Node) OutOfSpace(p kv.PartitionID) bool {
 	r := n.loop.replicas[p]
-	return r != nil && n.health.space.roomFor(r.group) == 0
+	return r != nil && n.space.roomFor(r.group) == 0
 }
 
 func (s *space) set(n kv.NodeID, bytes int64) {

@@ -108,12 +108,12 @@ func TestCoreKeepsAQuorumWithRoom(t *testing.T) {
 	w := newSpaced(t)
 	w.rooms(1<<30, 0, 1<<30)
 	n, full := w.nodes[w.leader], kv.NodeID((w.leader+1)%3+1)
-	if len(n.maintenance.garbage.retention.coreVoters) != 3 {
-		t.Fatalf("the core's voters are known as %v", n.maintenance.garbage.retention.coreVoters)
+	if len(n.retention.coreVoters) != 3 {
+		t.Fatalf("the core's voters are known as %v", n.retention.coreVoters)
 	}
-	n.maintenance.garbage.retention.coreVoters = []kv.NodeID{full, 8, 9}
-	n.health.space.set(8, 0)
-	n.health.space.set(9, 1<<30)
+	n.retention.coreVoters = []kv.NodeID{full, 8, 9}
+	n.space.set(8, 0)
+	n.space.set(9, 1<<30)
 	if !n.OutOfSpace(w.partition) {
 		t.Error("the partition may fill the second of the core's three disks")
 	}

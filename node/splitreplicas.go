@@ -62,7 +62,7 @@ func stubState(p kv.PartitionID, id kv.ReplicaID) *mvcc.ReplicaState {
 
 // birth asks the applier to read the state that a split wrote for the new replica.
 func (x *creations) birth(b *Birth) {
-	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), making: making{birth: b}})
+	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), birth: b})
 }
 
 // adopted starts a replica created by a split, now that its state has been read. It does nothing if
@@ -76,7 +76,7 @@ func (x *creations) adopted(a *Apply) {
 	delete(x.creating, p)
 	g := x.logOnly.groups[p]
 	delete(x.logOnly.groups, p)
-	if err := x.bootReplica(g, s, a.making.birth); err != nil {
+	if err := x.bootReplica(g, s, a.birth); err != nil {
 		x.damage.add(s, err)
 	}
 	if r := x.loop.replicas[p]; r != nil {

@@ -55,7 +55,7 @@ const (
 // EnginePressure reports the result of mvcc.Engine.Pressure.
 func (n *Node) EnginePressure(now kv.Instant, pressure int) {
 	n.at(now)
-	n.requests.throttle.reported(n.loop.id.Node, pressure)
+	n.throttle.reported(n.loop.id.Node, pressure)
 }
 
 func (t *throttle) reported(from kv.NodeID, pressure int) {
@@ -174,7 +174,7 @@ type Backlogs struct {
 
 // Backlogs returns the state of this loop's background work.
 func (n *Node) Backlogs() Backlogs {
-	t := &n.requests.throttle
+	t := &n.throttle
 	b := Backlogs{DelayedWrites: t.delayed}
 	for _, g := range n.loop.groups.Groups() {
 		r := n.loop.replicas[g.Partition()]

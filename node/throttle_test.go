@@ -21,7 +21,7 @@ func TestPressureOfAQuorum(t *testing.T) {
 			w.nodes[(leader+i)%3].EnginePressure(w.now, pressure)
 		}
 		w.run(time.Second)
-		if got := n.requests.throttle.pressure(n.loop.replicas[w.parts[0]]); got != want {
+		if got := n.throttle.pressure(n.loop.replicas[w.parts[0]]); got != want {
 			t.Errorf("the leader's and the followers' engines at %v give the pressure %d, want %d", engines, got, want)
 		}
 	}

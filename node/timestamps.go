@@ -6,7 +6,6 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
-	"github.com/kvd-db/kvd/replication"
 )
 
 // draws batches this loop's timestamp requests to the oracle. A draw is the request for one
@@ -19,7 +18,7 @@ type draws struct {
 	loop         *loop
 	locator      *coreLocator
 	closedSender *closedSender
-	clients      clientDraws
+	clients      *clientDraws
 	waiting      []draw        // timestamp requests that have not been sent yet
 	requests     []drawRequest // batches in flight, oldest first
 	seq          uint64        // last batch number; starts from the incarnation and is per loop
@@ -187,8 +186,6 @@ func (d *draws) tick() {
 		d.retry()
 	}
 }
-
-var _ replication.HealthEnv = env{}
 
 func (d *draws) gauges() []Gauge {
 	under, p := len(d.waiting), d.loop.cfg.Partition.WithDefaults()

@@ -18,6 +18,7 @@ type logTruncation struct {
 	creations  *creations
 	tombstones *tombstones
 	health     *health
+	space      *space
 	at         kv.Instant // time of the next check
 	released   uint64     // segments below this one have been released
 	newest     uint64     // newest segment known to this loop
@@ -203,7 +204,7 @@ func (t *logTruncation) truncate(r *replica) {
 // response in its term.
 func (t *logTruncation) lagUnknown(g *replication.Group) (unknown bool) {
 	if !g.Leads() {
-		return slices.ContainsFunc(g.Descriptor().Replicas, func(x kv.Replica) bool { return t.health.space.of(x.Node) < 0 })
+		return slices.ContainsFunc(g.Descriptor().Replicas, func(x kv.Replica) bool { return t.space.of(x.Node) < 0 })
 	}
 	g.FollowerLogs(func(f replication.FollowerLog) { unknown = unknown || f.Match == 0 && !f.Copying })
 	return unknown

@@ -15,7 +15,7 @@ const upkeepInterval = kv.Instant(time.Second)
 
 // upkeep makes this loop's leaders act on their keyspaces' auto-compaction and quota settings.
 func (k *garbageCollection) upkeep() {
-	x := &k.retention
+	x := k.retention
 	if k.loop.now < x.upkeepAt || len(x.compactions) == 0 && !x.quotas {
 		return
 	}
