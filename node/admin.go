@@ -27,7 +27,8 @@ type admin struct {
 
 func (a *admin) reply(id RequestID, resp *kv.AdminResponse, err *kv.Error) {
 	if resp != nil && resp.Topology != nil {
-		resp.Topology.Heard, resp.Topology.CoreLeader = a.loop.observed, a.locator.leader()
+		resp.Topology.Heard = a.loop.observed
+		resp.Topology.CoreLeader = a.locator.leader()
 	}
 	a.loop.out.AdminReplies = append(a.loop.out.AdminReplies, AdminReply{ID: id, Response: resp, Err: err})
 }
@@ -73,7 +74,8 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 		a.reply(id, nil, kv.Errorf(kv.Unavailable, "this node is still creating its replica of partition %d; retry immediately", p))
 	case r == nil && p == kv.SystemPartition:
 		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d", a.locator.leader())
-		e.Leader, e.Partition = a.locator.leader(), p
+		e.Leader = a.locator.leader()
+		e.Partition = p
 		a.reply(id, nil, e)
 	case r == nil:
 		a.reply(id, nil, a.requests.wrongPartition(p))
@@ -158,7 +160,8 @@ func (a *admin) status() *kv.NodeStatus {
 			Partition: g.Partition(), Replica: g.Replica(), Role: g.Role().String(), Term: g.Term(), Leader: g.LeaderNode(),
 			Commit: g.Commit(), Applied: g.Applied(), LastIndex: g.LastIndex(), Asleep: g.Asleep(),
 		}
-		if rs.Closed = closed[g.Partition()]; !g.Leads() {
+		rs.Closed = closed[g.Partition()]
+		if !g.Leads() {
 			rs.Closed = a.closedReceiver.closedOn(a.loop.replicas[g.Partition()])
 		}
 		if roleOn(g.Descriptor(), a.loop.id.Node) == kv.RoleLearner {

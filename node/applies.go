@@ -160,7 +160,8 @@ func (s *applies) applied(a *Apply) {
 	was := r.applied
 	r.applied = a.summary
 	// Keep the flushed index and the counters: the loop's values are newer than the Apply's.
-	r.applied.flushed, r.applied.Counters = was.flushed, was.Counters
+	r.applied.flushed = was.flushed
+	r.applied.Counters = was.Counters
 	s.sizes.grew(r, a)
 	s.loop.groups.Applied(r.group, a.reached.index, a.reached.term, a.done)
 	s.loop.out.Digests = append(s.loop.out.Digests, a.digests...)

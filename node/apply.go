@@ -157,10 +157,12 @@ type runner struct {
 }
 
 func (r *runner) all() error {
-	for r.at = r.from; r.at < len(r.applies); r.at++ {
+	r.at = r.from
+	for r.at < len(r.applies) {
 		if err := r.run(r.applies[r.at]); err != nil {
 			return err
 		}
+		r.at++
 	}
 	r.at = len(r.applies) - 1
 	return r.commit()
@@ -281,13 +283,15 @@ func (r *runner) ingest(a *Apply) error {
 }
 
 func (r *runner) entries(a *Apply) error {
-	if a.damage = a.rep.damage; a.damage != nil {
+	a.damage = a.rep.damage
+	if a.damage != nil {
 		a.deferred = false
 		return nil
 	}
 	m, left := a.rep.machine, a.Bytes()
 	for i, e := range a.entries {
-		r.unapplied, left = left, left-int64(len(e.GetData()))
+		r.unapplied = left
+		left -= int64(len(e.GetData()))
 		index := kv.LogIndex(e.GetIndex())
 		if index <= m.State().Applied {
 			continue // already applied before a restart (rule 49)
@@ -301,7 +305,8 @@ func (r *runner) entries(a *Apply) error {
 		checks, err := a.entry(i, e, r.open())
 		switch kv.KindOf(err) {
 		case kv.Corruption:
-			a.rep.damage, r.again = err, true
+			a.rep.damage = err
+			r.again = true
 		case kv.Unavailable:
 			// Data that the entry needs is temporarily unreadable.
 			r.again = r.wait != nil && r.wait(err)

@@ -84,7 +84,8 @@ func (r *runner) cut(a *Apply, i int, upper *kv.Descriptor) error {
 	a.summary.Counters = halved(a.summary.Counters)
 	m.SetCounters(a.summary.Counters)
 	fromSplit := *m.State()
-	fromSplit.Descriptor, fromSplit.Applied = *upper, firstIndex
+	fromSplit.Descriptor = *upper
+	fromSplit.Applied = firstIndex
 	if err := r.open().SetReplicaState(upper.Partition, &fromSplit); err != nil {
 		return err
 	}
@@ -99,7 +100,9 @@ func (r *runner) cut(a *Apply, i int, upper *kv.Descriptor) error {
 }
 
 func halved(c mvcc.Counters) mvcc.Counters {
-	c.Keys, c.Bytes, c.Garbage = c.Keys/2, c.Bytes/2, c.Garbage/2
+	c.Keys = c.Keys / 2
+	c.Bytes = c.Bytes / 2
+	c.Garbage = c.Garbage / 2
 	return c
 }
 

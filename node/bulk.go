@@ -91,7 +91,9 @@ func (m *Message) bare() Message {
 	}
 	c, q, p := *m.RemoteRequest, *m.RemoteRequest.Request, *m.RemoteRequest.Request.Prepare
 	p.Writes = slices.Clone(p.Writes)
-	q.Prepare, c.Request, bare.RemoteRequest = &p, &q, &c
+	q.Prepare = &p
+	c.Request = &q
+	bare.RemoteRequest = &c
 	for _, v := range bare.values() {
 		*v = nil
 	}

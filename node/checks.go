@@ -145,7 +145,10 @@ func (s *checks) begin(r *replica, id RequestID) {
 func (s *checks) ask(c *check) {
 	s.next++
 	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
-	c.index, c.got, c.incomplete, c.overdue = 0, nil, false, 0
+	c.index = 0
+	c.got = nil
+	c.incomplete = false
+	c.overdue = 0
 	c.pause = max(attemptPause, 2*c.pause)
 	c.again = s.loop.now + c.pause
 	c.rep.server.ProposeDigest(c.id)
@@ -206,7 +209,8 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 		return
 	}
 	d.Sum.Node = from
-	c.got, c.index = append(c.got, d.Sum), d.Index
+	c.got = append(c.got, d.Sum)
+	c.index = d.Index
 	if !c.wasOverdue {
 		c.overdue = s.loop.now + checkSilenceMin + 4*(s.loop.now-(c.again-c.pause))
 	}
@@ -242,7 +246,8 @@ func (s *checks) tick() {
 		c := s.open[i]
 		here, gone := s.missing(c)
 		if c.overdue != 0 && s.loop.now >= c.overdue {
-			c.incomplete, c.wasOverdue = true, true
+			c.incomplete = true
+			c.wasOverdue = true
 		}
 		switch {
 		case !c.rep.leading || c.rep.term != c.term:

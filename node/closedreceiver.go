@@ -59,7 +59,8 @@ func (x *closedPartition) updateReached(r *replica) {
 		return
 	}
 	if id := r.group.Replica(); id != x.replica {
-		x.replica, x.reached = id, 0
+		x.replica = id
+		x.reached = 0
 	}
 	applied := r.group.Applied()
 	for _, at := range [2]closedAt{x.older, x.current()} {
@@ -146,7 +147,9 @@ func (h *closedReceiver) change(s *closedSource, c *ClosedPartition) {
 		h.partitions[c.Partition] = x
 	}
 	x.change(r)
-	x.source, x.term, x.newest = s, c.Term, closedAt{index: c.Index}
+	x.source = s
+	x.term = c.Term
+	x.newest = closedAt{index: c.Index}
 }
 
 // endSource stops applying a sender's closed timestamps to any of its partitions. The iteration
@@ -162,7 +165,8 @@ func (h *closedReceiver) endSource(s *closedSource) {
 // endPartition stops applying a sender's later closed timestamps to a partition, which keeps its
 // current one.
 func (h *closedReceiver) endPartition(p kv.PartitionID, x *closedPartition) {
-	x.newest, x.source = x.current(), nil
+	x.newest = x.current()
+	x.source = nil
 	h.forget(p)
 }
 

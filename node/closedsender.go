@@ -98,7 +98,8 @@ func (c *closedSender) tick() {
 		// nothing new.
 		return
 	}
-	c.began, c.drawing = c.loop.now, true
+	c.began = c.loop.now
+	c.drawing = true
 	c.draws.addRound()
 }
 
@@ -108,7 +109,8 @@ func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 // drawn receives the round's timestamp t from the oracle and tells the active partitions to close
 // it. Inactive partitions have no timestamp requests in flight, so t is already closed for them.
 func (c *closedSender) drawn(t kv.Timestamp) {
-	c.drawing, c.t = false, t
+	c.drawing = false
+	c.t = t
 	for _, r := range c.loop.active {
 		if !closes(r) {
 			continue
@@ -155,7 +157,8 @@ func (c *closedSender) publish() {
 		}
 		c.send(p, c.t)
 	}
-	c.newest, c.t = c.t, 0
+	c.newest = c.t
+	c.t = 0
 }
 
 // here returns the closed timestamps of the partitions that this loop leads.
@@ -183,7 +186,8 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 	}
 	if r.republish || !e.guard.Holds(c.loop.now) {
 		var ok bool
-		if e.guard, ok = r.group.Guard(); !ok {
+		e.guard, ok = r.group.Guard()
+		if !ok {
 			c.withdraw(e)
 			return true
 		}
@@ -268,8 +272,12 @@ func (c *closedSender) peerLost(id kv.NodeID) {
 
 func (c *closedSender) restart(p *closedPeer) {
 	c.epoch++
-	p.epoch, p.seq, p.restart = c.epoch, 0, false
-	p.changed, p.removed, p.published = p.changed[:0], p.removed[:0], 0
+	p.epoch = c.epoch
+	p.seq = 0
+	p.restart = false
+	p.changed = p.changed[:0]
+	p.removed = p.removed[:0]
+	p.published = 0
 	for i := range c.led {
 		if e := &c.led[i]; e.index != 0 && slices.Contains(e.nodes, p.node) {
 			p.published++
@@ -295,7 +303,8 @@ func (c *closedSender) send(p *closedPeer, t kv.Timestamp) {
 		}
 		c.loop.send(p.node, Message{Closed: m})
 		if m.Timestamp != 0 {
-			p.changed, p.removed = nil, nil
+			p.changed = nil
+			p.removed = nil
 			return
 		}
 	}

@@ -47,7 +47,8 @@ func (c *comparisons) done(t *DigestTask) {
 	c.running = slices.DeleteFunc(c.running, func(x *DigestTask) bool { return x == t })
 	if t.err == nil {
 		sum := t.pending()
-		sum.Pending, sum.Hash = false, t.digest.Sum.Hash
+		sum.Pending = false
+		sum.Hash = t.digest.Sum.Hash
 		c.send(sum)
 	}
 }

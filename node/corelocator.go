@@ -96,7 +96,9 @@ func (o *coreLocator) noteSilence() {
 	switch l, trusted := o.byReplica(); {
 	case !trusted || l == 0 || l == o.loop.id.Node:
 	case l != o.presumed:
-		o.presumed, o.answered, o.contact = l, false, o.loop.now
+		o.presumed = l
+		o.answered = false
+		o.contact = o.loop.now
 	case o.loop.now-o.contact >= orphanedAfter:
 		o.distrustedTerm = o.coreTerm()
 	}
@@ -114,10 +116,13 @@ func (o *coreLocator) tick() {
 		nodes = o.loop.id.Peers
 	}
 	order := searchOrder(nodes, o.loop.id.Node)
-	if o.tried = after(order, o.tried); o.tried == o.presumed { // that node was just tried
+	o.tried = after(order, o.tried)
+	if o.tried == o.presumed { // that node was just tried
 		o.tried = after(order, o.tried)
 	}
-	o.presumed, o.answered, o.contact = o.tried, false, o.loop.now
+	o.presumed = o.tried
+	o.answered = false
+	o.contact = o.loop.now
 }
 
 // searchOrder returns the other nodes in the order in which to try them. The core's voters come
@@ -150,16 +155,20 @@ func after(order []kv.NodeID, n kv.NodeID) kv.NodeID {
 // leader, the search ends.
 func (o *coreLocator) contacted(from kv.NodeID) {
 	if l, _ := o.byReplica(); l == from {
-		o.presumed, o.distrustedTerm = from, 0
+		o.presumed = from
+		o.distrustedTerm = 0
 	}
 	if o.presumed == from {
-		o.answered, o.tried, o.contact = true, 0, o.loop.now
+		o.answered = true
+		o.tried = 0
+		o.contact = o.loop.now
 	}
 }
 
 // set adopts the core's leader as reported by loop 0.
 func (o *coreLocator) set(l CoreLeader) {
-	o.presumed, o.term = l.Node, l.Term
+	o.presumed = l.Node
+	o.term = l.Term
 	o.draws.retry()
 }
 
@@ -190,12 +199,14 @@ func (o *coreLocator) announceElection() {
 func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	announced := h.Leader == from && kv.IsLargeCluster(o.nodes)
 	if l, trusted := o.byReplica(); trusted && l == from && h.Leader != from {
-		o.presumed, o.distrustedTerm = from, o.coreTerm()
+		o.presumed = from
+		o.distrustedTerm = o.coreTerm()
 	}
 	if _, trusted := o.byReplica(); trusted || o.presumed != from && !announced {
 		return
 	}
-	o.answered, o.contact = false, o.loop.now
+	o.answered = false
+	o.contact = o.loop.now
 	if h.Leader == 0 || h.Leader == o.loop.id.Node {
 		// The peer does not know the leader either, so try the next node at the next tick.
 		o.contact -= coreSilence

@@ -57,7 +57,10 @@ func (p *coreReports) tick() {
 	}
 	term := p.locator.coreTerm()
 	if same := to == p.to && term == p.term; !same || p.completeDue() {
-		p.to, p.term, p.complete, p.accepted = to, term, p.loop.now, p.accepted && same
+		p.to = to
+		p.term = term
+		p.complete = p.loop.now
+		p.accepted = p.accepted && same
 		p.send(to, true)
 		return
 	}
@@ -82,7 +85,8 @@ func (p *coreReports) responded(from kv.NodeID) { p.accepted = p.accepted || fro
 func (p *coreReports) send(to kv.NodeID, complete bool) {
 	rep := &core.Report{Loop: p.loop.id.Loop, Loops: p.loop.id.Loops, Complete: complete, Draining: p.health.draining, DiskFull: p.health.full(), Replicas: len(p.loop.groups.Groups()), Bytes: p.bytes, Damaged: p.damage.refs()}
 	health := p.loop.groups.Health()
-	rep.DiskSlow, rep.Resting = p.loop.groups.DiskDegraded(), health.Resting || health.Lagging
+	rep.DiskSlow = p.loop.groups.DiskDegraded()
+	rep.Resting = health.Resting || health.Lagging
 	if complete {
 		p.bytes = 0
 		for _, g := range p.loop.groups.Groups() {
@@ -104,7 +108,8 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	for _, r := range p.unreported {
 		r.unreported = false
 	}
-	p.unreported, p.at = nil, p.loop.now
+	p.unreported = nil
+	p.at = p.loop.now
 	p.loop.send(to, Message{Report: rep})
 	p.load.send(to)
 	p.findings.send(p.loop, to, complete)

@@ -12,6 +12,7 @@ func (n *Node) CoreState(events int) *kv.AdminResponse {
 		return nil
 	}
 	t := m.Topology("")
-	t.Heard, t.CoreLeader = m.Time(), n.core.locator.leader()
+	t.Heard = m.Time()
+	t.CoreLeader = n.core.locator.leader()
 	return &kv.AdminResponse{Topology: t, Members: m.Members(), Events: m.Events(&kv.EventsQuery{Limit: events})}
 }

@@ -71,7 +71,8 @@ func (x *creations) formCore(founders []kv.NodeInfo) {
 // another replica. Only the applier sees the replicas of all loops. Nothing is written to disk
 // until the span is reserved.
 func (x *creations) claim(c *creation) {
-	x.creating[c.desc.Partition], c.claims = c, true
+	x.creating[c.desc.Partition] = c
+	c.claims = true
 	x.applies.add(&Apply{kind: applyClaim, state: c.state(), creation: c})
 }
 
@@ -83,7 +84,8 @@ func (x *creations) claimed(a *Apply) {
 	if x.creating[p] != c {
 		return
 	}
-	if c.claims = false; holder == 0 {
+	c.claims = false
+	if holder == 0 {
 		x.create(c)
 		return
 	}
@@ -105,7 +107,9 @@ func (x *creations) create(c *creation) {
 	m := wal.Mark{Kind: wal.MarkCreate, Replica: c.replica, Index: firstIndex, Term: firstTerm}
 	h := &wal.HardState{Term: firstTerm, Commit: firstIndex}
 	if c.learner {
-		m.Index, m.Term, h = 0, 0, nil
+		m.Index = 0
+		m.Term = 0
+		h = nil
 	}
 	x.creating[c.desc.Partition] = c
 	if v := x.stopped[c.desc.Partition]; v != nil && v.ReplicaID() == c.replica {
@@ -148,7 +152,8 @@ func (c *creation) state() *mvcc.ReplicaState {
 	for _, r := range c.desc.Replicas {
 		conf.Voters = append(conf.Voters, uint64(r.ID))
 	}
-	s.Applied, s.AppliedTerm = firstIndex, firstTerm
+	s.Applied = firstIndex
+	s.AppliedTerm = firstTerm
 	s.ConfState, _ = proto.Marshal(conf)
 	return s
 }

@@ -53,7 +53,8 @@ func (d *damage) stop(g *replication.Group, err error) {
 	// Keep its log records until the replica is destroyed.
 	d.creations.keepLog(p, g.View())
 	if e := kv.AsError(err); e.What == replication.Contradicted {
-		d.contradicted, d.loop.out.Contradiction = true, e.Message
+		d.contradicted = true
+		d.loop.out.Contradiction = e.Message
 		return
 	}
 	d.add(&mvcc.ReplicaState{Replica: g.Replica(), Descriptor: *g.Descriptor().Clone()}, err)

@@ -180,7 +180,8 @@ func RunReads(e *mvcc.Engine, reads []*Read, clock func() kv.Instant, yield func
 	r.SetYield(yield)
 	for _, x := range reads {
 		if x.Clock != nil && x.Task.Serve && !x.Bare {
-			if x.leased = x.Guard.Holds(x.Clock.Now()); !x.leased {
+			x.leased = x.Guard.Holds(x.Clock.Now())
+			if !x.leased {
 				x.Result = view.Failed(errLeaseExpired)
 				continue
 			}

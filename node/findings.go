@@ -42,7 +42,8 @@ func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 	for _, p := range problems[:min(len(problems), core.FindingsMax)] {
 		kept = append(kept, kv.Problem{Sort: clip(p.Sort, core.FindingKindBytesMax), Text: clip(p.Text, core.FindingTextBytesMax)})
 	}
-	f.problems, f.changed = kept, f.changed || !slices.Equal(kept, f.problems)
+	f.changed = f.changed || !slices.Equal(kept, f.problems)
+	f.problems = kept
 }
 
 func clip(s string, bytesMax int) string { return strings.ToValidUTF8(s[:min(len(s), bytesMax)], "") }
@@ -52,7 +53,8 @@ func clip(s string, bytesMax int) string { return strings.ToValidUTF8(s[:min(len
 func (f *findings) tick(l *loop) {
 	switch id, gap := &l.id, l.now-f.ticked; {
 	case f.ticked == 0:
-		if f.started = l.now; id.Incarnation > 1 {
+		f.started = l.now
+		if id.Incarnation > 1 {
 			f.notice(l.now, core.NoticeRestarted, fmt.Sprintf("node %d has restarted (incarnation %d)", id.Node, id.Incarnation))
 		}
 	case gap >= frozenAfter:
@@ -66,7 +68,8 @@ func (f *findings) tick(l *loop) {
 }
 
 func (f *findings) notice(now kv.Instant, kind, text string) {
-	f.notices, f.changed = append(f.notices, notice{core.Notice{Kind: kind, Text: text}, now}), true
+	f.notices = append(f.notices, notice{core.Notice{Kind: kind, Text: text}, now})
+	f.changed = true
 }
 
 // send sends the node's problems and notices after a report to the core. It repeats them with every

@@ -94,7 +94,9 @@ func (s *followerReads) serveRevisioned(r *replica, id RequestID, req *kv.Reques
 		s.requests.reply(id, nil, err)
 		return
 	}
-	t.Request, t.Partition, t.Term = id, r.group.Partition(), r.group.Term()
+	t.Request = id
+	t.Partition = r.group.Partition()
+	t.Term = r.group.Term()
 	s.read(r, t)
 }
 
@@ -162,7 +164,8 @@ func (s *followerReads) cancel(id RequestID) {
 func (s *followerReads) tick() {
 	for len(s.list) > 0 && (s.open[s.list[0].id] != s.list[0] || s.loop.now-s.list[0].at > followerReadTimeout) {
 		f := s.list[0]
-		s.list[0], s.list = nil, s.list[1:]
+		s.list[0] = nil
+		s.list = s.list[1:]
 		if s.open[f.id] == f {
 			s.refuse(f)
 		}

@@ -49,7 +49,8 @@ func (h *horizonWait) refresh(l *loop) {
 	if h.observed != 0 && gained > max(stepMin, l.cfg.Core.ClockJumpMax).Milliseconds() {
 		h.until = l.now.Add(kv.OutcomeHorizon)
 	}
-	h.observed, h.at = l.observed, l.now
+	h.observed = l.observed
+	h.at = l.now
 }
 
 // retention holds the retention, auto-compaction and quota settings received from the core, and the
@@ -75,12 +76,15 @@ func (x *retention) update(r *core.Retain) {
 	if r.Revision < x.revision {
 		return
 	}
-	x.expiry, x.coreVoters, x.quotas = r.Expiry, r.CoreVoters, r.Quotas
+	x.expiry = r.Expiry
+	x.coreVoters = r.CoreVoters
+	x.quotas = r.Quotas
 	x.compactions = make(map[kv.KeyspaceID]kv.AutoCompaction, len(r.Compactions))
 	for _, c := range r.Compactions {
 		x.compactions[c.Keyspace] = c.Keep
 	}
-	x.revision, x.own = r.Revision, make(map[kv.KeyspaceID]time.Duration, len(r.Retentions))
+	x.revision = r.Revision
+	x.own = make(map[kv.KeyspaceID]time.Duration, len(r.Retentions))
 	for _, k := range r.Retentions {
 		x.own[k.Keyspace] = k.Retention
 	}
@@ -135,7 +139,8 @@ func (k *garbageCollection) tick() {
 		if r.leading && r.timestamped != nil && k.loop.now >= k.horizon.until {
 			k.advance(r, r.sizing.found.Since, r.sizing.found.Until)
 		}
-		if r.garbage.threshold = r.applied.gc; r.garbage.threshold > r.garbage.done {
+		r.garbage.threshold = r.applied.gc
+		if r.garbage.threshold > r.garbage.done {
 			k.sizes.changed(r)
 		}
 	}
@@ -209,7 +214,8 @@ func (n *Node) CollectNow(p kv.PartitionID, c *Collection) (done bool) {
 		return false
 	}
 	if !c.known {
-		c.threshold, c.known = r.applied.gc, true
+		c.threshold = r.applied.gc
+		c.known = true
 	}
 	if r.garbage.done >= c.threshold {
 		return true

@@ -64,7 +64,10 @@ const proofsMax = 1 << 16
 
 func (s *leaderReads) prove(r *replica, x *indexRead) {
 	s.next++
-	x.ctx, x.rep, x.term, x.since = s.next, r, r.term, s.loop.now
+	x.ctx = s.next
+	x.rep = r
+	x.term = r.term
+	x.since = s.loop.now
 	if s.len() >= proofsMax {
 		s.refuse(x, kv.Errorf(kv.Unavailable, "too many reads are waiting for leadership confirmation (limit %d); try again", proofsMax))
 		return

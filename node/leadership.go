@@ -67,7 +67,8 @@ func (l *leaderships) begin(r *replica) {
 	if r.leading || !r.group.Serves() {
 		return
 	}
-	r.leading, r.term = true, r.group.Term()
+	r.leading = true
+	r.term = r.group.Term()
 	l.reports.changed(r)
 	r.leader.Lead(r.term, r.group.Descriptor(), r.applied.gc, r.applied.horizon)
 	if r.applied.mergingInto != 0 {
@@ -92,9 +93,12 @@ func (l *leaderships) begin(r *replica) {
 
 // end stops the leader logic and discards the volatile state of the term (A5).
 func (l *leaderships) end(r *replica) {
-	r.leading, r.refused, r.demand = false, nil, demand{}
+	r.leading = false
+	r.refused = nil
+	r.demand = demand{}
 	l.changes.abandon(r.change)
-	r.change, r.split = nil, nil
+	r.change = nil
+	r.split = nil
 	l.reads.drop(r)
 	if r.timestamped != nil {
 		l.draws.forget(r)

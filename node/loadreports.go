@@ -34,7 +34,8 @@ const versionCapacity = 10
 
 // inUse records the current CPU utilization.
 func (x *loadReports) inUse(thousandths int) {
-	x.latest, x.known = thousandths, true
+	x.latest = thousandths
+	x.known = true
 	x.usual += (thousandths - x.usual) / 4
 }
 
@@ -143,7 +144,9 @@ const minWindow = kv.Instant(5 * time.Second)
 
 func (q *windowedMin) add(now, took kv.Instant) {
 	if now-q.since >= minWindow {
-		q.before, q.now, q.since = q.now, 0, now
+		q.before = q.now
+		q.now = 0
+		q.since = now
 	}
 	if took = max(took, 1); q.now == 0 || took < q.now {
 		q.now = took
@@ -185,7 +188,8 @@ func decodeLoadReport(d *kv.Decoder) *core.LoadReport {
 		r.Partitions = append(r.Partitions, x)
 	}
 	if d.More() {
-		if r.Capacity = int(d.Uvarint(most)); r.Capacity == 0 {
+		r.Capacity = int(d.Uvarint(most))
+		if r.Capacity == 0 {
 			d.Fail("a load report has a capacity of 0")
 		}
 	}

@@ -32,7 +32,8 @@ func (l *loop) send(to kv.NodeID, m Message) {
 
 func (l *loop) observe(t kv.Timestamp) {
 	if t > l.observed {
-		l.observed, l.heardAt = t, l.now
+		l.observed = t
+		l.heardAt = l.now
 	}
 }
 

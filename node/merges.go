@@ -54,7 +54,8 @@ func (m *merges) freeze(from kv.NodeID, o *core.FreezeOrder) {
 			_ = r.group.ProposeConf(replication.Freeze(r.group.Descriptor(), 0))
 		}
 	} else if x := m.splits.admit(from, &core.SplitOrder{Partition: o.Partition, Generation: o.Generation, New: o.Into}); x != nil {
-		x.freezes, x.slack = true, kv.Instant(min(drainRounds*m.loop.groups.Slack(), drainSlackMax).Round(100*time.Millisecond))
+		x.freezes = true
+		x.slack = kv.Instant(min(drainRounds*m.loop.groups.Slack(), drainSlackMax).Round(100 * time.Millisecond))
 		m.splits.drain(x, x.rep.group.Descriptor().Span.Start)
 	}
 }
@@ -87,7 +88,8 @@ func (m *merges) report() {
 		if durable == f.durable && l.now < f.reportAt {
 			continue
 		}
-		f.durable, f.reportAt = durable, l.now+freezeReportInterval
+		f.durable = durable
+		f.reportAt = l.now + freezeReportInterval
 		report := &core.FreezeReport{Partition: f.rep.group.Partition(), Into: f.into}
 		if durable {
 			report.Term = f.rep.group.Term()
@@ -168,7 +170,8 @@ func (r *runner) merge(a *Apply) error {
 		}
 	}
 	s, b := a.state, r.open()
-	s.GC, s.Horizon = max(old[0].GC, old[1].GC), max(old[0].Horizon, old[1].Horizon)
+	s.GC = max(old[0].GC, old[1].GC)
+	s.Horizon = max(old[0].Horizon, old[1].Horizon)
 	for i := range old {
 		p, id, c := old[i].Descriptor.Partition, old[i].Replica, old[i].Counters
 		s.Counters = mvcc.Counters{Keys: s.Counters.Keys + c.Keys, Bytes: s.Counters.Bytes + c.Bytes, Garbage: s.Counters.Garbage + c.Garbage}
@@ -206,8 +209,11 @@ func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
 	case x.moved == nil && len(e.Descriptors) == 0:
 		if q.Outcome != nil {
 			x.moved = q.Outcome.Anchor
-		} else if x.moved = x.rep.timestamped.CalledKey(x.token); x.moved == nil {
-			return false
+		} else {
+			x.moved = x.rep.timestamped.CalledKey(x.token)
+			if x.moved == nil {
+				return false
+			}
 		}
 		c.remove(x)
 		c.dispatch(x, x.node, true)

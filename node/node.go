@@ -215,7 +215,11 @@ func (n *Node) Recycle(e *Effects) {
 	clear(e.Applies)
 	clear(e.Reads)
 	clear(e.Replies)
-	n.loop.out.Sends, n.loop.out.Appends, n.loop.out.Applies, n.loop.out.Reads, n.loop.out.Replies = e.Sends[:0], e.Appends[:0], e.Applies[:0], e.Reads[:0], e.Replies[:0]
+	n.loop.out.Sends = e.Sends[:0]
+	n.loop.out.Appends = e.Appends[:0]
+	n.loop.out.Applies = e.Applies[:0]
+	n.loop.out.Reads = e.Reads[:0]
+	n.loop.out.Replies = e.Replies[:0]
 }
 
 // Info returns this node's entry in the node registry.

@@ -186,11 +186,16 @@ func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find boo
 		return
 	}
 	c.seq++
-	x.number, x.node, x.find, x.heard = c.seq, node, find, !c.loop.groups.Silent(node, x.req.Partition)
+	x.number = c.seq
+	x.node = node
+	x.find = find
+	x.heard = !c.loop.groups.Silent(node, x.req.Partition)
 	c.add(x)
 	m := &RemoteRequest{Number: x.number, Loop: c.loop.id.Loop, Observed: c.loop.observed, Request: x.req}
 	if find {
-		m.Request, m.Find, m.Key = nil, x.req.Partition, x.moved
+		m.Request = nil
+		m.Find = x.req.Partition
+		m.Key = x.moved
 	}
 	if q := x.req.Resolve; q != nil && q.Commit != 0 && c.awaited[node] >= deferFrom {
 		c.loop.sendDeferred(node, Message{RemoteRequest: m})
@@ -215,7 +220,8 @@ func (c *outboundRequests) remove(x *outboundRequest) {
 	if x.req.Resolve != nil {
 		return
 	}
-	if c.awaited[x.node]--; c.awaited[x.node] == 0 {
+	c.awaited[x.node]--
+	if c.awaited[x.node] == 0 {
 		delete(c.awaited, x.node)
 	}
 }
@@ -236,7 +242,8 @@ func (c *outboundRequests) fail(x *outboundRequest, err *kv.Error) {
 func (c *outboundRequests) end(x *outboundRequest, resp *kv.Response, err *kv.Error) {
 	r := x.rep
 	c.remove(x)
-	x.rep, x.req = nil, nil
+	x.rep = nil
+	x.req = nil
 	switch {
 	case r == nil:
 	case x.read != nil:
@@ -258,7 +265,8 @@ func (c *outboundRequests) forget(r *replica) {
 		for _, x := range list {
 			if x.rep == r && x.read == nil {
 				c.remove(x)
-				x.rep, x.req = nil, nil
+				x.rep = nil
+				x.req = nil
 			}
 		}
 	}
@@ -414,14 +422,17 @@ func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node k
 	for _, d := range e.Descriptors {
 		if d != nil && d.Partition > x.req.Partition && d.Span.Contains(q.Anchor) {
 			q.Term = 0
-			x.req, x.moved, x.hops = &kv.Request{Partition: d.Partition, Outcome: &q}, nil, 0
+			x.req = &kv.Request{Partition: d.Partition, Outcome: &q}
+			x.moved = nil
+			x.hops = 0
 			return cmp.Or(c.leaders[d.Partition], c.voterOf(d, 0)), false, nil
 		}
 	}
 	if x.moved != nil {
 		return 0, false, outboundError(kv.Unavailable, x.req.Partition, "it was split, and the core has not learned of the split yet")
 	}
-	x.moved, x.hops = q.Anchor, 0
+	x.moved = q.Anchor
+	x.hops = 0
 	return c.locator.leader(), true, nil
 }
 

@@ -59,12 +59,15 @@ func (p *pass) step(e *mvcc.Engine) (err error) {
 		p.done = true
 		return err
 	}
-	if p.freed = 0; p.collecting && p.counted {
+	p.freed = 0
+	if p.collecting && p.counted {
 		res, err := e.CollectGarbage(p.gc)
 		if err != nil {
 			return err
 		}
-		p.freed, p.gc.Span.Start, p.collecting = res.Freed().Bytes, res.Resume, res.Resume != nil
+		p.freed = res.Freed().Bytes
+		p.gc.Span.Start = res.Resume
+		p.collecting = res.Resume != nil
 	}
 	if p.collecting {
 		p.counted, err = p.census.Step(e, p.gc.Span.Start)

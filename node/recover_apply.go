@@ -142,13 +142,17 @@ func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	d := &p.Descriptor
 	s := (&creation{desc: d, replica: d.Replicas[0].ID}).state()
 	// Start past firstIndex, at which the replica would be mistaken for one created by a split.
-	s.Applied, s.AppliedTerm = firstIndex+1, x.plan.Term
+	s.Applied = firstIndex + 1
+	s.AppliedTerm = x.plan.Term
 	if p.Action != recovery.Empty {
 		from := x.old[p.Source]
 		if from == nil || !from.Descriptor.Span.ContainsSpan(d.Span) {
 			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that its description listed; restore the copies of the data directories and make a new plan", x.Node, p.Source)
 		}
-		s.Applied, s.GC, s.Horizon, s.Counters = from.Applied+1, from.GC, from.Horizon, from.Counters
+		s.Applied = from.Applied + 1
+		s.GC = from.GC
+		s.Horizon = from.Horizon
+		s.Counters = from.Counters
 		// Damage was already reported and must not prevent the recovery of other partitions.
 		if err := x.endOrphans(d.Span); err != nil && kv.KindOf(err) != kv.Corruption {
 			return err

@@ -22,7 +22,8 @@ func (s *Stopped) Describe(d *recovery.Description) error {
 			return err
 		}
 		if r.core != nil {
-			d.Core, r.Newest = r.core.machine.Records(), r.core.machine.Time()
+			d.Core = r.core.machine.Records()
+			r.Newest = r.core.machine.Time()
 		}
 		d.Replicas = append(d.Replicas, r.Replica)
 	}
@@ -77,7 +78,8 @@ func newestVersion(r *mvcc.Reader, span kv.Span) (newest kv.Timestamp, _ error) 
 		case err != nil:
 			return newest, err
 		case found:
-			newest, span.Start = ts, key
+			newest = ts
+			span.Start = key
 		default:
 			atMost = middle
 		}

@@ -54,11 +54,14 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		if err := r.noteDamage(cmp.Or(r.run(stays(&r.state)), r.checkOutvoted(), r.checkOutdated())); err != nil {
 			return nil, err
 		}
-		r.ID, r.Descriptor, r.Term = r.state.Replica, r.state.Descriptor, max(r.Term, r.state.AppliedTerm)
+		r.ID = r.state.Replica
+		r.Descriptor = r.state.Descriptor
+		r.Term = max(r.Term, r.state.AppliedTerm)
 		r.End = recovery.Position{Partition: r.Descriptor.Partition, Term: r.state.AppliedTerm, Index: r.state.Applied}
 		r.Changing = r.Changing || r.state.MergingInto != 0 || r.state.Sealed // a new group is neither frozen nor sealed
 		if r.parent != nil {
-			r.End, r.Voters = r.parent.End, r.parent.Voters
+			r.End = r.parent.End
+			r.Voters = r.parent.Voters
 		}
 		if r.Damage == kv.AsError(errOutvoted()).Message || r.Damage == kv.AsError(errOutdated()).Message { // the fault may be in either half
 			for _, upper := range r.fromSplit {
@@ -152,7 +155,8 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 		}
 		var parent *replay
 		if change >= 0 && !committed {
-			parent, r.Changing = r, true
+			parent = r
+			r.Changing = true
 		}
 		if err = r.apply(entries, parent); err == nil && parent != nil {
 			err = r.noteVoters()

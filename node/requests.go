@@ -165,7 +165,9 @@ func notLeader(g *replication.Group) *kv.Error {
 	if g.LeaderNode() == 0 {
 		e.Message = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment; try again", g.Partition()).Message
 	}
-	e.Leader, e.Term, e.Partition = g.LeaderNode(), g.Term(), g.Partition()
+	e.Leader = g.LeaderNode()
+	e.Term = g.Term()
+	e.Partition = g.Partition()
 	return e
 }
 

@@ -46,7 +46,8 @@ func decodeUpkeep(d *kv.Decoder, r *core.Retain) *core.Retain {
 	if !hasUpkeep(r) {
 		d.Fail("the core has no voter")
 	}
-	r.Expiry, r.Quotas = keyspaceID(d), decodeFlag(d)
+	r.Expiry = keyspaceID(d)
+	r.Quotas = decodeFlag(d)
 	for range d.Count(core.KeyspacesMax, 3) {
 		r.Compactions = append(r.Compactions, kv.KeyspaceCompaction{Keyspace: keyspaceID(d), Keep: d.AutoCompaction()})
 	}

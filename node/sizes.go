@@ -129,7 +129,8 @@ func (m *sizes) tick() {
 		return
 	}
 	m.at = m.loop.now + measureInterval
-	m.small, m.large = max(m.small-measureVersionsMax, 0), max(m.large-measureVersionsMax, 0)
+	m.small = max(m.small-measureVersionsMax, 0)
+	m.large = max(m.large-measureVersionsMax, 0)
 	m.stale = slices.DeleteFunc(m.stale, func(r *replica) bool {
 		if m.loop.replicas[r.group.Partition()] != r {
 			return true
@@ -161,7 +162,8 @@ func (m *sizes) admit(r *replica) bool {
 		most = most.Plus(s.found.MostDueAt(r.garbage.threshold))
 	}
 	maybe := r.share(most)
-	if due = due || !s.known || maybe*float64(age) >= float64(maybeChangedFor); !due || *used >= measureVersionsMax {
+	due = due || !s.known || maybe*float64(age) >= float64(maybeChangedFor)
+	if !due || *used >= measureVersionsMax {
 		return false
 	}
 	*used += 1 + max(r.versions(), int64(s.found.Examined))
@@ -171,7 +173,9 @@ func (m *sizes) admit(r *replica) bool {
 // begin starts a pass.
 func (m *sizes) begin(r *replica) {
 	s, span := &r.sizing, r.group.Descriptor().Span
-	s.urgent, s.written, s.logged = false, mvcc.Tally{}, 0
+	s.urgent = false
+	s.written = mvcc.Tally{}
+	s.logged = 0
 	s.pass = newPass(r.group.Partition(), span, r.garbage)
 	s.pass.charged = m.retention.charges(r)
 	m.step(&CollectTask{partition: r.group.Partition(), rep: r, pass: s.pass})
@@ -190,12 +194,15 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 	if s.pass != p {
 		return
 	}
-	s.stored, s.freed = max(s.stored-p.freed, 0), s.freed+p.freed
+	s.stored = max(s.stored-p.freed, 0)
+	s.freed += p.freed
 	if t.err == nil && !p.done {
 		m.step(t)
 		return
 	}
-	s.pass, s.freed, s.passed = nil, 0, m.loop.now
+	s.pass = nil
+	s.freed = 0
+	s.passed = m.loop.now
 	if t.err != nil {
 		s.known = false // the next pass must not wait for further writes
 		m.changed(r)
@@ -214,8 +221,11 @@ func (m *sizes) counted(r *replica, p *pass) {
 	if was != c.Counters || s.leaseBytes != p.leaseBytes || p.charged {
 		m.reports.changed(r)
 	}
-	s.known, s.found, s.extras = true, *c, p.extras
-	r.applied.Counters, r.garbage.done = c.Counters, p.gc.Threshold
+	s.known = true
+	s.found = *c
+	s.extras = p.extras
+	r.applied.Counters = c.Counters
+	r.garbage.done = p.gc.Threshold
 }
 
 // StoredBytes returns the span of this loop's replica of a partition and the estimated size of all

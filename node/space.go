@@ -67,7 +67,8 @@ func (n *Node) OutOfSpace(p kv.PartitionID) bool {
 func (s *space) set(n kv.NodeID, bytes int64) {
 	was, known := s.rooms[n]
 	s.rooms[n] = room{bytes, s.loop.now}
-	if s.least = min(s.least, bytes); known && was.bytes == s.least && bytes > was.bytes {
+	s.least = min(s.least, bytes)
+	if known && was.bytes == s.least && bytes > was.bytes {
 		s.least = bytes
 		for _, r := range s.rooms {
 			s.least = min(s.least, r.bytes)
@@ -86,7 +87,8 @@ func (s *space) reported(from kv.NodeID, h *replication.Health) {
 // report adds this node's available disk space to its health report.
 func (s *space) report(h *replication.Health) {
 	own, known := s.rooms[s.loop.id.Node]
-	h.Room, h.RoomKnown = own.bytes, known
+	h.Room = own.bytes
+	h.RoomKnown = known
 }
 
 // of returns the number of bytes that a node's disks can accept, or -1 if the node is not
@@ -149,7 +151,9 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 		return nil
 	}
 	if now := s.loop.now; now >= s.windowEnd {
-		if s.before, s.admitted = s.admitted, 0; now >= s.windowEnd.Add(roomWindow) {
+		s.before = s.admitted
+		s.admitted = 0
+		if now >= s.windowEnd.Add(roomWindow) {
 			s.before = 0
 		}
 		s.windowEnd = now.Add(roomWindow)

@@ -62,7 +62,8 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 	case len(o.At) > 0:
 		s.drain(x, o.At)
 	case o.ByLoad:
-		x.phase, x.until = splitSampling, s.loop.now+sampleTime
+		x.phase = splitSampling
+		x.until = s.loop.now + sampleTime
 	default:
 		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{
 			partition: o.Partition, rep: x.rep, middle: &middle{of: x, span: x.rep.group.Descriptor().Span},
@@ -90,7 +91,8 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 		return nil
 	}
 	x := &split{SplitOrder: *o, rep: r, core: from}
-	r.split, s.all = x, append(s.all, x)
+	r.split = x
+	s.all = append(s.all, x)
 	return x
 }
 
@@ -122,7 +124,9 @@ func (s *splits) drain(x *split, at kv.Key) {
 		s.decline(x, kv.SkewNone, nil)
 		return
 	}
-	x.At, x.phase, x.until = at, splitDraining, s.loop.now+x.drainLimit()
+	x.At = at
+	x.phase = splitDraining
+	x.until = s.loop.now + x.drainLimit()
 	x.rep.usedAt = s.loop.now
 	s.loop.activate(x.rep)
 	x.rep.timestamped.Drain(at)

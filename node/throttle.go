@@ -79,7 +79,8 @@ func (t *throttle) pressure(r *replica) int {
 		}
 	}
 	level := max(r.rebuilding.pressure, t.engines[t.loop.id.Node])
-	if slices.Sort(levels); len(levels) > len(voters)/2 {
+	slices.Sort(levels)
+	if len(levels) > len(voters)/2 {
 		level = max(level, levels[len(voters)/2])
 	}
 	return level
@@ -100,7 +101,8 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 	})
 	now, cost := t.loop.now, time.Duration(bytes)*time.Second/(throttleBytes>>pressure)
 	ahead := t.spent > now.Add(throttleBurst)
-	if t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax)); !ahead || bytes == 0 {
+	t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax))
+	if !ahead || bytes == 0 {
 		return false
 	}
 	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
@@ -135,7 +137,8 @@ func (t *throttle) tick() {
 // reviewRebuild sets the pressure that the new replica of a membership change needs in order to catch up.
 func (t *throttle) reviewRebuild(r *replica) {
 	was := r.rebuilding
-	if r.rebuilding = (rebuilding{}); !r.leading || r.server == nil || r.change == nil {
+	r.rebuilding = rebuilding{}
+	if !r.leading || r.server == nil || r.change == nil {
 		return
 	}
 	r.group.FollowerLogs(func(f replication.FollowerLog) {

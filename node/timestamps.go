@@ -101,7 +101,8 @@ func (d *draws) send() {
 			return
 		}
 		if to != d.oracle {
-			d.oracle, d.took = to, windowedMin{}
+			d.oracle = to
+			d.took = windowedMin{}
 		}
 		batch := d.waiting
 		if len(batch) > drawCountMax {
@@ -124,7 +125,8 @@ func (d *draws) granted(from kv.NodeID, g *core.Grant) {
 	}
 	for i := range d.requests {
 		if d.requests[i].seq == g.Seq {
-			d.requests[i].grant, d.pause = g, g.Pause
+			d.requests[i].grant = g
+			d.pause = g.Pause
 			took := d.loop.now - d.requests[i].at
 			d.took.add(d.loop.now, took)
 			d.retryTimeout = min(max(2*took, drawTimeout), drawTimeoutMax)

@@ -122,5 +122,6 @@ func (t *tombstones) wait() bool { return len(t.unflushed) > 0 }
 
 // engineFlushes records that an engine flush is starting, which covers all deletions so far.
 func (t *tombstones) engineFlushes() {
-	t.flushing, t.unflushed = append(t.flushing, t.unflushed...), nil
+	t.flushing = append(t.flushing, t.unflushed...)
+	t.unflushed = nil
 }

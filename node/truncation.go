@@ -39,7 +39,9 @@ const keepInterval = kv.Instant(time.Second)
 
 // flushed truncates the logs up to the indexes that the engine has flushed.
 func (t *logTruncation) flushed(flushed []Flushed) {
-	t.flushing, t.appended, t.flushedIn = false, 0, t.newest
+	t.flushing = false
+	t.appended = 0
+	t.flushedIn = t.newest
 	t.tombstones.forget(flushed)
 	for _, f := range flushed {
 		if r := t.loop.replicas[f.Partition]; r != nil {

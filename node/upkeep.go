@@ -49,7 +49,8 @@ func (x *retention) charges(r *replica) bool {
 func measureCharges(e *mvcc.Engine, span kv.Span) (all []core.Charge, err error) {
 	sums := map[kv.KeyspaceID]int64{}
 	for len(span.Start) > 0 {
-		if span.Start, err = chargePage(e, span, sums); err != nil {
+		span.Start, err = chargePage(e, span, sums)
+		if err != nil {
 			return nil, err
 		}
 	}

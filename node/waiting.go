@@ -57,7 +57,8 @@ func (p *waitingList) take(n int) []waitingRequest {
 			taken = append(taken, w)
 		}
 	}
-	p.list, p.first = p.list[n:], p.first+uint64(n)
+	p.list = p.list[n:]
+	p.first += uint64(n)
 	if len(p.list) == 0 {
 		*p = waitingList{}
 	}

@@ -363,7 +363,8 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 	}
 	d := &RemoteResponse{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2])}
 	var bad *kv.Error
-	if d.Response, d.Err, bad = wire.DecodeAnswer(bytes.Clone(b)); bad != nil {
+	d.Response, d.Err, bad = wire.DecodeAnswer(bytes.Clone(b))
+	if bad != nil {
 		return Message{}, kv.Errorf(kv.Corruption, "cannot decode remote response: %v", bad)
 	}
 	if d.Response != nil {
@@ -387,8 +388,10 @@ func decodeReport(d *kv.Decoder) *core.Report {
 	flags := d.Byte()
 	r := &core.Report{Complete: flags&1 != 0, Draining: flags&2 != 0, DiskFull: flags&4 != 0, DiskSlow: flags&8 != 0, Resting: flags&16 != 0}
 	r.Loop, r.Loops = loopOf(d)
-	r.Bytes, r.Replicas = int64(word(d)), int(d.Uvarint(reportEntriesMax))
-	r.Held, r.Damaged = decodeRefs(d), decodeRefs(d)
+	r.Bytes = int64(word(d))
+	r.Replicas = int(d.Uvarint(reportEntriesMax))
+	r.Held = decodeRefs(d)
+	r.Damaged = decodeRefs(d)
 	for range d.Count(reportEntriesMax, 7) {
 		l := core.LeaderReport{
 			Partition: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
@@ -435,7 +438,9 @@ func appendClosed(b []byte, c *Closed) []byte {
 func decodeClosed(d *kv.Decoder) *Closed {
 	c := &Closed{}
 	c.Loop, c.Loops = loopOf(d)
-	c.Epoch, c.Seq, c.Timestamp = word(d), word(d), kv.Timestamp(word(d))
+	c.Epoch = word(d)
+	c.Seq = word(d)
+	c.Timestamp = kv.Timestamp(word(d))
 	for range d.Count(closedChangesMax, 3) {
 		c.Changed = append(c.Changed, ClosedPartition{Partition: kv.PartitionID(word(d)), Term: kv.Term(word(d)), Index: kv.LogIndex(word(d))})
 	}

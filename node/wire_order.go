@@ -73,7 +73,8 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.Drop = &core.DropOrder{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))}
 	case orderChange, orderLearner:
 		o.ChangeReplicas = &core.ReplicaChange{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Add: kv.NodeID(word(d)), Remove: kv.NodeID(word(d))}
-		o.ChangeReplicas.Reason, o.ChangeReplicas.Learner = d.String(kv.LocalityBytesMax), kind == orderLearner
+		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
+		o.ChangeReplicas.Learner = kind == orderLearner
 	case orderMove:
 		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
 	case orderFreeze:
@@ -93,7 +94,8 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 		o.Settle = decodeSettlement(d)
 	case orderSplit:
 		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
-		o.Split.At, o.Split.ByLoad = d.Bytes(limits.FullKeyBytesMax), decodeFlag(d)
+		o.Split.At = d.Bytes(limits.FullKeyBytesMax)
+		o.Split.ByLoad = decodeFlag(d)
 	default:
 		d.Fail("unknown order kind %d", kind)
 	}

@@ -130,7 +130,8 @@ func (l *logStore) setHardState(a *Append, m *raftpb.Message) {
 
 func (l *logStore) push(a *Append) {
 	if l.low.Index != 0 {
-		a.Log.LowWater, a.Log.LowWaterTerm = l.low.Index, l.low.Term
+		a.Log.LowWater = l.low.Index
+		a.Log.LowWaterTerm = l.low.Term
 		l.low = wal.Entry{}
 	}
 	l.queue = append(l.queue, a)
@@ -176,7 +177,8 @@ func (g *Group) Installing() bool { return g.log.snapshot != nil }
 // to install and keeps the old log.
 func (l *logStore) beginInstall(m *raftpb.Message, s *raftpb.Snapshot) {
 	md := s.GetMetadata()
-	l.snapshot, l.finish = s, m
+	l.snapshot = s
+	l.finish = m
 	a := &Append{group: l.group, install: s, Sync: true, Log: wal.Append{
 		Group: l.group.id,
 		Mark:  wal.Mark{Kind: wal.MarkInstall, Index: kv.LogIndex(md.GetIndex()), Term: kv.Term(md.GetTerm())},
@@ -198,8 +200,10 @@ func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 	}
 	l := g.log
 	md := l.snapshot.GetMetadata()
-	g.applied, g.appliedTerm = kv.LogIndex(md.GetIndex()), kv.Term(md.GetTerm())
-	g.conf, g.desc = conf, desc
+	g.applied = kv.LogIndex(md.GetIndex())
+	g.appliedTerm = kv.Term(md.GetTerm())
+	g.conf = conf
+	g.desc = desc
 	l.large.kept = nil // the log restarts after the snapshot
 	h := l.hard
 	a := &Append{group: g, finish: true, Sync: true, responses: l.finish.GetResponses(), Log: wal.Append{
@@ -213,7 +217,9 @@ func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
 // resumeWrites submits the writes that were queued behind a snapshot installation.
 func (l *logStore) resumeWrites() {
 	waiting := l.waiting
-	l.snapshot, l.finish, l.waiting = nil, nil, nil
+	l.snapshot = nil
+	l.finish = nil
+	l.waiting = nil
 	for _, m := range waiting {
 		l.append(m)
 	}
@@ -290,8 +296,11 @@ func (l *logStore) Entries(lo, hi, maxBytes uint64) ([]*raftpb.Entry, error) {
 	buf := make([]raftpb.Entry, len(es))
 	nums := make([]uint64, 2*len(es))
 	for i := range es {
-		nums[2*i], nums[2*i+1] = uint64(es[i].Index), uint64(es[i].Term)
-		buf[i].Index, buf[i].Term, buf[i].Data = &nums[2*i], &nums[2*i+1], es[i].Data
+		nums[2*i] = uint64(es[i].Index)
+		nums[2*i+1] = uint64(es[i].Term)
+		buf[i].Index = &nums[2*i]
+		buf[i].Term = &nums[2*i+1]
+		buf[i].Data = es[i].Data
 		buf[i].Type = raftpb.EntryType(es[i].Type).Enum()
 		out[i] = &buf[i]
 	}

@@ -53,7 +53,8 @@ func (b *backlog) tick(now kv.Instant) {
 		case g.gone:
 			g.marked = false
 		case g.applied >= m.index:
-			m.index, m.at = g.applicable(), now
+			m.index = g.applicable()
+			m.at = now
 			g.marked = g.applied < m.index
 		case now >= m.at.Add(applyLagMax):
 			b.overdue = b.overdue || now >= m.at.Add(applyLagMax+lagReportDelay)
@@ -77,6 +78,7 @@ func (t *transfer) passOnIfLagging(now kv.Instant) bool {
 	if to == 0 {
 		return false
 	}
-	t.keepsUntil, t.why = now.Add(restMin), "this node is still applying earlier writes"
+	t.keepsUntil = now.Add(restMin)
+	t.why = "this node is still applying earlier writes"
 	return t.begin(to)
 }

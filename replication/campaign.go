@@ -52,14 +52,18 @@ func (e *election) noteStatus(was, now raftStatus) {
 		e.after = fmt.Sprintf("node %d transferred leadership", e.group.nodeOf(was.leader))
 	}
 	if now.leader != 0 {
-		e.silent, e.voting, e.deferred, e.after = silentLeader{}, false, 0, ""
+		e.silent = silentLeader{}
+		e.voting = false
+		e.deferred = 0
+		e.after = ""
 	}
 	switch {
 	case now.lostSince(was) && now.role == Follower && now.leader == 0:
 		// The pre-vote of this campaign frees our former followers to vote again (L33). If a vote
 		// request has ended the term, noteCandidate has planned a later campaign. An earlier one would
 		// depose a successor that is still collecting its votes.
-		e.at, e.led = max(e.at, s.env.Now().Add(s.params.CampaignWait)), now.term
+		e.at = max(e.at, s.env.Now().Add(s.params.CampaignWait))
+		e.led = now.term
 	case now.wonSince(was):
 		e.cancel()
 	case now.role == Candidate && !now.pre && (was.role != Candidate || was.pre):
@@ -89,7 +93,8 @@ func (e *election) noteCandidate(m *raftpb.Message, now kv.Instant) {
 // awaitVote lets the vote in progress finish, and plans a campaign in case it fails (L35).
 func (e *election) awaitVote(now kv.Instant) {
 	p, env := e.group.set.params, e.group.set.env
-	e.silent, e.voting = silentLeader{}, true
+	e.silent = silentLeader{}
+	e.voting = true
 	e.plan(now.Add(p.CandidateRetry) + kv.Instant(env.Rand(int64(2*p.CandidateRetry))))
 }
 
@@ -116,7 +121,8 @@ func (e *election) afterLapse(leader silentLeader) {
 	e.planInTurn(leader.node)
 	e.silent = leader
 	early := e.early
-	if e.early = (earlyPreVote{}); g.set.env.Now() < early.until {
+	e.early = earlyPreVote{}
+	if g.set.env.Now() < early.until {
 		g.receive(early.from, early.frame) // its sender's promise ended just before ours (L32)
 	}
 }
@@ -132,7 +138,8 @@ func (e *election) afterStepDown(leader kv.NodeID) {
 func (e *election) planInTurn(without kv.NodeID) {
 	p, env := e.group.set.params, e.group.set.env
 	e.plan(env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(e.rank(without))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
-	e.silent, e.voting = silentLeader{}, false
+	e.silent = silentLeader{}
+	e.voting = false
 }
 
 // afterOpen plans the first campaign of a newly opened group. The voters are staggered by
@@ -262,7 +269,9 @@ func (e *election) defers() bool {
 func (e *election) campaign() {
 	g := e.group
 	p, env := g.set.params, g.set.env
-	e.wanted, e.silent, e.voting = false, silentLeader{}, false
+	e.wanted = false
+	e.silent = silentLeader{}
+	e.voting = false
 	if g.isVoter(g.replica) && !e.defers() {
 		_ = g.rn.Campaign()
 	} else {
@@ -294,7 +303,9 @@ func (g *Group) Born(first bool) {
 	switch {
 	case g.elect.at == 0:
 	case first:
-		g.elect.at, g.elect.eager, g.elect.after = g.set.env.Now(), eagerCampaigns, "the partition was created by a split"
+		g.elect.at = g.set.env.Now()
+		g.elect.eager = eagerCampaigns
+		g.elect.after = "the partition was created by a split"
 	default:
 		g.elect.at = g.elect.at.Add(g.set.params.CampaignRank)
 	}

@@ -24,7 +24,10 @@ type appendFilter struct {
 	large    largeAppends
 }
 
-func (a *appendFilter) end() { a.deferred, a.large = nil, largeAppends{} }
+func (a *appendFilter) end() {
+	a.deferred = nil
+	a.large = largeAppends{}
+}
 
 // AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be committed.
 //

@@ -61,7 +61,8 @@ func (g *Group) Readdress(from kv.NodeID, m *raftpb.Message) kv.NodeID {
 	if g.last.role != Follower || node == 0 || m.GetTerm() >= uint64(g.last.term) {
 		return from
 	}
-	m.Term, m.From = new(uint64(g.last.term)), new(uint64(g.last.leader))
+	m.Term = new(uint64(g.last.term))
+	m.From = new(uint64(g.last.leader))
 	return node
 }
 

@@ -46,7 +46,8 @@ func (a *arrivals) arrived(now kv.Instant, p *Params) {
 	if gap := time.Duration(now - a.last); a.last != 0 && gap > p.lateAfter() && gap < p.SupportDuration {
 		a.lateness.Add(now, gap-p.lateAfter())
 	}
-	a.last, a.lost = now, false
+	a.last = now
+	a.lost = false
 }
 
 // Overdue reports whether another node's heartbeat is late, or the connection to it has broken.

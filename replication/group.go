@@ -97,8 +97,12 @@ type OpenGroup struct {
 // Open starts a replica and adds it to the Set.
 func (s *Set) Open(o OpenGroup) (*Group, error) {
 	g := &Group{id: o.Descriptor.Partition, replica: o.Replica, set: s, desc: o.Descriptor, conf: o.Conf}
-	g.applied, g.appliedTerm, g.replayTo = o.Applied, o.AppliedTerm, o.HardState.Commit
-	g.log, g.lead, g.elect = newLogStore(g, o), newLeaderState(g), election{group: g}
+	g.applied = o.Applied
+	g.appliedTerm = o.AppliedTerm
+	g.replayTo = o.HardState.Commit
+	g.log = newLogStore(g, o)
+	g.lead = newLeaderState(g)
+	g.elect = election{group: g}
 	p, f := s.params, s.flow
 	g.rn.group = g
 	err := g.rn.open(&raft.Config{

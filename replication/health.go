@@ -116,7 +116,8 @@ func (s *Set) LoopStalled(stalled bool) {
 // PeerHealth records the report of another node.
 func (s *Set) PeerHealth(from kv.NodeID, h Health) {
 	p := &s.support.add(from).health
-	p.report, p.reportedAt = h, s.env.Now()
+	p.report = h
+	p.reportedAt = s.env.Now()
 }
 
 // Health returns this node's report.
@@ -167,12 +168,14 @@ func (s *Set) compareHealth(now kv.Instant) {
 			continue
 		}
 		heard++
-		if p.health.advantage = s.advantageOf(now, &p.health); p.health.advantage != noAdvantage {
+		p.health.advantage = s.advantageOf(now, &p.health)
+		if p.health.advantage != noAdvantage {
 			healthierPeers++
 		}
 		wake = wake || p.health.advantage > was
 	}
-	h.healthierPeers, h.outlier = healthierPeers, healthierPeers >= 2 && healthierPeers > heard/2
+	h.healthierPeers = healthierPeers
+	h.outlier = healthierPeers >= 2 && healthierPeers > heard/2
 	// A peer can start accepting leaderships again without a change in its disk's health, so also
 	// check once per second.
 	if wake || healthierPeers > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {

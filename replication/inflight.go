@@ -47,7 +47,9 @@ type pause struct {
 func (l *largeAppends) holdEntries(m *raftpb.Message) {
 	for _, p := range l.pauses {
 		if uint64(p.to) == m.GetTo() && p.index <= m.GetIndex() {
-			m.Index, m.LogTerm, m.Entries = new(p.index), new(p.term), nil
+			m.Index = new(p.index)
+			m.LogTerm = new(p.term)
+			m.Entries = nil
 		}
 	}
 }

@@ -52,7 +52,8 @@ func (l *logStore) attachPayloads(entries []*raftpb.Entry) {
 	}
 	for _, e := range entries {
 		if e.GetType() == raftpb.EntryNormal && bytes.Equal(e.GetData(), emptyPayload) && len(l.large.payloads) > 0 {
-			e.Data, l.large.payloads = l.large.payloads[0], l.large.payloads[1:]
+			e.Data = l.large.payloads[0]
+			l.large.payloads = l.large.payloads[1:]
 		}
 	}
 	invariant.Check(len(l.large.payloads) == 0, "every large proposal of partition %d has its data attached to a log entry", l.group.id)

@@ -35,5 +35,7 @@ func (l *leaderState) end() {
 	l.reads.end()
 	l.appends.end()
 	l.transfer.end()
-	l.awake, l.uncommitted, l.pendingSince = false, uncommitted{}, 0
+	l.awake = false
+	l.uncommitted = uncommitted{}
+	l.pendingSince = 0
 }

@@ -40,13 +40,15 @@ func (t *leaderChanges) add(now kv.Instant, what, why string, p kv.PartitionID) 
 	}
 	if i == leaderChangeGroupsMax {
 		i, why = i-1, "several reasons"
-		t.groups[i].what, t.groups[i].why = "won or lost", why
+		t.groups[i].what = "won or lost"
+		t.groups[i].why = why
 	}
 	if i == len(t.groups) {
 		t.groups = append(t.groups, leaderChangeGroup{what: what, why: why})
 	}
 	x := &t.groups[i]
-	if x.partitions++; len(x.first) < leaderChangesNamedMax && !slices.Contains(x.first, p) {
+	x.partitions++
+	if len(x.first) < leaderChangesNamedMax && !slices.Contains(x.first, p) {
 		x.first = append(x.first, p)
 	}
 }

@@ -16,7 +16,10 @@ type readQueue struct {
 	seq     uint64     // sequence number of the latest batch
 }
 
-func (q *readQueue) end() { q.queued, q.batches = nil, nil }
+func (q *readQueue) end() {
+	q.queued = nil
+	q.batches = nil
+}
 
 // pending returns the number of requests that are not confirmed yet.
 func (q *readQueue) pending() int {

@@ -240,7 +240,8 @@ func (g *Group) apply(m *raftpb.Message) {
 		if confs == nil {
 			confs = make([]*raftpb.ConfState, len(entries))
 		}
-		if confs[i] = g.reconfigure(cc); confs[i] == nil {
+		confs[i] = g.reconfigure(cc)
+		if confs[i] == nil {
 			return // the change is invalid, and the replica has stopped
 		}
 		if isFreeze(cc) { // the merge waits until every follower knows the commit index
@@ -298,7 +299,8 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 		f.Commit = g.Commit()
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
 		c, t := g.log.committed()
-		f.Commit, f.Tag = c, uint64(t)
+		f.Commit = c
+		f.Tag = uint64(t)
 	}
 	if g.last.role == Leader {
 		g.lead.announced = max(g.lead.announced, f.Commit, kv.LogIndex(m.GetCommit()))
@@ -330,7 +332,8 @@ func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses)
 		return
 	}
 	if index > g.applied {
-		g.applied, g.appliedTerm = index, term
+		g.applied = index
+		g.appliedTerm = term
 		g.log.dropLarge(index)
 	}
 	for _, m := range done {

@@ -87,7 +87,8 @@ func (t *transfer) promptSuccessor() kv.ReplicaID {
 func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
 	h := t.group.healthOf(id)
 	for _, has := range [...]bool{h.report.Stopping, t.restarted(id), t.checkSuccessor(id) != nil, h.report.Lagging, h.advantage == noAdvantage, h.report.Resting} {
-		if n <<= 1; has {
+		n <<= 1
+		if has {
 			n++
 		}
 	}

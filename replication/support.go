@@ -144,12 +144,14 @@ func (s *Support) heartbeat(now kv.Instant, n kv.NodeID, h Heartbeat) (Heartbeat
 			p.active = false
 			s.onEnd(p)
 		}
-		p.theirIncarnation, p.health = h.Incarnation, peerHealth{}
+		p.theirIncarnation = h.Incarnation
+		p.health = peerHealth{}
 	}
 	p.arrivals.arrived(now, &s.params)
 	if !p.active {
 		s.epochs++
-		p.active, p.epoch = true, s.incarnation<<32|s.epochs
+		p.active = true
+		p.epoch = s.incarnation<<32 | s.epochs
 	}
 	p.until = now.Add(s.params.SupportDuration)
 	s.next = min(s.next, p.until)
@@ -166,7 +168,8 @@ func (s *Support) ack(now kv.Instant, n kv.NodeID, a HeartbeatAck) {
 	}
 	was := *q
 	if a.Epoch > q.epoch {
-		q.epoch, q.until = a.Epoch, 0
+		q.epoch = a.Epoch
+		q.until = 0
 	}
 	from := a.Sent
 	q.until = max(q.until, from.Add(s.params.SupportDuration-s.params.Margin()))
@@ -194,7 +197,8 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 		if p.promisedIncarnation != 0 {
 			p.refusesUntil = now.Add(s.params.SupportDuration)
 		}
-		p.promisedIncarnation, p.promises = incarnation, make([]promise, a.Loops)
+		p.promisedIncarnation = incarnation
+		p.promises = make([]promise, a.Loops)
 		if had { // the leaders that relied on the old promises must wake (L28)
 			s.onChange(p, allLoops)
 		}

@@ -22,7 +22,10 @@ type transfer struct {
 	keepsUntil kv.Instant
 }
 
-func (t *transfer) end() { t.why, t.successor = "", 0 }
+func (t *transfer) end() {
+	t.why = ""
+	t.successor = 0
+}
 
 // yield transfers the leadership because of a problem on this node, which then rests.
 func (t *transfer) yield(why string) {
