@@ -61,8 +61,8 @@ type logStore struct {
 	queue []*Append     // in-flight writes, oldest first
 	large largeEntries
 
-	changed kv.LogIndex // no entry above this index is a configuration change
-	damage  error       // error from reading an entry; rawNode then stops the group
+	lastConfChange kv.LogIndex // no entry above this index is a configuration change
+	damage         error       // error from reading an entry; rawNode then stops the group
 
 	snapshot *raftpb.Snapshot  // snapshot being installed (rule 50)
 	waiting  []*raftpb.Message // writes queued behind the snapshot
@@ -70,7 +70,7 @@ type logStore struct {
 }
 
 func newLogStore(g *Group, o OpenGroup) *logStore {
-	return &logStore{group: g, view: o.View, hard: o.HardState, known: o.HardState, changed: o.View.LastIndex()}
+	return &logStore{group: g, view: o.View, hard: o.HardState, known: o.HardState, lastConfChange: o.View.LastIndex()}
 }
 
 // append handles one MsgStorageAppend from Raft.
@@ -105,7 +105,7 @@ func (l *logStore) fill(a *Append, entries []*raftpb.Entry) {
 	for _, e := range entries {
 		a.Log.Entries = append(a.Log.Entries, wal.Entry{Index: kv.LogIndex(e.GetIndex()), Term: kv.Term(e.GetTerm()), Type: uint8(e.GetType()), Data: e.GetData()})
 		if e.GetType() != raftpb.EntryNormal {
-			l.changed = kv.LogIndex(e.GetIndex())
+			l.lastConfChange = kv.LogIndex(e.GetIndex())
 		}
 	}
 }
@@ -195,7 +195,7 @@ func (l *logStore) beginInstall(m *raftpb.Message, s *raftpb.Snapshot) {
 // 50, step 2). It starts step 3, which resets the log to begin after the snapshot. Raft receives
 // its responses when that write completes.
 func (s *Set) Installed(g *Group, conf *raftpb.ConfState, desc *kv.Descriptor) {
-	if g.gone {
+	if g.stopped {
 		return
 	}
 	l := g.log
@@ -228,7 +228,7 @@ func (l *logStore) resumeWrites() {
 // Checkpoint rewrites the group's few live records at the end of the log, so that an old segment
 // can be deleted (rule S5). It returns false if the group has a write in flight or has stopped.
 func (g *Group) Checkpoint() bool {
-	if !g.Idle() || g.gone {
+	if !g.Idle() || g.stopped {
 		return false
 	}
 	a, err := g.log.view.Checkpoint(g.set.env.ReadEntry)
@@ -261,7 +261,7 @@ func (g *Group) Compact(to kv.LogIndex) {
 // it started a write. It does nothing if no low-water mark is pending or another write is in
 // flight.
 func (g *Group) WriteLowWater() bool {
-	if g.log.low.Index == 0 || !g.Idle() || g.gone {
+	if g.log.low.Index == 0 || !g.Idle() || g.stopped {
 		return false
 	}
 	g.log.push(&Append{group: g, Log: wal.Append{Group: g.id}})

@@ -20,13 +20,13 @@ const lagReportDelay = 300 * time.Millisecond
 
 // backlog detects that the applier, which all groups of the Set share, lags behind their logs.
 type backlog struct {
-	marks    []applyMark // at most one per group
-	overdue  bool        // a mark was older than applyLagMax plus lagReportDelay at the latest tick
+	pending  []pendingIndex // at most one per group
+	overdue  bool           // at the latest tick, an index had waited for applyLagMax plus lagReportDelay
 	lagUntil kv.Instant
 }
 
-// applyMark is an index that a group could have applied at some time, but has not applied yet.
-type applyMark struct {
+// pendingIndex is an index that a group could have applied at some time, but has not applied yet.
+type pendingIndex struct {
 	group *Group
 	index kv.LogIndex
 	at    kv.Instant
@@ -38,47 +38,47 @@ func (g *Group) applicable() kv.LogIndex { return min(g.Commit(), g.LastIndex())
 
 // watch is called when a group passes entries to the applier.
 func (b *backlog) watch(g *Group) {
-	if !g.marked {
-		g.marked = true
-		b.marks = append(b.marks, applyMark{g, g.applicable(), g.set.env.Now()})
+	if !g.watched {
+		g.watched = true
+		b.pending = append(b.pending, pendingIndex{g, g.applicable(), g.set.env.Now()})
 	}
 }
 
 func (b *backlog) tick(now kv.Instant) {
 	b.overdue = false
-	for i := range b.marks {
-		m := &b.marks[i]
+	for i := range b.pending {
+		m := &b.pending[i]
 		g := m.group
 		switch {
-		case g.gone:
-			g.marked = false
+		case g.stopped:
+			g.watched = false
 		case g.applied >= m.index:
 			m.index = g.applicable()
 			m.at = now
-			g.marked = g.applied < m.index
+			g.watched = g.applied < m.index
 		case now >= m.at.Add(applyLagMax):
 			b.overdue = b.overdue || now >= m.at.Add(applyLagMax+lagReportDelay)
-			b.lagUntil = now.Add(2 * applyLagMax) // by then, the next mark shows whether the lag continues
+			b.lagUntil = now.Add(2 * applyLagMax) // by then, the next index shows whether the lag continues
 		}
 	}
-	b.marks = slices.DeleteFunc(b.marks, func(m applyMark) bool { return !m.group.marked })
+	b.pending = slices.DeleteFunc(b.pending, func(m pendingIndex) bool { return !m.group.watched })
 }
 
 func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
 
-// passOnIfLagging transfers a leadership that cannot begin to serve because the applier lags, and
+// transferIfLagging transfers a leadership that cannot begin to serve because the applier lags, and
 // reports whether it did. A replica does so at most once in restMin, because a health report covers only
 // the first event loop, and voters that all lag must not pass the leadership around forever.
-func (t *transfer) passOnIfLagging(now kv.Instant) bool {
+func (t *transfer) transferIfLagging(now kv.Instant) bool {
 	g := t.group
-	if g.Serves() || !g.set.backlog.overdue || now < t.keepsUntil {
+	if g.Serves() || !g.set.backlog.overdue || now < t.noTransferUntil {
 		return false
 	}
 	to := t.promptSuccessor()
 	if to == 0 {
 		return false
 	}
-	t.keepsUntil = now.Add(restMin)
+	t.noTransferUntil = now.Add(restMin)
 	t.why = "this node is still applying earlier writes"
 	return t.begin(to)
 }

@@ -30,7 +30,7 @@ func TestLaggingWinnerPassesOn(t *testing.T) {
 			t.Error("the node that has applied the log does not serve")
 		}
 		first.full = false
-		if w.run(3 * applyLagMax); first.set.Health().Lagging || len(first.set.backlog.marks) > 0 {
+		if w.run(3 * applyLagMax); first.set.Health().Lagging || len(first.set.backlog.pending) > 0 {
 			t.Error("the node still counts as lagging")
 		}
 	}

@@ -19,7 +19,7 @@ type binding struct {
 
 // bound reports whether this replica is currently committed not to vote or campaign.
 func (g *Group) bound() bool {
-	return g.bind.node != 0 && g.set.support.runs(g.bind.node, g.bind.epoch)
+	return g.bind.node != 0 && g.set.support.isActive(g.bind.node, g.bind.epoch)
 }
 
 // tag returns the epoch of the promise of support that binds this replica to the recipient of
@@ -63,7 +63,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 			return
 		}
 	case raftpb.MsgTimeoutNow:
-		if g.set.env.Now() < g.set.clock.refuseUntil {
+		if g.set.env.Now() < g.set.timers.refuseUntil {
 			return
 		}
 	case raftpb.MsgHeartbeat:
@@ -77,7 +77,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 		}
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		g.lead.appends.noteResponse(m)
-		g.lead.lease.mark(f)
+		g.lead.lease.recordAck(f)
 	}
 	_ = g.rn.Step(m)
 	g.refresh()
@@ -85,13 +85,13 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat, raftpb.MsgSnap:
 		g.bindTo(from, m)
 	case raftpb.MsgTimeoutNow:
-		if g.last.role == Candidate && uint64(g.last.term) == m.GetTerm()+1 {
+		if g.status.role == Candidate && uint64(g.status.term) == m.GetTerm()+1 {
 			g.bind = binding{}
-		} else if uint64(g.last.term) == m.GetTerm() && g.applied < g.Commit() {
+		} else if uint64(g.status.term) == m.GetTerm() && g.applied < g.Commit() {
 			g.elect.transfer = m
 		}
 	}
-	if g.last.role == Leader {
+	if g.status.role == Leader {
 		// The message may have created work for the leader (L25). The next tick decides whether the
 		// leader can sleep again.
 		g.wake()
@@ -106,7 +106,7 @@ func (g *Group) receive(from kv.NodeID, f Frame) {
 // and Raft itself would panic on the heartbeat.
 func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	last := g.log.view.LastIndex()
-	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.last.term) || g.Installing() {
+	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.status.term) || g.Installing() {
 		return false
 	}
 	g.fail(kv.Errorf(kv.Corruption, "this replica acknowledged log index %d, but its log ends at %d: synced log records were lost", m.GetCommit(), last))
@@ -118,14 +118,14 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 // L12). A leader with a valid lease ignores it unless it is part of a transfer (L31).
 func (g *Group) admitVote(m *raftpb.Message) bool {
 	now := g.set.env.Now()
-	if now < g.set.clock.refuseUntil {
+	if now < g.set.timers.refuseUntil {
 		return false
 	}
 	force := string(m.GetContext()) == campaignTransfer
 	fromLeader := kv.ReplicaID(m.GetFrom()) == g.bind.leader
 	if m.GetTerm() > uint64(g.bind.term) && (force || fromLeader) {
 		g.bind = binding{} // the leader that we are bound to has given up its term
-		if !force && g.last.leader == kv.ReplicaID(m.GetFrom()) {
+		if !force && g.status.leader == kv.ReplicaID(m.GetFrom()) {
 			_ = g.rn.ForgetLeader()
 			g.refresh()
 			// A former leader with a shorter log only wants to free its followers to vote, and will
@@ -140,7 +140,7 @@ func (g *Group) admitVote(m *raftpb.Message) bool {
 		return false
 	}
 	g.elect.noteCandidate(m, now)
-	return g.last.role != Leader || force || g.LeaseUntil() <= now
+	return g.status.role != Leader || force || g.LeaseUntil() <= now
 }
 
 // aheadOf reports whether this replica's log is more up to date than that of the candidate that
@@ -162,13 +162,13 @@ func (l *logStore) aheadOf(m *raftpb.Message) bool {
 // bindTo binds this replica to the leader whose message it has just accepted: it will not vote or
 // campaign while its promise of support lasts (L10).
 func (g *Group) bindTo(from kv.NodeID, m *raftpb.Message) {
-	if g.last.role != Follower || uint64(g.last.term) != m.GetTerm() || uint64(g.last.leader) != m.GetFrom() {
+	if g.status.role != Follower || uint64(g.status.term) != m.GetTerm() || uint64(g.status.leader) != m.GetFrom() {
 		return
 	}
 	g.elect.cancel()
 	g.bind = binding{}
 	if p := g.set.support.pair(from); p != nil && p.active {
-		g.bind = binding{leader: g.last.leader, node: from, term: g.last.term, epoch: p.epoch}
+		g.bind = binding{leader: g.status.leader, node: from, term: g.status.term, epoch: p.epoch}
 	}
 	g.set.addAwake(g)
 }
@@ -181,8 +181,8 @@ func (s *Set) promiseEnded(p *pair) {
 		if bound {
 			g.bind = binding{}
 		}
-		led := g.last.leader != 0 && g.nodeOf(g.last.leader) == p.node
-		if g.last.role == Follower && (bound || led) {
+		led := g.status.leader != 0 && g.nodeOf(g.status.leader) == p.node
+		if g.status.role == Follower && (bound || led) {
 			if led {
 				// Otherwise Raft's own leader lease would make it ignore vote requests.
 				_ = g.rn.ForgetLeader()
@@ -204,7 +204,7 @@ func (g *Group) reconfigure(cc *raftpb.ConfChangeV2) *raftpb.ConfState {
 	g.conf = conf
 	before := g.desc
 	g.desc = NextDescriptor(before, cc, g.conf)
-	if g.last.role == Leader {
+	if g.status.role == Leader {
 		for _, r := range before.Replicas {
 			// A removed replica still has to be told that its removal is committed.
 			g.learnNode(r.ID, r.Node)

@@ -18,7 +18,7 @@ type election struct {
 	listed bool       // the group is in the Set's campaign list
 	wanted bool       // a request is waiting for a leader, so this campaign has priority
 	eager  uint8      // remaining campaigns to retry at the short eagerRetry interval
-	after  string     // the cause of this election, for the node's log
+	reason string     // the cause of this election, for the node's log
 	led    kv.Term    // latest term in which this replica stepped down as leader
 
 	silent   silentLeader // unresponsive leader that caused the campaign; may be given extra time (L87)
@@ -49,13 +49,13 @@ func (e *election) noteStatus(was, now raftStatus) {
 		e.eager = 0
 	}
 	if now.role == Candidate && !now.pre && was.role == Follower { // only a transfer skips the pre-vote
-		e.after = fmt.Sprintf("node %d transferred leadership", e.group.nodeOf(was.leader))
+		e.reason = fmt.Sprintf("node %d transferred leadership", e.group.nodeOf(was.leader))
 	}
 	if now.leader != 0 {
 		e.silent = silentLeader{}
 		e.voting = false
 		e.deferred = 0
-		e.after = ""
+		e.reason = ""
 	}
 	switch {
 	case now.lostSince(was) && now.role == Follower && now.leader == 0:
@@ -78,7 +78,7 @@ func (e *election) noteCandidate(m *raftpb.Message, now kv.Instant) {
 	switch {
 	case e.group.log.aheadOf(m):
 		// The candidate cannot win our vote, but we might win its vote, so do not delay our
-		// campaign. After the loss of a leader, the candidate's turn need not be waited for (L34).
+		// campaign. After the loss of a leader, skip the delay that the candidate's rank adds (L34).
 		if e.silent.node != 0 && e.at > now {
 			e.at = max(now, e.at.Add(-p.CampaignRank))
 		}
@@ -107,7 +107,7 @@ func (e *election) keepPreVote(from kv.NodeID, f Frame) {
 // afterApply retries a transfer that was waiting for the applier. Raft ignores it in a later term.
 // A node that has begun to shut down since must not become the leader (L91).
 func (e *election) afterApply() {
-	if m, g := e.transfer, e.group; m != nil && !g.gone && !g.set.health.stopping {
+	if m, g := e.transfer, e.group; m != nil && !g.stopped && !g.set.health.stopping {
 		e.transfer = nil
 		g.receive(g.nodeOf(kv.ReplicaID(m.GetFrom())), Frame{Partition: g.id, Message: m})
 	}
@@ -117,8 +117,8 @@ func (e *election) afterApply() {
 // surviving voters wait briefly and then campaign one after another (L32, L34).
 func (e *election) afterLapse(leader silentLeader) {
 	g := e.group
-	e.after = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted", leader.node, g.set.params.SupportDuration)
-	e.planInTurn(leader.node)
+	e.reason = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted", leader.node, g.set.params.SupportDuration)
+	e.planByRank(leader.node)
 	e.silent = leader
 	early := e.early
 	e.early = earlyPreVote{}
@@ -129,13 +129,13 @@ func (e *election) afterLapse(leader silentLeader) {
 
 // afterStepDown plans a campaign after the leader on the given node has released its followers.
 func (e *election) afterStepDown(leader kv.NodeID) {
-	e.after = fmt.Sprintf("node %d stepped down", leader)
-	e.planInTurn(leader)
+	e.reason = fmt.Sprintf("node %d stepped down", leader)
+	e.planByRank(leader)
 }
 
-// planInTurn plans a campaign, delayed according to this replica's rank among the voters that
+// planByRank plans a campaign, delayed according to this replica's rank among the voters that
 // are not on node without.
-func (e *election) planInTurn(without kv.NodeID) {
+func (e *election) planByRank(without kv.NodeID) {
 	p, env := e.group.set.params, e.group.set.env
 	e.plan(env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(e.rank(without))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 	e.silent = silentLeader{}
@@ -150,7 +150,7 @@ func (e *election) afterOpen() {
 		return
 	}
 	p, env := g.set.params, g.set.env
-	from := max(env.Now(), g.set.clock.refuseUntil)
+	from := max(env.Now(), g.set.timers.refuseUntil)
 	e.plan(from.Add(p.CampaignWait+p.CampaignRank*time.Duration(e.rank(0))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 }
 
@@ -190,12 +190,12 @@ func (e *election) plan(at kv.Instant) {
 func (e *election) cancel() { e.at = 0 }
 
 // cause returns the reason for the election, for the node's log.
-func (e *election) cause() string { return cmp.Or(e.after, "there was no leader") }
+func (e *election) cause() string { return cmp.Or(e.reason, "there was no leader") }
 
 // campaigns starts up to CampaignsPerTick campaigns that are due: first that of the system
 // partition, then those of groups with waiting requests, then the rest.
 func (s *Set) campaigns() {
-	if s.env.Now() < s.clock.refuseUntil || len(s.lists.campaigns) == 0 {
+	if s.env.Now() < s.timers.refuseUntil || len(s.lists.campaigns) == 0 {
 		return
 	}
 	left := s.params.CampaignsPerTick
@@ -209,7 +209,7 @@ func (s *Set) campaigns() {
 	}
 	kept := s.lists.campaigns[:0]
 	for _, g := range s.lists.campaigns {
-		if g.elect.at != 0 && !g.gone {
+		if g.elect.at != 0 && !g.stopped {
 			kept = append(kept, g)
 		} else {
 			g.elect.listed = false
@@ -231,10 +231,10 @@ func (e *election) class() int {
 
 func (e *election) due() bool {
 	g := e.group
-	if now := g.set.env.Now(); g.gone || e.at == 0 || now < e.at || now < e.startTime() || g.bound() {
+	if now := g.set.env.Now(); g.stopped || e.at == 0 || now < e.at || now < e.startTime() || g.bound() {
 		return false
 	}
-	if g.last.leader != 0 || g.last.role == Leader || !g.isVoter(g.replica) && e.led != g.last.term {
+	if g.status.leader != 0 || g.status.role == Leader || !g.isVoter(g.replica) && e.led != g.status.term {
 		e.cancel()
 		return false
 	}
@@ -305,7 +305,7 @@ func (g *Group) Born(first bool) {
 	case first:
 		g.elect.at = g.set.env.Now()
 		g.elect.eager = eagerCampaigns
-		g.elect.after = "the partition was created by a split"
+		g.elect.reason = "the partition was created by a split"
 	default:
 		g.elect.at = g.elect.at.Add(g.set.params.CampaignRank)
 	}

@@ -19,7 +19,7 @@ func (l *logStore) contradiction(m *raftpb.Message) error {
 	if commit < g.applied {
 		commit, commitTerm = g.applied, g.appliedTerm
 	}
-	if commit == 0 || m.GetTerm() < uint64(g.last.term) || g.Installing() {
+	if commit == 0 || m.GetTerm() < uint64(g.status.term) || g.Installing() {
 		return nil
 	}
 	// Logs that agree at one index agree before it, so the position closest to the commit index decides.

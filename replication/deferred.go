@@ -42,7 +42,7 @@ func (s *Set) AnnounceCommit(g *Group) {
 // append that is already in flight.
 func (a *appendFilter) sendNow(m *raftpb.Message) bool {
 	g := a.group
-	if g.last.role != Leader {
+	if g.status.role != Leader {
 		return true
 	}
 	a.deferred = slices.DeleteFunc(a.deferred, func(h *raftpb.Message) bool { return h.GetTo() == m.GetTo() })

@@ -16,7 +16,7 @@ func beforeFailover(t testing.TB) (w *world, leader, first, second *machine) {
 	w.open(1, 3)
 	w.run(3 * time.Second)
 	leader = w.leader(1)
-	for leader.set.clock.heartbeatAt != w.now {
+	for leader.set.timers.heartbeatAt != w.now {
 		w.run(5 * time.Millisecond)
 	}
 	first, second = w.nodes[leader.id%3], w.nodes[(leader.id+1)%3]
@@ -116,7 +116,7 @@ func stopWaitsForARestartedSuccessor(t testing.TB) {
 	g := leader.set.Group(1)
 	term, until := g.Term(), w.now+300*ms
 	for _, m := range []*machine{first, second} {
-		m.set.clock.refuseUntil, leader.set.support.pair(m.id).refusesUntil = until, until
+		m.set.timers.refuseUntil, leader.set.support.pair(m.id).refusesUntil = until, until
 	}
 	if left := leader.set.Stop(); left != 1 || g.HandsOver() {
 		t.Fatalf("%d transfers left, started: %t; want one that has not started", left, g.HandsOver())

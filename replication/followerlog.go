@@ -58,11 +58,11 @@ func (g *Group) SnapshotOutdated(to kv.ReplicaID) (outrun bool) {
 // log reaches back that far.
 func (g *Group) Readdress(from kv.NodeID, m *raftpb.Message) kv.NodeID {
 	node := g.LeaderNode()
-	if g.last.role != Follower || node == 0 || m.GetTerm() >= uint64(g.last.term) {
+	if g.status.role != Follower || node == 0 || m.GetTerm() >= uint64(g.status.term) {
 		return from
 	}
-	m.Term = new(uint64(g.last.term))
-	m.From = new(uint64(g.last.leader))
+	m.Term = new(uint64(g.status.term))
+	m.From = new(uint64(g.status.leader))
 	return node
 }
 
@@ -84,7 +84,7 @@ func (s *Set) PeerLost(n kv.NodeID) {
 		p.arrivals.lost = true
 	}
 	for _, g := range s.groups {
-		if g.last.role != Leader || !g.hasReplicaOn(n) {
+		if g.status.role != Leader || !g.hasReplicaOn(n) {
 			continue
 		}
 		if r, ok := g.desc.ReplicaOn(n); ok {

@@ -59,23 +59,23 @@ type Group struct {
 	log     *logStore
 	desc    *kv.Descriptor // descriptor of the current configuration; maps replicas to nodes
 	conf    *raftpb.ConfState
-	last    raftStatus
+	status  raftStatus
 	bind    binding
 	lead    leaderState
 	elect   election
-	gone    bool // the replica has stopped and drops all further input
+	stopped bool // the replica has stopped and drops all further input
 
 	applied     kv.LogIndex // applied index, as reported to Set.Applied
 	appliedTerm kv.Term     // term of the entry at the applied index
 	replayTo    kv.LogIndex // commit index at the time the replica was opened
 	lastSplit   kv.LogIndex // index of the latest split entry committed since it was opened
 
-	stretch      time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
+	tickProgress time.Duration // progress toward the next Raft tick while ticks are slowed (L86)
 	learnedNodes []replicaNode // nodes of replicas that are not in the descriptor yet
 
-	listed bool // the group is in the Set's list of groups to tick
-	dirty  bool // the group is in the Set's list of groups that may have a Ready
-	marked bool // the group has a mark in the Set's backlog
+	listed  bool // the group is in the Set's list of groups to tick
+	dirty   bool // the group is in the Set's list of groups that may have a Ready
+	watched bool // the group has a pendingIndex in the Set's backlog
 }
 
 type replicaNode struct {
@@ -126,7 +126,7 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 // Close stops the replica. It responds to no further messages.
 func (g *Group) Close() {
 	g.lead.appends.sendDeferred()
-	g.gone = true
+	g.stopped = true
 	g.lead.lease.revoke()
 	g.set.remove(g)
 }
@@ -138,20 +138,20 @@ func (g *Group) Partition() kv.PartitionID { return g.id }
 func (g *Group) Replica() kv.ReplicaID { return g.replica }
 
 // Term returns the current Raft term.
-func (g *Group) Term() kv.Term { return g.last.term }
+func (g *Group) Term() kv.Term { return g.status.term }
 
 // Role returns the replica's current role.
-func (g *Group) Role() Role { return g.last.role }
+func (g *Group) Role() Role { return g.status.role }
 
 // Leads reports whether the replica is the leader of its term.
-func (g *Group) Leads() bool { return g.last.role == Leader }
+func (g *Group) Leads() bool { return g.status.role == Leader }
 
 // LeaderNode returns the node of the known leader, or 0 if no leader is known.
 func (g *Group) LeaderNode() kv.NodeID {
-	if g.last.leader == 0 {
+	if g.status.leader == 0 {
 		return 0
 	}
-	return g.nodeOf(g.last.leader)
+	return g.nodeOf(g.status.leader)
 }
 
 // Descriptor returns the descriptor currently in effect on this replica. The caller must not modify
@@ -190,7 +190,7 @@ func (g *Group) Idle() bool { return len(g.log.queue) == 0 && g.log.snapshot == 
 // Serves reports whether the replica is the leader and has applied an entry of its own term. Only
 // then has it applied everything that earlier leaders committed (A6, L16).
 func (g *Group) Serves() bool {
-	return !g.gone && g.last.role == Leader && g.appliedTerm == g.last.term
+	return !g.stopped && g.status.role == Leader && g.appliedTerm == g.status.term
 }
 
 // NodeOf returns the node of a replica, or 0 if it is unknown.
@@ -237,7 +237,7 @@ func (g *Group) joint() bool { return len(g.conf.VotersOutgoing) > 0 }
 
 // refresh reads Raft's status and handles any change of role, term or leader.
 func (g *Group) refresh() {
-	if g.gone {
+	if g.stopped {
 		return
 	}
 	s := g.rn.BasicStatus()
@@ -248,11 +248,11 @@ func (g *Group) refresh() {
 	case raft.StateCandidate, raft.StatePreCandidate:
 		now.role = Candidate
 	}
-	was := g.last
+	was := g.status
 	if now == was {
 		return
 	}
-	g.last = now
+	g.status = now
 	g.noteLeaderChange(was, now)
 	if now.lostSince(was) {
 		g.lead.appends.sendDeferred()

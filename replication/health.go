@@ -160,14 +160,14 @@ func (s *Set) compareHealth(now kv.Instant) {
 	stalled := h.stalledSince != 0 && now >= h.stalledSince.Add(s.jitter.grace)
 	wake := stalled && !h.loopStalled
 	h.loopStalled = stalled
-	healthierPeers, heard := 0, 0
+	healthierPeers, supporters := 0, 0
 	for _, p := range s.support.pairs {
 		was := p.health.advantage
 		p.health.advantage = noAdvantage
 		if !p.promising() {
 			continue
 		}
-		heard++
+		supporters++
 		p.health.advantage = s.advantageOf(now, &p.health)
 		if p.health.advantage != noAdvantage {
 			healthierPeers++
@@ -175,12 +175,12 @@ func (s *Set) compareHealth(now kv.Instant) {
 		wake = wake || p.health.advantage > was
 	}
 	h.healthierPeers = healthierPeers
-	h.outlier = healthierPeers >= 2 && healthierPeers > heard/2
+	h.outlier = healthierPeers >= 2 && healthierPeers > supporters/2
 	// A peer can start accepting leaderships again without a change in its disk's health, so also
 	// check once per second.
 	if wake || healthierPeers > 0 && now/kv.Instant(time.Second) != s.jitter.tickedAt/kv.Instant(time.Second) {
 		for _, g := range s.groups {
-			if g.last.role == Leader && g.shouldYield() {
+			if g.status.role == Leader && g.shouldYield() {
 				g.wake()
 			}
 		}
@@ -295,9 +295,9 @@ func (g *Group) restingVoters() (n int) {
 func (g *Group) diskSlack() time.Duration {
 	var buf [8]time.Duration
 	peers, s := buf[:0], g.set
-	heardSince := s.env.Now().Add(-s.params.SupportDuration - s.jitter.grace)
+	reportedSince := s.env.Now().Add(-s.params.SupportDuration - s.jitter.grace)
 	for _, id := range g.conf.Voters {
-		if p := g.healthOf(kv.ReplicaID(id)); p.reportedAt != 0 && p.reportedAt > heardSince {
+		if p := g.healthOf(kv.ReplicaID(id)); p.reportedAt != 0 && p.reportedAt > reportedSince {
 			peers = append(peers, p.report.Disk.Recent)
 		}
 	}

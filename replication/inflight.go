@@ -95,7 +95,7 @@ func (l *largeAppends) bytes(to kv.ReplicaID) (n uint64) {
 // processes that response.
 func (a *appendFilter) noteResponse(m *raftpb.Message) {
 	g := a.group
-	if m.GetType() != raftpb.MsgAppResp || len(a.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.last.term {
+	if m.GetType() != raftpb.MsgAppResp || len(a.large.inflight) == 0 || kv.Term(m.GetTerm()) != g.status.term {
 		return
 	}
 	from := kv.ReplicaID(m.GetFrom())

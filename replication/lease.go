@@ -8,9 +8,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// mark records that a follower acknowledged this leader in a term, and under which epoch of support
+// followerAck records that a follower acknowledged this leader in a term, and under which epoch of support
 // it was then committed not to vote for another (L14).
-type mark struct {
+type followerAck struct {
 	replica kv.ReplicaID
 	term    kv.Term
 	epoch   uint64
@@ -20,7 +20,7 @@ type mark struct {
 // lease derives a leader's lease from its followers' acknowledgments and their nodes' promises.
 type lease struct {
 	group     *Group
-	marks     []mark         // followers' acknowledgments, one per replica; cleared on becoming leader
+	acks      []followerAck  // followers' acknowledgments, one per replica; cleared on becoming leader
 	givenUpIn kv.Term        // term in which the lease was given up for a transfer (L37)
 	term      *atomic.Uint64 // term whose lease is valid for reads off the loop; 0 if none (L18)
 }
@@ -34,7 +34,7 @@ func (l *lease) begin(t kv.Term) {
 
 func (l *lease) end() {
 	l.revoke()
-	l.marks = nil
+	l.acks = nil
 }
 
 // revoke invalidates all Guards, so that reads in progress outside the event loop fail their lease
@@ -47,37 +47,37 @@ func (l *lease) revoke() {
 
 // giveUp revokes the lease for the rest of the current term.
 func (l *lease) giveUp() {
-	l.givenUpIn = l.group.last.term
+	l.givenUpIn = l.group.status.term
 	l.revoke()
 }
 
-func (l *lease) givenUp() bool { return l.givenUpIn == l.group.last.term }
+func (l *lease) givenUp() bool { return l.givenUpIn == l.group.status.term }
 
-// mark records a response from a follower that is committed, in the current term, not to vote
+// recordAck records a response from a follower that is committed, in the current term, not to vote
 // against this leader.
-func (l *lease) mark(f Frame) {
+func (l *lease) recordAck(f Frame) {
 	g := l.group
-	if g.last.role != Leader || f.Message.GetTerm() != uint64(g.last.term) || f.Tag == 0 {
+	if g.status.role != Leader || f.Message.GetTerm() != uint64(g.status.term) || f.Tag == 0 {
 		return
 	}
 	id := kv.ReplicaID(f.Message.GetFrom())
-	m := l.markOf(id)
+	m := l.ackOf(id)
 	if m == nil {
-		l.marks = append(l.marks, mark{replica: id})
-		m = &l.marks[len(l.marks)-1]
+		l.acks = append(l.acks, followerAck{replica: id})
+		m = &l.acks[len(l.acks)-1]
 	}
-	if m.term != g.last.term || f.Tag > m.epoch {
-		*m = mark{replica: id, term: g.last.term, epoch: f.Tag}
+	if m.term != g.status.term || f.Tag > m.epoch {
+		*m = followerAck{replica: id, term: g.status.term, epoch: f.Tag}
 	}
 	if f.Tag == m.epoch {
 		m.commit = max(m.commit, f.Commit)
 	}
 }
 
-func (l *lease) markOf(id kv.ReplicaID) *mark {
-	for i := range l.marks {
-		if l.marks[i].replica == id {
-			return &l.marks[i]
+func (l *lease) ackOf(id kv.ReplicaID) *followerAck {
+	for i := range l.acks {
+		if l.acks[i].replica == id {
+			return &l.acks[i]
 		}
 	}
 	return nil
@@ -119,8 +119,8 @@ func (l *lease) promisedUntil(id kv.ReplicaID) kv.Instant {
 		return forever
 	}
 	epoch, until, _ := g.set.support.supported(g.set.env.Now(), g.nodeOf(id), g.id)
-	m := l.markOf(id)
-	if m == nil || m.term != g.last.term || m.epoch == 0 || m.epoch != epoch {
+	m := l.ackOf(id)
+	if m == nil || m.term != g.status.term || m.epoch == 0 || m.epoch != epoch {
 		return 0
 	}
 	return until
@@ -140,7 +140,7 @@ func (g *Group) Guard() (Guard, bool) {
 	if until <= now || !g.Serves() {
 		return Guard{}, false
 	}
-	return Guard{Term: g.last.term, Until: until, leaseTerm: g.lead.lease.term}, true
+	return Guard{Term: g.status.term, Until: until, leaseTerm: g.lead.lease.term}, true
 }
 
 // Holds reports whether the lease is still valid. The clock reading fresh must be taken after the

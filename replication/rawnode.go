@@ -62,7 +62,7 @@ func (c *rawNode) finish(err *error) {
 
 // do calls into Raft unless the group has stopped.
 func (c *rawNode) do(call func(*raft.RawNode) error) (err error) {
-	if c.group.gone {
+	if c.group.stopped {
 		return errStopped
 	}
 	defer c.finish(&err)

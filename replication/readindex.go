@@ -53,14 +53,14 @@ func (q *readQueue) issue() {
 	q.seq++
 	q.batches = append(q.batches, q.queued)
 	q.queued = nil
-	g.rn.ReadIndex(readContext(g.last.term, q.seq))
+	g.rn.ReadIndex(readContext(g.status.term, q.seq))
 }
 
 // confirm reports the requests that a quorum has confirmed to Env.ReadReady.
 func (q *readQueue) confirm(rs raft.ReadState) {
 	g := q.group
 	term, seq, ok := parseReadContext(rs.RequestCtx)
-	if !ok || term != g.last.term || g.last.role != Leader {
+	if !ok || term != g.status.term || g.status.role != Leader {
 		return
 	}
 	// A ReadIndex result also completes all earlier batches, in order.

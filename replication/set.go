@@ -23,7 +23,7 @@ type Set struct {
 	groups  []*Group   // sorted by partition
 	byID    map[kv.PartitionID]*Group
 	lists   lists
-	clock   clock
+	timers  timers
 	health  ownHealth
 	jitter  jitter
 	backlog backlog
@@ -53,7 +53,7 @@ func (s *Set) elected(g *Group) {
 	if len(s.elections) == wonMax {
 		s.elections = s.elections[:0]
 	}
-	s.elections = append(s.elections, Election{Partition: g.id, Term: g.last.term})
+	s.elections = append(s.elections, Election{Partition: g.id, Term: g.status.term})
 }
 
 // lists holds the groups that have pending work, so that idle groups cost nothing (L22).
@@ -64,8 +64,8 @@ type lists struct {
 	deferred  []*Group // groups with deferred empty appends
 }
 
-// clock holds the Set's timers.
-type clock struct {
+// timers holds the Set's timers.
+type timers struct {
 	refuseUntil kv.Instant // no votes or campaigns before this time after a restart (L6)
 	heartbeatAt kv.Instant // when node heartbeats were last sent
 	tickAt      kv.Instant // time of the last Raft tick
@@ -89,9 +89,9 @@ func NewSet(now kv.Instant, o Options, env Env) *Set {
 	s := &Set{self: o.Self, params: o.Params, flow: o.Flow.WithDefaults(), env: env, cache: o.Cache, byID: map[kv.PartitionID]*Group{}, logger: o.Logger}
 	s.support = Support{params: o.Params, incarnation: o.Incarnation, loop: o.Loop, loops: max(o.Loops, 1), onEnd: s.promiseEnded, onChange: s.wakeLeaders}
 	const never = kv.Instant(-1 << 60)
-	s.clock = clock{heartbeatAt: never, tickAt: never}
+	s.timers = timers{heartbeatAt: never, tickAt: never}
 	if !o.Fresh {
-		s.clock.refuseUntil = now.Add(o.Params.SupportDuration)
+		s.timers.refuseUntil = now.Add(o.Params.SupportDuration)
 	}
 	return s
 }
@@ -172,7 +172,7 @@ func (s *Set) Advance() { s.support.lapse(s.env.Now()) }
 
 // markDirty records that the group's Raft instance may have a Ready, which Drain will process.
 func (g *Group) markDirty() {
-	if !g.dirty && !g.gone {
+	if !g.dirty && !g.stopped {
 		g.dirty = true
 		g.set.lists.dirty = append(g.set.lists.dirty, g)
 	}
@@ -200,7 +200,7 @@ func (g *Group) drain() {
 		}
 		g.log.attachPayloads(rd.Entries)
 		for _, m := range rd.Messages {
-			if g.gone {
+			if g.stopped {
 				return
 			}
 			switch m.GetTo() {
@@ -232,7 +232,7 @@ func (g *Group) apply(m *raftpb.Message) {
 			return
 		}
 		if !ok {
-			if g.last.role == Leader && kv.Term(e.GetTerm()) == g.last.term && len(e.GetData()) > 0 {
+			if g.status.role == Leader && kv.Term(e.GetTerm()) == g.status.term && len(e.GetData()) > 0 {
 				g.lead.uncommitted.add(-1, -len(e.GetData()))
 			}
 			continue
@@ -264,7 +264,7 @@ func (g *Group) apply(m *raftpb.Message) {
 
 // fail permanently stops a damaged replica (rule 56).
 func (g *Group) fail(err error) {
-	if g.gone {
+	if g.stopped {
 		return
 	}
 	g.Close()
@@ -289,7 +289,7 @@ func (g *Group) send(m *raftpb.Message) {
 }
 
 func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
-	if g.gone {
+	if g.stopped {
 		return
 	}
 	f := Frame{Partition: g.id, Message: m}
@@ -302,7 +302,7 @@ func (g *Group) transmit(to kv.NodeID, m *raftpb.Message) {
 		f.Commit = c
 		f.Tag = uint64(t)
 	}
-	if g.last.role == Leader {
+	if g.status.role == Leader {
 		g.lead.announced = max(g.lead.announced, f.Commit, kv.LogIndex(m.GetCommit()))
 	}
 	g.set.env.Send(to, f)
@@ -320,7 +320,7 @@ func (s *Set) FollowersAhead(id kv.PartitionID) bool {
 // they must be durable.
 func (s *Set) Stored(a *Append, pos []wal.Position) {
 	s.noteLargeWrite(a, true)
-	if a.group.gone {
+	if a.group.stopped {
 		return
 	}
 	a.group.log.stored(a, pos)
@@ -328,7 +328,7 @@ func (s *Set) Stored(a *Append, pos []wal.Position) {
 
 // Applied notifies the Set that the state machine has applied all entries up to index.
 func (s *Set) Applied(g *Group, index kv.LogIndex, term kv.Term, done Responses) {
-	if g.gone {
+	if g.stopped {
 		return
 	}
 	if index > g.applied {

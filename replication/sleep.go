@@ -9,7 +9,7 @@ import (
 
 // wake resumes the Raft ticks of a sleeping leader (L25).
 func (g *Group) wake() {
-	if g.last.role == Leader && !g.lead.awake {
+	if g.status.role == Leader && !g.lead.awake {
 		g.lead.awake = true
 		g.set.addAwake(g)
 	}
@@ -19,7 +19,7 @@ func (g *Group) wake() {
 // called when that loop's support starts, expires or changes epoch (L27, L28).
 func (s *Set) wakeLeaders(p *pair, loop int) {
 	for _, g := range s.groups {
-		if g.last.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) && g.hasReplicaOn(p.node) {
+		if g.status.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) && g.hasReplicaOn(p.node) {
 			g.wake()
 		}
 	}
@@ -48,13 +48,13 @@ func (g *Group) canSleep(bs raft.BasicStatus) bool {
 			// leader.
 			return
 		}
-		m := g.lead.lease.markOf(kv.ReplicaID(id))
+		m := g.lead.lease.ackOf(kv.ReplicaID(id))
 		sleep = pr.State == tracker.StateReplicate && kv.LogIndex(pr.Match) == last &&
-			m != nil && m.term == g.last.term && m.epoch == epoch && m.commit == last
+			m != nil && m.term == g.status.term && m.epoch == epoch && m.commit == last
 	})
 	return sleep
 }
 
 // Asleep reports whether the replica is a sleeping leader, which needs no ticks and sends no
 // messages.
-func (g *Group) Asleep() bool { return g.last.role == Leader && !g.lead.awake }
+func (g *Group) Asleep() bool { return g.status.role == Leader && !g.lead.awake }

@@ -24,7 +24,7 @@ func (s *Set) Stop() (left int) {
 func (s *Set) prepareStop(g *Group) bool {
 	if !g.Leads() {
 		// This replica may win an election in progress, as it does after a failed transfer (L38).
-		return g.last.leader != 0 || !g.isVoter(g.replica) || !s.othersCanElect(g)
+		return g.status.leader != 0 || !g.isVoter(g.replica) || !s.othersCanElect(g)
 	}
 	best := g.lead.transfer.bestSuccessor()
 	if len(g.conf.Voters) == 1 || g.healthOf(best).report.Stopping {

@@ -15,7 +15,7 @@ import (
 func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	g := t.group
 	node := g.nodeOf(to)
-	if g.last.role != Leader {
+	if g.status.role != Leader {
 		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d, so it cannot transfer the leadership", g.id)
 	}
 	if to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) || node == 0 {

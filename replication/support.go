@@ -208,8 +208,8 @@ func (s *Support) promise(now kv.Instant, p *pair, a *HeartbeatAck) *promise {
 	return &p.promises[a.Loop]
 }
 
-// runs reports whether this loop's promise to node n under the given epoch is still active.
-func (s *Support) runs(n kv.NodeID, epoch uint64) bool {
+// isActive reports whether this loop's promise to node n under the given epoch is still active.
+func (s *Support) isActive(n kv.NodeID, epoch uint64) bool {
 	p := s.pair(n)
 	return p != nil && p.active && p.epoch == epoch
 }

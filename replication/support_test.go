@@ -96,7 +96,7 @@ func TestEveryLoopAnswers(t *testing.T) {
 		t.Errorf("too early: %v", *heard)
 	}
 	s.lapse(600 * ms)
-	if !slices.Equal(*heard, []string{"end 4"}) || !s.runs(2, a.Epoch) || s.runs(4, 5<<32|1) {
+	if !slices.Equal(*heard, []string{"end 4"}) || !s.isActive(2, a.Epoch) || s.isActive(4, 5<<32|1) {
 		t.Errorf("the promise to node 4 has lapsed, that to node 2 not: %v", *heard)
 	}
 	s.lapse(1100 * ms)

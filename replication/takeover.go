@@ -25,7 +25,7 @@ type Takeover struct {
 // not the leader. One delivered message is enough, because the resulting campaign releases the
 // other followers (L11). A voter in a newer term ignores the message.
 func (g *Group) Takeovers() []Takeover {
-	if g.last.role != Leader {
+	if g.status.role != Leader {
 		return nil
 	}
 	var all []FollowerLog
@@ -41,7 +41,7 @@ func (g *Group) Takeovers() []Takeover {
 	for _, f := range all {
 		if n := g.nodeOf(f.Replica); n != 0 {
 			out = append(out, Takeover{To: n, Frame: Frame{Partition: g.id, Message: &raftpb.Message{
-				Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(g.replica)), To: new(uint64(f.Replica)), Term: new(uint64(g.last.term)),
+				Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(g.replica)), To: new(uint64(f.Replica)), Term: new(uint64(g.status.term)),
 			}}})
 		}
 	}
@@ -54,7 +54,7 @@ func (g *Group) Takeovers() []Takeover {
 func (g *Group) releaseFollowers() {
 	for _, id := range g.conf.Voters {
 		if id != uint64(g.replica) {
-			g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.last.term) + 1)})
+			g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.status.term) + 1)})
 		}
 	}
 }

@@ -17,16 +17,16 @@ func (s *Set) Tick() {
 	s.notePause(now)
 	s.compareHealth(now)
 	s.jitter.tickedAt = now
-	if now-s.clock.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
-		s.clock.heartbeatAt = now
+	if now-s.timers.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
+		s.timers.heartbeatAt = now
 		s.measureGrace(now)
 		s.sendHeartbeats(now)
 	}
 	s.sendDeferred()
 	s.campaigns()
-	if now-s.clock.tickAt >= kv.Instant(s.params.RaftTick) {
-		s.clock.tickAt = now
-		s.clock.ticks++
+	if now-s.timers.tickAt >= kv.Instant(s.params.RaftTick) {
+		s.timers.tickAt = now
+		s.timers.ticks++
 		s.backlog.tick(now)
 		s.tickAwake()
 	}
@@ -49,10 +49,10 @@ func (s *Set) sendHeartbeats(now kv.Instant) {
 // needsTick reports whether this replica's Raft clock must advance. Only leaders that are not idle,
 // and replicas that are free to campaign, are ticked (L22).
 func (g *Group) needsTick() bool {
-	if g.gone {
+	if g.stopped {
 		return false
 	}
-	if g.last.role == Leader {
+	if g.status.role == Leader {
 		return g.lead.awake
 	}
 	return !g.bound()
@@ -69,12 +69,12 @@ func (s *Set) addAwake(g *Group) {
 func (s *Set) tickAwake() {
 	awake := s.lists.awake
 	s.lists.awake = nil
-	refuse := s.env.Now() < s.clock.refuseUntil
+	refuse := s.env.Now() < s.timers.refuseUntil
 	kept := awake[:0]
 	for _, g := range awake {
 		if g.needsTick() {
 			switch {
-			case g.last.role == Leader:
+			case g.status.role == Leader:
 				g.tickLeader()
 			case !refuse && !g.elect.defers():
 				g.tickRaft(g.diskSlack())
@@ -97,12 +97,12 @@ func (g *Group) tickRaft(diskSlack time.Duration) {
 	s := g.set
 	timeout := time.Duration(s.params.ElectionTicks) * s.params.RaftTick
 	slowed := timeout + min(diskSlack, 2*stallMax) + s.jitter.grace
-	g.stretch += timeout
+	g.tickProgress += timeout
 	switch {
-	case g.stretch >= slowed:
-		g.stretch %= slowed
+	case g.tickProgress >= slowed:
+		g.tickProgress %= slowed
 		g.rn.Tick()
-	case g.last.role == Leader && s.clock.ticks%s.params.HeartbeatTicks == 0:
+	case g.status.role == Leader && s.timers.ticks%s.params.HeartbeatTicks == 0:
 		g.stepLocal(raftpb.MsgBeat)
 	}
 	g.refresh()
@@ -124,7 +124,7 @@ func (g *Group) tickLeader() {
 		slack = g.diskSlack()
 	}
 	g.tickRaft(slack)
-	if g.gone || g.last.role != Leader {
+	if g.stopped || g.status.role != Leader {
 		return
 	}
 	g.lead.transfer.proceed(true)
@@ -137,7 +137,7 @@ func (g *Group) tickLeader() {
 	case g.HandsOver():
 	case g.shouldYield():
 		g.lead.transfer.yield(g.whyYield())
-	case g.lead.transfer.passOnIfLagging(now):
+	case g.lead.transfer.transferIfLagging(now):
 	case g.stuck():
 		waited := time.Duration(now - g.lead.pendingSince)
 		g.lead.pendingSince = now
@@ -150,7 +150,7 @@ func (g *Group) tickLeader() {
 // renewTerm steps down and campaigns immediately, because only a new term can have a lease again.
 func (g *Group) renewTerm() {
 	g.StepDown()
-	if g.last.role != Leader {
+	if g.status.role != Leader {
 		g.elect.plan(g.set.env.Now())
 	}
 }

@@ -17,9 +17,9 @@ type transfer struct {
 	// successor is the target of a transfer that waits for the proposals to commit. It is 0 if
 	// there is no transfer or Raft has already been told to start it.
 	successor kv.ReplicaID
-	// keepsUntil is the time before which a lagging applier causes no further transfer. It outlasts
+	// noTransferUntil is the time before which a lagging applier causes no further transfer. It outlasts
 	// the leadership.
-	keepsUntil kv.Instant
+	noTransferUntil kv.Instant
 }
 
 func (t *transfer) end() {
@@ -70,7 +70,7 @@ func (g *Group) Transfer(to kv.ReplicaID) *kv.Error {
 // of support (L37).
 func (t *transfer) begin(to kv.ReplicaID) bool {
 	g := t.group
-	if g.last.role != Leader || to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) {
+	if g.status.role != Leader || to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) {
 		return false
 	}
 	if t.why == "" {
