@@ -70,7 +70,7 @@ const outageAfter = kv.Instant(3 * time.Second)
 func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID, fn func(*replica, RequestID, *kv.AdminRequest)) {
 	r := a.loop.replicas[p]
 	switch {
-	case r == nil && a.creations.making(p):
+	case r == nil && a.creations.isCreating(p):
 		a.reply(id, nil, kv.Errorf(kv.Unavailable, "this node is still creating its replica of partition %d; retry immediately", p))
 	case r == nil && p == kv.SystemPartition:
 		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d", a.locator.leader())
@@ -145,16 +145,16 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	case r.timestamped.Restoring():
 		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d is still loading its locks; retry immediately", p))
 	default:
-		answer := &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}
-		answer.Transactions, answer.More = r.timestamped.Transactions(kv.TransactionsMax)
-		a.reply(id, &kv.AdminResponse{Transactions: answer}, nil)
+		list := &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}
+		list.Transactions, list.More = r.timestamped.Transactions(kv.TransactionsMax)
+		a.reply(id, &kv.AdminResponse{Transactions: list}, nil)
 	}
 }
 
 // status returns this event loop's view of the node and its replicas.
 func (a *admin) status() *kv.NodeStatus {
 	s := &kv.NodeStatus{Info: a.core.self(), Faulty: slices.Clone(a.health.faulty), Draining: a.health.draining, Heard: a.loop.observed}
-	closed := a.closedSender.here()
+	closed := a.closedSender.byPartition()
 	for _, g := range a.loop.groups.Groups() {
 		rs := kv.ReplicaStatus{
 			Partition: g.Partition(), Replica: g.Replica(), Role: g.Role().String(), Term: g.Term(), Leader: g.LeaderNode(),

@@ -147,8 +147,8 @@ func TestReadsThatAwaitApplyDeferNothing(t *testing.T) {
 	n.applies.releaseAll()
 	handed(n)
 	f.hasCommitted(n, 1)
-	n.reads.leader.unproven[7] = &indexRead{rep: r}
-	n.reads.leader.leadershipProven(7, r.group.Applied()+2)
+	n.reads.leader.unconfirmed[7] = &indexRead{rep: r}
+	n.reads.leader.leadershipConfirmed(7, r.group.Applied()+2)
 	wantHanded(t, "when a read comes", n, []int{1}, []bool{false})
 	f.hasCommitted(n, 2)
 	wantHanded(t, "while it waits", n, []int{2}, []bool{false})

@@ -52,14 +52,14 @@ type Apply struct {
 	fromSplit []*kv.Descriptor // partitions that the entries split off
 
 	// These fields belong to the kinds that create, replace or destroy a replica.
-	state    *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
-	creation *creation          // for applyClaim
-	holder   kv.PartitionID     // result of applyClaim: a partition that has some of the keys, or 0
-	birth    *Birth             // for applyAdopt
-	snapshot *Snapshot          // for applyInstall
-	keys     systemKeys         // result of applyInstall: the keys of the system partition
-	convert  *core.ConvertOrder // for applyRetire and applyMerge
-	merged   []core.DropOrder   // result of applyMerge: the replicas that it has replaced
+	state      *mvcc.ReplicaState // initial state, for applyClaim, applyCreate and applyInstall
+	creation   *creation          // for applyClaim
+	holder     kv.PartitionID     // result of applyClaim: a partition that has some of the keys, or 0
+	newReplica *Birth             // for applyAdopt
+	snapshot   *Snapshot          // for applyInstall
+	keys       systemKeys         // result of applyInstall: the keys of the system partition
+	convert    *core.ConvertOrder // for applyRetire and applyMerge
+	merged     []core.DropOrder   // result of applyMerge: the replicas that it has replaced
 }
 
 // Deferred reports whether no request waits for this work. The host may then report its completion
@@ -133,7 +133,7 @@ func RunAppliesInSteps(e *mvcc.Engine, applies []*Apply, wait func(error) bool, 
 	r := runner{engine: e, wait: wait, pause: pause, applies: applies}
 	for {
 		err := r.all()
-		if err == nil || !r.again {
+		if err == nil || !r.rerun {
 			return err
 		}
 		if err := r.rollBack(); err != nil {
@@ -147,7 +147,7 @@ type runner struct {
 	applies []*Apply
 	at      int  // index of the Apply being run
 	from    int  // applies before this index are committed; this one may be partly committed
-	again   bool // the uncommitted work must be rerun
+	rerun   bool // the uncommitted work must be rerun
 	batch   *mvcc.Batch
 	flush   bool
 	wait    func(error) bool
@@ -171,7 +171,7 @@ func (r *runner) all() error {
 // rollBack discards the uncommitted batch and resets all state machines to their committed state. A
 // rerun skips the entries that were already committed.
 func (r *runner) rollBack() error {
-	r.again = false
+	r.rerun = false
 	if r.batch != nil {
 		r.batch.Discard()
 		r.batch = nil
@@ -297,7 +297,7 @@ func (r *runner) entries(a *Apply) error {
 			continue // already applied before a restart (rule 49)
 		}
 		if upper := splitOff(e); upper != nil {
-			if err := r.cut(a, i, upper); err != nil {
+			if err := r.applySplit(a, i, upper); err != nil {
 				return err
 			}
 			continue
@@ -306,10 +306,10 @@ func (r *runner) entries(a *Apply) error {
 		switch kv.KindOf(err) {
 		case kv.Corruption:
 			a.rep.damage = err
-			r.again = true
+			r.rerun = true
 		case kv.Unavailable:
 			// Data that the entry needs is temporarily unreadable.
-			r.again = r.wait != nil && r.wait(err)
+			r.rerun = r.wait != nil && r.wait(err)
 		}
 		if err != nil {
 			return err

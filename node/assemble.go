@@ -18,29 +18,29 @@ func (n *Node) assemble() {
 	n.health = health{loop: l}
 	n.space = space{loop: l, retention: &n.retention, rooms: map[kv.NodeID]room{}, least: unlimitedRoom}
 	*replica = coreReplica{loop: l, locator: locator, health: &n.health, reads: leads}
-	*locator = coreLocator{loop: l, draws: &n.draws}
+	*locator = coreLocator{loop: l, timestamps: &n.timestamps}
 	*reports = coreReports{loop: l, logOnly: &n.lifecycle.creations.logOnly, damage: &n.lifecycle.damage, locator: locator, health: &n.health, load: &n.core.load, findings: &n.core.findings}
-	n.core.load = loadReports{loop: l, locator: locator, draws: &n.draws}
+	n.core.load = loadReports{loop: l, locator: locator, timestamps: &n.timestamps}
 	n.core.orders = coreOrders{loop: l, merges: &n.lifecycle.merges, splits: &n.leading.splits, changes: &n.leading.changes, creations: &n.lifecycle.creations, tombstones: &n.lifecycle.tombstones, damage: &n.lifecycle.damage}
-	n.draws = draws{loop: l, locator: locator, closedSender: closing, clients: &n.clientDraws}
-	n.clientDraws = clientDraws{loop: l, requests: &n.requests}
-	*closing = closedSender{loop: l, proposer: &n.leading.proposer, draws: &n.draws, epoch: first}
+	n.timestamps = timestampRequests{loop: l, locator: locator, closedSender: closing, clients: &n.clientTimestamps}
+	n.clientTimestamps = clientTimestamps{loop: l, requests: &n.requests}
+	*closing = closedSender{loop: l, proposer: &n.leading.proposer, timestamps: &n.timestamps, epoch: first}
 	*closed = closedReceiver{loop: l, sources: map[closedLoop]*closedSource{}, partitions: map[kv.PartitionID]*closedPartition{}}
 
-	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, clients: &n.clientDraws, locator: locator, throttle: &n.throttle, space: &n.space}
+	n.requests = requests{loop: l, damage: &n.lifecycle.damage, health: &n.health, core: replica, admin: &n.admin, inbound: in, followers: follows, clients: &n.clientTimestamps, locator: locator, throttle: &n.throttle, space: &n.space}
 	n.throttle = throttle{loop: l, requests: &n.requests, space: &n.space, log: &n.maintenance.log, snapshots: &n.lifecycle.snapshots, engines: map[kv.NodeID]int{}}
 	n.admin = admin{
 		loop: l, health: &n.health, core: replica, locator: locator, requests: &n.requests, load: &n.core.load,
 		checks: &n.maintenance.checks, changes: &n.leading.changes, creations: &n.lifecycle.creations, closedSender: closing, closedReceiver: closed,
 	}
 	*out = outboundRequests{
-		loop: l, core: replica, locator: locator, followers: follows, answered: answered, seq: first,
+		loop: l, core: replica, locator: locator, followers: follows, deliver: deliverToLeader, seq: first,
 		byNumber: map[uint64]*outboundRequest{}, awaited: map[kv.NodeID]int{}, leaders: map[kv.PartitionID]kv.NodeID{},
 	}
 	*in = inboundRequests{loop: l, core: replica, locator: locator, requests: &n.requests, open: map[RequestID]inboundRequest{}}
 	*leads = leaderReads{
 		loop: l, applies: &n.applies, core: replica, requests: &n.requests, followers: follows, damage: &n.lifecycle.damage,
-		unproven: map[uint64]*indexRead{},
+		unconfirmed: map[uint64]*indexRead{},
 	}
 	*follows = followerReads{loop: l, closedReceiver: closed, outbound: out, requests: &n.requests, open: map[RequestID]*followerRead{}}
 
@@ -57,7 +57,7 @@ func (x *leading) assemble(n *Node) {
 	l := &n.loop
 	x.terms = leaderships{
 		loop: l, admin: &n.admin, requests: &n.requests, reports: &n.core.reports, changes: &x.changes,
-		reads: &n.reads.leader, outbound: &n.remote.outbound, draws: &n.draws, closedSender: &n.closed.sender,
+		reads: &n.reads.leader, outbound: &n.remote.outbound, timestamps: &n.timestamps, closedSender: &n.closed.sender,
 		followers: &n.reads.follower, snapshots: &n.lifecycle.snapshots, closedReceiver: &n.closed.receiver,
 	}
 	x.splits = splits{loop: l, sizes: &n.maintenance.sizes}

@@ -117,7 +117,7 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 	if reset {
 		m := wal.Mark{Kind: wal.MarkReset, Index: s.Applied, Term: s.AppliedTerm}
 		a := replication.MarkAppend(p, m, &h)
-		x.resetting[p] = &resetting{state: s, view: g.View, hard: h, mark: a}
+		x.resetting[p] = &resetting{state: s, view: g.View, hard: h, record: a}
 		x.loop.out.Appends = append(x.loop.out.Appends, a)
 		return nil
 	}
@@ -131,16 +131,16 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 // resetting is a replica that cannot be opened until its log has been reset to start after a
 // snapshot.
 type resetting struct {
-	state *mvcc.ReplicaState
-	view  *wal.View
-	hard  wal.HardState
-	mark  *replication.Append
+	state  *mvcc.ReplicaState
+	view   *wal.View
+	hard   wal.HardState
+	record *replication.Append
 }
 
 func (x *creations) resetStored(a *replication.Append, pos []wal.Position) {
 	p := a.Partition()
 	r := x.resetting[p]
-	if r == nil || r.mark != a {
+	if r == nil || r.record != a {
 		return
 	}
 	delete(x.resetting, p)

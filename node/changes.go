@@ -27,7 +27,7 @@ type replicaChange struct {
 	learner   bool       // the change ends once the learner is added
 	joinAt    kv.Instant // when to resend the order to create the replica
 	until     kv.Instant
-	has       kv.LogIndex // the new replica's last log index at the last progress check
+	lastIndex kv.LogIndex // the new replica's last log index at the last progress check
 	outdated  bool        // the log was truncated past a snapshot in flight
 }
 
@@ -209,11 +209,11 @@ func (m *replicaChanges) extendDeadline(c *replicaChange) {
 func (m *replicaChanges) progresses(c *replicaChange) bool {
 	g := c.rep.group
 	to, _ := g.Descriptor().ReplicaOn(c.add)
-	had := c.has
+	had := c.lastIndex
 	g.FollowerLogs(func(f replication.FollowerLog) {
 		if f.Replica == to.ID && f.Streaming {
-			c.has = f.Has
+			c.lastIndex = f.Has
 		}
 	})
-	return c.has > had || !c.outdated && g.Copying(to.ID) && !m.snapshots.retryDelayed(g, to.ID)
+	return c.lastIndex > had || !c.outdated && g.Copying(to.ID) && !m.snapshots.retryDelayed(g, to.ID)
 }

@@ -74,18 +74,18 @@ type checks struct {
 // command, or if its response was lost in a crash or on a broken connection. In that case, the
 // check is repeated for all replicas at a new index.
 type check struct {
-	id      uint64
-	request RequestID
-	rep     *replica
-	term    kv.Term
-	desc    *kv.Descriptor
-	begun   kv.Instant
-	until   kv.Instant
-	index   kv.LogIndex
-	got     []kv.ReplicaDigest
+	id        uint64
+	request   RequestID
+	rep       *replica
+	term      kv.Term
+	desc      *kv.Descriptor
+	begun     kv.Instant
+	until     kv.Instant
+	index     kv.LogIndex
+	checksums []kv.ReplicaDigest
 
 	incomplete bool       // some replica will not respond to this attempt
-	again      kv.Instant // earliest time of the next attempt
+	retryAt    kv.Instant // earliest time of the next attempt
 	pause      kv.Instant // delay between attempts; doubles, because each reads all data
 	// overdue is when a missing checksum counts as lost, or 0. That happens only once, so that a slow
 	// replica can finish.
@@ -106,8 +106,8 @@ const (
 	checkDownTimeout = kv.Instant(2 * time.Second)
 )
 
-func (c *check) answered(node kv.NodeID) bool {
-	return slices.ContainsFunc(c.got, func(g kv.ReplicaDigest) bool { return g.Node == node })
+func (c *check) responded(node kv.NodeID) bool {
+	return slices.ContainsFunc(c.checksums, func(g kv.ReplicaDigest) bool { return g.Node == node })
 }
 
 // missing counts the replicas that have not sent their checksum. here counts those that are still
@@ -117,7 +117,7 @@ func (s *checks) missing(c *check) (here, gone int) {
 	for _, r := range c.desc.Replicas {
 		now, member := c.rep.group.Descriptor().ReplicaOn(r.Node)
 		switch {
-		case c.answered(r.Node):
+		case c.responded(r.Node):
 		case member && now.ID == r.ID && (r.Node == s.loop.id.Node || s.loop.groups.Supported(r.Node, c.desc.Partition)):
 			here++
 		default:
@@ -136,21 +136,21 @@ func (s *checks) begin(r *replica, id RequestID) {
 	until := s.loop.now.Add(time.Duration(r.stored()/checkBytesPerSecond)*time.Second) + checkTimeout
 	c := &check{request: id, rep: r, term: r.term, desc: r.group.Descriptor(), begun: s.loop.now, until: until}
 	s.open = append(s.open, c)
-	s.ask(c)
+	s.proposeDigest(c)
 }
 
-// ask proposes a digest command, at which every replica computes its checksum, under a new check
+// proposeDigest proposes a digest command, at which every replica computes its checksum, under a new check
 // ID. The ID includes the node and its incarnation, because a restarted replica may reapply the
 // commands of earlier leaders and send those checksums to the current leader.
-func (s *checks) ask(c *check) {
+func (s *checks) proposeDigest(c *check) {
 	s.next++
 	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
 	c.index = 0
-	c.got = nil
+	c.checksums = nil
 	c.incomplete = false
 	c.overdue = 0
 	c.pause = max(attemptPause, 2*c.pause)
-	c.again = s.loop.now + c.pause
+	c.retryAt = s.loop.now + c.pause
 	c.rep.server.ProposeDigest(c.id)
 }
 
@@ -159,7 +159,7 @@ func (s *checks) ask(c *check) {
 func (s *checks) jumped(from kv.NodeID, p kv.PartitionID, to kv.LogIndex) {
 	for _, c := range s.open {
 		// This includes checks whose index is still unknown (0): the replica may never respond.
-		if c.desc.Partition == p && !c.answered(from) && c.index <= to {
+		if c.desc.Partition == p && !c.responded(from) && c.index <= to {
 			c.incomplete = true
 		}
 	}
@@ -168,7 +168,7 @@ func (s *checks) jumped(from kv.NodeID, p kv.PartitionID, to kv.LogIndex) {
 // peerLost records that responses from a node may have been lost.
 func (s *checks) peerLost(node kv.NodeID) {
 	for _, c := range s.open {
-		if _, ok := c.desc.ReplicaOn(node); ok && !c.answered(node) {
+		if _, ok := c.desc.ReplicaOn(node); ok && !c.responded(node) {
 			c.incomplete = true
 		}
 	}
@@ -205,16 +205,16 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 		return
 	}
 	c := s.open[i]
-	if c.answered(from) || len(c.got) > 0 && d.Index != c.index {
+	if c.responded(from) || len(c.checksums) > 0 && d.Index != c.index {
 		return
 	}
 	d.Sum.Node = from
-	c.got = append(c.got, d.Sum)
+	c.checksums = append(c.checksums, d.Sum)
 	c.index = d.Index
 	if !c.wasOverdue {
-		c.overdue = s.loop.now + checkSilenceMin + 4*(s.loop.now-(c.again-c.pause))
+		c.overdue = s.loop.now + checkSilenceMin + 4*(s.loop.now-(c.retryAt-c.pause))
 	}
-	if len(c.got) == len(c.desc.Replicas) {
+	if len(c.checksums) == len(c.desc.Replicas) {
 		s.finish(i)
 	}
 }
@@ -222,17 +222,17 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 func (s *checks) finish(i int) {
 	c := s.open[i]
 	s.open = slices.Delete(s.open, i, i+1)
-	a := &kv.CheckAnswer{Partition: c.desc.Partition, Index: c.index, Equal: len(c.got) == len(c.desc.Replicas), Digests: c.got}
-	for _, g := range c.got {
-		first := c.got[0]
+	a := &kv.CheckAnswer{Partition: c.desc.Partition, Index: c.index, Equal: len(c.checksums) == len(c.desc.Replicas), Digests: c.checksums}
+	for _, g := range c.checksums {
+		first := c.checksums[0]
 		a.Equal = a.Equal && g.Hash == first.Hash && g.Keys == first.Keys && g.Versions == first.Versions
 	}
 	for _, r := range c.desc.Replicas {
-		if !c.answered(r.Node) {
+		if !c.responded(r.Node) {
 			a.Digests = append(a.Digests, kv.ReplicaDigest{Node: r.Node, Missing: true})
 		}
 	}
-	if slices.ContainsFunc(c.got, func(g kv.ReplicaDigest) bool { return g.Hash != c.got[0].Hash }) {
+	if slices.ContainsFunc(c.checksums, func(g kv.ReplicaDigest) bool { return g.Hash != c.checksums[0].Hash }) {
 		s.comparisons.suspect(a.Partition)
 	}
 	slices.SortFunc(a.Digests, func(x, y kv.ReplicaDigest) int { return cmp.Compare(x.Node, y.Node) })
@@ -255,8 +255,8 @@ func (s *checks) tick() {
 			s.admin.reply(c.request, nil, notLeader(c.rep.group))
 		case s.loop.now > c.until, s.loop.now > c.begun+checkDownTimeout && here == 0:
 			s.finish(i)
-		case c.incomplete && gone == 0 && s.loop.now >= c.again:
-			s.ask(c)
+		case c.incomplete && gone == 0 && s.loop.now >= c.retryAt:
+			s.proposeDigest(c)
 			i++
 		default:
 			i++

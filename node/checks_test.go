@@ -49,10 +49,10 @@ func sumForAnotherLeader(t testing.TB) {
 	f.led(f.p, f.other)
 	n, from := f.nodes[f.other], kv.NodeID(f.leader+1)
 	c := begin(n)
-	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: earlier}); c.answered(from) {
+	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: earlier}); c.responded(from) {
 		t.Error("the checksum for the earlier leader was accepted")
 	}
-	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: c.id}); !c.answered(from) {
+	if n.maintenance.checks.receive(from, &Digest{Partition: f.p, Check: c.id}); !c.responded(from) {
 		t.Error("the checksum for this leader was ignored")
 	}
 }
@@ -65,7 +65,7 @@ func TestEqualIsSaidOfAll(t *testing.T) {
 	for answered := range len(desc.Replicas) + 1 {
 		c := &check{rep: n.loop.replicas[f.p], desc: desc}
 		for _, r := range desc.Replicas[:answered] {
-			c.got = append(c.got, kv.ReplicaDigest{Node: r.Node, Hash: 7})
+			c.checksums = append(c.checksums, kv.ReplicaDigest{Node: r.Node, Hash: 7})
 		}
 		n.maintenance.checks.open, n.loop.out.AdminReplies = []*check{c}, nil
 		n.maintenance.checks.finish(0)

@@ -2,19 +2,19 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// clientDraws serves clients' timestamp requests (rule D13). The requests of one batch share a
+// clientTimestamps serves clients' timestamp requests (rule D13). The requests of one batch share a
 // timestamp, which is allocated only after all of them have arrived (rule B1).
-type clientDraws struct {
-	loop     *loop
-	requests *requests
-	waiting  waitingList
-	arrived  uint64 // number of client requests admitted so far
-	asked    uint64 // number of admitted requests for which a timestamp has been requested
+type clientTimestamps struct {
+	loop      *loop
+	requests  *requests
+	waiting   waitingList
+	arrived   uint64 // number of client requests admitted so far
+	requested uint64 // number of admitted requests for which a timestamp has been requested
 }
 
 // admit queues a request. If it is meant for the core's leader, another node redirects it, because
 // the client would otherwise keep paying for a second round trip.
-func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
+func (c *clientTimestamps) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
 	case leader != c.loop.id.Node && !req.IsBatchedDraw():
 		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d", leader)
@@ -31,17 +31,17 @@ func (c *clientDraws) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 
 // due returns the token for a new timestamp request that covers all waiting clients, or 0 if none
 // is needed.
-func (c *clientDraws) due() uint64 {
-	if c.asked == c.arrived {
+func (c *clientTimestamps) due() uint64 {
+	if c.requested == c.arrived {
 		return 0
 	}
-	c.asked = c.arrived
-	return c.asked
+	c.requested = c.arrived
+	return c.requested
 }
 
-// drawn responds with ts to the clients that had arrived when the timestamp with this token was
+// respond responds with ts to the clients that had arrived when the timestamp with this token was
 // requested.
-func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
+func (c *clientTimestamps) respond(token uint64, ts kv.Timestamp) {
 	later := int(c.arrived - token)
 	for _, w := range c.waiting.take(max(len(c.waiting.list)-later, 0)) {
 		c.requests.reply(w.id, &kv.Response{Timestamp: ts}, nil)
@@ -50,7 +50,7 @@ func (c *clientDraws) drawn(token uint64, ts kv.Timestamp) {
 
 // tick rejects the requests that have waited longer than leaderWaitMax for a timestamp. Their
 // clients have a fallback for reading.
-func (c *clientDraws) tick() {
+func (c *clientTimestamps) tick() {
 	for _, w := range c.waiting.takeOlderThan(c.loop.now - leaderWaitMax) {
 		c.requests.reply(w.id, nil, kv.Errorf(kv.Unavailable, "timed out waiting for the timestamp oracle; try again"))
 	}

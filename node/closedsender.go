@@ -54,17 +54,17 @@ const (
 // Invariant: the index published for a partition is that of the last entry proposed by the end of
 // the latest round, and the lease was found valid after that round's timestamp was allocated (G1).
 type closedSender struct {
-	loop     *loop
-	proposer *proposer
-	draws    *draws
-	began    kv.Instant   // start of the latest round
-	drawing  bool         // waiting for the oracle to allocate the timestamp to close
-	t        kv.Timestamp // timestamp of the current round once allocated; otherwise 0
-	left     int          // number of partitions that have not closed t yet
-	newest   kv.Timestamp // latest published timestamp
-	led      []ledPartition
-	peers    []*closedPeer // sorted by node
-	epoch    uint64        // highest epoch used for any peer; starts from the incarnation
+	loop       *loop
+	proposer   *proposer
+	timestamps *timestampRequests
+	began      kv.Instant   // start of the latest round
+	requesting bool         // waiting for the oracle to allocate the timestamp to close
+	t          kv.Timestamp // timestamp of the current round once allocated; otherwise 0
+	left       int          // number of partitions that have not closed t yet
+	newest     kv.Timestamp // latest published timestamp
+	led        []ledPartition
+	peers      []*closedPeer // sorted by node
+	epoch      uint64        // highest epoch used for any peer; starts from the incarnation
 }
 
 // ledPartition is a partition that this loop leads, with the state last published to its followers.
@@ -90,7 +90,7 @@ type closedPeer struct {
 // tick starts a round of closing a timestamp when one is due. In quorum read mode, leases are not
 // used and no timestamps are closed.
 func (c *closedSender) tick() {
-	if c.loop.now < c.began+closedEvery || c.drawing || c.t != 0 || len(c.led) == 0 || c.loop.cfg.QuorumReads {
+	if c.loop.now < c.began+closedEvery || c.requesting || c.t != 0 || len(c.led) == 0 || c.loop.cfg.QuorumReads {
 		return
 	}
 	if c.loop.now < c.began+closedIdleEvery && !slices.ContainsFunc(c.loop.active, closes) {
@@ -99,17 +99,17 @@ func (c *closedSender) tick() {
 		return
 	}
 	c.began = c.loop.now
-	c.drawing = true
-	c.draws.addRound()
+	c.requesting = true
+	c.timestamps.addRound()
 }
 
 // closes reports whether r closes timestamps, which only the leader of an ordinary partition does.
 func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 
-// drawn receives the round's timestamp t from the oracle and tells the active partitions to close
+// timestampReceived receives the round's timestamp t from the oracle and tells the active partitions to close
 // it. Inactive partitions have no timestamp requests in flight, so t is already closed for them.
-func (c *closedSender) drawn(t kv.Timestamp) {
-	c.drawing = false
+func (c *closedSender) timestampReceived(t kv.Timestamp) {
+	c.requesting = false
 	c.t = t
 	for _, r := range c.loop.active {
 		if !closes(r) {
@@ -161,8 +161,8 @@ func (c *closedSender) publish() {
 	c.t = 0
 }
 
-// here returns the closed timestamps of the partitions that this loop leads.
-func (c *closedSender) here() map[kv.PartitionID]kv.Timestamp {
+// byPartition returns the closed timestamps of the partitions that this loop leads.
+func (c *closedSender) byPartition() map[kv.PartitionID]kv.Timestamp {
 	all := make(map[kv.PartitionID]kv.Timestamp, len(c.led))
 	for i := range c.led {
 		if e := &c.led[i]; e.index != 0 && e.rep.leading && e.rep.term == e.term {
@@ -192,10 +192,10 @@ func (c *closedSender) refresh(e *ledPartition) bool {
 			return true
 		}
 	}
-	if e.index != 0 && !r.active && !r.republish && !r.queued && r.refused == nil {
+	if e.index != 0 && !r.active && !r.republish && !r.queued && r.rejected == nil {
 		return true // idle: nothing was proposed since the last round
 	}
-	if r.queued || r.refused != nil {
+	if r.queued || r.rejected != nil {
 		c.withdraw(e) // Raft is not accepting proposals right now
 		return true
 	}

@@ -22,14 +22,14 @@ type coreReplica struct {
 	commands   [][]byte    // commands queued for the next entry
 	announced  kv.Revision // core revision at the last call to announce
 	notifiedAt kv.Instant  // when the registry was last sent to unresponsive nodes
-	// early holds the timestamp requests that arrived between this replica's election and the start
+	// earlyRequests holds the timestamp requests that arrived between this replica's election and the start
 	// of its oracle. Followers send them as soon as they learn of the election, and would retry
-	// only after drawTimeout.
-	early []earlyDraw
+	// only after timestampTimeoutMin.
+	earlyRequests []earlyRequest
 	// earlyReports holds the reports from the same period. The next complete ones follow only after
 	// completeInterval, and the core cannot plan without them.
 	earlyReports []earlyReport
-	pacer        grantPacer
+	pacer        oraclePacer
 }
 
 type earlyReport struct {
@@ -38,19 +38,19 @@ type earlyReport struct {
 	report *core.Report
 }
 
-type earlyDraw struct {
-	from kv.NodeID
-	draw *core.Draw
+type earlyRequest struct {
+	from    kv.NodeID
+	request *core.Draw
 }
 
 func (c *coreReplica) Lead(term kv.Term, _ *kv.Descriptor, _, _ kv.Timestamp) {
 	c.machine.Lead(term)
 	c.form()
 	c.locator.announceElection()
-	early := c.early
-	c.early = nil
+	early := c.earlyRequests
+	c.earlyRequests = nil
 	for _, e := range early {
-		c.draw(e.from, e.draw)
+		c.handleTimestampRequest(e.from, e.request)
 	}
 	for _, e := range c.earlyReports {
 		if e.term == term {
@@ -101,25 +101,25 @@ func (c *coreReplica) form() {
 	c.machine.InitVersion(c.loop.id.Marked)
 }
 
-// draw handles a timestamp request sent to this node as the oracle.
-func (c *coreReplica) draw(from kv.NodeID, d *core.Draw) {
+// handleTimestampRequest handles a timestamp request sent to this node as the oracle.
+func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 	r := c.loop.replicas[kv.SystemPartition]
 	switch {
 	case r == nil || !r.leading:
-		if r != nil && r.group.Leads() && len(c.early) < core.DrawsWaitingMax {
-			c.early = append(c.early, earlyDraw{from, d})
+		if r != nil && r.group.Leads() && len(c.earlyRequests) < core.DrawsWaitingMax {
+			c.earlyRequests = append(c.earlyRequests, earlyRequest{from, d})
 		}
 		c.locator.redirect(from)
 	case c.loop.cfg.QuorumReads:
-		c.reads.prove(r, &indexRead{draw: d, from: from})
+		c.reads.confirmLeadership(r, &indexRead{timestampRequest: d, from: from})
 	default:
 		c.machine.DrawAt(c.loop.now, from, *d)
 	}
 }
 
-// grant sends the oracle's response, guarded by the system partition's lease. The host drops the
+// sendTimestamps sends the oracle's response, guarded by the system partition's lease. The host drops the
 // message if the lease has expired by the time it is sent.
-func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
+func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
 	if to != c.loop.id.Node && kv.IsLargeCluster(c.locator.nodes) && c.loop.id.Version() >= kv.VersionPacing {
@@ -136,9 +136,9 @@ func (c *coreReplica) grant(to kv.NodeID, g core.Grant) {
 	c.loop.out.Sends = append(c.loop.out.Sends, s)
 }
 
-// drawProven serves a timestamp request after ReadIndex has confirmed that this node leads the
+// allocateTimestamps serves a timestamp request after ReadIndex has confirmed that this node leads the
 // core.
-func (c *coreReplica) drawProven(from kv.NodeID, d *core.Draw) {
+func (c *coreReplica) allocateTimestamps(from kv.NodeID, d *core.Draw) {
 	c.machine.DrawAt(c.loop.now, from, *d)
 }
 
@@ -172,14 +172,14 @@ func (c *coreReplica) admin(id RequestID, req *kv.AdminRequest) {
 
 func (c *coreReplica) cancel(id RequestID) { c.machine.Cancel(core.RequestID(id)) }
 
-// tick maintains the core's clock state on every node and drives the core on its leader. grantedAt
+// tick maintains the core's clock state on every node and drives the core on its leader. receivedAt
 // is when this loop last received a timestamp from the oracle.
-func (c *coreReplica) tick(wallMillis int64, grantedAt kv.Instant) {
+func (c *coreReplica) tick(wallMillis int64, receivedAt kv.Instant) {
 	if c.loop.id.Loop != 0 {
 		return
 	}
-	if grantedAt != 0 {
-		c.machine.Granted(grantedAt, c.loop.observed)
+	if receivedAt != 0 {
+		c.machine.Granted(receivedAt, c.loop.observed)
 	}
 	c.machine.Tick(c.loop.now, wallMillis)
 	if r := c.loop.replicas[kv.SystemPartition]; r != nil && r.leading {
@@ -255,9 +255,9 @@ func (c *coreReplica) self() kv.NodeInfo {
 }
 
 func (c *coreReplica) gauges() []Gauge {
-	admins, draws := c.machine.Waiting()
+	admins, timestamps := c.machine.Waiting()
 	return []Gauge{
-		{"timestamp requests waiting at the oracle", int64(draws), core.DrawsWaitingMax, 0},
+		{"timestamp requests waiting at the oracle", int64(timestamps), core.DrawsWaitingMax, 0},
 		{"admin requests of the core", int64(admins), core.AdminWaitingMax, 0},
 	}
 }

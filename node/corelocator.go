@@ -10,7 +10,7 @@ import (
 
 // A node without a usable replica of the system partition has to search for the core's leader. This
 // applies to the sixth and later nodes of a cluster and to a node whose replica is damaged. The
-// node tries one peer after another until a peer grants a timestamp or names the leader (rule L78).
+// node tries one peer after another until a peer allocates a timestamp or names the leader (rule L78).
 // A node whose replica may have been removed without its knowledge searches in the same way (L79).
 // Only loop 0 searches; it passes the result to the other loops as a CoreLeader event.
 
@@ -25,19 +25,19 @@ type Registry struct{ Nodes []kv.NodeInfo }
 // coreLocator tracks which node leads the cluster's core, and searches for that node when
 // necessary.
 type coreLocator struct {
-	loop     *loop
-	draws    *draws
-	presumed kv.NodeID     // presumed leader, possibly a guess; other loops get it from loop 0
-	answered bool          // the presumed node has responded as leader, so it is not a guess
-	tried    kv.NodeID     // last node tried by the search, unaffected by hints; 0 if not searching
-	term     kv.Term       // the core's term, as reported by loop 0
-	contact  kv.Instant    // when the presumed leader last responded or was chosen
-	nodes    []kv.NodeInfo // sorted by ID
+	loop       *loop
+	timestamps *timestampRequests
+	presumed   kv.NodeID     // presumed leader, possibly a guess; other loops get it from loop 0
+	confirmed  bool          // the presumed node has responded as leader, so it is not a guess
+	tried      kv.NodeID     // last node tried by the search, unaffected by hints; 0 if not searching
+	term       kv.Term       // the core's term, as reported by loop 0
+	contact    kv.Instant    // when the presumed leader last responded or was chosen
+	nodes      []kv.NodeInfo // sorted by ID
 	// leaderless is when the local replica of the system partition lost its leader. It is 0 if the
 	// replica knows a leader or does not exist.
 	leaderless kv.Instant
 	// distrustedTerm is a term whose leader, as known to the local replica, has denied being the
-	// leader or has stopped granting timestamps.
+	// leader or has stopped allocating timestamps.
 	distrustedTerm kv.Term
 	sent           CoreLeader // last value sent to the other loops
 }
@@ -97,7 +97,7 @@ func (o *coreLocator) noteSilence() {
 	case !trusted || l == 0 || l == o.loop.id.Node:
 	case l != o.presumed:
 		o.presumed = l
-		o.answered = false
+		o.confirmed = false
 		o.contact = o.loop.now
 	case o.loop.now-o.contact >= orphanedAfter:
 		o.distrustedTerm = o.coreTerm()
@@ -121,7 +121,7 @@ func (o *coreLocator) tick() {
 		o.tried = after(order, o.tried)
 	}
 	o.presumed = o.tried
-	o.answered = false
+	o.confirmed = false
 	o.contact = o.loop.now
 }
 
@@ -159,7 +159,7 @@ func (o *coreLocator) contacted(from kv.NodeID) {
 		o.distrustedTerm = 0
 	}
 	if o.presumed == from {
-		o.answered = true
+		o.confirmed = true
 		o.tried = 0
 		o.contact = o.loop.now
 	}
@@ -169,7 +169,7 @@ func (o *coreLocator) contacted(from kv.NodeID) {
 func (o *coreLocator) set(l CoreLeader) {
 	o.presumed = l.Node
 	o.term = l.Term
-	o.draws.retry()
+	o.timestamps.retry()
 }
 
 // redirect responds to a node that mistook this node for the core's leader. It never passes on a
@@ -179,7 +179,7 @@ func (o *coreLocator) redirect(to kv.NodeID) {
 		return
 	}
 	h := &CoreHint{}
-	if _, trusted := o.byReplica(); trusted || o.answered {
+	if _, trusted := o.byReplica(); trusted || o.confirmed {
 		h.Leader = o.leader()
 	}
 	o.loop.send(to, Message{CoreHint: h})
@@ -205,7 +205,7 @@ func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 	if _, trusted := o.byReplica(); trusted || o.presumed != from && !announced {
 		return
 	}
-	o.answered = false
+	o.confirmed = false
 	o.contact = o.loop.now
 	if h.Leader == 0 || h.Leader == o.loop.id.Node {
 		// The peer does not know the leader either, so try the next node at the next tick.
@@ -213,7 +213,7 @@ func (o *coreLocator) hint(from kv.NodeID, h *CoreHint) {
 		return
 	}
 	o.presumed = h.Leader
-	o.draws.retry()
+	o.timestamps.retry()
 }
 
 // registry handles the node registry sent by the core's leader.
@@ -221,7 +221,7 @@ func (o *coreLocator) registry(from kv.NodeID, r *Registry) {
 	if _, trusted := o.byReplica(); !trusted {
 		if o.presumed != from {
 			o.presumed = from
-			o.draws.retry()
+			o.timestamps.retry()
 		}
 		o.contacted(from)
 	}

@@ -110,7 +110,7 @@ func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 		k.tombstones.begin(stubState(o.Partition, o.Replica), false)
 		return
 	}
-	if !k.creations.making(o.Partition) {
+	if !k.creations.isCreating(o.Partition) {
 		k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: o.Partition, Replica: o.Replica, Dropped: true}})
 	}
 }

@@ -114,7 +114,7 @@ func (p *coreReports) send(to kv.NodeID, complete bool) {
 	p.load.send(to)
 	p.findings.send(p.loop, to, complete)
 	p.reportUnresolved(to)
-	p.sendAbility(to)
+	p.sendSupportedVersion(to)
 }
 
 func (p *coreReports) add(rep *core.Report, r *replica) {
@@ -144,9 +144,9 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	}
 }
 
-// sendAbility tells the core's leader, after each report, if this node supports a newer version
+// sendSupportedVersion tells the core's leader, after each report, if this node supports a newer version
 // than the cluster uses.
-func (p *coreReports) sendAbility(to kv.NodeID) {
+func (p *coreReports) sendSupportedVersion(to kv.NodeID) {
 	if p.loop.id.Loop == 0 && p.loop.id.Speaks > p.loop.id.Version() {
 		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.Speaks, Marked: p.loop.id.Marked}})
 	}

@@ -49,9 +49,9 @@ type creation struct {
 	replica   kv.ReplicaID
 	learner   bool // the replica starts empty and waits for a snapshot
 	from      kv.NodeID
-	mark      *replication.Append
+	record    *replication.Append
 	view      *wal.View          // set once the log has recorded the replica's creation
-	claims    bool               // waiting for its key span to be reserved
+	claiming  bool               // waiting for its key span to be reserved
 	fromSplit *mvcc.ReplicaState // set if a split has already written the state to the engine
 	first     bool               // after a split: this replica campaigns first
 }
@@ -72,7 +72,7 @@ func (x *creations) formCore(founders []kv.NodeInfo) {
 // until the span is reserved.
 func (x *creations) claim(c *creation) {
 	x.creating[c.desc.Partition] = c
-	c.claims = true
+	c.claiming = true
 	x.applies.add(&Apply{kind: applyClaim, state: c.state(), creation: c})
 }
 
@@ -84,15 +84,15 @@ func (x *creations) claimed(a *Apply) {
 	if x.creating[p] != c {
 		return
 	}
-	c.claims = false
+	c.claiming = false
 	if holder == 0 {
 		x.create(c)
 		return
 	}
 	delete(x.creating, p)
-	x.damage.replicaMade(p) // the replica waits to be created, so do not report it as lost
+	x.damage.notMissing(p) // the replica waits to be created, so do not report it as lost
 	if holder == p {
-		x.birth(&Birth{Partition: p})
+		x.startNewReplica(&Birth{Partition: p})
 		return
 	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
@@ -118,20 +118,20 @@ func (x *creations) create(c *creation) {
 		x.applies.add(&Apply{kind: applyCreate, state: c.state()})
 		return
 	}
-	c.mark = replication.MarkAppend(c.desc.Partition, m, h)
-	x.loop.out.Appends = append(x.loop.out.Appends, c.mark)
+	c.record = replication.MarkAppend(c.desc.Partition, m, h)
+	x.loop.out.Appends = append(x.loop.out.Appends, c.record)
 }
 
-// markStored handles the completed write of a log record that marks an event in a replica's life,
+// recordStored handles the completed write of a log record that marks an event in a replica's life,
 // such as its creation.
-func (x *creations) markStored(a *replication.Append, pos []wal.Position) {
+func (x *creations) recordStored(a *replication.Append, pos []wal.Position) {
 	p := a.Partition()
 	if a.Log.Mark.Kind == wal.MarkForget {
 		delete(x.stopped, p)
 		return
 	}
 	x.resetStored(a, pos)
-	if c := x.creating[p]; c != nil && c.mark == a {
+	if c := x.creating[p]; c != nil && c.record == a {
 		c.view = wal.NewView(p, x.loop.groups.Cache())
 		c.view.Stored(&a.Log, pos)
 		if c.fromSplit != nil {
@@ -165,7 +165,7 @@ func (x *creations) created(s *mvcc.ReplicaState) {
 	if c == nil {
 		return
 	}
-	x.damage.replicaMade(p)
+	x.damage.notMissing(p)
 	delete(x.creating, p)
 	delete(x.stopped, p)
 	c.view.UseCache(x.loop.groups.Cache())
@@ -191,7 +191,7 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 		return nil, err
 	}
 	p := s.Descriptor.Partition
-	r := &replica{decider: x.deciderOf(&s.Descriptor), applier: applier{machine: machine.New(s)}, applied: summaryOf(s)}
+	r := &replica{leaderLogic: x.newLeaderLogic(&s.Descriptor), applier: applier{machine: machine.New(s)}, applied: summaryOf(s)}
 	x.loop.replicas[p] = r
 	g, err := x.loop.groups.Open(replication.OpenGroup{
 		Descriptor: s.Descriptor.Clone(), Replica: s.Replica, View: view, HardState: h,
@@ -239,11 +239,13 @@ func (x *creations) oldestSegment() uint64 {
 	return oldest
 }
 
-// making reports whether a replica of the partition is being created.
-func (x *creations) making(p kv.PartitionID) bool { return x.creating[p] != nil }
+// isCreating reports whether a replica of the partition is being created.
+func (x *creations) isCreating(p kv.PartitionID) bool { return x.creating[p] != nil }
 
-// begun reports whether a replica of the partition is being created or is waiting to be opened.
-func (x *creations) begun(p kv.PartitionID) bool { return x.making(p) || x.resetting[p] != nil }
+// isStarting reports whether a replica of the partition is being created or is waiting to be opened.
+func (x *creations) isStarting(p kv.PartitionID) bool {
+	return x.isCreating(p) || x.resetting[p] != nil
+}
 
 // has reports whether the node has or once had a replica of the partition, including one that is
 // damaged or waiting to be opened.
@@ -253,6 +255,6 @@ func (x *creations) has(p kv.PartitionID) bool {
 
 func (x *lifecycle) gauges() []Gauge {
 	c, t := &x.creations, &x.tombstones
-	under := len(c.creating) + len(c.resetting) + len(c.stopped) + len(t.destroying) + len(t.unflushed) + len(t.flushing)
-	return []Gauge{{"replicas being created or destroyed", int64(under), unbounded, int64(len(x.damage.replicas))}}
+	pending := len(c.creating) + len(c.resetting) + len(c.stopped) + len(t.destroying) + len(t.unflushed) + len(t.flushing)
+	return []Gauge{{"replicas being created or destroyed", int64(pending), unbounded, int64(len(x.damage.replicas))}}
 }

@@ -9,48 +9,53 @@
 //	 event.go  Tick Request Admin Receive Stored Applied ReadDone …
 //	     │
 //	┌────▼──────────────────────────── Node ────────────────────────────────────┐
-//	│ loop.go            shared state: time, identity, replicas, effects        │
+//	│ loop             loop.go             time, identity, replicas and effects │
 //	│                                                                           │
-//	│ requests           requests.go       routes client requests               │
-//	│                    waiting.go        queues requests without a leader     │
-//	│ admin              admin.go          handles admin requests               │
-//	│ remote.inbound     inbound.go        requests from other partitions       │
-//	│ remote.outbound    outbound.go       requests to other partitions         │
-//	│ reads.leader       leaderreads.go    lease reads and ReadIndex reads      │
-//	│ reads.follower     followerreads.go  reads at closed timestamps           │
+//	│ requests         requests.go         routes client requests               │
+//	│                  waiting.go          queues requests without a leader     │
+//	│ throttle         throttle.go         delays writes under pressure         │
+//	│ space            space.go            rejects writes before disks fill     │
+//	│ admin            admin.go            handles admin requests               │
+//	│ remote.inbound   inbound.go          requests from other partitions       │
+//	│ remote.outbound  outbound.go         requests to other partitions         │
+//	│ reads.leader     leaderreads.go      lease reads and ReadIndex reads      │
+//	│ reads.follower   followerreads.go    reads at closed timestamps           │
 //	│                                                                           │
-//	│ leading.terms      leadership.go     starts and ends leaderships          │
-//	│ leading.proposer   leadership.go     proposes commands to Raft            │
-//	│ leading.changes    changes.go        adds and removes replicas            │
-//	│ leading.splits     splits.go         splits partitions                    │
-//	│                    keysample.go      picks a split key by load            │
-//	│ draws              timestamps.go     requests timestamps from the oracle  │
-//	│ closed.sender      closedsender.go   publishes closed timestamps          │
-//	│ closed.receiver    closedreceiver.go tracks others' closed timestamps     │
-//	│ applies            applies.go        schedules committed entries          │
+//	│ leading.terms    leadership.go       starts and ends leaderships          │
+//	│ leading.proposer leadership.go       proposes commands to Raft            │
+//	│ leading.changes  changes.go          adds and removes replicas            │
+//	│ leading.splits   splits.go           splits partitions                    │
+//	│                  keysample.go        picks a split key by load            │
+//	│ timestamps       timestamps.go       requests timestamps from the oracle  │
+//	│ clientTimestamps clienttimestamps.go serves timestamps to clients         │
+//	│ closed.sender    closedsender.go     publishes closed timestamps          │
+//	│ closed.receiver  closedreceiver.go   tracks others' closed timestamps     │
+//	│ applies          applies.go          schedules committed entries          │
 //	│                                                                           │
-//	│ lifecycle          creations.go      creates replicas                     │
-//	│                    splitreplicas.go  starts replicas created by a split   │
-//	│                    merges.go         freezes and merges replicas          │
-//	│                    boot.go           reopens replicas after a restart     │
-//	│                    snapshots.go      sends and installs replica snapshots │
-//	│                    damage.go         stops damaged replicas               │
-//	│                    missing.go        detects lost replicas                │
-//	│                    tombstones.go     destroys replicas                    │
-//	│ core.replica       core.go           the local replica of the core        │
-//	│ core.locator       corelocator.go    finds the core's leader              │
-//	│ core.reports       corereports.go    reports replicas to the core         │
-//	│ core.load          loadreports.go    reports load to the core             │
-//	│                    writers.go        tracks the localities of writers     │
-//	│ core.orders        coreorders.go     executes the core's orders           │
-//	│ maintenance        sizes.go          accounts for sizes, starts passes    │
-//	│                    pass.go           collects and counts one replica      │
-//	│                    garbage.go        raises the GC thresholds             │
-//	│                    throttle.go       delays writes under pressure         │
-//	│                    truncation.go     truncates the log                    │
-//	│                    checks.go         checks replicas for consistency      │
-//	│                    comparisons.go    compares them in the background      │
-//	│ health             health.go         tracks full and slow disks           │
+//	│ lifecycle        creations.go        creates replicas                     │
+//	│                  splitreplicas.go    starts replicas created by a split   │
+//	│                  merges.go           freezes and merges replicas          │
+//	│                  boot.go             reopens replicas after a restart     │
+//	│                  snapshots.go        sends and installs replica snapshots │
+//	│                  damage.go           stops damaged replicas               │
+//	│                  missing.go          detects lost replicas                │
+//	│                  tombstones.go       destroys replicas                    │
+//	│ core.replica     core.go             the local replica of the core        │
+//	│                  pacing.go           paces the batches sent to the oracle │
+//	│ core.locator     corelocator.go      finds the core's leader              │
+//	│ core.reports     corereports.go      reports replicas to the core         │
+//	│ core.findings    findings.go         reports problems to the core         │
+//	│ core.load        loadreports.go      reports load to the core             │
+//	│                  writers.go          tracks the localities of writers     │
+//	│ core.orders      coreorders.go       executes the core's orders           │
+//	│ maintenance      sizes.go            accounts for sizes, starts passes    │
+//	│                  pass.go             collects and counts one replica      │
+//	│                  garbage.go          raises the GC thresholds             │
+//	│                  truncation.go       truncates the log                    │
+//	│                  checks.go           checks replicas for consistency      │
+//	│                  comparisons.go      compares them in the background      │
+//	│ retention        garbage.go          keyspace settings from the core      │
+//	│ health           health.go           tracks full and slow disks           │
 //	└────┬──────────────────────────────────────────────────────────────────────┘
 //	     │
 //	 effect.go  Sends Appends Applies Reads Replies Snapshots …

@@ -82,8 +82,8 @@ type Send struct {
 	To      kv.NodeID
 	Message Message
 	// Guard, if set, must still hold at a clock reading taken just before the message is passed to
-	// the network. Otherwise the host drops the message. This protects the oracle's timestamp
-	// grants (B1, L17).
+	// the network. Otherwise the host drops the message. This protects the timestamps that the
+	// oracle has allocated (B1, L17).
 	Guard *replication.Guard
 }
 

@@ -59,7 +59,7 @@ func (e env) Install(g *replication.Group, s *raftpb.Snapshot) { e.n.lifecycle.s
 func (e env) Changed(g *replication.Group)                     { e.n.leading.terms.changed(g) }
 
 func (e env) ReadReady(g *replication.Group, ctx uint64, index kv.LogIndex) {
-	e.n.reads.leader.leadershipProven(ctx, index)
+	e.n.reads.leader.leadershipConfirmed(ctx, index)
 }
 
 func (e env) ReadEntry(p wal.Position, out *wal.Entry) error { return e.n.loop.cfg.ReadEntry(p, out) }
@@ -75,7 +75,7 @@ func (s partitionSink) Version() kv.Version { return s.n.loop.id.Version() }
 func (s partitionSink) Heard() kv.Timestamp { return s.n.loop.observed }
 
 func (s partitionSink) Draw(p *partition.Partition, token uint64) {
-	s.n.draws.add(s.n.loop.replicas[p.ID()], token)
+	s.n.timestamps.add(s.n.loop.replicas[p.ID()], token)
 }
 
 func (s partitionSink) Read(t *view.Task) { s.n.reads.leader.read(t) }
@@ -115,7 +115,7 @@ type revisionSink struct{ partitionSink }
 
 func (s revisionSink) Propose(p *revision.Partition) { s.propose(p.ID()) }
 func (s revisionSink) Hasten(p *revision.Partition)  { s.hasten(p.ID()) }
-func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.present() }
+func (s revisionSink) Heard() kv.Timestamp           { return s.n.loop.estimatedNow() }
 func (s revisionSink) Rand() uint64                  { return s.n.loop.rng.Uint64() }
 
 func (s revisionSink) FollowersAhead(p *revision.Partition) bool {
@@ -139,7 +139,7 @@ func (s coreSink) Retain(to kv.NodeID, r core.Retain) {
 
 func (s coreSink) Advance(to kv.NodeID, a core.Advance) { s.n.loop.send(to, Message{Advance: &a}) }
 
-func (s coreSink) Grant(to kv.NodeID, g core.Grant) { s.n.core.replica.grant(to, g) }
+func (s coreSink) Grant(to kv.NodeID, g core.Grant) { s.n.core.replica.sendTimestamps(to, g) }
 
 func (s coreSink) Reply(id core.RequestID, resp *kv.AdminResponse, err *kv.Error) {
 	s.n.admin.reply(RequestID(id), resp, err)

@@ -97,9 +97,9 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.ClockReply != nil:
 		n.core.replica.clockReplied(from, m.ClockReply)
 	case m.Draw != nil:
-		n.core.replica.draw(from, m.Draw)
+		n.core.replica.handleTimestampRequest(from, m.Draw)
 	case m.Grant != nil:
-		n.draws.granted(from, m.Grant)
+		n.timestamps.receive(from, m.Grant)
 	case m.Report != nil:
 		n.core.replica.reported(from, m.Report)
 	case m.Order != nil:
@@ -142,7 +142,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 	case m.Frozen != nil:
 		n.core.replica.machine.Frozen(from, *m.Frozen)
 	case m.Birth != nil && from == n.loop.id.Node:
-		n.lifecycle.creations.birth(m.Birth)
+		n.lifecycle.creations.startNewReplica(m.Birth)
 	}
 }
 
@@ -152,7 +152,7 @@ func (n *Node) PeerLost(now kv.Instant, node kv.NodeID) {
 	n.loop.groups.PeerLost(node)
 	n.maintenance.checks.peerLost(node)
 	if node == n.core.locator.leader() {
-		n.draws.retry()
+		n.timestamps.retry()
 	}
 	n.remote.outbound.peerLost(node)
 	n.closed.sender.peerLost(node)
@@ -171,7 +171,7 @@ func (n *Node) Stored(now kv.Instant, appends []*replication.Append, pos [][]wal
 		case a.Log.Mark.Kind == wal.MarkTombstone:
 			n.lifecycle.tombstones.stored(a, pos[i])
 		default:
-			n.lifecycle.creations.markStored(a, pos[i])
+			n.lifecycle.creations.recordStored(a, pos[i])
 		}
 	}
 }
@@ -254,7 +254,7 @@ func (n *Node) Collected(now kv.Instant, t *CollectTask) {
 		return
 	}
 	if t.middle != nil {
-		n.leading.splits.measured(t.middle, t.err)
+		n.leading.splits.middleFound(t.middle, t.err)
 		return
 	}
 	n.maintenance.sizes.stepped(r, t)

@@ -51,10 +51,10 @@ func staleness(req *kv.Request) (at, notBefore kv.Timestamp, ok bool) {
 	return 0, s.NotBefore, s.NotBefore != 0
 }
 
-// answer handles a read that a follower may serve, and reports whether it did. If the replica's
+// tryServe handles a read that a follower may serve, and reports whether it did. If the replica's
 // closed timestamp is too old, it rejects the read immediately instead of waiting for a leader,
 // because another replica may be able to serve it.
-func (s *followerReads) answer(r *replica, id RequestID, req *kv.Request) bool {
+func (s *followerReads) tryServe(r *replica, id RequestID, req *kv.Request) bool {
 	at, notBefore, ok := staleness(req)
 	if !ok {
 		return false
@@ -132,8 +132,8 @@ func (s *followerReads) queryAnchors(r *replica, x *Read) {
 	}
 }
 
-// answered handles the response from one anchor partition.
-func (s *followerReads) answered(f *followerRead, i int, resp *kv.Response, err *kv.Error) {
+// anchorResponded handles the response from one anchor partition.
+func (s *followerReads) anchorResponded(f *followerRead, i int, resp *kv.Response, err *kv.Error) {
 	if s.open[f.id] != f {
 		return
 	}

@@ -101,16 +101,16 @@ func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
 	return RetentionDefault
 }
 
-// collecting is the garbage collection state of one replica.
-type collecting struct {
+// gcState is the garbage collection state of one replica.
+type gcState struct {
 	// threshold is the GC threshold of the next pass. It follows the applied one only once per retain
 	// interval, because automatic compaction moves that every second.
 	threshold kv.Timestamp
 	done      kv.Timestamp // the threshold of the last complete pass
 }
 
-// debt returns the garbage that the last pass has counted and the next one will delete.
-func (r *replica) debt() mvcc.Tally {
+// dueGarbage returns the garbage that the last pass has counted and the next one will delete.
+func (r *replica) dueGarbage() mvcc.Tally {
 	if r.garbage.threshold <= r.garbage.done {
 		return mvcc.Tally{}
 	}

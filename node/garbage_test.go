@@ -158,10 +158,10 @@ func TestCompactionWithinABurstStartsAPass(t *testing.T) {
 		t.Fatal(done, err, failed)
 	}
 	for threshold, want := range map[kv.Timestamp]bool{last / 2: false, last - 1: true} {
-		r := &replica{sizing: sizing{known: true, found: *census}, garbage: collecting{threshold: threshold}}
+		r := &replica{sizing: sizing{known: true, found: *census}, garbage: gcState{threshold: threshold}}
 		r.applied.Counters = mvcc.Counters{Keys: 5e5, Bytes: 1e7, Garbage: census.Garbage}
 		if m := (sizes{loop: &loop{now: kv.Instant(3 * time.Minute)}}); m.admit(r) != want {
-			t.Errorf("at threshold %d, a pass starts: %v; the debt is %+v", threshold, !want, r.debt())
+			t.Errorf("at threshold %d, a pass starts: %v; the debt is %+v", threshold, !want, r.dueGarbage())
 		}
 	}
 }
@@ -264,7 +264,7 @@ func TestCollectorRestsUnlessBehind(t *testing.T) {
 	n := w.nodes[0]
 	r, m := n.loop.replicas[p], &n.maintenance.sizes
 	r.garbage.threshold = r.sizing.found.Until
-	debt := r.debt()
+	debt := r.dueGarbage()
 	if debt.Versions != 100 {
 		t.Fatalf("the debt is %+v", debt)
 	}

@@ -57,7 +57,7 @@ func someKey(q *kv.Request, rng *rand.Rand) kv.Key {
 
 // splitKey returns the median sampled key, or nil if the sample is too small. If no split would
 // divide the load, it returns the reason (a hot key or sequential writes) and a key that
-// illustrates it. The key is also nil if the split would cut too many commits.
+// illustrates it. The key is also nil if the split would divide too many commits.
 func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	n := len(s.keys)
 	if n < sampleKeysMin {
@@ -78,7 +78,7 @@ func (s *keySample) splitKey() (kv.Key, kv.Skew) {
 	if 10*max(ascending, n-ascending) >= 9*n {
 		return s.keys[n/2].key, kv.SkewSequential
 	}
-	if s.cutsCommits(s.keys[n/2].key) {
+	if s.dividesCommits(s.keys[n/2].key) {
 		return nil, kv.SkewNone
 	}
 	return s.keys[n/2].key, kv.SkewNone

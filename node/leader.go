@@ -83,9 +83,9 @@ type resident interface {
 	load(keys func(yield func(key string, value []byte) bool)) error
 }
 
-// decider holds a replica's leader logic under each of the interfaces that it implements. A new
-// kind of state machine needs a case in deciderOf.
-type decider struct {
+// leaderLogic holds a replica's leader logic under each of the interfaces that it implements. A new
+// kind of state machine needs a case in newLeaderLogic.
+type leaderLogic struct {
 	leader      leader
 	server      server              // the leader if it implements server, otherwise nil
 	timestamped timestamped         // the leader if it implements timestamped, otherwise nil
@@ -93,10 +93,10 @@ type decider struct {
 	revisioned  *revision.Partition // the leader if the keyspace is revisioned, otherwise nil
 }
 
-func (x *creations) deciderOf(d *kv.Descriptor) decider {
+func (x *creations) newLeaderLogic(d *kv.Descriptor) leaderLogic {
 	p := d.Partition
 	if p == kv.SystemPartition {
-		return decider{leader: x.core, resident: x.core}
+		return leaderLogic{leader: x.core, resident: x.core}
 	}
 	opts := x.loop.cfg.Partition
 	opts.Node = x.loop.id.Node
@@ -106,8 +106,8 @@ func (x *creations) deciderOf(d *kv.Descriptor) decider {
 			RecentBytesMax: x.loop.cfg.RecentBytesMax, TimeAll: opts.TimeAll, ReceiptWindow: x.loop.cfg.ReceiptWindow,
 			RangeKeysMax: x.loop.cfg.RangeKeysMax, AwaitTime: true,
 		}, revisionSink{x.sink})
-		return decider{leader: r, server: r, revisioned: r}
+		return leaderLogic{leader: r, server: r, revisioned: r}
 	}
 	t := partition.New(p, opts, x.sink)
-	return decider{leader: t, server: t, timestamped: t}
+	return leaderLogic{leader: t, server: t, timestamped: t}
 }

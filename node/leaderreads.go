@@ -14,28 +14,29 @@ import (
 // leaderReads serves reads on leaders, either under the lease or after ReadIndex has confirmed the
 // leadership.
 type leaderReads struct {
-	loop      *loop
-	applies   *applies
-	core      *coreReplica
-	requests  *requests
-	followers *followerReads
-	damage    *damage
-	next      uint64
-	unproven  map[uint64]*indexRead // waiting for ReadIndex, keyed by its context
-	unapplied []*indexRead          // confirmed, waiting for their index to be applied
+	loop        *loop
+	applies     *applies
+	core        *coreReplica
+	requests    *requests
+	followers   *followerReads
+	damage      *damage
+	next        uint64
+	unconfirmed map[uint64]*indexRead // waiting for ReadIndex, keyed by its context
+	unapplied   []*indexRead          // confirmed, waiting for their index to be applied
 }
 
-func (s *leaderReads) len() int { return len(s.unproven) + len(s.unapplied) }
+func (s *leaderReads) len() int { return len(s.unconfirmed) + len(s.unapplied) }
 
+// indexRead is a read or a timestamp request that uses ReadIndex instead of the lease.
 type indexRead struct {
-	ctx   uint64
-	rep   *replica
-	term  kv.Term
-	index kv.LogIndex // the index that ReadIndex returned
-	task  *view.Task
-	draw  *core.Draw // set for a timestamp request, which uses ReadIndex in quorum read mode
-	from  kv.NodeID
-	since kv.Instant
+	ctx              uint64
+	rep              *replica
+	term             kv.Term
+	index            kv.LogIndex // the index that ReadIndex returned
+	task             *view.Task
+	timestampRequest *core.Draw // set for a timestamp request, which uses ReadIndex in quorum read mode
+	from             kv.NodeID
+	since            kv.Instant
 }
 
 // read submits a read that a partition leader has admitted. A read that evaluates a write goes
@@ -55,52 +56,53 @@ func (s *leaderReads) read(t *view.Task) {
 			return
 		}
 	}
-	s.prove(r, &indexRead{task: t})
+	s.confirmLeadership(r, &indexRead{task: t})
 }
 
-// proofsMax limits the number of reads that are waiting for ReadIndex or for its index to be
+// indexReadsMax limits the number of reads that are waiting for ReadIndex or for its index to be
 // applied.
-const proofsMax = 1 << 16
+const indexReadsMax = 1 << 16
 
-func (s *leaderReads) prove(r *replica, x *indexRead) {
+// confirmLeadership starts a ReadIndex round for x, in which a majority confirms that r still leads.
+func (s *leaderReads) confirmLeadership(r *replica, x *indexRead) {
 	s.next++
 	x.ctx = s.next
 	x.rep = r
 	x.term = r.term
 	x.since = s.loop.now
-	if s.len() >= proofsMax {
-		s.refuse(x, kv.Errorf(kv.Unavailable, "too many reads are waiting for leadership confirmation (limit %d); try again", proofsMax))
+	if s.len() >= indexReadsMax {
+		s.refuse(x, kv.Errorf(kv.Unavailable, "too many reads are waiting for leadership confirmation (limit %d); try again", indexReadsMax))
 		return
 	}
 	if !r.group.ReadIndex(x.ctx) {
 		s.refuse(x, notLeader(r.group))
 		return
 	}
-	s.unproven[x.ctx] = x
+	s.unconfirmed[x.ctx] = x
 }
 
 func (s *leaderReads) refuse(x *indexRead, err *kv.Error) {
 	if x.task != nil {
-		s.timeProof(x)
+		s.timeConfirmation(x)
 		s.requests.reply(x.task.Request, nil, x.task.Refuse(err, nil))
 	}
 }
 
-func (s *leaderReads) timeProof(x *indexRead) {
+func (s *leaderReads) timeConfirmation(x *indexRead) {
 	if s.loop.cfg.Partition.TimeAll {
 		x.task.Time()
 	}
 	x.task.Proven(time.Duration(s.loop.now - x.since))
 }
 
-// leadershipProven handles a ReadIndex result, which proves that this node was the leader when the
+// leadershipConfirmed handles a ReadIndex result, which proves that this node was the leader when the
 // read arrived.
-func (s *leaderReads) leadershipProven(ctx uint64, index kv.LogIndex) {
-	x := s.unproven[ctx]
+func (s *leaderReads) leadershipConfirmed(ctx uint64, index kv.LogIndex) {
+	x := s.unconfirmed[ctx]
 	if x == nil {
 		return
 	}
-	delete(s.unproven, ctx)
+	delete(s.unconfirmed, ctx)
 	x.index = index
 	if x.rep.group.Applied() >= index {
 		s.proceed(x)
@@ -120,10 +122,10 @@ func (s *leaderReads) proceed(x *indexRead) {
 	switch {
 	case !x.rep.leading || x.rep.term != x.term:
 		s.refuse(x, notLeader(x.rep.group))
-	case x.draw != nil:
-		s.core.drawProven(x.from, x.draw)
+	case x.timestampRequest != nil:
+		s.core.allocateTimestamps(x.from, x.timestampRequest)
 	default:
-		s.timeProof(x)
+		s.timeConfirmation(x)
 		s.loop.out.Reads = append(s.loop.out.Reads, x.rep.bareRead(x.task))
 	}
 }
@@ -147,10 +149,10 @@ func (s *leaderReads) applied(r *replica) {
 // drop fails the waiting reads of a replica whose leadership has ended.
 func (s *leaderReads) drop(r *replica) {
 	var gone []*indexRead
-	for ctx, x := range s.unproven {
+	for ctx, x := range s.unconfirmed {
 		if x.rep == r {
 			gone = append(gone, x)
-			delete(s.unproven, ctx)
+			delete(s.unconfirmed, ctx)
 		}
 	}
 	slices.SortFunc(gone, func(a, b *indexRead) int { return cmp.Compare(a.ctx, b.ctx) })
@@ -196,13 +198,13 @@ func (s *leaderReads) done(x *Read) {
 	case !t.Serve:
 		// The term has ended, and the request got its response at that point.
 	case r == nil || !r.leading || r.term != t.Term:
-		s.requests.reply(t.Request, nil, t.Refuse(s.lostLead(r, t.Partition), x.Result))
+		s.requests.reply(t.Request, nil, t.Refuse(s.lostLeadership(r, t.Partition), x.Result))
 	default:
-		s.prove(r, &indexRead{task: t})
+		s.confirmLeadership(r, &indexRead{task: t})
 	}
 }
 
-func (s *leaderReads) lostLead(r *replica, p kv.PartitionID) *kv.Error {
+func (s *leaderReads) lostLeadership(r *replica, p kv.PartitionID) *kv.Error {
 	if r == nil {
 		return s.requests.wrongPartition(p)
 	}
@@ -210,5 +212,5 @@ func (s *leaderReads) lostLead(r *replica, p kv.PartitionID) *kv.Error {
 }
 
 func (s *leaderReads) gauges() []Gauge {
-	return []Gauge{{"reads waiting for leadership confirmation", int64(s.len()), proofsMax, 0}}
+	return []Gauge{{"reads waiting for leadership confirmation", int64(s.len()), indexReadsMax, 0}}
 }

@@ -17,7 +17,7 @@ type leaderships struct {
 	changes        *replicaChanges
 	reads          *leaderReads
 	outbound       *outboundRequests
-	draws          *draws
+	timestamps     *timestampRequests
 	closedSender   *closedSender
 	followers      *followerReads
 	snapshots      *snapshots
@@ -58,7 +58,7 @@ func (l *leaderships) changed(g *replication.Group) {
 		l.requests.rejectWaiting(r)
 	}
 	if g.Partition() == kv.SystemPartition {
-		l.draws.retry()
+		l.timestamps.retry()
 	}
 }
 
@@ -80,7 +80,7 @@ func (l *leaderships) begin(r *replica) {
 	}
 	if r.timestamped != nil {
 		l.closedSender.leads(r)
-		l.draws.requestCurrentTime()
+		l.timestamps.requestCurrentTime()
 	}
 	for _, w := range r.waiting.takeAll() {
 		if w.admin != nil {
@@ -94,14 +94,14 @@ func (l *leaderships) begin(r *replica) {
 // end stops the leader logic and discards the volatile state of the term (A5).
 func (l *leaderships) end(r *replica) {
 	r.leading = false
-	r.refused = nil
+	r.rejected = nil
 	r.demand = demand{}
 	l.changes.abandon(r.change)
 	r.change = nil
 	r.split = nil
 	l.reads.drop(r)
 	if r.timestamped != nil {
-		l.draws.forget(r)
+		l.timestamps.forget(r)
 		l.outbound.forget(r)
 		l.closedSender.closedBy(r)
 	}
@@ -167,21 +167,21 @@ func (p *proposer) propose() {
 // that they are in no entry, so their requests can safely be retried on the next leader.
 func (p *proposer) proposeFrom(r *replica) {
 	for r.leading {
-		if r.refused == nil && r.group.HandsOver() {
+		if r.rejected == nil && r.group.HandsOver() {
 			p.queue(r)
 			return
 		}
-		if r.refused == nil {
-			r.refused = r.leader.TakeProposal(proposalBytesMax)
+		if r.rejected == nil {
+			r.rejected = r.leader.TakeProposal(proposalBytesMax)
 		}
-		if r.refused == nil {
+		if r.rejected == nil {
 			return
 		}
-		if r.group.Propose(r.refused) != nil {
+		if r.group.Propose(r.rejected) != nil {
 			p.queue(r)
 			return
 		}
-		r.demand.bytes.count += int64(len(r.refused))
-		r.refused = nil
+		r.demand.bytes.count += int64(len(r.rejected))
+		r.rejected = nil
 	}
 }

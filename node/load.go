@@ -22,7 +22,7 @@ const unbounded = math.MaxInt64
 // call in every event-loop iteration.
 func (n *Node) Load() []Gauge {
 	return slices.Concat(
-		n.draws.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(),
+		n.timestamps.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(),
 		n.reads.follower.gauges(), n.maintenance.checks.gauges(), n.lifecycle.gauges(), n.loop.gauges(), n.loop.groupGauges(), n.loop.partitionGauges(),
 	)
 }
@@ -31,10 +31,10 @@ func (l *loop) gauges() []Gauge {
 	return []Gauge{{"cached bytes of the log", l.groups.Cache().Bytes(), l.cfg.EntryCacheBytes, l.cfg.EntryCacheBytes}}
 }
 
-// drawsMax returns the maximum number of timestamp requests that one partition can have in flight:
+// timestampRequestsMax returns the maximum number of timestamp requests that one partition can have in flight:
 // one for each admitted request, and as many again for abandoned requests that have no response
 // yet.
-func drawsMax(requestsMax int) int { return 2 * requestsMax }
+func timestampRequestsMax(requestsMax int) int { return 2 * requestsMax }
 
 // groupGauges returns the gauges of the replication queues, each for its fullest group.
 func (l *loop) groupGauges() []Gauge {
@@ -49,7 +49,7 @@ func (l *loop) groupGauges() []Gauge {
 		{"bytes of log writes in flight", 0, 2*writes + checkpointBytesMax, 0},
 		{"bytes of log writes waiting for a snapshot", 0, 2 * writes, 0},
 		{"deferred empty appends", 0, 0, 0},
-		{"pending ReadIndex requests", 0, proofsMax, 0},
+		{"pending ReadIndex requests", 0, indexReadsMax, 0},
 		{"requests that wait for a leader", 0, waitingMax, 0},
 		{"snapshots that wait to be installed", 0, 1, 0},
 		{"bytes being applied", 0, int64(f.ApplyBytesMax) + entry, 0},
@@ -87,7 +87,7 @@ func (l *loop) partitionGauges() []Gauge {
 		{"bytes of commits that are not applied", 0, int64(o.CommitBytesMax), 0},
 		// The IDs expire by cluster time, which may stall.
 		{"IDs in the deduplication window of a partition", 0, int64(o.SeenIDsMax), int64(o.SeenIDsMax)},
-		{"timestamp requests of a partition", 0, int64(drawsMax(o.RequestsMax)), 0},
+		{"timestamp requests of a partition", 0, int64(timestampRequestsMax(o.RequestsMax)), 0},
 	}
 	for _, x := range l.groups.Groups() {
 		if r := l.replicas[x.Partition()]; r.server != nil {

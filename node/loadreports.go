@@ -11,15 +11,15 @@ import (
 // loadReports reports this loop's load to the core's leader, which uses it to place leaders where
 // they perform best (placement/colocate.go).
 type loadReports struct {
-	loop    *loop
-	locator *coreLocator
-	draws   *draws
-	latest  int  // latest CPU utilization, in thousandths
-	usual   int  // smoothed CPU utilization
-	known   bool // the host measures CPU utilization
-	cpus    int  // thousandths of a CPU that the node may use; 0 if unknown
-	disk    kv.DiskSpace
-	at      kv.Instant
+	loop       *loop
+	locator    *coreLocator
+	timestamps *timestampRequests
+	latest     int  // latest CPU utilization, in thousandths
+	usual      int  // smoothed CPU utilization
+	known      bool // the host measures CPU utilization
+	cpus       int  // thousandths of a CPU that the node may use; 0 if unknown
+	disk       kv.DiskSpace
+	at         kv.Instant
 }
 
 // Capacity reports how many thousandths of a CPU the node may use. If the host never calls it,
@@ -61,7 +61,7 @@ func (x *loadReports) send(to kv.NodeID) {
 	}
 	x.at = x.loop.now
 	// Report a rise in load immediately, so that no leader is moved to a node that is already busy.
-	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.draws.took.least()), Disk: x.disk}
+	rep := &core.LoadReport{Loop: x.loop.id.Loop, CPU: max(x.latest, x.usual), Draw: time.Duration(x.timestamps.roundTrip.least()), Disk: x.disk}
 	if x.loop.id.Version() >= versionCapacity {
 		rep.Capacity = x.cpus
 	}
@@ -70,9 +70,9 @@ func (x *loadReports) send(to kv.NodeID) {
 			continue
 		}
 		r.demand.measure(span)
-		if requests, draws := r.demand.requests.perSecond(), r.demand.draws.perSecond(); requests > 0 {
+		if requests, timestamps := r.demand.requests.perSecond(), r.demand.timestamps.perSecond(); requests > 0 {
 			rep.Partitions = append(rep.Partitions, core.PartitionLoad{
-				Partition: r.group.Partition(), Requests: requests, Written: int64(r.demand.bytes.perSecond()), Draws: draws, Writers: r.demand.writers.shares(r.demand.writes),
+				Partition: r.group.Partition(), Requests: requests, Written: int64(r.demand.bytes.perSecond()), Draws: timestamps, Writers: r.demand.writers.shares(r.demand.writes),
 				Stored: r.stored(),
 			})
 		}
@@ -83,9 +83,9 @@ func (x *loadReports) send(to kv.NodeID) {
 // demand tracks the request rates of a partition's leader. Recording an event costs only an
 // increment.
 type demand struct {
-	requests, draws, writes rate
-	bytes                   rate // bytes proposed
-	writers                 writers
+	requests, timestamps, writes rate
+	bytes                        rate // bytes proposed
+	writers                      writers
 }
 
 // request counts a request. Writes are also counted by locality, because a writing client gains the
@@ -100,7 +100,7 @@ func (d *demand) request(q *kv.Request) {
 	if q.Prepare != nil || q.Read.Validates() {
 		// The transaction's coordinator requests a timestamp and waits for this partition. Count
 		// that as one timestamp request, whether or not a Stage request follows.
-		d.draws.count++
+		d.timestamps.count++
 	}
 	if q.Writes() {
 		d.writes.count++
@@ -112,7 +112,7 @@ func (d *demand) request(q *kv.Request) {
 
 func (d *demand) measure(span kv.Instant) {
 	d.requests.measure(span)
-	d.draws.measure(span)
+	d.timestamps.measure(span)
 	d.writes.measure(span)
 	d.bytes.measure(span)
 	d.writers.measure(span)

@@ -138,8 +138,8 @@ func TestPartsAreCountedOnce(t *testing.T) {
 		for _, q := range x.asked {
 			d.request(q)
 		}
-		if d.requests.count != x.requests || d.draws.count != 1 {
-			t.Errorf("%s: %d requests and %d draws are counted, want %d and 1", name, d.requests.count, d.draws.count, x.requests)
+		if d.requests.count != x.requests || d.timestamps.count != 1 {
+			t.Errorf("%s: %d requests and %d draws are counted, want %d and 1", name, d.requests.count, d.timestamps.count, x.requests)
 		}
 	}
 }

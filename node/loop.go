@@ -13,17 +13,17 @@ import (
 // loop is the state that all components of a Node share: the clock, the identity, the replicas and
 // the pending effects.
 type loop struct {
-	now      kv.Instant
-	id       Identity
-	cfg      Config
-	rng      *rand.Rand
-	observed kv.Timestamp // newest timestamp that the oracle is known to have allocated
-	heardAt  kv.Instant   // when observed last advanced
-	groups   *replication.Set
-	replicas map[kv.PartitionID]*replica
-	active   []*replica // leaders that are in use and therefore ticked
-	out      *Effects
-	deferred lead.Deferred[Send]
+	now        kv.Instant
+	id         Identity
+	cfg        Config
+	rng        *rand.Rand
+	observed   kv.Timestamp // newest timestamp that the oracle is known to have allocated
+	observedAt kv.Instant   // when observed last advanced
+	groups     *replication.Set
+	replicas   map[kv.PartitionID]*replica
+	active     []*replica // leaders that are in use and therefore ticked
+	out        *Effects
+	deferred   lead.Deferred[Send]
 }
 
 func (l *loop) send(to kv.NodeID, m Message) {
@@ -33,14 +33,14 @@ func (l *loop) send(to kv.NodeID, m Message) {
 func (l *loop) observe(t kv.Timestamp) {
 	if t > l.observed {
 		l.observed = t
-		l.heardAt = l.now
+		l.observedAt = l.now
 	}
 }
 
-// present returns the observed timestamp. If the next one is overdue, as it is while the core has
-// no leader, present adds the delay, and so stays drawIdle behind cluster time (rule R20).
-func (l *loop) present() kv.Timestamp {
-	overdue := time.Duration(l.now - l.heardAt - drawIdle).Milliseconds()
+// estimatedNow returns the observed timestamp. If the next one is overdue, as it is while the core has
+// no leader, estimatedNow adds the delay, and so stays timestampIdleEvery behind cluster time (rule R20).
+func (l *loop) estimatedNow() kv.Timestamp {
+	overdue := time.Duration(l.now - l.observedAt - timestampIdleEvery).Milliseconds()
 	if overdue <= 0 || l.observed == 0 {
 		return l.observed
 	}

@@ -62,7 +62,7 @@ func (m *merges) freeze(from kv.NodeID, o *core.FreezeOrder) {
 
 // mayBeFrozen reports whether a leader has applied or proposed a freeze.
 func (r *replica) mayBeFrozen() bool {
-	return r.applied.mergingInto != 0 || r.split != nil && r.split.freezes && r.split.phase == splitCutting
+	return r.applied.mergingInto != 0 || r.split != nil && r.split.freezes && r.split.phase == splitProposed
 }
 
 // freezeApplied reacts if r.applied.mergingInto has changed from was.
@@ -108,7 +108,7 @@ func (m *merges) convert(o core.ConvertOrder) {
 	p := o.Partition
 	own, member := o.Merged.ReplicaOn(m.loop.id.Node)
 	switch {
-	case !member || m.creations.begun(p):
+	case !member || m.creations.isStarting(p):
 	case p != o.Merged.Partition:
 		m.retire(o)
 	case m.creations.has(p):
@@ -147,7 +147,7 @@ func (m *merges) retired(o core.ConvertOrder) {
 
 // converted starts the merged replica, and releases the logs of its predecessors.
 func (m *merges) converted(a *Apply) {
-	m.creations.birth(&Birth{Partition: a.Partition(), First: a.convert.First})
+	m.creations.startNewReplica(&Birth{Partition: a.Partition(), First: a.convert.First})
 	for _, old := range a.merged {
 		m.loop.send(m.loop.id.Node, Message{Order: &core.Order{Drop: &old}})
 	}
@@ -200,7 +200,7 @@ const partitionMerged = "merged partition"
 
 // followMerge continues a request for a partition of which the core has no record, and reports whether
 // it has handled e. A second lookup, by key, tells a merge from a drop. A merged partition had no
-// locks left, which answers a Resolve or a Stage. followAnchor redirects a query (rule X18).
+// locks left, which decides the response to a Resolve or a Stage. followAnchor redirects a query (rule X18).
 func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
 	if !x.find || e.Kind != kv.WrongPartition || c.loop.id.Version() < kv.VersionMerges {
 		return false

@@ -57,10 +57,10 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		kv.Errorf(kv.Corruption, "the leader expects this replica, but this node has no trace of it: the node's disks were restored from an older image"))
 }
 
-// replicaMade records that the replica of partition p is not missing.
-func (d *damage) replicaMade(p kv.PartitionID) { delete(d.missing, p) }
+// notMissing records that the replica of partition p is not missing.
+func (d *damage) notMissing(p kv.PartitionID) { delete(d.missing, p) }
 
 // awaited reports whether a replica of the partition is being created or is waiting to be replaced.
 func (d *damage) awaited(p kv.PartitionID) bool {
-	return d.creations.begun(p) || d.of(p) != nil
+	return d.creations.isStarting(p) || d.of(p) != nil
 }

@@ -13,24 +13,24 @@ import (
 // Node is the state of one event loop. Most servers run only one. A Node must be used by a single
 // goroutine.
 type Node struct {
-	loop        loop
-	core        coreLink
-	maintenance maintenance
-	health      health
-	space       space
-	retention   retention
-	requests    requests
-	throttle    throttle
-	admin       admin
-	remote      remoteRequests
-	reads       reads
-	closed      closedTimestamps
-	draws       draws
-	clientDraws clientDraws
-	applies     applies
-	leading     leading
-	lifecycle   lifecycle
-	tickAt      kv.Instant // when Tick next runs its less frequent work (see slowTick)
+	loop             loop
+	core             coreLink
+	maintenance      maintenance
+	health           health
+	space            space
+	retention        retention
+	requests         requests
+	throttle         throttle
+	admin            admin
+	remote           remoteRequests
+	reads            reads
+	closed           closedTimestamps
+	timestamps       timestampRequests
+	clientTimestamps clientTimestamps
+	applies          applies
+	leading          leading
+	lifecycle        lifecycle
+	tickAt           kv.Instant // when Tick next runs its less frequent work (see slowTick)
 }
 
 // coreLink groups the components that interact with the cluster's core.
@@ -101,7 +101,7 @@ func New(now kv.Instant, cfg Config, id Identity, boot Boot) (*Node, error) {
 	}
 	n.loop.rng = rand.New(rand.NewPCG(cfg.Seed, uint64(id.Loop)<<56|id.Incarnation<<16|uint64(id.Node)))
 	// An oracle response to a request from before the restart must match no new request (B1).
-	n.draws.seq = id.Incarnation << 32
+	n.timestamps.seq = id.Incarnation << 32
 	n.loop.groups = replication.NewSet(now, replication.Options{
 		Self: id.Node, Incarnation: id.Incarnation, Fresh: id.Fresh, Params: cfg.Replication, Flow: cfg.Flow,
 		Loop: id.Loop, Loops: id.Loops, Cache: wal.NewCache(cfg.EntryCacheBytes), Logger: raftLogger{},
@@ -142,10 +142,10 @@ const (
 // TickEvery returns the interval at which the host should currently call Tick. The interval is
 // longer while no work depends on ticks, because wakeups are most of the cost of an idle node.
 func (n *Node) TickEvery() time.Duration {
-	if n.draws.paused() {
+	if n.timestamps.paused() {
 		return pacingTick
 	}
-	if !n.loop.groups.Quiet() || !n.draws.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.throttle.waiting) > 0 {
+	if !n.loop.groups.Quiet() || !n.timestamps.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.throttle.waiting) > 0 {
 		return tickEvery
 	}
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
@@ -155,7 +155,7 @@ func (n *Node) TickEvery() time.Duration {
 func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.at(now)
 	n.loop.groups.Tick()
-	n.draws.tick()
+	n.timestamps.tick()
 	n.remote.outbound.tick()
 	n.applies.tick()
 	n.throttle.tick()
@@ -168,7 +168,7 @@ func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.tickAt = n.loop.now + slowTick
 	n.loop.out.LeaderChanges = n.loop.groups.LeaderChanges()
 	n.loop.releaseAllSends()
-	n.core.replica.tick(wallMillis, n.draws.grantedAt)
+	n.core.replica.tick(wallMillis, n.timestamps.receivedAt)
 	n.leading.terms.tick()
 	n.core.locator.tick()
 	n.requests.tick()
@@ -195,7 +195,7 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 	n.leading.proposer.propose() // commands that the committed entries have unblocked
 	n.loop.groups.Drain()
 	n.closed.sender.publish()
-	n.draws.send()
+	n.timestamps.send()
 	n.core.replica.announce()
 	n.core.locator.sendToLoops()
 	n.loop.releaseSends()
@@ -227,7 +227,7 @@ func (n *Node) Info() kv.NodeInfo { return n.core.replica.self() }
 
 // Answered returns when this loop last received a timestamp from the oracle, or 0 if it has
 // received none since startup. Loop 0 requests one about once per second.
-func (n *Node) Answered() kv.Instant { return n.draws.grantedAt }
+func (n *Node) Answered() kv.Instant { return n.timestamps.receivedAt }
 
 // Observed returns the newest timestamp that the node knows the oracle to have allocated.
 func (n *Node) Observed() kv.Timestamp { return n.loop.observed }

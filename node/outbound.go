@@ -52,26 +52,26 @@ type outboundRequests struct {
 	list      []*outboundRequest          // in start order; finished requests have a nil rep
 	// failed holds requests whose error is delivered at the next tick, because a partition must not
 	// receive a response while it is still sending the request.
-	failed   []*outboundRequest
-	leaders  map[kv.PartitionID]kv.NodeID // leader cache, learned from responses
-	answered func(r *replica, token uint64, resp *kv.Response, err *kv.Error)
+	failed  []*outboundRequest
+	leaders map[kv.PartitionID]kv.NodeID // leader cache, learned from responses
+	deliver func(r *replica, token uint64, resp *kv.Response, err *kv.Error)
 }
 
 type outboundRequest struct {
-	rep    *replica // the requesting replica; nil once the request has finished
-	term   kv.Term  // the requester's leadership term
-	token  uint64
-	read   *followerRead // set if the request is for a follower read; token is then its query index
-	at     kv.Instant    // start time
-	until  kv.Instant    // deadline
-	req    *kv.Request
-	number uint64
-	node   kv.NodeID // node that the request was last sent to
-	find   bool      // the last message was a lookup of the partition's location
-	heard  bool      // the node was responding to heartbeats when the request was sent
-	moved  kv.Key    // key that is being looked up, because a split or a merge has moved it
-	hops   int
-	err    *kv.Error // why the request failed
+	rep        *replica // the requesting replica; nil once the request has finished
+	term       kv.Term  // the requester's leadership term
+	token      uint64
+	read       *followerRead // set if the request is for a follower read; token is then its query index
+	at         kv.Instant    // start time
+	until      kv.Instant    // deadline
+	req        *kv.Request
+	number     uint64
+	node       kv.NodeID // node that the request was last sent to
+	find       bool      // the last message was a lookup of the partition's location
+	responsive bool      // the node was responding to heartbeats when the request was sent
+	moved      kv.Key    // key that is being looked up, because a split or a merge has moved it
+	hops       int
+	err        *kv.Error // why the request failed
 }
 
 const (
@@ -173,8 +173,8 @@ func (c *outboundRequests) voterOf(d *kv.Descriptor, except kv.NodeID) kv.NodeID
 		return 0
 	}
 	silent := func(n kv.NodeID) bool { return c.loop.groups.Silent(n, d.Partition) }
-	if heard := slices.DeleteFunc(slices.Clone(nodes), silent); len(heard) > 0 {
-		nodes = heard
+	if responsive := slices.DeleteFunc(slices.Clone(nodes), silent); len(responsive) > 0 {
+		nodes = responsive
 	}
 	return nodes[c.loop.rng.IntN(len(nodes))]
 }
@@ -189,7 +189,7 @@ func (c *outboundRequests) dispatch(x *outboundRequest, node kv.NodeID, find boo
 	x.number = c.seq
 	x.node = node
 	x.find = find
-	x.heard = !c.loop.groups.Silent(node, x.req.Partition)
+	x.responsive = !c.loop.groups.Silent(node, x.req.Partition)
 	c.add(x)
 	m := &RemoteRequest{Number: x.number, Loop: c.loop.id.Loop, Observed: c.loop.observed, Request: x.req}
 	if find {
@@ -247,15 +247,15 @@ func (c *outboundRequests) end(x *outboundRequest, resp *kv.Response, err *kv.Er
 	switch {
 	case r == nil:
 	case x.read != nil:
-		c.followers.answered(x.read, int(x.token), resp, err)
+		c.followers.anchorResponded(x.read, int(x.token), resp, err)
 	case r.leading && r.term == x.term:
 		c.loop.activate(r)
-		c.answered(r, x.token, resp, err)
+		c.deliver(r, x.token, resp, err)
 	}
 }
 
-// answered delivers a response to the partition leader that requested it.
-func answered(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
+// deliverToLeader delivers a response to the partition leader that requested it.
+func deliverToLeader(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
 	r.timestamped.Answered(token, resp, err)
 }
 
@@ -301,7 +301,7 @@ func (c *outboundRequests) giveUp(why string, match func(*outboundRequest) bool)
 // request was sent, which is when a new leader gets elected. A node that was already unresponsive
 // gets the full timeout, because it was chosen for lack of an alternative.
 func (c *outboundRequests) fellSilent(x *outboundRequest) bool {
-	return x.heard && c.loop.groups.Silent(x.node, x.req.Partition)
+	return x.responsive && c.loop.groups.Silent(x.node, x.req.Partition)
 }
 
 // tick delivers the scheduled errors and fails the requests that have timed out.

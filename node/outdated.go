@@ -36,11 +36,13 @@ func (r *replay) checkOutdated() error {
 }
 
 // SetOutdated names the replicas that count as damaged, as Boot.Outdated does for a running node.
-func (s *Stopped) SetOutdated(replicas map[kv.PartitionID]kv.ReplicaID) { s.givenUp = &replicas }
+func (s *Stopped) SetOutdated(replicas map[kv.PartitionID]kv.ReplicaID) {
+	s.outdatedReplicas = &replicas
+}
 
 func (s *Stopped) outdated(p kv.PartitionID) kv.ReplicaID {
-	if s.givenUp == nil {
+	if s.outdatedReplicas == nil {
 		return 0
 	}
-	return (*s.givenUp)[p]
+	return (*s.outdatedReplicas)[p]
 }

@@ -11,7 +11,7 @@ import (
 // Shows B6.
 func TestPacerHoldsTheRate(t *testing.T) {
 	for _, loops := range []time.Duration{5, 100, 350} {
-		var p grantPacer
+		var p oraclePacer
 		var now kv.Instant
 		rate := 0
 		for now < kv.Instant(2*time.Second) {
@@ -20,7 +20,7 @@ func TestPacerHoldsTheRate(t *testing.T) {
 				rate++
 			}
 		}
-		if want := min(int(loops)*2500, grantRate); rate < want*95/100 || rate > want*105/100 || (p.pause == 0) != (want < grantRate) {
+		if want := min(int(loops)*2500, oracleBatchRate); rate < want*95/100 || rate > want*105/100 || (p.pause == 0) != (want < oracleBatchRate) {
 			t.Errorf("%d loops send %d batches per second with pauses of %v, want %d", loops, rate, p.pause, want)
 		}
 		if pause := p.next(now.Add(time.Minute)); pause != 0 {
@@ -43,11 +43,11 @@ func batchedDrawsAreFresh(t testing.TB) {
 		f.turn(i)
 	}
 	grant := func(ids ...RequestID) {
-		if len(n.draws.requests) != 1 {
-			t.Fatalf("%d batches are in flight for the requests %v, want 1", len(n.draws.requests), ids)
+		if len(n.timestamps.batches) != 1 {
+			t.Fatalf("%d batches are in flight for the requests %v, want 1", len(n.timestamps.batches), ids)
 		}
 		ts := n.Observed() + 1000
-		n.draws.granted(oracle, &core.Grant{Seq: n.draws.requests[0].seq, First: ts, Count: 10, Pause: grantPauseMax})
+		n.timestamps.receive(oracle, &core.Grant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 10, Pause: oraclePauseMax})
 		f.turn(i)
 		for _, id := range ids {
 			if r := f.replies[id]; r.Response == nil || r.Response.Timestamp < ts || r.Response.Timestamp >= ts+10 {
@@ -59,10 +59,10 @@ func batchedDrawsAreFresh(t testing.TB) {
 	grant(71)
 	ask(72)
 	ask(73)
-	if len(n.draws.requests) != 0 || n.TickEvery() != pacingTick {
-		t.Fatalf("during a pause, %d batches are in flight and ticks are %v apart", len(n.draws.requests), n.TickEvery())
+	if len(n.timestamps.batches) != 0 || n.TickEvery() != pacingTick {
+		t.Fatalf("during a pause, %d batches are in flight and ticks are %v apart", len(n.timestamps.batches), n.TickEvery())
 	}
-	f.now = f.now.Add(grantPauseMax)
+	f.now = f.now.Add(oraclePauseMax)
 	f.turn(i)
 	grant(72, 73)
 }
@@ -73,14 +73,14 @@ func TestBatchedDrawsStayBounded(t *testing.T) {
 	i := int(f.nodes[0].core.locator.leader()) % len(f.nodes)
 	n := f.nodes[i]
 	f.lose = func(m *Message) bool { return m.Grant != nil }
-	before := n.draws.gauges()[0].Now
+	before := n.timestamps.gauges()[0].Now
 	for id := range RequestID(50) {
 		n.Request(f.now, 100+id, kv.BatchedDrawRequest())
 		f.turn(i)
-		n.draws.retry()
+		n.timestamps.retry()
 		f.turn(i)
 	}
-	if added := n.draws.gauges()[0].Now - before; added != 1 {
+	if added := n.timestamps.gauges()[0].Now - before; added != 1 {
 		t.Errorf("%d timestamp requests are pending for clients, want 1", added)
 	}
 }

@@ -12,7 +12,7 @@ type CollectTask struct {
 	partition kv.PartitionID
 	rep       *replica
 	pass      *pass
-	middle    *middle // if set, the task searches for a split key
+	middle    *middleSearch // if set, the task searches for a split key
 	behind    bool
 	err       error
 }
@@ -26,7 +26,7 @@ func (t *CollectTask) Behind() bool { return t.behind }
 // Run executes the task. Call it outside the event loop.
 func (t *CollectTask) Run(e *mvcc.Engine) {
 	if m := t.middle; m != nil {
-		m.key, m.lone, t.err = e.MiddleKey(m.span)
+		m.key, m.onlyKey, t.err = e.MiddleKey(m.span)
 		return
 	}
 	t.err = t.pass.step(e)
@@ -40,13 +40,13 @@ type pass struct {
 	collecting bool        // that step is still to come
 	census     *mvcc.Census
 	counted    bool // the census has reached the keys that are not collected yet
-	extras
+	unversioned
 
 	freed int64 // bytes that the last step has deleted
 	done  bool
 }
 
-func newPass(id kv.PartitionID, span kv.Span, c collecting) *pass {
+func newPass(id kv.PartitionID, span kv.Span, c gcState) *pass {
 	return &pass{
 		span: span, census: mvcc.NewCensus(span, c.threshold), counted: true,
 		gc: mvcc.GCArgs{Partition: id, Span: span, Threshold: c.threshold}, collecting: c.threshold > c.done,

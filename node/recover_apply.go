@@ -195,10 +195,10 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 
 // log writes tombstones for the removed replicas and starts the logs of the new ones.
 func (x *rewrite) log() error {
-	var marks []wal.Append
+	var records []wal.Append
 	for _, g := range x.Groups.Groups {
 		if id := g.View.ReplicaID(); id != 0 && !x.planned(g.Group, id) {
-			marks = append(marks, wal.Append{Group: g.Group, Mark: wal.Mark{Kind: wal.MarkTombstone, Replica: id}})
+			records = append(records, wal.Append{Group: g.Group, Mark: wal.Mark{Kind: wal.MarkTombstone, Replica: id}})
 		}
 	}
 	for _, p := range x.own() {
@@ -210,11 +210,11 @@ func (x *rewrite) log() error {
 		if err != nil {
 			return err
 		}
-		marks = append(marks, wal.Append{
+		records = append(records, wal.Append{
 			Group: id, Mark: wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm},
 			HardState: &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied},
 		})
 	}
-	_, err := x.Log.Write(marks, true)
+	_, err := x.Log.Write(records, true)
 	return err
 }

@@ -25,7 +25,7 @@ type Stopped struct {
 	Groups *wal.Recovered
 	Engine *mvcc.Engine
 
-	givenUp *map[kv.PartitionID]kv.ReplicaID // a pointer keeps the released struct comparable
+	outdatedReplicas *map[kv.PartitionID]kv.ReplicaID // a pointer keeps the released struct comparable
 }
 
 // replay applies the log of one replica offline, without a Raft group.
@@ -119,7 +119,7 @@ func (r *replay) loadCore() error {
 		return nil
 	}
 	r.core = &coreReplica{machine: core.New(core.Options{}, nil)}
-	a := &Apply{rep: &replica{decider: decider{resident: r.core}}}
+	a := &Apply{rep: &replica{leaderLogic: leaderLogic{resident: r.core}}}
 	if err := a.readSystem(r.store.Engine); err != nil {
 		return err
 	}

@@ -29,7 +29,7 @@ func newAsker(t *testing.T, partitions int) (*requester, *kv.Topology) {
 	p := top.Partitions[0].Descriptor.Partition
 	i, _ := w.leads(p)
 	a := &requester{trio: w, i: i, node: w.nodes[i], from: p, answers: map[uint64][]remoteAnswer{}}
-	a.node.remote.outbound.answered = func(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
+	a.node.remote.outbound.deliver = func(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
 		if r.group.Partition() != a.from || (resp == nil) == (err == nil) {
 			t.Errorf("partition %d is answered %+v and %v", r.group.Partition(), resp, err)
 		}

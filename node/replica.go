@@ -11,12 +11,12 @@ import (
 // that runs while this node leads the group, and the state machine that applies committed entries.
 type replica struct {
 	group *replication.Group
-	decider
+	leaderLogic
 	applier
 	leadership
 	applying   applying
 	applied    applied // summary of the state after the last apply
-	garbage    collecting
+	garbage    gcState
 	sizing     sizing
 	logWait    logWait
 	unreported bool          // the replica is queued for the next report to the core
@@ -46,8 +46,8 @@ type leadership struct {
 	demand     demand
 	rebuilding rebuilding
 
-	queued  bool   // the replica is in the proposer's queue
-	refused []byte // entry that Raft rejected; retried before any other in this term
+	queued   bool   // the replica is in the proposer's queue
+	rejected []byte // entry that Raft rejected; retried before any other in this term
 
 	closing   bool // has not yet closed the timestamp that closedSender is waiting to publish
 	republish bool // publish the closed timestamp again, as the replicas may have changed

@@ -18,7 +18,7 @@ type requests struct {
 	admin     *admin
 	inbound   *inboundRequests
 	followers *followerReads
-	clients   *clientDraws
+	clients   *clientTimestamps
 	locator   *coreLocator
 	throttle  *throttle
 	space     *space
@@ -56,7 +56,7 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 		// A Prepare that the client sent early, to save time, is useless if it has to wait for a
 		// leader.
 		q.reply(id, nil, notLeader(r.group))
-	case q.followers.answer(r, id, req):
+	case q.followers.tryServe(r, id, req):
 	default:
 		q.wait(r, waitingRequest{id: id, req: req})
 	}

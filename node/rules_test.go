@@ -25,15 +25,15 @@ func (f *followed) begin(key kv.Key, v string) RequestID {
 func (f *followed) grantAll() (first, last kv.Timestamp) {
 	f.t.Helper()
 	n := f.nodes[f.leader]
-	if len(n.draws.requests) == 0 {
+	if len(n.timestamps.batches) == 0 {
 		f.t.Fatal("the oracle is asked for nothing")
 	}
 	first = n.Observed() + 1000
 	last = first - 1
-	for _, a := range append([]drawRequest(nil), n.draws.requests...) {
-		g := &core.Grant{Seq: a.seq, First: last + 1, Count: uint32(len(a.draws)) + 1000}
+	for _, a := range append([]timestampBatch(nil), n.timestamps.batches...) {
+		g := &core.Grant{Seq: a.seq, First: last + 1, Count: uint32(len(a.requests)) + 1000}
 		last += kv.Timestamp(g.Count)
-		n.draws.granted(n.core.locator.leader(), g)
+		n.timestamps.receive(n.core.locator.leader(), g)
 	}
 	return first, last
 }
@@ -87,7 +87,7 @@ func TestDrawsDoNotPileUp(t *testing.T) { drawsDoNotPileUp(t) }
 func drawsDoNotPileUp(t testing.TB) {
 	f := newFollowed(t)
 	f.lose = noGrants
-	pending := func() Gauge { return f.nodes[f.leader].draws.gauges()[0] }
+	pending := func() Gauge { return f.nodes[f.leader].timestamps.gauges()[0] }
 	for range 4 {
 		before := pending().Now
 		f.begin(f.key, "v")
@@ -115,12 +115,12 @@ func grantOfAnEarlierLife(t testing.TB) {
 	f.lose = noGrants
 	id := f.begin(f.key, "v")
 	f.turn(f.leader)
-	under := len(n.draws.requests)
+	under := len(n.timestamps.batches)
 	for seq := range uint64(10_000) {
-		n.draws.granted(n.core.locator.leader(), &core.Grant{Seq: seq, First: earlier + 1, Count: 100})
+		n.timestamps.receive(n.core.locator.leader(), &core.Grant{Seq: seq, First: earlier + 1, Count: 100})
 	}
-	if c := f.committed(id); c != 0 || len(n.draws.requests) != under {
-		t.Errorf("a commit is at %d, by a grant of an earlier life; %d of %d requests are left", c, len(n.draws.requests), under)
+	if c := f.committed(id); c != 0 || len(n.timestamps.batches) != under {
+		t.Errorf("a commit is at %d, by a grant of an earlier life; %d of %d requests are left", c, len(n.timestamps.batches), under)
 	}
 }
 
@@ -170,7 +170,7 @@ func servesWhatEarlierLeadersCommitted(t testing.TB) {
 func (f *followed) closes() {
 	f.t.Helper()
 	for range 200 {
-		if f.nodes[f.leader].closed.sender.drawing {
+		if f.nodes[f.leader].closed.sender.requesting {
 			return
 		}
 		f.run(10 * time.Millisecond)
@@ -268,7 +268,7 @@ func closedUnderTheLease(t testing.TB) {
 		t.Fatalf("%d is granted, and %d was closed", first, old)
 	}
 	f.turn(f.leader)
-	if n.closed.sender.drawing || n.closed.sender.t != 0 {
+	if n.closed.sender.requesting || n.closed.sender.t != 0 {
 		t.Fatal("the round is not over")
 	}
 	if ts := f.closedAtOther(); ts != old {

@@ -57,12 +57,12 @@ type sizing struct {
 
 	known bool        // the replica has been counted since it started
 	found mvcc.Census // result of the last pass
-	extras
+	unversioned
 }
 
-// extras is the data that counts against quotas although it is not stored as versions of the
+// unversioned is the data that counts against quotas although it is not stored as versions of the
 // keyspace: leases, and entries in the expiry index.
-type extras struct {
+type unversioned struct {
 	leaseBytes int64
 	charged    bool // the expiry index entries were measured per keyspace, in charges
 	charges    []core.Charge
@@ -97,7 +97,7 @@ func (m *sizes) hurry(r *replica) {
 func (m *sizes) reset(r *replica) {
 	c := r.applied.Counters
 	r.sizing = sizing{stored: c.Bytes + c.Garbage*(c.Bytes/max(c.Keys, 1)), stale: r.sizing.stale}
-	r.garbage = collecting{threshold: r.applied.gc}
+	r.garbage = gcState{threshold: r.applied.gc}
 	m.changed(r)
 }
 
@@ -147,7 +147,7 @@ func (m *sizes) tick() {
 // admit reports whether a pass should start now. It charges one that could wait to its allowance.
 func (m *sizes) admit(r *replica) bool {
 	s, age := &r.sizing, m.loop.now-r.sizing.passed
-	changed := max(r.share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), r.share(r.debt()))
+	changed := max(r.share(mvcc.Tally{Versions: s.written.Versions, Bytes: s.logged}), r.share(r.dueGarbage()))
 	due := changed*float64(age) >= float64(changedFor)
 	if s.urgent || due && changed*neededShare >= 1 {
 		return true
@@ -157,8 +157,8 @@ func (m *sizes) admit(r *replica) bool {
 		used = &m.small
 		due = due || age >= min(measureInterval+kv.Instant(s.found.Examined)*measurePerVersion, measureIntervalMax)
 	}
-	most := mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.debt().Versions)}
-	if r.garbage.threshold > r.garbage.done { // it may stay within a burst of garbage that the debt omits
+	most := mvcc.Tally{Bytes: s.found.LargestBytes(s.written.Versions + r.dueGarbage().Versions)}
+	if r.garbage.threshold > r.garbage.done { // it may stay within a burst of garbage that dueGarbage omits
 		most = most.Plus(s.found.MostDueAt(r.garbage.threshold))
 	}
 	maybe := r.share(most)
@@ -184,7 +184,7 @@ func (m *sizes) begin(r *replica) {
 // step has the next step of a pass run.
 func (m *sizes) step(t *CollectTask) {
 	r := t.rep
-	t.behind = r.versions() > smallVersions && r.share(r.debt())*neededShare >= 1
+	t.behind = r.versions() > smallVersions && r.share(r.dueGarbage())*neededShare >= 1
 	m.loop.out.Collects = append(m.loop.out.Collects, t)
 }
 
@@ -223,7 +223,7 @@ func (m *sizes) counted(r *replica, p *pass) {
 	}
 	s.known = true
 	s.found = *c
-	s.extras = p.extras
+	s.unversioned = p.unversioned
 	r.applied.Counters = c.Counters
 	r.garbage.done = p.gc.Threshold
 }

@@ -60,9 +60,9 @@ func stubState(p kv.PartitionID, id kv.ReplicaID) *mvcc.ReplicaState {
 	return &mvcc.ReplicaState{Replica: id, Descriptor: kv.Descriptor{Partition: p}}
 }
 
-// birth asks the applier to read the state that a split wrote for the new replica.
-func (x *creations) birth(b *Birth) {
-	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), birth: b})
+// startNewReplica asks the applier to read the state that a split wrote for the new replica.
+func (x *creations) startNewReplica(b *Birth) {
+	x.applies.add(&Apply{kind: applyAdopt, state: stubState(b.Partition, 0), newReplica: b})
 }
 
 // adopted starts a replica created by a split, now that its state has been read. It does nothing if
@@ -70,18 +70,18 @@ func (x *creations) birth(b *Birth) {
 func (x *creations) adopted(a *Apply) {
 	s, p := a.state, a.Partition()
 	c := x.creating[p]
-	if !justSplitOff(s) || x.loop.replicas[p] != nil || c != nil && !c.claims || x.damage.of(p) != nil || x.tombstones.isDestroying(p) {
+	if !justSplitOff(s) || x.loop.replicas[p] != nil || c != nil && !c.claiming || x.damage.of(p) != nil || x.tombstones.isDestroying(p) {
 		return
 	}
 	delete(x.creating, p)
 	g := x.logOnly.groups[p]
 	delete(x.logOnly.groups, p)
-	if err := x.bootReplica(g, s, a.birth); err != nil {
+	if err := x.bootReplica(g, s, a.newReplica); err != nil {
 		x.damage.add(s, err)
 	}
 	if r := x.loop.replicas[p]; r != nil {
 		delete(x.stopped, p)
-		x.damage.replicaMade(p)
+		x.damage.notMissing(p)
 		x.reports.changed(r)
 	}
 }
@@ -93,7 +93,7 @@ func (x *creations) initLog(s *mvcc.ReplicaState, first bool) {
 	p := s.Descriptor.Partition
 	m := wal.Mark{Kind: wal.MarkCreate, Replica: s.Replica, Index: s.Applied, Term: s.AppliedTerm}
 	c := &creation{desc: &s.Descriptor, replica: s.Replica, fromSplit: s, first: first}
-	c.mark = replication.MarkAppend(p, m, &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied})
+	c.record = replication.MarkAppend(p, m, &wal.HardState{Term: s.AppliedTerm, Commit: s.Applied})
 	x.creating[p] = c
-	x.loop.out.Appends = append(x.loop.out.Appends, c.mark)
+	x.loop.out.Appends = append(x.loop.out.Appends, c.record)
 }

@@ -46,7 +46,7 @@ const (
 	splitMeasuring splitPhase = iota // the engine is searching for the middle key
 	splitSampling                    // the keys of requests are being sampled
 	splitDraining
-	splitCutting
+	splitProposed
 )
 
 const (
@@ -66,7 +66,7 @@ func (s *splits) begin(from kv.NodeID, o *core.SplitOrder) {
 		x.until = s.loop.now + sampleTime
 	default:
 		s.loop.out.Collects = append(s.loop.out.Collects, &CollectTask{
-			partition: o.Partition, rep: x.rep, middle: &middle{of: x, span: x.rep.group.Descriptor().Span},
+			partition: o.Partition, rep: x.rep, middle: &middleSearch{split: x, span: x.rep.group.Descriptor().Span},
 		})
 	}
 }
@@ -96,24 +96,24 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 	return x
 }
 
-// middle is the result of a search for a split key: the key that halves the partition's bytes, or
+// middleSearch is the result of a search for a split key: the key that halves the partition's bytes, or
 // the partition's only key.
-type middle struct {
-	of        *split
-	span      kv.Span
-	key, lone kv.Key
+type middleSearch struct {
+	split        *split
+	span         kv.Span
+	key, onlyKey kv.Key
 }
 
-// measured continues a split after the engine has searched for the middle key.
-func (s *splits) measured(m *middle, err error) {
-	switch x := m.of; {
+// middleFound continues a split after the engine has searched for the middle key.
+func (s *splits) middleFound(m *middleSearch, err error) {
+	switch x := m.split; {
 	case x.rep.split != x:
 	case err != nil:
 		s.giveUp(x, "its keys cannot be read")
 	case m.key != nil:
 		s.drain(x, m.key)
-	case m.lone != nil:
-		s.decline(x, kv.SkewLargeKey, m.lone)
+	case m.onlyKey != nil:
+		s.decline(x, kv.SkewLargeKey, m.onlyKey)
 	default:
 		s.decline(x, kv.SkewNone, nil)
 	}
@@ -146,18 +146,18 @@ func (s *splits) advance() {
 				s.decline(x, skew, key)
 			}
 		case x.phase == splitDraining:
-			s.cut(x)
-		case x.phase == splitCutting && x.proposed == 0:
+			s.proposeSplit(x)
+		case x.phase == splitProposed && x.proposed == 0:
 			x.proposed = g.LastProposed()
-		case x.phase == splitCutting && g.Applied() >= x.proposed:
+		case x.phase == splitProposed && g.Applied() >= x.proposed:
 			// Raft replaced the split entry with an empty entry.
 			s.giveUp(x, "a membership change was in progress")
 		}
 	}
 }
 
-// cut proposes the split entry once no work is in progress in the upper half.
-func (s *splits) cut(x *split) {
+// proposeSplit proposes the split entry once no work is in progress in the upper half.
+func (s *splits) proposeSplit(x *split) {
 	g := x.rep.group
 	if g.Descriptor().Generation != x.Generation || len(g.Conf().Learners) > 0 {
 		s.giveUp(x, "a membership change was in progress")
@@ -173,7 +173,7 @@ func (s *splits) cut(x *split) {
 		s.end(x, nil) // the core will repeat the order
 		return
 	}
-	x.phase = splitCutting
+	x.phase = splitProposed
 	if x.freezes {
 		x.rep.timestamped.Freeze()
 	}

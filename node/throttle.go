@@ -182,7 +182,7 @@ func (n *Node) Backlogs() Backlogs {
 	for _, g := range n.loop.groups.Groups() {
 		r := n.loop.replicas[g.Partition()]
 		b.StoredBytes += r.stored()
-		b.GarbageBytes += max(r.debt().Bytes-r.sizing.freed, 0)
+		b.GarbageBytes += max(r.dueGarbage().Bytes-r.sizing.freed, 0)
 		if r.leading && r.server != nil {
 			b.Pressure = max(b.Pressure, t.pressure(r))
 		}

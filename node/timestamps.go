@@ -8,155 +8,164 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// draws batches this loop's timestamp requests to the oracle. A draw is the request for one
-// timestamp, and a grant is the oracle's response to a batch.
+// timestampRequests batches this loop's timestamp requests to the oracle. A batch is sent as a
+// core.Draw, and the oracle responds with a core.Grant.
 //
-// Invariants: a draw is served only from a batch that was sent after the draw was added (B1). Draws
-// are served in the order in which they were added, so a partition's commands get ascending
+// Invariants: a request is served only from a batch that was sent after the request was added (B1).
+// Requests are served in the order in which they were added, so a partition's commands get ascending
 // timestamps in the order in which the leader evaluated them.
-type draws struct {
+type timestampRequests struct {
 	loop         *loop
 	locator      *coreLocator
 	closedSender *closedSender
-	clients      *clientDraws
-	waiting      []draw        // timestamp requests that have not been sent yet
-	requests     []drawRequest // batches in flight, oldest first
-	seq          uint64        // last batch number; starts from the incarnation and is per loop
-	idleAt       kv.Instant    // when the last batch was sent
-	pause        time.Duration // time to leave between batches, from the latest grant (B6)
+	clients      *clientTimestamps
+	waiting      []timestampRequest // timestamp requests that have not been sent yet
+	batches      []timestampBatch   // batches in flight, oldest first
+	seq          uint64             // last batch number; starts from the incarnation and is per loop
+	sentAt       kv.Instant         // when the last batch was sent
+	pause        time.Duration      // time to leave between batches, from the latest response (B6)
 	// retryTimeout is how long a batch may go without a response before all batches are resent. It
-	// is twice the latest round-trip time. 0 means drawTimeout.
+	// is twice the latest round-trip time. 0 means timestampTimeoutMin.
 	retryTimeout kv.Instant
-	grantedAt    kv.Instant  // when the latest grant was processed; 0 if never
+	receivedAt   kv.Instant  // when the latest response was processed; 0 if never
 	oracle       kv.NodeID   // node that the last batch was sent to
-	took         windowedMin // round-trip time to the oracle
+	roundTrip    windowedMin // round-trip time to the oracle
 }
 
-type draw struct {
+// timestampRequest is the request for one timestamp. The zero value only advances the loop's
+// observed timestamp.
+type timestampRequest struct {
 	rep     *replica
 	term    kv.Term
 	token   uint64
 	closes  bool   // the timestamp is the next one to close, not one for a partition
-	clients uint64 // if not 0, the timestamp is for the clients with this clientDraws token
+	clients uint64 // if not 0, the timestamp is for the clients with this clientTimestamps token
 }
 
-type drawRequest struct {
-	seq   uint64
-	at    kv.Instant
-	draws []draw
-	grant *core.Grant // the oracle's response, held until all older batches have theirs
+// timestampBatch is a batch of requests that was sent to the oracle.
+type timestampBatch struct {
+	seq      uint64
+	at       kv.Instant
+	requests []timestampRequest
+	response *core.Grant // the oracle's response, held until all older batches have theirs
 }
 
 const (
-	drawRequestsMax = 8                                  // maximum number of batches in flight
-	drawTimeout     = kv.Instant(150 * time.Millisecond) // minimum retry timeout
-	drawTimeoutMax  = kv.Instant(2 * time.Second)        // maximum retry timeout; the oracle may be distant or responses lost
-	drawCountMax    = 1 << 16                            // maximum number of timestamps per batch
-	drawIdle        = kv.Instant(time.Second)            // an idle loop 0 requests a timestamp this often to track cluster time
+	timestampBatchesMax   = 8       // maximum number of batches in flight
+	timestampsPerBatchMax = 1 << 16 // maximum number of timestamps per batch
+	// These constants bound the retry timeout. The oracle may be distant, or its responses lost.
+	timestampTimeoutMin = kv.Instant(150 * time.Millisecond)
+	timestampTimeoutMax = kv.Instant(2 * time.Second)
+	// timestampIdleEvery is how often an idle loop 0 requests a timestamp to track cluster time.
+	timestampIdleEvery = kv.Instant(time.Second)
 )
 
-func (d *draws) add(r *replica, token uint64) {
-	r.demand.draws.count++
-	d.waiting = append(d.waiting, draw{rep: r, term: r.term, token: token})
+func (t *timestampRequests) add(r *replica, token uint64) {
+	r.demand.timestamps.count++
+	t.waiting = append(t.waiting, timestampRequest{rep: r, term: r.term, token: token})
 }
 
 // addRound requests the timestamp that closedSender will close in its next round.
-func (d *draws) addRound() { d.waiting = append(d.waiting, draw{closes: true}) }
+func (t *timestampRequests) addRound() { t.waiting = append(t.waiting, timestampRequest{closes: true}) }
 
 // requestCurrentTime requests a timestamp only to advance the loop's observed timestamp. It
 // replaces any earlier such request.
-func (d *draws) requestCurrentTime() {
-	d.drop(func(w draw) bool { return w == draw{} })
-	d.waiting = append(d.waiting, draw{})
+func (t *timestampRequests) requestCurrentTime() {
+	t.drop(func(w timestampRequest) bool { return w == timestampRequest{} })
+	t.waiting = append(t.waiting, timestampRequest{})
 }
 
-func (d *draws) idle() bool { return len(d.waiting)+len(d.requests) == 0 }
+func (t *timestampRequests) idle() bool { return len(t.waiting)+len(t.batches) == 0 }
 
 // paused reports whether timestamp requests are waiting for the end of a pause between batches.
-func (d *draws) paused() bool { return len(d.waiting) > 0 && d.loop.now < d.idleAt.Add(d.pause) }
+func (t *timestampRequests) paused() bool {
+	return len(t.waiting) > 0 && t.loop.now < t.sentAt.Add(t.pause)
+}
 
 // forget drops a replica's pending timestamp requests when its leadership ends.
-func (d *draws) forget(r *replica) { d.drop(func(w draw) bool { return w.rep == r }) }
+func (t *timestampRequests) forget(r *replica) {
+	t.drop(func(w timestampRequest) bool { return w.rep == r })
+}
 
 // drop removes the matching timestamp requests. A batch in flight then receives more timestamps
 // than it needs.
-func (d *draws) drop(these func(draw) bool) {
-	d.waiting = slices.DeleteFunc(d.waiting, these)
-	for i := range d.requests {
-		d.requests[i].draws = slices.DeleteFunc(d.requests[i].draws, these)
+func (t *timestampRequests) drop(match func(timestampRequest) bool) {
+	t.waiting = slices.DeleteFunc(t.waiting, match)
+	for i := range t.batches {
+		t.batches[i].requests = slices.DeleteFunc(t.batches[i].requests, match)
 	}
 }
 
-// send sends the waiting draws to the oracle as a batch. It is called once per event-loop
+// send sends the waiting requests to the oracle as a batch. It is called once per event-loop
 // iteration.
-func (d *draws) send() {
+func (t *timestampRequests) send() {
 	// The new timestamp request also covers the clients of any earlier unsent one.
-	if token := d.clients.due(); token != 0 {
-		d.waiting = slices.DeleteFunc(d.waiting, func(w draw) bool { return w.clients != 0 })
-		d.waiting = append(d.waiting, draw{clients: token})
+	if token := t.clients.due(); token != 0 {
+		t.waiting = slices.DeleteFunc(t.waiting, func(w timestampRequest) bool { return w.clients != 0 })
+		t.waiting = append(t.waiting, timestampRequest{clients: token})
 	}
-	for len(d.waiting) > 0 && len(d.requests) < drawRequestsMax && !d.paused() {
-		to := d.locator.leader()
+	for len(t.waiting) > 0 && len(t.batches) < timestampBatchesMax && !t.paused() {
+		to := t.locator.leader()
 		if to == 0 {
 			return
 		}
-		if to != d.oracle {
-			d.oracle = to
-			d.took = windowedMin{}
+		if to != t.oracle {
+			t.oracle = to
+			t.roundTrip = windowedMin{}
 		}
-		batch := d.waiting
-		if len(batch) > drawCountMax {
-			batch = batch[:drawCountMax:drawCountMax]
+		batch := t.waiting
+		if len(batch) > timestampsPerBatchMax {
+			batch = batch[:timestampsPerBatchMax:timestampsPerBatchMax]
 		}
-		d.waiting = d.waiting[len(batch):]
-		d.seq++
-		d.idleAt = d.loop.now
-		d.requests = append(d.requests, drawRequest{seq: d.seq, at: d.loop.now, draws: batch})
+		t.waiting = t.waiting[len(batch):]
+		t.seq++
+		t.sentAt = t.loop.now
+		t.batches = append(t.batches, timestampBatch{seq: t.seq, at: t.loop.now, requests: batch})
 		count := uint32(len(batch))
-		d.loop.send(to, Message{Draw: &core.Draw{Seq: d.seq, Count: count, Loop: d.loop.id.Loop}})
+		t.loop.send(to, Message{Draw: &core.Draw{Seq: t.seq, Count: count, Loop: t.loop.id.Loop}})
 	}
 }
 
-// granted handles a grant from the oracle and distributes timestamps in the order of the batches.
-func (d *draws) granted(from kv.NodeID, g *core.Grant) {
-	d.locator.contacted(from)
-	if g.Loop != d.loop.id.Loop {
+// receive handles a response from the oracle and distributes timestamps in the order of the batches.
+func (t *timestampRequests) receive(from kv.NodeID, resp *core.Grant) {
+	t.locator.contacted(from)
+	if resp.Loop != t.loop.id.Loop {
 		return // meant for a loop that this node ran before it restarted with fewer
 	}
-	for i := range d.requests {
-		if d.requests[i].seq == g.Seq {
-			d.requests[i].grant = g
-			d.pause = g.Pause
-			took := d.loop.now - d.requests[i].at
-			d.took.add(d.loop.now, took)
-			d.retryTimeout = min(max(2*took, drawTimeout), drawTimeoutMax)
+	for i := range t.batches {
+		if t.batches[i].seq == resp.Seq {
+			t.batches[i].response = resp
+			t.pause = resp.Pause
+			took := t.loop.now - t.batches[i].at
+			t.roundTrip.add(t.loop.now, took)
+			t.retryTimeout = min(max(2*took, timestampTimeoutMin), timestampTimeoutMax)
 		}
 	}
-	for len(d.requests) > 0 && d.requests[0].grant != nil {
-		a := d.requests[0]
-		d.requests = d.requests[1:]
-		if int(a.grant.Count) < len(a.draws) {
-			// The oracle granted too few timestamps, so request them again.
-			d.waiting = append(a.draws, d.waiting...)
+	for len(t.batches) > 0 && t.batches[0].response != nil {
+		b := t.batches[0]
+		t.batches = t.batches[1:]
+		if int(b.response.Count) < len(b.requests) {
+			// The oracle allocated too few timestamps, so request them again.
+			t.waiting = append(b.requests, t.waiting...)
 			continue
 		}
-		d.distribute(a)
+		t.distribute(b)
 	}
 }
 
-func (d *draws) distribute(a drawRequest) {
-	d.grantedAt = max(d.loop.now, 1)
-	ts := a.grant.First
-	d.loop.observe(ts + kv.Timestamp(a.grant.Count) - 1)
-	for _, w := range a.draws {
+func (t *timestampRequests) distribute(b timestampBatch) {
+	t.receivedAt = max(t.loop.now, 1)
+	ts := b.response.First
+	t.loop.observe(ts + kv.Timestamp(b.response.Count) - 1)
+	for _, w := range b.requests {
 		if w.rep != nil && w.rep.leading && w.rep.term == w.term {
 			w.rep.timestamped.Drawn(w.token, ts)
 		}
 		if w.clients != 0 {
-			d.clients.drawn(w.clients, ts)
+			t.clients.respond(w.clients, ts)
 		}
 		if w.closes {
-			d.closedSender.drawn(ts)
+			t.closedSender.timestampReceived(ts)
 		}
 		ts++
 	}
@@ -164,40 +173,40 @@ func (d *draws) distribute(a drawRequest) {
 
 // retry requeues all batches in flight. It cannot retry only some, because timestamp requests must
 // be served in order.
-func (d *draws) retry() {
-	if len(d.requests) == 0 {
+func (t *timestampRequests) retry() {
+	if len(t.batches) == 0 {
 		return
 	}
-	var all []draw
-	for _, a := range d.requests {
-		all = append(all, a.draws...)
+	var all []timestampRequest
+	for _, b := range t.batches {
+		all = append(all, b.requests...)
 	}
-	d.waiting = append(all, d.waiting...)
-	d.requests = nil
-	// The newest draw for clients covers those of the older ones.
-	d.drop(func(w draw) bool { return w.clients != 0 && w.clients != d.clients.asked })
+	t.waiting = append(all, t.waiting...)
+	t.batches = nil
+	// The newest request for clients covers those of the older ones.
+	t.drop(func(w timestampRequest) bool { return w.clients != 0 && w.clients != t.clients.requested })
 }
 
-func (d *draws) tick() {
-	d.clients.tick()
-	if d.loop.id.Loop == 0 && d.idle() && (d.loop.now-d.idleAt > drawIdle || d.loop.observed == 0) {
-		d.requestCurrentTime()
+func (t *timestampRequests) tick() {
+	t.clients.tick()
+	if t.loop.id.Loop == 0 && t.idle() && (t.loop.now-t.sentAt > timestampIdleEvery || t.loop.observed == 0) {
+		t.requestCurrentTime()
 	}
-	if retryTimeout := max(d.retryTimeout, drawTimeout); len(d.requests) > 0 && d.loop.now-d.requests[0].at > retryTimeout {
-		d.retryTimeout = min(2*retryTimeout, drawTimeoutMax)
-		d.retry()
+	if retryTimeout := max(t.retryTimeout, timestampTimeoutMin); len(t.batches) > 0 && t.loop.now-t.batches[0].at > retryTimeout {
+		t.retryTimeout = min(2*retryTimeout, timestampTimeoutMax)
+		t.retry()
 	}
 }
 
-func (d *draws) gauges() []Gauge {
-	under, p := len(d.waiting), d.loop.cfg.Partition.WithDefaults()
-	for _, a := range d.requests {
-		under += len(a.draws)
+func (t *timestampRequests) gauges() []Gauge {
+	pending, p := len(t.waiting), t.loop.cfg.Partition.WithDefaults()
+	for _, b := range t.batches {
+		pending += len(b.requests)
 	}
 	return []Gauge{
-		// The two extra draws are for requestCurrentTime and for a closed timestamp round. Each batch,
+		// The two extra requests are for requestCurrentTime and for a closed timestamp round. Each batch,
 		// sent or not, may also have one for clients.
-		{"pending timestamp requests", int64(under), int64(len(d.loop.groups.Groups())*drawsMax(p.RequestsMax) + 2 + drawRequestsMax + 1), 2},
-		{"timestamp batches in flight", int64(len(d.requests)), drawRequestsMax, 1},
+		{"pending timestamp requests", int64(pending), int64(len(t.loop.groups.Groups())*timestampRequestsMax(p.RequestsMax) + 2 + timestampBatchesMax + 1), 2},
+		{"timestamp batches in flight", int64(len(t.batches)), timestampBatchesMax, 1},
 	}
 }

@@ -27,7 +27,7 @@ func TestFarOracle(t *testing.T) {
 		if _, done := f.replies[77]; done {
 			break
 		}
-		for _, a := range n.draws.requests {
+		for _, a := range n.timestamps.batches {
 			if _, known := asked[a.seq]; !known {
 				asked[a.seq] = f.now
 			}
@@ -35,7 +35,7 @@ func TestFarOracle(t *testing.T) {
 		f.run(10 * time.Millisecond)
 		for seq, at := range asked {
 			if f.now-at == away {
-				n.draws.granted(oracle, &core.Grant{Seq: seq, First: timestamp, Count: 1 << 10})
+				n.timestamps.receive(oracle, &core.Grant{Seq: seq, First: timestamp, Count: 1 << 10})
 				timestamp += 1 << 10
 				granted++
 				f.turn(f.leader)
@@ -51,20 +51,20 @@ func TestFarOracle(t *testing.T) {
 func TestPatienceWithTheOracle(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.leader]
-	d := &n.draws
+	d := &n.timestamps
 	for range 10 {
-		d.requests = []drawRequest{{seq: 1 << 40, at: n.loop.now, draws: []draw{{}}}}
-		n.loop.now += 2 * drawTimeoutMax
-		if d.tick(); len(d.requests) != 0 {
+		d.batches = []timestampBatch{{seq: 1 << 40, at: n.loop.now, requests: []timestampRequest{{}}}}
+		n.loop.now += 2 * timestampTimeoutMax
+		if d.tick(); len(d.batches) != 0 {
 			t.Fatal("it still waits")
 		}
 	}
-	if d.retryTimeout != drawTimeoutMax {
-		t.Errorf("it waits for %s at last, want %s", time.Duration(d.retryTimeout), time.Duration(drawTimeoutMax))
+	if d.retryTimeout != timestampTimeoutMax {
+		t.Errorf("it waits for %s at last, want %s", time.Duration(d.retryTimeout), time.Duration(timestampTimeoutMax))
 	}
-	d.requests = []drawRequest{{seq: 1 << 40, at: n.loop.now, draws: []draw{{}}}}
+	d.batches = []timestampBatch{{seq: 1 << 40, at: n.loop.now, requests: []timestampRequest{{}}}}
 	n.loop.now += kv.Instant(200 * time.Millisecond)
-	d.granted(n.core.locator.leader(), &core.Grant{Seq: 1 << 40, First: n.Observed() + 1, Count: 1})
+	d.receive(n.core.locator.leader(), &core.Grant{Seq: 1 << 40, First: n.Observed() + 1, Count: 1})
 	if n.Answered() == 0 {
 		t.Error("the oracle has answered, and the node does not say so")
 	}
@@ -100,7 +100,7 @@ func clientDrawsAreFresh(t testing.TB) {
 		t.Fatalf("a request was answered without a grant: %+v", r)
 	}
 	ts := n.Observed() + 1
-	n.draws.granted(leader, &core.Grant{Seq: n.draws.requests[0].seq, First: ts, Count: 1})
+	n.timestamps.receive(leader, &core.Grant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 1})
 	f.turn(oracle)
 	if r := f.replies[71]; r.Response == nil || r.Response.Timestamp != ts {
 		t.Errorf("the first request got %+v, want %v", r, ts)

@@ -103,7 +103,7 @@ func (t *tombstones) forget(flushed []Flushed) {
 		switch {
 		case t.loop.replicas[g.partition] != nil || v == nil || v.ReplicaID() != 0 || v.Tombstone() != g.replica:
 			// A newer replica exists. If it is destroyed too, it gets its own tombstone.
-		case t.creations.making(g.partition) || slices.ContainsFunc(flushed, func(f Flushed) bool { return f.Partition == g.partition }):
+		case t.creations.isCreating(g.partition) || slices.ContainsFunc(flushed, func(f Flushed) bool { return f.Partition == g.partition }):
 			// A new replica is being created, or the flush predates the deletion. Wait for the next
 			// flush.
 			t.unflushed = append(t.unflushed, g)
@@ -117,11 +117,11 @@ func (t *tombstones) forget(flushed []Flushed) {
 	}
 }
 
-// wait reports whether any tombstones in the log are waiting for an engine flush to be requested.
-func (t *tombstones) wait() bool { return len(t.unflushed) > 0 }
+// needFlush reports whether any tombstones in the log are waiting for an engine flush to be requested.
+func (t *tombstones) needFlush() bool { return len(t.unflushed) > 0 }
 
-// engineFlushes records that an engine flush is starting, which covers all deletions so far.
-func (t *tombstones) engineFlushes() {
+// flushStarted records that an engine flush is starting, which covers all deletions so far.
+func (t *tombstones) flushStarted() {
 	t.flushing = append(t.flushing, t.unflushed...)
 	t.unflushed = nil
 }

@@ -81,7 +81,7 @@ func (t *logTruncation) tick() {
 	t.at = t.loop.now + keepInterval
 	t.estimateDataSize()
 	// Tombstones, including those found at startup, also need a flush.
-	if t.unflushed() > t.loop.cfg.LogKeepBytes || t.tombstones.wait() {
+	if t.unflushed() > t.loop.cfg.LogKeepBytes || t.tombstones.needFlush() {
 		t.flushEngine()
 	}
 	t.release()
@@ -104,7 +104,7 @@ func (t *logTruncation) unflushed() int64 {
 func (t *logTruncation) flushEngine() {
 	if !t.flushing {
 		t.flushing = true
-		t.tombstones.engineFlushes()
+		t.tombstones.flushStarted()
 		t.loop.out.FlushEngine = true
 	}
 }
@@ -168,9 +168,9 @@ const (
 	recentEntries  = 1 << 16 // entries kept per partition; each takes 32 bytes of memory
 )
 
-// old returns the index of the last entry that is not retained as recent. If the disk is short of
+// lastOldIndex returns the index of the last entry that is not retained as recent. If the disk is short of
 // space, no entries count as recent.
-func (t *logTruncation) old(v *wal.View) kv.LogIndex {
+func (t *logTruncation) lastOldIndex(v *wal.View) kv.LogIndex {
 	if t.health.full() || t.room > 0 && t.room < recentSegments*t.segmentBytes() {
 		return v.LastIndex()
 	}
@@ -185,7 +185,7 @@ func (t *logTruncation) truncate(r *replica) {
 	if r.applied.flushed == 0 || g.Installing() {
 		return
 	}
-	to := min(r.applied.flushed, t.old(g.View()))
+	to := min(r.applied.flushed, t.lastOldIndex(g.View()))
 	if to >= g.View().FirstIndex() && t.lagUnknown(g) && t.cheaperThanCopy(r) {
 		return
 	}

@@ -155,8 +155,8 @@ func flag(f bool) byte {
 // decodeFlag reads a byte that flag wrote, and rejects any other value.
 func decodeFlag(d *kv.Decoder) bool { return d.Uvarint(1) == 1 }
 
-func appendFrame(b []byte, f *replication.Frame, heard kv.Timestamp) []byte {
-	b = words(b, uint64(f.Partition), f.Tag, uint64(f.Commit), uint64(heard))
+func appendFrame(b []byte, f *replication.Frame, observed kv.Timestamp) []byte {
+	b = words(b, uint64(f.Partition), f.Tag, uint64(f.Commit), uint64(observed))
 	b, err := proto.MarshalOptions{}.MarshalAppend(b, f.Message)
 	if err != nil {
 		// Unreachable: a Raft message can always be encoded. The receiver would drop an empty

@@ -27,7 +27,7 @@ func samples() []Message {
 		{Ack: &replication.HeartbeatAck{Incarnation: 3, Epoch: 3<<32 | 1, Sent: 77, Loop: 2, Loops: 3}},
 		{Raft: &replication.Frame{Partition: 7, Tag: 9, Commit: 10, Message: app}, Observed: 11},
 		{Draw: &core.Draw{Seq: 1, Count: 64, Loop: 63}},
-		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Pause: grantPauseMax}},
+		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Pause: oraclePauseMax}},
 		{Grant: &core.Grant{Seq: 1, First: 1 << 60, Count: 64, Loop: 63}},
 		{Report: &core.Report{
 			Loop: 1, Loops: 2, Complete: true, Draining: true, DiskFull: true, Bytes: 5, Replicas: 1, Held: []core.ReplicaRef{{Partition: 7, Replica: 1}}, Damaged: []core.ReplicaRef{{Partition: 8, Replica: 2}},

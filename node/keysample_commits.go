@@ -22,14 +22,14 @@ func writtenBy(q *kv.Request) writtenRange {
 	return writtenRange{bounded(slices.MinFunc(c.Writes, byKey)), bounded(slices.MaxFunc(c.Writes, byKey))}
 }
 
-// cutsCommits reports whether a split at a key would turn over a sixth of the requests into commits
+// dividesCommits reports whether a split at a key would turn over a sixth of the requests into commits
 // across partitions. Those cost several times as much, so the split would lower the throughput.
-func (s *keySample) cutsCommits(at kv.Key) bool {
-	cut := 0
+func (s *keySample) dividesCommits(at kv.Key) bool {
+	divided := 0
 	for _, k := range s.keys {
 		if bytes.Compare(k.written.low, at) < 0 && bytes.Compare(at, k.written.high) <= 0 {
-			cut++
+			divided++
 		}
 	}
-	return 6*cut > len(s.keys)
+	return 6*divided > len(s.keys)
 }
