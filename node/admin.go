@@ -43,11 +43,13 @@ func (a *admin) handle(id RequestID, req *kv.AdminRequest) {
 		a.withLeader(id, req, req.Partition(), a.check)
 	case req.ChangeReplicas != nil:
 		a.withLeader(id, req, req.Partition(), func(r *replica, id RequestID, req *kv.AdminRequest) {
-			a.changes.begin(r, changeRequester{request: id}, &core.ReplicaChange{Add: req.ChangeReplicas.Add, Remove: req.ChangeReplicas.Remove})
+			change := &core.ReplicaChange{Add: req.ChangeReplicas.Add, Remove: req.ChangeReplicas.Remove}
+			a.changes.begin(r, changeRequester{request: id}, change)
 		})
 	case req.Transactions != nil && !req.Transactions.Lost:
 		a.withLeader(id, req, req.Partition(), a.transactions)
-	case req.Topology != nil && req.Topology.Local && a.locator.isMember() && a.core.topology(req.Topology.Keyspace) != nil:
+	case req.Topology != nil && req.Topology.Local && a.locator.isMember() &&
+		a.core.topology(req.Topology.Keyspace) != nil:
 		a.reply(id, &kv.AdminResponse{Topology: a.core.topology(req.Topology.Keyspace)}, nil)
 	case req.Policy != nil && req.Policy.Local && a.locator.isMember():
 		a.core.admin(id, req)
@@ -67,13 +69,17 @@ const outageAfter = kv.Instant(3 * time.Second)
 
 // withLeader runs fn if this node leads partition p. If the partition has no leader, it queues the
 // request. Otherwise it responds with an error that names the leader.
-func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID, fn func(*replica, RequestID, *kv.AdminRequest)) {
+func (a *admin) withLeader(
+	id RequestID, req *kv.AdminRequest, p kv.PartitionID, fn func(*replica, RequestID, *kv.AdminRequest),
+) {
 	r := a.loop.replicas[p]
 	switch {
 	case r == nil && a.creations.isCreating(p):
-		a.reply(id, nil, kv.Errorf(kv.Unavailable, "this node is still creating its replica of partition %d; retry immediately", p))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"this node is still creating its replica of partition %d; retry immediately", p))
 	case r == nil && p == kv.SystemPartition:
-		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d", a.locator.leader())
+		e := kv.Errorf(kv.NotLeader, "this node holds no replica of the cluster's core; send the request to node %d",
+			a.locator.leader())
 		e.Leader = a.locator.leader()
 		e.Partition = p
 		a.reply(id, nil, e)
@@ -81,7 +87,8 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 		a.reply(id, nil, a.requests.wrongPartition(p))
 	case r.leading:
 		fn(r, id, req)
-	case (req.Topology != nil || req.Status != nil) && r.group.LeaderNode() == 0 && a.locator.leaderlessFor(outageAfter):
+	case (req.Topology != nil || req.Status != nil) && r.group.LeaderNode() == 0 &&
+		a.locator.leaderlessFor(outageAfter):
 		r.group.Wanted()
 		a.reply(id, nil, leaderless(r))
 	default:
@@ -93,7 +100,8 @@ func (a *admin) withLeader(id RequestID, req *kv.AdminRequest, p kv.PartitionID,
 // majority takes a while to step down, and would report a healthy cluster until then.
 func (a *admin) clusterStatus(r *replica, id RequestID, req *kv.AdminRequest) {
 	if r.group.LeaseUntil() <= a.loop.now {
-		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the core's leader has lost contact with its majority, or is handing over; try again"))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"the core's leader has lost contact with its majority, or is handing over; try again"))
 		return
 	}
 	a.core.admin(id, req)
@@ -127,7 +135,8 @@ func (a *admin) moveLeader(r *replica, id RequestID, req *kv.AdminRequest) {
 
 func (a *admin) check(r *replica, id RequestID, _ *kv.AdminRequest) {
 	if r.server == nil {
-		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no versions to compare", r.group.Partition()))
+		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no versions to compare",
+			r.group.Partition()))
 		return
 	}
 	a.checks.begin(r, id)
@@ -137,13 +146,15 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 	p := r.group.Partition()
 	switch {
 	case r.server == nil:
-		a.reply(id, nil, kv.Errorf(kv.Invalid, "partition %d is the cluster's core, which has no cross-partition transactions", p))
+		a.reply(id, nil, kv.Errorf(kv.Invalid,
+			"partition %d is the cluster's core, which has no cross-partition transactions", p))
 	case r.timestamped == nil:
 		// A revisioned keyspace takes no part in distributed transactions. Return an empty list, so
 		// that a client that queries all partitions can continue.
 		a.reply(id, &kv.AdminResponse{Transactions: &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}}, nil)
 	case r.timestamped.Restoring():
-		a.reply(id, nil, kv.Errorf(kv.Unavailable, "the leader of partition %d is still loading its locks; retry immediately", p))
+		a.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"the leader of partition %d is still loading its locks; retry immediately", p))
 	default:
 		list := &kv.TransactionsAnswer{Partition: p, Node: a.loop.id.Node}
 		list.Transactions, list.More = r.timestamped.Transactions(kv.TransactionsMax)
@@ -153,12 +164,24 @@ func (a *admin) transactions(r *replica, id RequestID, _ *kv.AdminRequest) {
 
 // status returns this event loop's view of the node and its replicas.
 func (a *admin) status() *kv.NodeStatus {
-	s := &kv.NodeStatus{Info: a.core.self(), Faulty: slices.Clone(a.health.faulty), Draining: a.health.draining, Heard: a.loop.observed}
+	s := &kv.NodeStatus{
+		Info:     a.core.self(),
+		Faulty:   slices.Clone(a.health.faulty),
+		Draining: a.health.draining,
+		Heard:    a.loop.observed,
+	}
 	closed := a.closedSender.byPartition()
 	for _, g := range a.loop.groups.Groups() {
 		rs := kv.ReplicaStatus{
-			Partition: g.Partition(), Replica: g.Replica(), Role: g.Role().String(), Term: g.Term(), Leader: g.LeaderNode(),
-			Commit: g.Commit(), Applied: g.Applied(), LastIndex: g.LastIndex(), Asleep: g.Asleep(),
+			Partition: g.Partition(),
+			Replica:   g.Replica(),
+			Role:      g.Role().String(),
+			Term:      g.Term(),
+			Leader:    g.LeaderNode(),
+			Commit:    g.Commit(),
+			Applied:   g.Applied(),
+			LastIndex: g.LastIndex(),
+			Asleep:    g.Asleep(),
 		}
 		rs.Closed = closed[g.Partition()]
 		if !g.Leads() {

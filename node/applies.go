@@ -104,12 +104,22 @@ func (s *applies) releaseAll() {
 
 // committed notifies the leader of committed entries, so that it can respond to their requests, and
 // schedules the entries for the applier.
-func (s *applies) committed(g *replication.Group, entries []*raftpb.Entry, confs []*raftpb.ConfState, done replication.Responses) {
+func (s *applies) committed(
+	g *replication.Group, entries []*raftpb.Entry, confs []*raftpb.ConfState, done replication.Responses,
+) {
 	r := s.loop.replicas[g.Partition()]
-	a := &Apply{kind: applyEntries, rep: r, entries: entries, confs: confs, done: done, summary: applied{Counters: r.applied.Counters}}
+	a := &Apply{
+		kind:    applyEntries,
+		rep:     r,
+		entries: entries,
+		confs:   confs,
+		done:    done,
+		summary: applied{Counters: r.applied.Counters},
+	}
 	r.applying.add(a, 1)
 	r.applying.awaited = false
-	waits := confs != nil || r.resident != nil || r.applying.bytes > s.deferredBytesMax() || g.Leads() && !r.leading || s.reads.awaits(r)
+	waits := confs != nil || r.resident != nil || r.applying.bytes > s.deferredBytesMax() ||
+		g.Leads() && !r.leading || s.reads.awaits(r)
 	for i, e := range entries {
 		if e.GetType() != raftpb.EntryNormal {
 			r.removed = r.removed || confs[i] != nil && !memberOf(confs[i], g.Replica())

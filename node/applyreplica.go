@@ -114,7 +114,8 @@ func (r *runner) destroy(a *Apply) error {
 		return err
 	}
 	p := a.Partition()
-	if err := r.open().PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(a.state.Replica))); err != nil {
+	replicaID := binary.BigEndian.AppendUint64(nil, uint64(a.state.Replica))
+	if err := r.open().PutSystem(tombstoneKey(p), replicaID); err != nil {
 		return err
 	}
 	kept, ok := r.engine.Replica(p)

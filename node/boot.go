@@ -104,7 +104,8 @@ func (x *creations) bootReplica(g *wal.GroupState, s *mvcc.ReplicaState, b *Birt
 		x.initLog(s, b.First)
 		return nil
 	case g == nil:
-		x.damage.add(s, kv.Errorf(kv.Corruption, "the engine has replica %d, but the log has no record of it: log records were lost", s.Replica))
+		x.damage.add(s, kv.Errorf(kv.Corruption,
+			"the engine has replica %d, but the log has no record of it: log records were lost", s.Replica))
 		return nil
 	}
 	g.View.UseCache(x.loop.groups.Cache())
@@ -168,13 +169,20 @@ func reconcile(g *wal.GroupState, s *mvcc.ReplicaState) (h wal.HardState, reset 
 	}
 	switch {
 	case v.ReplicaID() != s.Replica:
-		err = kv.Errorf(kv.Corruption, "the engine has replica %d, but the log has replica %d", s.Replica, v.ReplicaID())
+		err = kv.Errorf(kv.Corruption, "the engine has replica %d, but the log has replica %d",
+			s.Replica, v.ReplicaID())
 	case s.Applied > v.LastIndex():
-		err = kv.Errorf(kv.Corruption, "the engine has applied log index %d, but the log ends at %d: synced log records were lost", s.Applied, v.LastIndex())
+		err = kv.Errorf(kv.Corruption,
+			"the engine has applied log index %d, but the log ends at %d: synced log records were lost",
+			s.Applied, v.LastIndex())
 	case v.FirstIndex() > s.Applied+1:
-		err = kv.Errorf(kv.Corruption, "the engine has applied log index %d, but the log begins at %d: the log records in between were lost", s.Applied, v.FirstIndex())
+		err = kv.Errorf(kv.Corruption,
+			"the engine has applied log index %d, but the log begins at %d: the log records in between were lost",
+			s.Applied, v.FirstIndex())
 	case h.Commit > max(v.LastIndex(), s.Applied):
-		err = kv.Errorf(kv.Corruption, "log index %d is known to be committed, but the log ends at %d: synced log records were lost", h.Commit, v.LastIndex())
+		err = kv.Errorf(kv.Corruption,
+			"log index %d is known to be committed, but the log ends at %d: synced log records were lost",
+			h.Commit, v.LastIndex())
 	default:
 		err = checkAppliedTerm(v, s)
 	}
@@ -192,7 +200,8 @@ func checkAppliedTerm(v *wal.View, s *mvcc.ReplicaState) error {
 		return v.Rebase(s.Applied, s.AppliedTerm)
 	}
 	if t != s.AppliedTerm {
-		return kv.Errorf(kv.Corruption, "log index %d has term %d in the log and term %d in the engine", s.Applied, t, s.AppliedTerm)
+		return kv.Errorf(kv.Corruption, "log index %d has term %d in the log and term %d in the engine",
+			s.Applied, t, s.AppliedTerm)
 	}
 	return nil
 }

@@ -82,7 +82,15 @@ func (m *Message) bare() Message {
 	bare := *m
 	if m.Raft != nil {
 		f, was := *m.Raft, m.Raft.Message
-		f.Message = &raftpb.Message{Type: was.Type, To: was.To, From: was.From, Term: was.Term, LogTerm: was.LogTerm, Index: was.Index, Commit: was.Commit}
+		f.Message = &raftpb.Message{
+			Type:    was.Type,
+			To:      was.To,
+			From:    was.From,
+			Term:    was.Term,
+			LogTerm: was.LogTerm,
+			Index:   was.Index,
+			Commit:  was.Commit,
+		}
 		for _, e := range was.GetEntries() {
 			f.Message.Entries = append(f.Message.Entries, &raftpb.Entry{Type: e.Type, Term: e.Term, Index: e.Index})
 		}

@@ -59,21 +59,30 @@ func (m *replicaChanges) begin(r *replica, by changeRequester, c *core.ReplicaCh
 	_, had := d.ReplicaOn(remove)
 	switch {
 	case r.change != nil:
-		m.report(d.Partition, by, kv.Errorf(kv.Unavailable, "partition %d already has a membership change in progress; wait for it to finish", d.Partition))
+		m.report(d.Partition, by, kv.Errorf(kv.Unavailable,
+			"partition %d already has a membership change in progress; wait for it to finish", d.Partition))
 		return
 	case by.request == 0 && len(r.group.Conf().VotersOutgoing) > 0:
 		// The core ordered this during a joint configuration, whose two sets of voters it mistook
 		// for one. Ignore the order; the core will plan again.
 		return
 	case add == 0 && remove == 0 || add == remove:
-		m.report(d.Partition, by, kv.Errorf(kv.Invalid, "a membership change needs a node to add, a node to remove, or both, and the two must differ"))
+		m.report(d.Partition, by, kv.Errorf(kv.Invalid,
+			"a membership change needs a node to add, a node to remove, or both, and the two must differ"))
 		return
 	case remove != 0 && !had && !has && add == 0, add != 0 && has && remove == 0 && roleOn(d, add) == kv.RoleVoter:
 		m.report(d.Partition, by, nil) // nothing to change
 		return
 	}
 	m.loop.activate(r)
-	r.change = &replicaChange{rep: r, requester: by, add: add, remove: remove, learner: c.Learner, until: m.loop.now + changeTimeout}
+	r.change = &replicaChange{
+		rep:       r,
+		requester: by,
+		add:       add,
+		remove:    remove,
+		learner:   c.Learner,
+		until:     m.loop.now + changeTimeout,
+	}
 	m.tick(r)
 }
 
@@ -110,7 +119,9 @@ func (m *replicaChanges) tick(r *replica) {
 	m.extendDeadline(c)
 	if m.loop.now > c.until {
 		r.change = nil
-		m.report(r.group.Partition(), c.requester, kv.Errorf(kv.Timeout, "partition %d: the new replica on node %d did not catch up in %s", r.group.Partition(), c.add, time.Duration(changeTimeout)))
+		m.report(r.group.Partition(), c.requester, kv.Errorf(kv.Timeout,
+			"partition %d: the new replica on node %d did not catch up in %s",
+			r.group.Partition(), c.add, time.Duration(changeTimeout)))
 		return
 	}
 	d := r.group.Descriptor()

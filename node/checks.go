@@ -116,9 +116,10 @@ func (c *check) responded(node kv.NodeID) bool {
 func (s *checks) missing(c *check) (here, gone int) {
 	for _, r := range c.desc.Replicas {
 		now, member := c.rep.group.Descriptor().ReplicaOn(r.Node)
+		member = member && now.ID == r.ID
 		switch {
 		case c.responded(r.Node):
-		case member && now.ID == r.ID && (r.Node == s.loop.id.Node || s.loop.groups.Supported(r.Node, c.desc.Partition)):
+		case member && (r.Node == s.loop.id.Node || s.loop.groups.Supported(r.Node, c.desc.Partition)):
 			here++
 		default:
 			gone++
@@ -130,7 +131,8 @@ func (s *checks) missing(c *check) (here, gone int) {
 // begin starts a check by proposing an entry at which every replica computes its checksum.
 func (s *checks) begin(r *replica, id RequestID) {
 	if len(s.open) >= checksMax {
-		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable, "too many consistency checks in progress (limit %d); try again", checksMax))
+		s.admin.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"too many consistency checks in progress (limit %d); try again", checksMax))
 		return
 	}
 	until := s.loop.now.Add(time.Duration(r.stored()/checkBytesPerSecond)*time.Second) + checkTimeout
@@ -144,7 +146,8 @@ func (s *checks) begin(r *replica, id RequestID) {
 // commands of earlier leaders and send those checksums to the current leader.
 func (s *checks) proposeDigest(c *check) {
 	s.next++
-	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ (s.next*kv.LoopsMax + uint64(s.loop.id.Loop))
+	seq := s.next*kv.LoopsMax + uint64(s.loop.id.Loop)
+	c.id = uint64(s.loop.id.Node)<<checkNodeShift ^ s.loop.id.Incarnation<<24 ^ seq
 	c.index = 0
 	c.checksums = nil
 	c.incomplete = false
@@ -222,7 +225,12 @@ func (s *checks) receive(from kv.NodeID, d *Digest) {
 func (s *checks) finish(i int) {
 	c := s.open[i]
 	s.open = slices.Delete(s.open, i, i+1)
-	a := &kv.CheckAnswer{Partition: c.desc.Partition, Index: c.index, Equal: len(c.checksums) == len(c.desc.Replicas), Digests: c.checksums}
+	a := &kv.CheckAnswer{
+		Partition: c.desc.Partition,
+		Index:     c.index,
+		Equal:     len(c.checksums) == len(c.desc.Replicas),
+		Digests:   c.checksums,
+	}
 	for _, g := range c.checksums {
 		first := c.checksums[0]
 		a.Equal = a.Equal && g.Hash == first.Hash && g.Keys == first.Keys && g.Versions == first.Versions

@@ -17,12 +17,14 @@ type clientTimestamps struct {
 func (c *clientTimestamps) admit(id RequestID, req *kv.Request, leader kv.NodeID) {
 	switch {
 	case leader != c.loop.id.Node && !req.IsBatchedDraw():
-		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d", leader)
+		e := kv.Errorf(kv.NotLeader, "this node does not lead the cluster's core; request the timestamp from node %d",
+			leader)
 		e.Leader = leader
 		e.Partition = kv.SystemPartition
 		c.requests.reply(id, nil, e)
 	case c.waiting.len() >= waitingMax:
-		c.requests.reply(id, nil, kv.Errorf(kv.Unavailable, "%d requests are already waiting for a timestamp; try again", waitingMax))
+		c.requests.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"%d requests are already waiting for a timestamp; try again", waitingMax))
 	default:
 		c.arrived++
 		c.waiting.add(waitingRequest{id: id, req: req, at: c.loop.now})

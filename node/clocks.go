@@ -52,7 +52,13 @@ func appendClockReply(b []byte, r *core.ClockReply) []byte {
 
 func decodeClockReply(d *kv.Decoder) *core.ClockReply {
 	return &core.ClockReply{
-		Query: *decodeClockQuery(d), Trust: d.Byte(), Term: kv.Term(word(d)),
-		Wall: int64(word(d)), Age: time.Duration(word(d)), Steady: int64(word(d)), Jump: int64(word(d)), JumpAge: time.Duration(word(d)),
+		Query:   *decodeClockQuery(d),
+		Trust:   d.Byte(),
+		Term:    kv.Term(word(d)),
+		Wall:    int64(word(d)),
+		Age:     time.Duration(word(d)),
+		Steady:  int64(word(d)),
+		Jump:    int64(word(d)),
+		JumpAge: time.Duration(word(d)),
 	}
 }

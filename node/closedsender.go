@@ -256,7 +256,9 @@ func (c *closedSender) publishAt(e *ledPartition, index kv.LogIndex) {
 }
 
 func (c *closedSender) peer(id kv.NodeID) *closedPeer {
-	i, ok := slices.BinarySearchFunc(c.peers, id, func(p *closedPeer, id kv.NodeID) int { return int(p.node) - int(id) })
+	i, ok := slices.BinarySearchFunc(c.peers, id, func(p *closedPeer, id kv.NodeID) int {
+		return int(p.node) - int(id)
+	})
 	if !ok {
 		c.peers = slices.Insert(c.peers, i, &closedPeer{node: id, restart: true})
 	}
@@ -281,7 +283,11 @@ func (c *closedSender) restart(p *closedPeer) {
 	for i := range c.led {
 		if e := &c.led[i]; e.index != 0 && slices.Contains(e.nodes, p.node) {
 			p.published++
-			p.changed = append(p.changed, ClosedPartition{Partition: e.rep.group.Partition(), Term: e.term, Index: e.index})
+			p.changed = append(p.changed, ClosedPartition{
+				Partition: e.rep.group.Partition(),
+				Term:      e.term,
+				Index:     e.index,
+			})
 		}
 	}
 }

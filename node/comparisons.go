@@ -56,7 +56,14 @@ func (c *comparisons) done(t *DigestTask) {
 // pending returns the task's Checksum without its result. It reads no field that Run writes.
 func (t *DigestTask) pending() *core.Checksum {
 	d := &t.digest
-	return &core.Checksum{Partition: d.Partition, ID: d.Check, Replica: d.Replica, Index: d.Index, Generation: t.generation, Pending: true}
+	return &core.Checksum{
+		Partition:  d.Partition,
+		ID:         d.Check,
+		Replica:    d.Replica,
+		Index:      d.Index,
+		Generation: t.generation,
+		Pending:    true,
+	}
 }
 
 // suspect asks the core's leader to compare a partition's replicas now.
@@ -69,7 +76,8 @@ func (c *comparisons) send(sum *core.Checksum) {
 }
 
 func appendChecksum(b []byte, c *core.Checksum) []byte {
-	return words(b, uint64(c.Partition), c.ID, uint64(c.Replica), uint64(c.Index), uint64(c.Generation), uint64(flag(c.Pending)), c.Hash)
+	b = words(b, uint64(c.Partition), c.ID, uint64(c.Replica), uint64(c.Index), uint64(c.Generation))
+	return words(b, uint64(flag(c.Pending)), c.Hash)
 }
 
 func decodeChecksum(d *kv.Decoder) *core.Checksum {
@@ -84,7 +92,8 @@ func decodeChecksum(d *kv.Decoder) *core.Checksum {
 const outvotedPrefix = "outvoted/"
 
 func outvotedKey(p kv.PartitionID, id kv.ReplicaID) string {
-	return string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64([]byte(outvotedPrefix), uint64(p)), uint64(id)))
+	key := binary.BigEndian.AppendUint64([]byte(outvotedPrefix), uint64(p))
+	return string(binary.BigEndian.AppendUint64(key, uint64(id)))
 }
 
 func errOutvoted() error {

@@ -220,7 +220,10 @@ func (c *coreReplica) reported(from kv.NodeID, rep *core.Report) {
 // of the core.
 func (c *coreReplica) sendRegistry(to kv.NodeID, r *core.Report) {
 	system := func(x core.ReplicaRef) bool { return x.Partition == kv.SystemPartition }
-	if to == c.loop.id.Node || r.Loop != 0 || !r.Complete || slices.ContainsFunc(r.Held, system) && !slices.ContainsFunc(r.Damaged, system) {
+	if to == c.loop.id.Node || r.Loop != 0 || !r.Complete {
+		return
+	}
+	if slices.ContainsFunc(r.Held, system) && !slices.ContainsFunc(r.Damaged, system) {
 		return
 	}
 	c.loop.send(to, Message{Registry: &Registry{Nodes: c.machine.Nodes()}})

@@ -108,7 +108,8 @@ func (o *coreLocator) noteSilence() {
 func (o *coreLocator) tick() {
 	o.noteLeaderless()
 	o.noteSilence()
-	if _, trusted := o.byReplica(); trusted || o.loop.id.Loop != 0 || o.presumed != 0 && o.loop.now-o.contact < coreSilence {
+	recentContact := o.presumed != 0 && o.loop.now-o.contact < coreSilence
+	if _, trusted := o.byReplica(); trusted || o.loop.id.Loop != 0 || recentContact {
 		return
 	}
 	nodes := o.nodes

@@ -48,7 +48,10 @@ func (k *coreOrders) receive(from kv.NodeID, o *core.Order) {
 		if r := k.loop.replicas[o.MoveLeader.Partition]; r != nil && r.leading {
 			to, _ := r.group.Descriptor().ReplicaOn(o.MoveLeader.To)
 			if err := r.group.Transfer(to.ID); err != nil {
-				k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: o.MoveLeader.Partition, Err: err.Message}})
+				k.loop.send(from, Message{OrderDone: &core.OrderDone{
+					Partition: o.MoveLeader.Partition,
+					Err:       err.Message,
+				}})
 			}
 		}
 	}
@@ -86,7 +89,8 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		}
 		return // the replica exists, or an older one must be dropped first
 	}
-	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) || k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
+	if rep.ID <= k.tombstones.of(p) || k.damage.awaited(p) ||
+		k.tombstones.isDestroying(p) || k.creations.logOnly.of(p) != 0 {
 		return
 	}
 	k.creations.claim(&creation{desc: d, replica: rep.ID, from: from, learner: learner != 0})
@@ -111,6 +115,10 @@ func (k *coreOrders) drop(from kv.NodeID, o *core.DropOrder) {
 		return
 	}
 	if !k.creations.isCreating(o.Partition) {
-		k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: o.Partition, Replica: o.Replica, Dropped: true}})
+		k.loop.send(from, Message{OrderDone: &core.OrderDone{
+			Partition: o.Partition,
+			Replica:   o.Replica,
+			Dropped:   true,
+		}})
 	}
 }

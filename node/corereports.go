@@ -83,7 +83,16 @@ func (p *coreReports) completeDue() bool {
 func (p *coreReports) responded(from kv.NodeID) { p.accepted = p.accepted || from == p.to }
 
 func (p *coreReports) send(to kv.NodeID, complete bool) {
-	rep := &core.Report{Loop: p.loop.id.Loop, Loops: p.loop.id.Loops, Complete: complete, Draining: p.health.draining, DiskFull: p.health.full(), Replicas: len(p.loop.groups.Groups()), Bytes: p.bytes, Damaged: p.damage.refs()}
+	rep := &core.Report{
+		Loop:     p.loop.id.Loop,
+		Loops:    p.loop.id.Loops,
+		Complete: complete,
+		Draining: p.health.draining,
+		DiskFull: p.health.full(),
+		Replicas: len(p.loop.groups.Groups()),
+		Bytes:    p.bytes,
+		Damaged:  p.damage.refs(),
+	}
 	health := p.loop.groups.Health()
 	rep.DiskSlow = p.loop.groups.DiskDegraded()
 	rep.Resting = health.Resting || health.Lagging
@@ -123,7 +132,14 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	if !r.leading {
 		return
 	}
-	l := core.LeaderReport{Partition: g.Partition(), Term: g.Term(), Applied: g.Applied(), Keys: r.applied.Keys, Bytes: r.applied.Bytes, Garbage: r.applied.Garbage}
+	l := core.LeaderReport{
+		Partition: g.Partition(),
+		Term:      g.Term(),
+		Applied:   g.Applied(),
+		Keys:      r.applied.Keys,
+		Bytes:     r.applied.Bytes,
+		Garbage:   r.applied.Garbage,
+	}
 	if p.loop.id.Version() >= kv.VersionUsers {
 		l.Stored = r.stored()
 	}

@@ -97,7 +97,9 @@ func (x *creations) claimed(a *Apply) {
 	}
 	x.loop.send(c.from, Message{OrderDone: &core.OrderDone{
 		Partition: p, Replica: c.replica,
-		Err: kv.Errorf(kv.Exists, "node %d still has a replica of partition %d, whose key range overlaps that of the new replica", x.loop.id.Node, holder).Message,
+		Err: kv.Errorf(kv.Exists,
+			"node %d still has a replica of partition %d, whose key range overlaps that of the new replica",
+			x.loop.id.Node, holder).Message,
 	}})
 }
 
@@ -191,7 +193,11 @@ func (x *creations) open(s *mvcc.ReplicaState, view *wal.View, h wal.HardState) 
 		return nil, err
 	}
 	p := s.Descriptor.Partition
-	r := &replica{leaderLogic: x.newLeaderLogic(&s.Descriptor), applier: applier{machine: machine.New(s)}, applied: summaryOf(s)}
+	r := &replica{
+		leaderLogic: x.newLeaderLogic(&s.Descriptor),
+		applier:     applier{machine: machine.New(s)},
+		applied:     summaryOf(s),
+	}
 	x.loop.replicas[p] = r
 	g, err := x.loop.groups.Open(replication.OpenGroup{
 		Descriptor: s.Descriptor.Clone(), Replica: s.Replica, View: view, HardState: h,
@@ -255,6 +261,7 @@ func (x *creations) has(p kv.PartitionID) bool {
 
 func (x *lifecycle) gauges() []Gauge {
 	c, t := &x.creations, &x.tombstones
-	pending := len(c.creating) + len(c.resetting) + len(c.stopped) + len(t.destroying) + len(t.unflushed) + len(t.flushing)
+	pending := len(c.creating) + len(c.resetting) + len(c.stopped) +
+		len(t.destroying) + len(t.unflushed) + len(t.flushing)
 	return []Gauge{{"replicas being created or destroyed", int64(pending), unbounded, int64(len(x.damage.replicas))}}
 }

@@ -63,7 +63,10 @@ func (d *damage) stop(g *replication.Group, err error) {
 // add records a damaged replica, which stays closed until the core replaces it.
 func (d *damage) add(s *mvcc.ReplicaState, err error) {
 	d.replicas = append(d.replicas, s)
-	d.health.fault(s.Descriptor.Partition, kv.Errorf(kv.KindOf(err), "replica %d is damaged and stays stopped; it will be replaced from its peers or, if it is the only replica, must be restored manually: %v", s.Replica, err))
+	d.health.fault(s.Descriptor.Partition, kv.Errorf(kv.KindOf(err),
+		"replica %d is damaged and stays stopped; "+
+			"it will be replaced from its peers or, if it is the only replica, must be restored manually: %v",
+		s.Replica, err))
 }
 
 // of returns the damaged replica of partition p, or nil if there is none.

@@ -148,7 +148,8 @@ func (r *replica) bareRead(t *view.Task) *Read {
 func (x *Read) execute(r *mvcc.Reader) *view.Result {
 	if x.replica != 0 {
 		if kept, _ := r.Replica(x.Task.Partition); kept.Replica != x.replica {
-			return view.Failed(kv.Errorf(kv.Unavailable, "partition %d is no longer on this node; try another node", x.Task.Partition))
+			return view.Failed(kv.Errorf(kv.Unavailable, "partition %d is no longer on this node; try another node",
+				x.Task.Partition))
 		}
 	}
 	return x.Task.Execute(r)

@@ -40,7 +40,10 @@ func (n *Node) Problems(now kv.Instant, problems []kv.Problem) {
 	n.at(now)
 	f, kept := &n.core.findings, []kv.Problem(nil)
 	for _, p := range problems[:min(len(problems), core.FindingsMax)] {
-		kept = append(kept, kv.Problem{Sort: clip(p.Sort, core.FindingKindBytesMax), Text: clip(p.Text, core.FindingTextBytesMax)})
+		kept = append(kept, kv.Problem{
+			Sort: clip(p.Sort, core.FindingKindBytesMax),
+			Text: clip(p.Text, core.FindingTextBytesMax),
+		})
 	}
 	f.changed = f.changed || !slices.Equal(kept, f.problems)
 	f.problems = kept
@@ -55,11 +58,14 @@ func (f *findings) tick(l *loop) {
 	case f.ticked == 0:
 		f.started = l.now
 		if id.Incarnation > 1 {
-			f.notice(l.now, core.NoticeRestarted, fmt.Sprintf("node %d has restarted (incarnation %d)", id.Node, id.Incarnation))
+			f.notice(l.now, core.NoticeRestarted, fmt.Sprintf("node %d has restarted (incarnation %d)",
+				id.Node, id.Incarnation))
 		}
 	case gap >= frozenAfter:
-		f.notice(l.now, core.NoticeFrozen, fmt.Sprintf("node %d did not run for %v, after an uptime of %v: its process or machine was paused or starved of CPU",
-			id.Node, time.Duration(gap).Round(100*time.Millisecond), time.Duration(f.ticked-f.started).Round(time.Millisecond)))
+		uptime := time.Duration(f.ticked - f.started).Round(time.Millisecond)
+		f.notice(l.now, core.NoticeFrozen, fmt.Sprintf(
+			"node %d did not run for %v, after an uptime of %v: its process or machine was paused or starved of CPU",
+			id.Node, time.Duration(gap).Round(100*time.Millisecond), uptime))
 	}
 	f.ticked = l.now
 	for len(f.notices) > core.FindingsMax || len(f.notices) > 0 && l.now-f.notices[0].at > noticeKept {
@@ -101,10 +107,16 @@ func appendFindings(b []byte, f *core.Findings) []byte {
 func decodeFindings(d *kv.Decoder) *core.Findings {
 	f := &core.Findings{}
 	for range d.Count(core.FindingsMax, 2) {
-		f.Problems = append(f.Problems, kv.Problem{Sort: d.String(core.FindingKindBytesMax), Text: d.String(core.FindingTextBytesMax)})
+		f.Problems = append(f.Problems, kv.Problem{
+			Sort: d.String(core.FindingKindBytesMax),
+			Text: d.String(core.FindingTextBytesMax),
+		})
 	}
 	for range d.Count(core.FindingsMax, 2) {
-		f.Notices = append(f.Notices, core.Notice{Kind: d.String(core.FindingKindBytesMax), Text: d.String(core.FindingTextBytesMax)})
+		f.Notices = append(f.Notices, core.Notice{
+			Kind: d.String(core.FindingKindBytesMax),
+			Text: d.String(core.FindingTextBytesMax),
+		})
 	}
 	return f
 }

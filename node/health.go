@@ -33,7 +33,8 @@ const reportedDelayMax = time.Hour
 // appendHealth encodes a health report: one byte of flags, four latencies in microseconds, and the
 // free space if it is known. The pressure is in the top three flags, which releases before 0.5.0 ignore.
 func appendHealth(b []byte, h *replication.Health) []byte {
-	b = append(b, flag(h.Blocked)|flag(h.Resting)<<1|flag(h.RoomKnown)<<2|flag(h.Stopping)<<3|flag(h.Lagging)<<4|byte(h.Pressure)<<5)
+	flags := flag(h.Blocked) | flag(h.Resting)<<1 | flag(h.RoomKnown)<<2 | flag(h.Stopping)<<3 | flag(h.Lagging)<<4
+	b = append(b, flags|byte(h.Pressure)<<5)
 	for _, d := range [...]time.Duration{h.Disk.Median, h.Disk.Pending, h.Disk.Recent, h.Disk.Worst} {
 		b = words(b, uint64(min(d, reportedDelayMax)/time.Microsecond))
 	}
@@ -45,7 +46,13 @@ func appendHealth(b []byte, h *replication.Health) []byte {
 
 func decodeHealth(d *kv.Decoder) *replication.Health {
 	flags := d.Byte()
-	h := &replication.Health{Blocked: flags&1 != 0, Resting: flags&2 != 0, RoomKnown: flags&4 != 0, Stopping: flags&8 != 0, Lagging: flags&16 != 0}
+	h := &replication.Health{
+		Blocked:   flags&1 != 0,
+		Resting:   flags&2 != 0,
+		RoomKnown: flags&4 != 0,
+		Stopping:  flags&8 != 0,
+		Lagging:   flags&16 != 0,
+	}
 	h.Pressure = int(flags >> 5)
 	for _, field := range [...]*time.Duration{&h.Disk.Median, &h.Disk.Pending, &h.Disk.Recent, &h.Disk.Worst} {
 		*field = time.Duration(d.Uvarint(uint64(reportedDelayMax/time.Microsecond))) * time.Microsecond

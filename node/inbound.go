@@ -31,14 +31,22 @@ const inboundMax = 1 << 14
 // receive handles a request from another partition's leader by routing it like a client request.
 func (b *inboundRequests) receive(from kv.NodeID, c *RemoteRequest) {
 	b.loop.observe(c.Observed)
-	w := inboundRequest{node: from, number: c.Number, loop: c.Loop, deferred: c.Request != nil && c.Request.Resolve != nil}
+	w := inboundRequest{
+		node:     from,
+		number:   c.Number,
+		loop:     c.Loop,
+		deferred: c.Request != nil && c.Request.Resolve != nil,
+	}
 	switch q := c.Request; {
 	case c.Find != 0:
 		b.respond(w, nil, b.locate(c.Find, c.Key))
 	case q == nil || !q.AllowedBetweenPartitions():
-		b.respond(w, nil, kv.Errorf(kv.Invalid, "request from node %d is not a prepare, stage, resolve, outcome or validation request", from))
+		b.respond(w, nil, kv.Errorf(kv.Invalid,
+			"request from node %d is not a prepare, stage, resolve, outcome or validation request", from))
 	case len(b.open) >= inboundMax:
-		b.respond(w, nil, kv.Errorf(kv.Unavailable, "node %d has too many requests from other partitions in progress (limit %d); try again", b.loop.id.Node, inboundMax))
+		b.respond(w, nil, kv.Errorf(kv.Unavailable,
+			"node %d has too many requests from other partitions in progress (limit %d); try again",
+			b.loop.id.Node, inboundMax))
 	default:
 		b.next++
 		id := b.next | InboundRequest
@@ -58,7 +66,13 @@ func (b *inboundRequests) reply(id RequestID, resp *kv.Response, err *kv.Error) 
 }
 
 func (b *inboundRequests) respond(w inboundRequest, resp *kv.Response, err *kv.Error) {
-	m := Message{RemoteResponse: &RemoteResponse{Number: w.number, Loop: w.loop, Observed: b.loop.observed, Response: resp, Err: err}}
+	m := Message{RemoteResponse: &RemoteResponse{
+		Number:   w.number,
+		Loop:     w.loop,
+		Observed: b.loop.observed,
+		Response: resp,
+		Err:      err,
+	}}
 	if w.deferred && err == nil {
 		b.loop.sendDeferred(w.node, m)
 		return
@@ -78,15 +92,21 @@ func (b *inboundRequests) locate(p kv.PartitionID, key kv.Key) *kv.Error {
 	}
 	switch to := b.locator.leader(); {
 	case ok:
-		e = kv.Errorf(kv.WrongPartition, "this node did not serve the request for partition %d; send it to one of the replicas in the attached descriptor", p)
+		e = kv.Errorf(kv.WrongPartition,
+			"this node did not serve the request for partition %d; "+
+				"send it to one of the replicas in the attached descriptor",
+			p)
 		e.Descriptors = []*kv.Descriptor{d}
 		if b.core.machine.Retired(p) { // d proves that the keyspace still has its records
 			e.What = partitionMerged
 		}
 	case to == 0:
-		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again", b.loop.id.Node, p)
+		e = kv.Errorf(kv.Unavailable, "node %d knows neither partition %d nor the core's leader; try again",
+			b.loop.id.Node, p)
 	case to != b.loop.id.Node:
-		e = kv.Errorf(kv.NotLeader, "node %d does not know partition %d; send the request to node %d, which leads the core", b.loop.id.Node, p, to)
+		e = kv.Errorf(kv.NotLeader,
+			"node %d does not know partition %d; send the request to node %d, which leads the core",
+			b.loop.id.Node, p, to)
 		e.Leader = to
 	}
 	e.Partition = p

@@ -45,7 +45,8 @@ type indexRead struct {
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
 	// Responses about transactions need no lease (E6), so other partitions send no reads but validations.
-	invariant.Check(!t.Serve || t.Request&InboundRequest == 0 || t.Read.Validates(), "partition %d serves only validations to other partitions", t.Partition)
+	invariant.Check(!t.Serve || t.Request&InboundRequest == 0 || t.Read.Validates(),
+		"partition %d serves only validations to other partitions", t.Partition)
 	if !t.Serve {
 		s.loop.out.Reads = append(s.loop.out.Reads, &Read{Task: t})
 		return
@@ -71,7 +72,8 @@ func (s *leaderReads) confirmLeadership(r *replica, x *indexRead) {
 	x.term = r.term
 	x.since = s.loop.now
 	if s.len() >= indexReadsMax {
-		s.refuse(x, kv.Errorf(kv.Unavailable, "too many reads are waiting for leadership confirmation (limit %d); try again", indexReadsMax))
+		s.refuse(x, kv.Errorf(kv.Unavailable,
+			"too many reads are waiting for leadership confirmation (limit %d); try again", indexReadsMax))
 		return
 	}
 	if !r.group.ReadIndex(x.ctx) {

@@ -22,8 +22,17 @@ const unbounded = math.MaxInt64
 // call in every event-loop iteration.
 func (n *Node) Load() []Gauge {
 	return slices.Concat(
-		n.timestamps.gauges(), n.core.replica.gauges(), n.reads.leader.gauges(), n.remote.outbound.gauges(), n.remote.inbound.gauges(),
-		n.reads.follower.gauges(), n.maintenance.checks.gauges(), n.lifecycle.gauges(), n.loop.gauges(), n.loop.groupGauges(), n.loop.partitionGauges(),
+		n.timestamps.gauges(),
+		n.core.replica.gauges(),
+		n.reads.leader.gauges(),
+		n.remote.outbound.gauges(),
+		n.remote.inbound.gauges(),
+		n.reads.follower.gauges(),
+		n.maintenance.checks.gauges(),
+		n.lifecycle.gauges(),
+		n.loop.gauges(),
+		n.loop.groupGauges(),
+		n.loop.partitionGauges(),
 	)
 }
 

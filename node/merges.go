@@ -53,7 +53,10 @@ func (m *merges) freeze(from kv.NodeID, o *core.FreezeOrder) {
 		if r := m.loop.replicas[o.Partition]; r != nil && r.leading && r.applied.mergingInto == o.Into {
 			_ = r.group.ProposeConf(replication.Freeze(r.group.Descriptor(), 0))
 		}
-	} else if x := m.splits.admit(from, &core.SplitOrder{Partition: o.Partition, Generation: o.Generation, New: o.Into}); x != nil {
+		return
+	}
+	order := &core.SplitOrder{Partition: o.Partition, Generation: o.Generation, New: o.Into}
+	if x := m.splits.admit(from, order); x != nil {
 		x.freezes = true
 		x.slack = kv.Instant(min(drainRounds*m.loop.groups.Slack(), drainSlackMax).Round(100 * time.Millisecond))
 		m.splits.drain(x, x.rep.group.Descriptor().Span.Start)
@@ -113,7 +116,9 @@ func (m *merges) convert(o core.ConvertOrder) {
 		m.retire(o)
 	case m.creations.has(p):
 	case o.Damaged:
-		m.damage.add(stubState(p, own.ID), kv.Errorf(kv.Corruption, "it is the merge of partitions %d and %d, one of which is damaged on this node", o.Lower, o.Upper))
+		m.damage.add(stubState(p, own.ID), kv.Errorf(kv.Corruption,
+			"it is the merge of partitions %d and %d, one of which is damaged on this node",
+			o.Lower, o.Upper))
 	default:
 		s := (&creation{desc: o.Merged, replica: own.ID}).state()
 		s.AppliedTerm = o.Term
@@ -174,7 +179,11 @@ func (r *runner) merge(a *Apply) error {
 	s.Horizon = max(old[0].Horizon, old[1].Horizon)
 	for i := range old {
 		p, id, c := old[i].Descriptor.Partition, old[i].Replica, old[i].Counters
-		s.Counters = mvcc.Counters{Keys: s.Counters.Keys + c.Keys, Bytes: s.Counters.Bytes + c.Bytes, Garbage: s.Counters.Garbage + c.Garbage}
+		s.Counters = mvcc.Counters{
+			Keys:    s.Counters.Keys + c.Keys,
+			Bytes:   s.Counters.Bytes + c.Bytes,
+			Garbage: s.Counters.Garbage + c.Garbage,
+		}
 		if err := deleteState(b, p, id); err != nil {
 			return err
 		}
@@ -192,7 +201,8 @@ func (r *runner) merge(a *Apply) error {
 // deleteState replaces a replica's state by its tombstone, and keeps its data.
 func deleteState(b *mvcc.Batch, p kv.PartitionID, id kv.ReplicaID) error {
 	noKeys := kv.Span{Start: kv.Key{0}, End: kv.Key{0}}
-	return cmp.Or(b.DeleteReplica(p, noKeys), b.PutSystem(tombstoneKey(p), binary.BigEndian.AppendUint64(nil, uint64(id))))
+	replicaID := binary.BigEndian.AppendUint64(nil, uint64(id))
+	return cmp.Or(b.DeleteReplica(p, noKeys), b.PutSystem(tombstoneKey(p), replicaID))
 }
 
 // partitionMerged is the What of the response to a lookup by key whose partition was merged.

@@ -81,7 +81,8 @@ func (m *Message) Since() kv.Version {
 	if m.Ability != nil || m.Advance != nil || m.LoadReport != nil || m.LeaderMoved != nil {
 		return 8
 	}
-	if m.SplitDeclined != nil || m.Birth != nil || m.Order != nil && m.Order.Split != nil || m.RemoteRequest != nil && m.RemoteRequest.Key != nil {
+	if m.SplitDeclined != nil || m.Birth != nil || m.Order != nil && m.Order.Split != nil ||
+		m.RemoteRequest != nil && m.RemoteRequest.Key != nil {
 		return kv.VersionSplits
 	}
 	return kv.VersionOldest
@@ -89,7 +90,8 @@ func (m *Message) Since() kv.Version {
 
 // Urgent reports whether the message must overtake all other messages queued on a connection (L8).
 func (m *Message) Urgent() bool {
-	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil || m.ClockQuery != nil || m.ClockReply != nil || m.Progress != nil
+	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil ||
+		m.ClockQuery != nil || m.ClockReply != nil || m.Progress != nil
 }
 
 // Digest is one replica's checksum over its versions at the index of a digest command.

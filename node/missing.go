@@ -49,12 +49,17 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	if r := d.loop.replicas[p]; r != nil {
-		d.stop(r.group, kv.Errorf(kv.Corruption, "the leader expects replica %d on this node, but the node has only an earlier replica: the node's disks were restored from an older image", id))
+		d.stop(r.group, kv.Errorf(kv.Corruption,
+			"the leader expects replica %d on this node, but the node has only an earlier replica: "+
+				"the node's disks were restored from an older image",
+			id))
 		return
 	}
 	delete(d.missing, p)
 	d.add(stubState(p, id),
-		kv.Errorf(kv.Corruption, "the leader expects this replica, but this node has no trace of it: the node's disks were restored from an older image"))
+		kv.Errorf(kv.Corruption,
+			"the leader expects this replica, but this node has no trace of it: "+
+				"the node's disks were restored from an older image"))
 }
 
 // notMissing records that the replica of partition p is not missing.

@@ -145,7 +145,8 @@ func (n *Node) TickEvery() time.Duration {
 	if n.timestamps.paused() {
 		return pacingTick
 	}
-	if !n.loop.groups.Quiet() || !n.timestamps.idle() || !n.remote.outbound.idle() || !n.applies.idle() || len(n.throttle.waiting) > 0 {
+	idle := n.loop.groups.Quiet() && n.timestamps.idle() && n.remote.outbound.idle() && n.applies.idle()
+	if !idle || len(n.throttle.waiting) > 0 {
 		return tickEvery
 	}
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)
@@ -207,7 +208,8 @@ func (n *Node) Flush(now kv.Instant) *Effects {
 
 // Recycle returns processed effects to the node, which reuses their slices.
 func (n *Node) Recycle(e *Effects) {
-	if len(n.loop.out.Sends)+len(n.loop.out.Appends)+len(n.loop.out.Applies)+len(n.loop.out.Reads)+len(n.loop.out.Replies) > 0 {
+	out := n.loop.out
+	if len(out.Sends)+len(out.Appends)+len(out.Applies)+len(out.Reads)+len(out.Replies) > 0 {
 		return
 	}
 	clear(e.Sends)
@@ -215,11 +217,11 @@ func (n *Node) Recycle(e *Effects) {
 	clear(e.Applies)
 	clear(e.Reads)
 	clear(e.Replies)
-	n.loop.out.Sends = e.Sends[:0]
-	n.loop.out.Appends = e.Appends[:0]
-	n.loop.out.Applies = e.Applies[:0]
-	n.loop.out.Reads = e.Reads[:0]
-	n.loop.out.Replies = e.Replies[:0]
+	out.Sends = e.Sends[:0]
+	out.Appends = e.Appends[:0]
+	out.Applies = e.Applies[:0]
+	out.Reads = e.Reads[:0]
+	out.Replies = e.Replies[:0]
 }
 
 // Info returns this node's entry in the node registry.

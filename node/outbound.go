@@ -105,9 +105,11 @@ func (c *outboundRequests) sendForFollower(f *followerRead, i int, req *kv.Reque
 
 func (c *outboundRequests) begin(x *outboundRequest) {
 	to := x.req.Partition
-	x.until = (x.at + outboundTimeout).Add(replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack())
+	extra := replication.ExtraTimeout(partition.ValueBytes(x.req.Prepare)) + c.loop.groups.Slack()
+	x.until = (x.at + outboundTimeout).Add(extra)
 	if len(c.byNumber)+len(c.failed) >= outboundMax {
-		c.fail(x, outboundError(kv.Unavailable, to, "this node has too many requests to other partitions in flight (limit %d)", outboundMax))
+		c.fail(x, outboundError(kv.Unavailable, to,
+			"this node has too many requests to other partitions in flight (limit %d)", outboundMax))
 		return
 	}
 	if len(c.list) >= 2*outboundMax {
@@ -324,7 +326,8 @@ func (c *outboundRequests) tick() {
 		if x.rep != nil && x.err == nil {
 			p := x.req.Partition
 			c.forgetLeader(p, x.node)
-			c.end(x, nil, outboundError(kv.Timeout, p, "node %d did not respond within %s", x.node, time.Duration(x.until-x.at)))
+			c.end(x, nil, outboundError(kv.Timeout, p, "node %d did not respond within %s",
+				x.node, time.Duration(x.until-x.at)))
 		}
 	}
 	if len(large) > 0 {
@@ -429,7 +432,8 @@ func (c *outboundRequests) followAnchor(x *outboundRequest, e *kv.Error) (node k
 		}
 	}
 	if x.moved != nil {
-		return 0, false, outboundError(kv.Unavailable, x.req.Partition, "it was split, and the core has not learned of the split yet")
+		return 0, false, outboundError(kv.Unavailable, x.req.Partition,
+			"it was split, and the core has not learned of the split yet")
 	}
 	x.moved = q.Anchor
 	x.hops = 0

@@ -24,7 +24,9 @@ func (b *Boot) Held() map[kv.PartitionID]kv.ReplicaID {
 }
 
 func errOutdated() error {
-	return kv.Errorf(kv.Corruption, "its data directory does not continue the history that other nodes remember, as after a rollback to an old copy")
+	return kv.Errorf(kv.Corruption,
+		"its data directory does not continue the history that other nodes remember, "+
+			"as after a rollback to an old copy")
 }
 
 // checkOutdated returns a corruption error if the replica was given up after a rollback.

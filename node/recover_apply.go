@@ -67,7 +67,13 @@ func (x *rewrite) engine(id []byte, records *core.Records) error {
 		return err
 	}
 	x.batch = x.Engine.NewBatch()
-	err = cmp.Or(x.removeReplicas(all), x.removeData(), x.writeCore(records), x.makeReplicas(), x.batch.PutSystem(recoveredKey, id))
+	err = cmp.Or(
+		x.removeReplicas(all),
+		x.removeData(),
+		x.writeCore(records),
+		x.makeReplicas(),
+		x.batch.PutSystem(recoveredKey, id),
+	)
 	if err != nil {
 		x.batch.Discard()
 		return err
@@ -147,7 +153,10 @@ func (x *rewrite) makeReplica(p *recovery.Partition) error {
 	if p.Action != recovery.Empty {
 		from := x.old[p.Source]
 		if from == nil || !from.Descriptor.Span.ContainsSpan(d.Span) {
-			return kv.Errorf(kv.Corruption, "node %d does not have the replica of partition %d that its description listed; restore the copies of the data directories and make a new plan", x.Node, p.Source)
+			return kv.Errorf(kv.Corruption,
+				"node %d does not have the replica of partition %d that its description listed; "+
+					"restore the copies of the data directories and make a new plan",
+				x.Node, p.Source)
 		}
 		s.Applied = from.Applied + 1
 		s.GC = from.GC
@@ -182,7 +191,9 @@ func (x *rewrite) endOrphans(span kv.Span) error {
 		return err
 	}), reader.Records(span, func(r *mvcc.Record) error {
 		before := len(r.Participants)
-		r.Participants = slices.DeleteFunc(r.Participants, func(p mvcc.Participant) bool { return x.parts[p.Partition] == nil })
+		r.Participants = slices.DeleteFunc(r.Participants, func(p mvcc.Participant) bool {
+			return x.parts[p.Partition] == nil
+		})
 		switch {
 		case len(r.Participants) == before:
 			return nil

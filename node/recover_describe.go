@@ -27,7 +27,9 @@ func (s *Stopped) Describe(d *recovery.Description) error {
 		}
 		d.Replicas = append(d.Replicas, r.Replica)
 	}
-	slices.SortFunc(d.Replicas, func(a, b recovery.Replica) int { return cmp.Compare(a.Descriptor.Partition, b.Descriptor.Partition) })
+	slices.SortFunc(d.Replicas, func(a, b recovery.Replica) int {
+		return cmp.Compare(a.Descriptor.Partition, b.Descriptor.Partition)
+	})
 	return nil
 }
 

@@ -58,12 +58,14 @@ func (s *Stopped) replayAll(stays func(*mvcc.ReplicaState) bool) ([]*replay, err
 		r.Descriptor = r.state.Descriptor
 		r.Term = max(r.Term, r.state.AppliedTerm)
 		r.End = recovery.Position{Partition: r.Descriptor.Partition, Term: r.state.AppliedTerm, Index: r.state.Applied}
-		r.Changing = r.Changing || r.state.MergingInto != 0 || r.state.Sealed // a new group is neither frozen nor sealed
+		// A new group is neither frozen nor sealed.
+		r.Changing = r.Changing || r.state.MergingInto != 0 || r.state.Sealed
 		if r.parent != nil {
 			r.End = r.parent.End
 			r.Voters = r.parent.Voters
 		}
-		if r.Damage == kv.AsError(errOutvoted()).Message || r.Damage == kv.AsError(errOutdated()).Message { // the fault may be in either half
+		// The fault may be in either half of a split.
+		if r.Damage == kv.AsError(errOutvoted()).Message || r.Damage == kv.AsError(errOutdated()).Message {
 			for _, upper := range r.fromSplit {
 				upper.Damage = r.Damage
 			}
@@ -149,7 +151,9 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 		if err != nil {
 			return err
 		}
-		change := slices.IndexFunc(entries, func(e wal.Entry) bool { return raftpb.EntryType(e.Type) != raftpb.EntryNormal })
+		change := slices.IndexFunc(entries, func(e wal.Entry) bool {
+			return raftpb.EntryType(e.Type) != raftpb.EntryNormal
+		})
 		if change >= 0 {
 			entries = entries[:change+1]
 		}
@@ -172,14 +176,22 @@ func (r *replay) applyUpTo(v *wal.View, last kv.LogIndex, committed bool) error 
 // the entries split off get the given parent.
 func (r *replay) apply(entries []wal.Entry, parent *replay) (err error) {
 	a := &Apply{
-		kind: applyEntries, rep: &replica{applier: applier{machine: machine.New(&r.state)}}, summary: summaryOf(&r.state),
-		confs: make([]*raftpb.ConfState, len(entries)), writes: make([][]core.Write, len(entries)),
+		kind:    applyEntries,
+		rep:     &replica{applier: applier{machine: machine.New(&r.state)}},
+		summary: summaryOf(&r.state),
+		confs:   make([]*raftpb.ConfState, len(entries)),
+		writes:  make([][]core.Write, len(entries)),
 	}
 	if r.core != nil {
 		a.rep.resident = r.core
 	}
 	for i, x := range entries {
-		e := &raftpb.Entry{Index: new(uint64(x.Index)), Term: new(uint64(x.Term)), Type: raftpb.EntryType(x.Type).Enum(), Data: x.Data}
+		e := &raftpb.Entry{
+			Index: new(uint64(x.Index)),
+			Term:  new(uint64(x.Term)),
+			Type:  raftpb.EntryType(x.Type).Enum(),
+			Data:  x.Data,
+		}
 		a.entries = append(a.entries, e)
 		switch {
 		case e.GetType() != raftpb.EntryNormal:
@@ -231,7 +243,8 @@ func confAfter(s *mvcc.ReplicaState, e *raftpb.Entry) (*raftpb.ConfState, error)
 		t.Config, t.Progress, err = c.Simple(cc.Changes...)
 	}
 	if err != nil {
-		return nil, kv.Errorf(kv.Corruption, "the configuration change at log index %d cannot be applied: %v", e.GetIndex(), err)
+		return nil, kv.Errorf(kv.Corruption, "the configuration change at log index %d cannot be applied: %v",
+			e.GetIndex(), err)
 	}
 	return t.ConfState(), nil
 }

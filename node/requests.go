@@ -43,11 +43,16 @@ func (q *requests) dispatch(id RequestID, req *kv.Request, prepared *revision.Pr
 	case q.health.draining && !r.leading:
 		q.reply(id, nil, notLeader(r.group))
 	case r.leading && q.health.full() && req.NeedsDiskSpace():
-		q.reply(id, nil, kv.Errorf(kv.DiskFull, "the disk of %s on node %d, which leads partition %d, is full; nothing was written; free some space there", q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
+		q.reply(id, nil, kv.Errorf(kv.DiskFull,
+			"the disk of %s on node %d, which leads partition %d, is full; nothing was written; "+
+				"free some space there",
+			q.loop.cfg.DataDir, q.loop.id.Node, req.Partition))
 	case r.leading && req.Revised != nil && req.Revised.MakesGap() && q.loop.id.Version() < kv.VersionGaps:
-		q.reply(id, nil, kv.Errorf(kv.Unavailable, "a gap in the revisions requires cluster version %d; upgrade all nodes first", kv.VersionGaps))
+		q.reply(id, nil, kv.Errorf(kv.Unavailable,
+			"a gap in the revisions requires cluster version %d; upgrade all nodes first", kv.VersionGaps))
 	case r.leading && q.loop.id.Version() < kv.VersionBounds && req.UsesBounds():
-		q.reply(id, nil, kv.Errorf(kv.Invalid, "a condition with bounds requires cluster version %d; upgrade all nodes first", kv.VersionBounds))
+		q.reply(id, nil, kv.Errorf(kv.Invalid,
+			"a condition with bounds requires cluster version %d; upgrade all nodes first", kv.VersionBounds))
 	case r.leading:
 		q.serve(r, id, req, prepared)
 	case req.Revised != nil && req.Revised.Local:
@@ -140,7 +145,10 @@ func (q *requests) tick() {
 
 func leaderless(r *replica) *kv.Error {
 	p := r.group.Partition()
-	e := kv.Errorf(kv.Unavailable, "partition %d has no leader: an election is in progress or most replicas are unreachable; the request had no effect; try again, or run kvcli status for details", p)
+	e := kv.Errorf(kv.Unavailable,
+		"partition %d has no leader: an election is in progress or most replicas are unreachable; "+
+			"the request had no effect; try again, or run kvcli status for details",
+		p)
 	e.Partition = p
 	return e
 }
@@ -163,7 +171,8 @@ func (q *requests) refuse(w waitingRequest, err *kv.Error) {
 func notLeader(g *replication.Group) *kv.Error {
 	e := kv.Errorf(kv.NotLeader, "partition %d is led by node %d, not by this node", g.Partition(), g.LeaderNode())
 	if g.LeaderNode() == 0 {
-		e.Message = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment; try again", g.Partition()).Message
+		e.Message = kv.Errorf(kv.NotLeader, "partition %d has no known leader at the moment; try again",
+			g.Partition()).Message
 	}
 	e.Leader = g.LeaderNode()
 	e.Term = g.Term()
@@ -173,12 +182,17 @@ func notLeader(g *replication.Group) *kv.Error {
 
 func (q *requests) wrongPartition(p kv.PartitionID) *kv.Error {
 	if s := q.damage.of(p); s != nil {
-		e := kv.Errorf(kv.Unavailable, "the replica of partition %d on node %d is damaged and stays stopped; it will be replaced from its peers or, if it is the only replica, must be restored manually; run kvcli status for details", p, q.loop.id.Node)
+		e := kv.Errorf(kv.Unavailable,
+			"the replica of partition %d on node %d is damaged and stays stopped; "+
+				"it will be replaced from its peers or, if it is the only replica, must be restored manually; "+
+				"run kvcli status for details",
+			p, q.loop.id.Node)
 		e.Partition = p
 		return e
 	}
 	if q.damage.awaited(p) {
-		e := kv.Errorf(kv.Unavailable, "node %d is still creating its replica of partition %d; retry immediately", q.loop.id.Node, p)
+		e := kv.Errorf(kv.Unavailable, "node %d is still creating its replica of partition %d; retry immediately",
+			q.loop.id.Node, p)
 		e.Partition = p
 		return e
 	}

@@ -76,7 +76,9 @@ func (r *replica) versions() int64 { return r.applied.Keys + r.applied.Garbage }
 
 // share returns the part of a replica that t makes up, by versions or by bytes.
 func (r *replica) share(t mvcc.Tally) float64 {
-	return max(float64(t.Versions)/float64(r.versions()+1), float64(t.Bytes)/float64(r.applied.Bytes+r.sizing.found.OldBytes+1))
+	byVersions := float64(t.Versions) / float64(r.versions()+1)
+	byBytes := float64(t.Bytes) / float64(r.applied.Bytes+r.sizing.found.OldBytes+1)
+	return max(byVersions, byBytes)
 }
 
 // changed makes a replica a candidate for a pass.

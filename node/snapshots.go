@@ -32,7 +32,8 @@ func FillSnapshot(m *raftpb.Message, s mvcc.ReplicaState) error {
 func confOf(s *mvcc.ReplicaState) (*raftpb.ConfState, error) {
 	conf := &raftpb.ConfState{}
 	if err := proto.Unmarshal(s.ConfState, conf); err != nil {
-		return nil, kv.Errorf(kv.Corruption, "partition %d: cannot decode the stored Raft configuration: %v", s.Descriptor.Partition, err)
+		return nil, kv.Errorf(kv.Corruption, "partition %d: cannot decode the stored Raft configuration: %v",
+			s.Descriptor.Partition, err)
 	}
 	return raftpb.EnsureConfState(conf), nil
 }
@@ -52,7 +53,12 @@ func (s *snapshots) send(g *replication.Group, to kv.ReplicaID, m *raftpb.Messag
 	if g.Partition() == kv.SystemPartition {
 		args.SystemPrefix = corePrefix
 	}
-	s.loop.out.Snapshots = append(s.loop.out.Snapshots, SendSnapshot{Args: args, To: g.NodeOf(to), ToReplica: to, Message: m})
+	s.loop.out.Snapshots = append(s.loop.out.Snapshots, SendSnapshot{
+		Args:      args,
+		To:        g.NodeOf(to),
+		ToReplica: to,
+		Message:   m,
+	})
 }
 
 // refusedSnapshot is the backoff state of a replica to which a snapshot transfer failed. Raft sends
@@ -75,7 +81,9 @@ const (
 
 // sent handles the end of an outgoing snapshot transfer.
 func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
-	i := slices.IndexFunc(s.refused, func(x *refusedSnapshot) bool { return x.group == g && x.to == to && x.term == g.Term() })
+	i := slices.IndexFunc(s.refused, func(x *refusedSnapshot) bool {
+		return x.group == g && x.to == to && x.term == g.Term()
+	})
 	if i < 0 {
 		i = len(s.refused)
 		s.refused = append(s.refused, &refusedSnapshot{group: g, to: to, term: g.Term(), wait: snapshotRetryMin / 2})
@@ -98,7 +106,9 @@ func (s *snapshots) sent(g *replication.Group, to kv.ReplicaID, ok bool) {
 // retryDelayed reports whether the next snapshot for a replica is waiting for its backoff instead
 // of being in flight.
 func (s *snapshots) retryDelayed(g *replication.Group, to kv.ReplicaID) bool {
-	return slices.ContainsFunc(s.refused, func(x *refusedSnapshot) bool { return x.group == g && x.to == to && x.due != 0 })
+	return slices.ContainsFunc(s.refused, func(x *refusedSnapshot) bool {
+		return x.group == g && x.to == to && x.due != 0
+	})
 }
 
 // tick reports failures to Raft once their backoff has elapsed, and drops the state of earlier
@@ -124,7 +134,8 @@ func (s *snapshots) receive(from kv.NodeID, in *Snapshot) {
 		return
 	}
 	r.inbound = in
-	s.loop.groups.Receive(r.group.Readdress(from, in.Message), replication.Frame{Partition: in.Partition, Message: in.Message})
+	from = r.group.Readdress(from, in.Message)
+	s.loop.groups.Receive(from, replication.Frame{Partition: in.Partition, Message: in.Message})
 	s.loop.groups.Drain()
 	if !r.group.Installing() && r.inbound == in {
 		r.inbound = nil
@@ -173,7 +184,11 @@ func (s *snapshots) installed(a *Apply) {
 	s.loop.groups.Installed(r.group, conf, a.state.Descriptor.Clone())
 	s.merges.freezeApplied(r, 0)
 	if to := r.group.LeaderNode(); to != 0 {
-		s.loop.send(to, Message{Digest: &Digest{Partition: r.group.Partition(), Index: a.state.Applied, Replica: r.group.Replica()}})
+		s.loop.send(to, Message{Digest: &Digest{
+			Partition: r.group.Partition(),
+			Index:     a.state.Applied,
+			Replica:   r.group.Replica(),
+		}})
 	}
 }
 

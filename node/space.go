@@ -161,11 +161,22 @@ func (s *space) admit(g *replication.Group, req *kv.Request) *kv.Error {
 	if room := s.least; !s.fits(bytes, room) || s.spent(room) {
 		switch room = s.roomFor(g); {
 		case !s.fits(bytes, room):
-			return &kv.Error{Kind: kv.DiskFull, What: kv.SpaceLimit, LimitValue: room, Got: 2 * bytes, Partition: req.Partition, Message: fmt.Sprintf(
-				"the disks of partition %d are too full for %d more bytes, and nothing was written: free some space on the nodes that kvcli status names, "+
-					"add nodes, drop a keyspace, or delete keys and wait until old versions are collected", req.Partition, bytes)}
+			return &kv.Error{
+				Kind:       kv.DiskFull,
+				What:       kv.SpaceLimit,
+				LimitValue: room,
+				Got:        2 * bytes,
+				Partition:  req.Partition,
+				Message: fmt.Sprintf("the disks of partition %d are too full for %d more bytes, "+
+					"and nothing was written: free some space on the nodes that kvcli status names, "+
+					"add nodes, drop a keyspace, or delete keys and wait until old versions are collected",
+					req.Partition, bytes),
+			}
 		case s.spent(room):
-			return kv.Errorf(kv.Unavailable, "the disks of partition %d are nearly full; try again in a moment, after recent writes have been accounted for", req.Partition)
+			return kv.Errorf(kv.Unavailable,
+				"the disks of partition %d are nearly full; "+
+					"try again in a moment, after recent writes have been accounted for",
+				req.Partition)
 		}
 	}
 	s.admitted += bytes

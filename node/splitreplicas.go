@@ -70,7 +70,8 @@ func (x *creations) startNewReplica(b *Birth) {
 func (x *creations) adopted(a *Apply) {
 	s, p := a.state, a.Partition()
 	c := x.creating[p]
-	if !justSplitOff(s) || x.loop.replicas[p] != nil || c != nil && !c.claiming || x.damage.of(p) != nil || x.tombstones.isDestroying(p) {
+	if !justSplitOff(s) || x.loop.replicas[p] != nil || c != nil && !c.claiming ||
+		x.damage.of(p) != nil || x.tombstones.isDestroying(p) {
 		return
 	}
 	delete(x.creating, p)

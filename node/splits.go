@@ -83,7 +83,10 @@ func (x *split) drainLimit() kv.Instant {
 // admit registers a split, or returns nil if this loop cannot follow the order now.
 func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 	r := s.loop.replicas[o.Partition]
-	if r == nil || !r.leading || r.timestamped == nil || r.change != nil || r.applied.mergingInto != 0 || r.group.Descriptor().Generation != o.Generation {
+	if r == nil || !r.leading || r.timestamped == nil {
+		return nil
+	}
+	if r.change != nil || r.applied.mergingInto != 0 || r.group.Descriptor().Generation != o.Generation {
 		return nil
 	}
 	// A real split replaces an order that only samples the requests (New == 0).
@@ -120,7 +123,8 @@ func (s *splits) middleFound(m *middleSearch, err error) {
 }
 
 func (s *splits) drain(x *split, at kv.Key) {
-	if span := x.rep.group.Descriptor().Span; x.New == 0 || !span.Contains(at) || bytes.Equal(at, span.Start) && !x.freezes {
+	span := x.rep.group.Descriptor().Span
+	if x.New == 0 || !span.Contains(at) || bytes.Equal(at, span.Start) && !x.freezes {
 		s.decline(x, kv.SkewNone, nil)
 		return
 	}
@@ -165,7 +169,8 @@ func (s *splits) proposeSplit(x *split) {
 	}
 	if left := x.rep.timestamped.Shut(); left != "" {
 		if s.loop.now >= x.until {
-			s.giveUp(x, fmt.Sprintf("it waited %v for %s; run kvcli txs for details", time.Duration(x.drainLimit()), left))
+			s.giveUp(x, fmt.Sprintf("it waited %v for %s; run kvcli txs for details",
+				time.Duration(x.drainLimit()), left))
 		}
 		return
 	}
@@ -191,7 +196,11 @@ func (x *split) entry() *raftpb.ConfChangeV2 {
 // loop opens it.
 func (s *splits) announce(r *replica, fromSplit []*kv.Descriptor) {
 	for _, d := range fromSplit {
-		s.loop.send(s.loop.id.Node, Message{Birth: &Birth{Partition: d.Partition, First: r.group.Leads(), Again: r.group.Replaying()}})
+		s.loop.send(s.loop.id.Node, Message{Birth: &Birth{
+			Partition: d.Partition,
+			First:     r.group.Leads(),
+			Again:     r.group.Replaying(),
+		}})
 	}
 }
 
@@ -213,7 +222,10 @@ func (s *splits) end(x *split, upper *kv.Descriptor) {
 
 func (s *splits) giveUp(x *split, why string) {
 	s.end(x, nil)
-	s.loop.send(x.core, Message{OrderDone: &core.OrderDone{Partition: x.Partition, Err: why[:min(len(why), kv.LocalityBytesMax)]}})
+	s.loop.send(x.core, Message{OrderDone: &core.OrderDone{
+		Partition: x.Partition,
+		Err:       why[:min(len(why), kv.LocalityBytesMax)],
+	}})
 }
 
 func (s *splits) decline(x *split, skew kv.Skew, key kv.Key) {

@@ -106,7 +106,8 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 		return false
 	}
 	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
-	t.waiting = append(t.waiting, delayedWrite{id, req, now.Add(min(cost*time.Duration(len(t.waiting)+1), writeDelayMax))})
+	wait := min(cost*time.Duration(len(t.waiting)+1), writeDelayMax)
+	t.waiting = append(t.waiting, delayedWrite{id, req, now.Add(wait)})
 	t.delayed++
 	return true
 }
@@ -144,7 +145,8 @@ func (t *throttle) reviewRebuild(r *replica) {
 	r.group.FollowerLogs(func(f replication.FollowerLog) {
 		switch n := r.group.NodeOf(f.Replica); {
 		case !f.Learner || n != r.change.add || t.space.of(n) <= 0:
-		case f.Copying && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)): // slower writers would not help
+		case f.Copying && (t.snapshots.retryDelayed(r.group, f.Replica) || t.log.cheaperThanCopy(r)):
+			// Slower writers would not help.
 		default:
 			r.rebuilding = was.next(f, r.group.Commit(), t.log.kept(r, true))
 		}
@@ -188,7 +190,9 @@ func (n *Node) Backlogs() Backlogs {
 		}
 		if r.rebuilding.pressure > 0 {
 			b.Problems = append(b.Problems, kv.Problem{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf(
-				"writes to partition %d are slowed down until its new replica has caught up; raise snapshot-bytes-per-second, or check that replica's disk and network", g.Partition())})
+				"writes to partition %d are slowed down until its new replica has caught up; "+
+					"raise snapshot-bytes-per-second, or check that replica's disk and network",
+				g.Partition())})
 		}
 	}
 	return b

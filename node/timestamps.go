@@ -192,7 +192,8 @@ func (t *timestampRequests) tick() {
 	if t.loop.id.Loop == 0 && t.idle() && (t.loop.now-t.sentAt > timestampIdleEvery || t.loop.observed == 0) {
 		t.requestCurrentTime()
 	}
-	if retryTimeout := max(t.retryTimeout, timestampTimeoutMin); len(t.batches) > 0 && t.loop.now-t.batches[0].at > retryTimeout {
+	retryTimeout := max(t.retryTimeout, timestampTimeoutMin)
+	if len(t.batches) > 0 && t.loop.now-t.batches[0].at > retryTimeout {
 		t.retryTimeout = min(2*retryTimeout, timestampTimeoutMax)
 		t.retry()
 	}
@@ -203,10 +204,11 @@ func (t *timestampRequests) gauges() []Gauge {
 	for _, b := range t.batches {
 		pending += len(b.requests)
 	}
+	// The two extra requests are for requestCurrentTime and for a closed timestamp round. Each
+	// batch, sent or not, may also have one for clients.
+	limit := len(t.loop.groups.Groups())*timestampRequestsMax(p.RequestsMax) + 2 + timestampBatchesMax + 1
 	return []Gauge{
-		// The two extra requests are for requestCurrentTime and for a closed timestamp round. Each batch,
-		// sent or not, may also have one for clients.
-		{"pending timestamp requests", int64(pending), int64(len(t.loop.groups.Groups())*timestampRequestsMax(p.RequestsMax) + 2 + timestampBatchesMax + 1), 2},
+		{"pending timestamp requests", int64(pending), int64(limit), 2},
 		{"timestamp batches in flight", int64(len(t.batches)), timestampBatchesMax, 1},
 	}
 }

@@ -70,7 +70,8 @@ func (t *tombstones) of(p kv.PartitionID) kv.ReplicaID { return t.newest[p] }
 // write writes a replica's tombstone to the log. The data is deleted once the tombstone is durable.
 func (t *tombstones) write(s *mvcc.ReplicaState) {
 	p := s.Descriptor.Partition
-	t.loop.out.Appends = append(t.loop.out.Appends, replication.MarkAppend(p, wal.Mark{Kind: wal.MarkTombstone, Replica: s.Replica}, nil))
+	record := replication.MarkAppend(p, wal.Mark{Kind: wal.MarkTombstone, Replica: s.Replica}, nil)
+	t.loop.out.Appends = append(t.loop.out.Appends, record)
 }
 
 // stored starts the deletion of a replica's data now that its tombstone is durable.
@@ -93,7 +94,11 @@ func (t *tombstones) stored(a *replication.Append, pos []wal.Position) {
 func (t *tombstones) destroyed(a *Apply) {
 	t.unflushed = append(t.unflushed, tombstone{a.Partition(), a.state.Replica})
 	t.log.flushEngine()
-	t.loop.send(t.locator.leader(), Message{OrderDone: &core.OrderDone{Partition: a.state.Descriptor.Partition, Replica: a.state.Replica, Dropped: true}})
+	t.loop.send(t.locator.leader(), Message{OrderDone: &core.OrderDone{
+		Partition: a.state.Descriptor.Partition,
+		Replica:   a.state.Replica,
+		Dropped:   true,
+	}})
 }
 
 // forget lets the log drop the tombstones that are now durable in the engine.
@@ -103,12 +108,14 @@ func (t *tombstones) forget(flushed []Flushed) {
 		switch {
 		case t.loop.replicas[g.partition] != nil || v == nil || v.ReplicaID() != 0 || v.Tombstone() != g.replica:
 			// A newer replica exists. If it is destroyed too, it gets its own tombstone.
-		case t.creations.isCreating(g.partition) || slices.ContainsFunc(flushed, func(f Flushed) bool { return f.Partition == g.partition }):
+		case t.creations.isCreating(g.partition) ||
+			slices.ContainsFunc(flushed, func(f Flushed) bool { return f.Partition == g.partition }):
 			// A new replica is being created, or the flush predates the deletion. Wait for the next
 			// flush.
 			t.unflushed = append(t.unflushed, g)
 		case v.OldestSegment() != wal.SegmentNone:
-			t.loop.out.Appends = append(t.loop.out.Appends, replication.MarkAppend(g.partition, wal.Mark{Kind: wal.MarkForget}, nil))
+			record := replication.MarkAppend(g.partition, wal.Mark{Kind: wal.MarkForget}, nil)
+			t.loop.out.Appends = append(t.loop.out.Appends, record)
 		}
 	}
 	t.flushing = nil

@@ -261,7 +261,9 @@ func (t *logTruncation) keptTooLong(r *replica, catchesUp bool) bool {
 // kept returns the size of the log that is retained for a follower, as a fraction of its limit.
 func (t *logTruncation) kept(r *replica, catchesUp bool) float64 {
 	v := r.group.View()
-	return max(float64(v.LastIndex()+1-v.FirstIndex())/logWaitEntries, float64(t.pinned(v))/float64(max(t.waitMax(catchesUp), 1)))
+	byEntries := float64(v.LastIndex()+1-v.FirstIndex()) / logWaitEntries
+	byBytes := float64(t.pinned(v)) / float64(max(t.waitMax(catchesUp), 1))
+	return max(byEntries, byBytes)
 }
 
 // pinned returns how many bytes of the shared log a group's entries keep from being released.
@@ -301,7 +303,8 @@ func (t *logTruncation) estimateDataSize() {
 
 // outdatedWarning returns the operator warning for a snapshot that may be outdated when it arrives.
 func (t *logTruncation) outdatedWarning(r *replica, to kv.ReplicaID) string {
-	return fmt.Sprintf("the log is no longer retained for the snapshot of partition %d being sent to node %d, because the log is too long or its disk is full; "+
+	return fmt.Sprintf("the log is no longer retained for the snapshot of partition %d being sent to node %d, "+
+		"because the log is too long or its disk is full; "+
 		"another snapshot may be needed. Raise snapshot-bytes-per-second or reduce writes until the transfer completes",
 		r.group.Partition(), r.group.NodeOf(to))
 }

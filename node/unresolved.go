@@ -67,8 +67,11 @@ func decodeTransactionReport(d *kv.Decoder) *core.TransactionReport {
 	r := &core.TransactionReport{Drained: kv.PartitionID(word(d))}
 	for range d.Count(reportEntriesMax, 5) {
 		r.Unresolved = append(r.Unresolved, kv.Unresolved{
-			Partition: kv.PartitionID(word(d)), Count: int(d.Uvarint(math.MaxInt32)), Age: time.Duration(d.Uvarint(math.MaxInt64)),
-			Keyspaces: d.KeyspaceIDs(), Lost: d.LostWrites(),
+			Partition: kv.PartitionID(word(d)),
+			Count:     int(d.Uvarint(math.MaxInt32)),
+			Age:       time.Duration(d.Uvarint(math.MaxInt64)),
+			Keyspaces: d.KeyspaceIDs(),
+			Lost:      d.LostWrites(),
 		})
 	}
 	return r
@@ -80,5 +83,10 @@ func appendSettlement(b []byte, s *kv.Settlement) []byte {
 }
 
 func decodeSettlement(d *kv.Decoder) *kv.Settlement {
-	return &kv.Settlement{Partition: kv.PartitionID(word(d)), Drained: d.KeyspaceIDs(), Undrained: d.KeyspaceIDs(), Saved: d.LostWrites()}
+	return &kv.Settlement{
+		Partition: kv.PartitionID(word(d)),
+		Drained:   d.KeyspaceIDs(),
+		Undrained: d.KeyspaceIDs(),
+		Saved:     d.LostWrites(),
+	}
 }

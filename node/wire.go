@@ -67,7 +67,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 	case m.Heartbeat != nil:
 		return words(append(b, wireHeartbeat), m.Heartbeat.Incarnation, uint64(m.Heartbeat.Sent))
 	case m.Ack != nil:
-		return words(append(b, wireAck), m.Ack.Incarnation, m.Ack.Epoch, uint64(m.Ack.Sent), uint64(m.Ack.Loop), uint64(m.Ack.Loops))
+		a := m.Ack
+		return words(append(b, wireAck), a.Incarnation, a.Epoch, uint64(a.Sent), uint64(a.Loop), uint64(a.Loops))
 	case m.Draw != nil:
 		return words(append(b, wireDraw), m.Draw.Seq, uint64(m.Draw.Count), uint64(m.Draw.Loop))
 	case m.Grant != nil:
@@ -90,7 +91,8 @@ func AppendMessage(b []byte, m *Message) []byte {
 		return b
 	case m.Digest != nil:
 		d := m.Digest
-		return words(append(b, wireDigest), uint64(d.Partition), d.Check, uint64(d.Index), uint64(d.Replica), d.Sum.Hash, uint64(d.Sum.Keys), uint64(d.Sum.Versions))
+		b = words(append(b, wireDigest), uint64(d.Partition), d.Check, uint64(d.Index), uint64(d.Replica))
+		return words(b, d.Sum.Hash, uint64(d.Sum.Keys), uint64(d.Sum.Versions))
 	case m.RemoteRequest != nil:
 		return appendRemoteRequest(append(b, wireRemoteRequest), m.RemoteRequest)
 	case m.RemoteResponse != nil:
@@ -174,34 +176,6 @@ func appendRemoteRequest(b []byte, c *RemoteRequest) []byte {
 	return wire.AppendCall(b, c.Request)
 }
 
-func appendReport(b []byte, r *core.Report) []byte {
-	b = words(append(b, flag(r.Complete)|flag(r.Draining)<<1|flag(r.DiskFull)<<2|flag(r.DiskSlow)<<3|flag(r.Resting)<<4|flag(len(r.Charges) > 0)<<5), uint64(r.Loop), uint64(r.Loops), uint64(r.Bytes), uint64(r.Replicas))
-	b = appendRefs(appendRefs(b, r.Held), r.Damaged)
-	b = words(b, uint64(len(r.Leaders)))
-	for _, l := range r.Leaders {
-		b = words(b, uint64(l.Partition), uint64(l.Term), uint64(l.Applied), uint64(l.Keys), uint64(l.Bytes), uint64(l.Garbage))
-		b = append(b, flag(l.Descriptor != nil)|flag(l.Stored != 0)<<1|flag(l.History != 0)<<2)
-		if l.Descriptor != nil {
-			b = kv.AppendDescriptor(b, l.Descriptor)
-		}
-		if l.Stored != 0 {
-			b = words(b, uint64(l.Stored))
-		}
-		if l.History != 0 {
-			b = words(b, uint64(l.History))
-		}
-	}
-	return appendCharges(b, r.Charges)
-}
-
-func appendRefs(b []byte, refs []core.ReplicaRef) []byte {
-	b = words(b, uint64(len(refs)))
-	for _, x := range refs {
-		b = words(b, uint64(x.Partition), uint64(x.Replica))
-	}
-	return b
-}
-
 // DecodeMessage decodes a message encoded by AppendMessage.
 func DecodeMessage(b []byte) (Message, error) {
 	if len(b) > 0 {
@@ -231,10 +205,9 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireOrder:
 		m.Order = decodeOrder(d)
 	case wireOrderDone:
-		m.OrderDone = &core.OrderDone{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d)), Dropped: decodeFlag(d), Err: d.String(kv.LocalityBytesMax)}
+		m.OrderDone = decodeOrderDone(d)
 	case wireDigest:
-		m.Digest = &Digest{Partition: kv.PartitionID(word(d)), Check: word(d), Index: kv.LogIndex(word(d)), Replica: kv.ReplicaID(word(d))}
-		m.Digest.Sum = kv.ReplicaDigest{Hash: word(d), Keys: int64(word(d)), Versions: int64(word(d))}
+		m.Digest = decodeDigest(d)
 	case wireCoreHint:
 		m.CoreHint = &CoreHint{Leader: kv.NodeID(word(d))}
 	case wireRegistry:
@@ -261,11 +234,11 @@ func DecodeMessage(b []byte) (Message, error) {
 	case wireLeaderMoved:
 		m.LeaderMoved = &core.LeaderMoved{Partition: kv.PartitionID(word(d))}
 	case wireSplitDeclined:
-		m.SplitDeclined = &core.SplitDeclined{Partition: kv.PartitionID(word(d)), Skew: kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))), Key: d.Bytes(limits.FullKeyBytesMax)}
+		m.SplitDeclined = decodeSplitDeclined(d)
 	case wireBirth:
 		m.Birth = &Birth{Partition: kv.PartitionID(word(d)), First: decodeFlag(d), Again: decodeFlag(d)}
 	case wireFrozen:
-		m.Frozen = &core.FreezeReport{Partition: kv.PartitionID(word(d)), Into: kv.PartitionID(word(d)), Term: kv.Term(word(d))}
+		m.Frozen = decodeFreezeReport(d)
 	case wireTransactions:
 		m.Transactions = decodeTransactionReport(d)
 	case wireChecksum:
@@ -282,6 +255,41 @@ func DecodeMessage(b []byte) (Message, error) {
 		d.Fail("unknown message kind %d", kind)
 	}
 	return m, d.Finish()
+}
+
+func decodeOrderDone(d *kv.Decoder) *core.OrderDone {
+	return &core.OrderDone{
+		Partition: kv.PartitionID(word(d)),
+		Replica:   kv.ReplicaID(word(d)),
+		Dropped:   decodeFlag(d),
+		Err:       d.String(kv.LocalityBytesMax),
+	}
+}
+
+func decodeDigest(d *kv.Decoder) *Digest {
+	return &Digest{
+		Partition: kv.PartitionID(word(d)),
+		Check:     word(d),
+		Index:     kv.LogIndex(word(d)),
+		Replica:   kv.ReplicaID(word(d)),
+		Sum:       kv.ReplicaDigest{Hash: word(d), Keys: int64(word(d)), Versions: int64(word(d))},
+	}
+}
+
+func decodeSplitDeclined(d *kv.Decoder) *core.SplitDeclined {
+	return &core.SplitDeclined{
+		Partition: kv.PartitionID(word(d)),
+		Skew:      kv.Skew(d.Uvarint(uint64(kv.SkewLargeKey))),
+		Key:       d.Bytes(limits.FullKeyBytesMax),
+	}
+}
+
+func decodeFreezeReport(d *kv.Decoder) *core.FreezeReport {
+	return &core.FreezeReport{
+		Partition: kv.PartitionID(word(d)),
+		Into:      kv.PartitionID(word(d)),
+		Term:      kv.Term(word(d)),
+	}
 }
 
 func word(d *kv.Decoder) uint64 { return d.Uvarint(wordMax) }
@@ -311,7 +319,8 @@ func decodeFrame(b []byte) (Message, error) {
 		return Message{}, kv.Errorf(kv.Corruption, "cannot decode Raft message from peer: %v", err)
 	}
 	if f.Message.Type == nil || !fromPeers(f.Message.GetType()) {
-		return Message{}, kv.Errorf(kv.Corruption, "Raft message type %s is not valid between nodes", f.Message.GetType())
+		return Message{}, kv.Errorf(kv.Corruption, "Raft message type %s is not valid between nodes",
+			f.Message.GetType())
 	}
 	return Message{Raft: f, Observed: kv.Timestamp(ws[3])}, nil
 }
@@ -338,7 +347,8 @@ func decodeRemoteRequest(b []byte) (Message, error) {
 	}
 	c := &RemoteRequest{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2]), Find: kv.PartitionID(ws[3])}
 	if ws[1] >= kv.LoopsMax || c.Find == 0 && len(b) == 0 {
-		return Message{}, kv.Errorf(kv.Corruption, "remote request is empty or has an invalid event loop number (loop %d)", ws[1])
+		return Message{}, kv.Errorf(kv.Corruption,
+			"remote request is empty or has an invalid event loop number (loop %d)", ws[1])
 	}
 	if c.Find == 0 {
 		q, bad := wire.DecodeCall(bytes.Clone(b))
@@ -359,7 +369,8 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 		return Message{}, err
 	}
 	if ws[1] >= kv.LoopsMax {
-		return Message{}, kv.Errorf(kv.Corruption, "remote response is for loop %d, but a node has at most %d loops", ws[1], kv.LoopsMax)
+		return Message{}, kv.Errorf(kv.Corruption, "remote response is for loop %d, but a node has at most %d loops",
+			ws[1], kv.LoopsMax)
 	}
 	d := &RemoteResponse{Number: ws[0], Loop: int(ws[1]), Observed: kv.Timestamp(ws[2])}
 	var bad *kv.Error
@@ -377,49 +388,12 @@ func decodeRemoteResponse(b []byte) (Message, error) {
 // message types are excluded.
 func fromPeers(t raftpb.MessageType) bool {
 	switch t {
-	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp,
-		raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp, raftpb.MsgSnap, raftpb.MsgTimeoutNow, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
+	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp,
+		raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp,
+		raftpb.MsgSnap, raftpb.MsgTimeoutNow, raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		return true
 	}
 	return false
-}
-
-func decodeReport(d *kv.Decoder) *core.Report {
-	flags := d.Byte()
-	r := &core.Report{Complete: flags&1 != 0, Draining: flags&2 != 0, DiskFull: flags&4 != 0, DiskSlow: flags&8 != 0, Resting: flags&16 != 0}
-	r.Loop, r.Loops = loopOf(d)
-	r.Bytes = int64(word(d))
-	r.Replicas = int(d.Uvarint(reportEntriesMax))
-	r.Held = decodeRefs(d)
-	r.Damaged = decodeRefs(d)
-	for range d.Count(reportEntriesMax, 7) {
-		l := core.LeaderReport{
-			Partition: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
-			Applied: kv.LogIndex(word(d)), Keys: int64(word(d)), Bytes: int64(word(d)), Garbage: int64(word(d)),
-		}
-		has := d.Byte()
-		if has&1 != 0 {
-			l.Descriptor = d.Descriptor()
-		}
-		if has&2 != 0 {
-			l.Stored = int64(word(d))
-		}
-		if has&4 != 0 {
-			l.History = int64(word(d))
-		}
-		r.Leaders = append(r.Leaders, l)
-	}
-	if flags&32 != 0 {
-		r.Charges = decodeCharges(d)
-	}
-	return r
-}
-
-func decodeRefs(d *kv.Decoder) (refs []core.ReplicaRef) {
-	for range d.Count(reportEntriesMax, 2) {
-		refs = append(refs, core.ReplicaRef{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))})
-	}
-	return refs
 }
 
 func appendClosed(b []byte, c *Closed) []byte {
@@ -442,7 +416,11 @@ func decodeClosed(d *kv.Decoder) *Closed {
 	c.Seq = word(d)
 	c.Timestamp = kv.Timestamp(word(d))
 	for range d.Count(closedChangesMax, 3) {
-		c.Changed = append(c.Changed, ClosedPartition{Partition: kv.PartitionID(word(d)), Term: kv.Term(word(d)), Index: kv.LogIndex(word(d))})
+		c.Changed = append(c.Changed, ClosedPartition{
+			Partition: kv.PartitionID(word(d)),
+			Term:      kv.Term(word(d)),
+			Index:     kv.LogIndex(word(d)),
+		})
 	}
 	for range d.Count(closedChangesMax, 1) {
 		c.Removed = append(c.Removed, kv.PartitionID(word(d)))

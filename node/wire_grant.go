@@ -15,7 +15,12 @@ func appendGrant(b []byte, g *core.Grant) []byte {
 }
 
 func decodeGrant(d *kv.Decoder, kind byte) *core.Grant {
-	g := &core.Grant{Seq: word(d), First: kv.Timestamp(word(d)), Count: uint32(d.Uvarint(1<<32 - 1)), Loop: loopNumber(d)}
+	g := &core.Grant{
+		Seq:   word(d),
+		First: kv.Timestamp(word(d)),
+		Count: uint32(d.Uvarint(1<<32 - 1)),
+		Loop:  loopNumber(d),
+	}
 	if kind == wirePacedGrant {
 		g.Pause = time.Duration(d.Uvarint(uint64(time.Second))) // leaves room to raise oraclePauseMax
 		if g.Pause == 0 {

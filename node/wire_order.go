@@ -36,12 +36,15 @@ func appendOrder(b []byte, o *core.Order) []byte {
 		if c.Learner {
 			kind = orderLearner
 		}
-		return kv.AppendString(words(append(b, kind), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove)), c.Reason)
+		b = words(append(b, kind), uint64(c.Partition), uint64(c.Generation), uint64(c.Add), uint64(c.Remove))
+		return kv.AppendString(b, c.Reason)
 	case o.MoveLeader != nil:
-		return kv.AppendString(words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To)), o.MoveLeader.Reason)
+		b = words(append(b, orderMove), uint64(o.MoveLeader.Partition), uint64(o.MoveLeader.To))
+		return kv.AppendString(b, o.MoveLeader.Reason)
 	case o.Freeze != nil:
 		f := o.Freeze
-		return append(words(append(b, orderFreeze), uint64(f.Partition), uint64(f.Generation), uint64(f.Into)), flag(f.Thaw))
+		b = words(append(b, orderFreeze), uint64(f.Partition), uint64(f.Generation), uint64(f.Into))
+		return append(b, flag(f.Thaw))
 	case o.Convert != nil:
 		c := o.Convert
 		b = words(append(b, orderConvert), uint64(c.Partition), uint64(c.Lower), uint64(c.Upper), uint64(c.Term))
@@ -56,7 +59,8 @@ func appendOrder(b []byte, o *core.Order) []byte {
 		return words(append(b, orderStop), uint64(o.Stop.Partition), uint64(o.Stop.Replica))
 	case o.Split != nil:
 		s := o.Split
-		return append(kv.AppendBytes(words(append(b, orderSplit), uint64(s.Partition), uint64(s.Generation), uint64(s.New)), s.At), flag(s.ByLoad))
+		b = words(append(b, orderSplit), uint64(s.Partition), uint64(s.Generation), uint64(s.New))
+		return append(kv.AppendBytes(b, s.At), flag(s.ByLoad))
 	}
 	return b
 }
@@ -72,17 +76,36 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 	case orderDrop:
 		o.Drop = &core.DropOrder{Partition: kv.PartitionID(word(d)), Replica: kv.ReplicaID(word(d))}
 	case orderChange, orderLearner:
-		o.ChangeReplicas = &core.ReplicaChange{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Add: kv.NodeID(word(d)), Remove: kv.NodeID(word(d))}
+		o.ChangeReplicas = &core.ReplicaChange{
+			Partition:  kv.PartitionID(word(d)),
+			Generation: kv.Generation(word(d)),
+			Add:        kv.NodeID(word(d)),
+			Remove:     kv.NodeID(word(d)),
+		}
 		o.ChangeReplicas.Reason = d.String(kv.LocalityBytesMax)
 		o.ChangeReplicas.Learner = kind == orderLearner
 	case orderMove:
-		o.MoveLeader = &core.LeaderMove{Partition: kv.PartitionID(word(d)), To: kv.NodeID(word(d)), Reason: d.String(kv.LocalityBytesMax)}
+		o.MoveLeader = &core.LeaderMove{
+			Partition: kv.PartitionID(word(d)),
+			To:        kv.NodeID(word(d)),
+			Reason:    d.String(kv.LocalityBytesMax),
+		}
 	case orderFreeze:
-		o.Freeze = &core.FreezeOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), Into: kv.PartitionID(word(d)), Thaw: decodeFlag(d)}
+		o.Freeze = &core.FreezeOrder{
+			Partition:  kv.PartitionID(word(d)),
+			Generation: kv.Generation(word(d)),
+			Into:       kv.PartitionID(word(d)),
+			Thaw:       decodeFlag(d),
+		}
 	case orderConvert:
 		o.Convert = &core.ConvertOrder{
-			Partition: kv.PartitionID(word(d)), Lower: kv.PartitionID(word(d)), Upper: kv.PartitionID(word(d)), Term: kv.Term(word(d)),
-			First: decodeFlag(d), Damaged: decodeFlag(d), Merged: d.Descriptor(),
+			Partition: kv.PartitionID(word(d)),
+			Lower:     kv.PartitionID(word(d)),
+			Upper:     kv.PartitionID(word(d)),
+			Term:      kv.Term(word(d)),
+			First:     decodeFlag(d),
+			Damaged:   decodeFlag(d),
+			Merged:    d.Descriptor(),
 		}
 	case orderSeal:
 		o.Seal = &core.SealOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d))}
@@ -93,7 +116,11 @@ func decodeOrder(d *kv.Decoder) *core.Order {
 	case orderSettle:
 		o.Settle = decodeSettlement(d)
 	case orderSplit:
-		o.Split = &core.SplitOrder{Partition: kv.PartitionID(word(d)), Generation: kv.Generation(word(d)), New: kv.PartitionID(word(d))}
+		o.Split = &core.SplitOrder{
+			Partition:  kv.PartitionID(word(d)),
+			Generation: kv.Generation(word(d)),
+			New:        kv.PartitionID(word(d)),
+		}
 		o.Split.At = d.Bytes(limits.FullKeyBytesMax)
 		o.Split.ByLoad = decodeFlag(d)
 	default:

@@ -103,7 +103,12 @@ func (l *logStore) write(m *raftpb.Message) {
 // fill copies Raft entries into the write a.
 func (l *logStore) fill(a *Append, entries []*raftpb.Entry) {
 	for _, e := range entries {
-		a.Log.Entries = append(a.Log.Entries, wal.Entry{Index: kv.LogIndex(e.GetIndex()), Term: kv.Term(e.GetTerm()), Type: uint8(e.GetType()), Data: e.GetData()})
+		a.Log.Entries = append(a.Log.Entries, wal.Entry{
+			Index: kv.LogIndex(e.GetIndex()),
+			Term:  kv.Term(e.GetTerm()),
+			Type:  uint8(e.GetType()),
+			Data:  e.GetData(),
+		})
 		if e.GetType() != raftpb.EntryNormal {
 			l.lastConfChange = kv.LogIndex(e.GetIndex())
 		}
@@ -117,7 +122,11 @@ func (l *logStore) fill(a *Append, entries []*raftpb.Entry) {
 // relies on this (L77).
 func (l *logStore) setHardState(a *Append, m *raftpb.Message) {
 	if m.Term != nil && m.GetType() == raftpb.MsgStorageAppend {
-		l.known = wal.HardState{Term: kv.Term(m.GetTerm()), Vote: kv.ReplicaID(m.GetVote()), Commit: kv.LogIndex(m.GetCommit())}
+		l.known = wal.HardState{
+			Term:   kv.Term(m.GetTerm()),
+			Vote:   kv.ReplicaID(m.GetVote()),
+			Commit: kv.LogIndex(m.GetCommit()),
+		}
 	}
 	h := l.known
 	voted := h.Term != l.hard.Term || h.Vote != l.hard.Vote

@@ -26,7 +26,8 @@ func (g *Group) bound() bool {
 // response m, or 0 if it is not bound. It must be evaluated at send time and for the term of m
 // itself (L13).
 func (g *Group) tag(m *raftpb.Message, to kv.NodeID) uint64 {
-	if g.bound() && g.bind.leader == kv.ReplicaID(m.GetTo()) && uint64(g.bind.term) == m.GetTerm() && g.rn.BasicStatus().GetTerm() == m.GetTerm() {
+	if g.bound() && g.bind.leader == kv.ReplicaID(m.GetTo()) &&
+		uint64(g.bind.term) == m.GetTerm() && g.rn.BasicStatus().GetTerm() == m.GetTerm() {
 		return g.bind.epoch
 	}
 	return 0
@@ -109,7 +110,9 @@ func (g *Group) detectLogLoss(m *raftpb.Message) bool {
 	if kv.LogIndex(m.GetCommit()) <= last || m.GetTerm() < uint64(g.status.term) || g.Installing() {
 		return false
 	}
-	g.fail(kv.Errorf(kv.Corruption, "this replica acknowledged log index %d, but its log ends at %d: synced log records were lost", m.GetCommit(), last))
+	g.fail(kv.Errorf(kv.Corruption,
+		"this replica acknowledged log index %d, but its log ends at %d: synced log records were lost",
+		m.GetCommit(), last))
 	return true
 }
 
@@ -226,11 +229,14 @@ func confChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, bool, error) {
 	case raftpb.EntryConfChangeV2:
 		cc := &raftpb.ConfChangeV2{}
 		if err := unmarshal(e.GetData(), cc); err != nil {
-			return nil, false, kv.Errorf(kv.Corruption, "cannot decode the configuration change at log index %d: %v", e.GetIndex(), err)
+			return nil, false, kv.Errorf(kv.Corruption, "cannot decode the configuration change at log index %d: %v",
+				e.GetIndex(), err)
 		}
 		return cc, true, checkContext(e, cc)
 	case raftpb.EntryConfChange:
-		return nil, false, kv.Newer("log index %d holds a configuration change of a type that this version of kvd never writes", e.GetIndex())
+		return nil, false, kv.Newer(
+			"log index %d holds a configuration change of a type that this version of kvd never writes",
+			e.GetIndex())
 	}
 	return nil, false, nil
 }

@@ -117,7 +117,8 @@ func (e *election) afterApply() {
 // surviving voters wait briefly and then campaign one after another (L32, L34).
 func (e *election) afterLapse(leader silentLeader) {
 	g := e.group
-	e.reason = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted", leader.node, g.set.params.SupportDuration)
+	e.reason = fmt.Sprintf("node %d sent no heartbeat for %s or has restarted",
+		leader.node, g.set.params.SupportDuration)
 	e.planByRank(leader.node)
 	e.silent = leader
 	early := e.early
@@ -137,7 +138,8 @@ func (e *election) afterStepDown(leader kv.NodeID) {
 // are not on node without.
 func (e *election) planByRank(without kv.NodeID) {
 	p, env := e.group.set.params, e.group.set.env
-	e.plan(env.Now().Add(p.CampaignWait+p.CampaignRank*time.Duration(e.rank(without))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
+	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rank(without))
+	e.plan(env.Now().Add(wait) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 	e.silent = silentLeader{}
 	e.voting = false
 }
@@ -151,7 +153,8 @@ func (e *election) afterOpen() {
 	}
 	p, env := g.set.params, g.set.env
 	from := max(env.Now(), g.set.timers.refuseUntil)
-	e.plan(from.Add(p.CampaignWait+p.CampaignRank*time.Duration(e.rank(0))) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
+	wait := p.CampaignWait + p.CampaignRank*time.Duration(e.rank(0))
+	e.plan(from.Add(wait) + kv.Instant(env.Rand(int64(p.CampaignJitter)+1)))
 }
 
 // rank returns this replica's position in the campaign order of the voters that are not on the dead

@@ -36,10 +36,14 @@ func (l *logStore) committed() (kv.LogIndex, kv.Term) {
 // to be committed.
 func (g *Group) learnCommit(f Frame) {
 	m := f.Message
-	if f.Commit <= g.Commit() || g.Commit() >= g.log.lastConfChange || g.status.leader != 0 || g.status.role == Leader || g.bound() || g.Installing() {
+	if f.Commit <= g.Commit() || g.Commit() >= g.log.lastConfChange {
 		return
 	}
-	if request := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote; request != (g.status.role == Follower) || !request && !m.GetReject() {
+	if g.status.leader != 0 || g.status.role == Leader || g.bound() || g.Installing() {
+		return
+	}
+	request := m.GetType() == raftpb.MsgVote || m.GetType() == raftpb.MsgPreVote
+	if request != (g.status.role == Follower) || !request && !m.GetReject() {
 		// Followers learn from requests, and candidates from rejections. A candidate that is
 		// granted votes continues its campaign.
 		return

@@ -38,7 +38,10 @@ func (l *logStore) contradiction(m *raftpb.Message) error {
 	if !differs {
 		return nil
 	}
-	err := kv.Errorf(kv.Corruption, "the leader of partition %d has term %d at log index %d, which contradicts this node's log, committed up to index %d of term %d", g.id, term, index, commit, commitTerm)
+	err := kv.Errorf(kv.Corruption,
+		"the leader of partition %d has term %d at log index %d, which contradicts this node's log, "+
+			"committed up to index %d of term %d",
+		g.id, term, index, commit, commitTerm)
 	err.What = Contradicted
 	return err
 }

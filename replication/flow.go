@@ -22,8 +22,11 @@ const (
 // DefaultFlow returns the default flow control limits.
 func DefaultFlow() Flow {
 	return Flow{
-		MessageBytesMax: messageBytesDefault, ApplyBytesMax: applyBytesDefault, UncommittedBytesMax: uncommittedBytesDefault,
-		InflightMessagesMax: inflightMessagesDefault, InflightBytesMax: inflightBytesDefault,
+		MessageBytesMax:     messageBytesDefault,
+		ApplyBytesMax:       applyBytesDefault,
+		UncommittedBytesMax: uncommittedBytesDefault,
+		InflightMessagesMax: inflightMessagesDefault,
+		InflightBytesMax:    inflightBytesDefault,
 	}
 }
 

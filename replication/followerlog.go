@@ -27,8 +27,12 @@ func (g *Group) FollowerLogs(fn func(FollowerLog)) {
 			return
 		}
 		f := FollowerLog{
-			Replica: kv.ReplicaID(id), Learner: t == raft.ProgressTypeLearner, Match: kv.LogIndex(pr.Match), Has: kv.LogIndex(pr.Next - 1),
-			Copying: pr.State == tracker.StateSnapshot, Streaming: pr.State == tracker.StateReplicate,
+			Replica:   kv.ReplicaID(id),
+			Learner:   t == raft.ProgressTypeLearner,
+			Match:     kv.LogIndex(pr.Match),
+			Has:       kv.LogIndex(pr.Next - 1),
+			Copying:   pr.State == tracker.StateSnapshot,
+			Streaming: pr.State == tracker.StateReplicate,
 		}
 		// Next includes in-flight appends, which may be lost.
 		if f.Streaming {

@@ -106,12 +106,23 @@ func (s *Set) Open(o OpenGroup) (*Group, error) {
 	p, f := s.params, s.flow
 	g.rn.group = g
 	err := g.rn.open(&raft.Config{
-		ID: uint64(o.Replica), ElectionTick: p.ElectionTicks, HeartbeatTick: p.HeartbeatTicks,
-		Storage: g.log, Applied: uint64(o.Applied), AsyncStorageWrites: true,
-		MaxSizePerMsg: f.MessageBytesMax, MaxCommittedSizePerReady: f.ApplyBytesMax, MaxUncommittedEntriesSize: f.UncommittedBytesMax,
-		MaxInflightMsgs: f.InflightMessagesMax, MaxInflightBytes: f.InflightBytesMax,
-		CheckQuorum: true, PreVote: true, ReadOnlyOption: raft.ReadOnlySafe,
-		DisableProposalForwarding: true, StepDownOnRemoval: true, Logger: s.logger,
+		ID:                        uint64(o.Replica),
+		ElectionTick:              p.ElectionTicks,
+		HeartbeatTick:             p.HeartbeatTicks,
+		Storage:                   g.log,
+		Applied:                   uint64(o.Applied),
+		AsyncStorageWrites:        true,
+		MaxSizePerMsg:             f.MessageBytesMax,
+		MaxCommittedSizePerReady:  f.ApplyBytesMax,
+		MaxUncommittedEntriesSize: f.UncommittedBytesMax,
+		MaxInflightMsgs:           f.InflightMessagesMax,
+		MaxInflightBytes:          f.InflightBytesMax,
+		CheckQuorum:               true,
+		PreVote:                   true,
+		ReadOnlyOption:            raft.ReadOnlySafe,
+		DisableProposalForwarding: true,
+		StepDownOnRemoval:         true,
+		Logger:                    s.logger,
 	})
 	if err != nil {
 		return nil, kv.Errorf(kv.KindOf(err), "partition %d: cannot start Raft: %v", g.id, err)
@@ -241,7 +252,11 @@ func (g *Group) refresh() {
 		return
 	}
 	s := g.rn.BasicStatus()
-	now := raftStatus{term: kv.Term(s.GetTerm()), leader: kv.ReplicaID(s.Lead), pre: s.RaftState == raft.StatePreCandidate}
+	now := raftStatus{
+		term:   kv.Term(s.GetTerm()),
+		leader: kv.ReplicaID(s.Lead),
+		pre:    s.RaftState == raft.StatePreCandidate,
+	}
 	switch s.RaftState {
 	case raft.StateLeader:
 		now.role = Leader

@@ -262,7 +262,8 @@ func (g *Group) whyYield() string {
 	case g.quorumAdvantage() == workingDisk:
 		return "a disk write is stalled on this node but not on other nodes"
 	default:
-		return fmt.Sprintf("a disk sync takes %s, much longer than on other nodes", h.disk.Median.Round(10*time.Millisecond))
+		return fmt.Sprintf("a disk sync takes %s, much longer than on other nodes",
+			h.disk.Median.Round(10*time.Millisecond))
 	}
 }
 

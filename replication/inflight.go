@@ -66,10 +66,15 @@ func (l *largeAppends) admit(m *raftpb.Message, flow *Flow, env Env) bool {
 		return true
 	}
 	now, last := env.Now(), prev+uint64(len(m.GetEntries()))
-	if slices.ContainsFunc(l.inflight, func(x inflightAppend) bool { return x.to == to && x.prev <= prev && last <= x.last && now < x.until }) {
+	duplicate := slices.ContainsFunc(l.inflight, func(x inflightAppend) bool {
+		return x.to == to && x.prev <= prev && last <= x.last && now < x.until
+	})
+	if duplicate {
 		return false
 	}
-	l.inflight = slices.DeleteFunc(l.inflight, func(x inflightAppend) bool { return x.to == to && x.prev < last && prev < x.last })
+	l.inflight = slices.DeleteFunc(l.inflight, func(x inflightAppend) bool {
+		return x.to == to && x.prev < last && prev < x.last
+	})
 	sent := l.bytes(to)
 	if sent >= flow.InflightBytesMax {
 		l.resume(to)
@@ -77,7 +82,13 @@ func (l *largeAppends) admit(m *raftpb.Message, flow *Flow, env Env) bool {
 		l.holdEntries(m)
 		return true
 	}
-	l.inflight = append(l.inflight, inflightAppend{to: to, prev: prev, last: last, bytes: size, until: now.Add(ExtraTimeout(int(sent + size)))})
+	l.inflight = append(l.inflight, inflightAppend{
+		to:    to,
+		prev:  prev,
+		last:  last,
+		bytes: size,
+		until: now.Add(ExtraTimeout(int(sent + size))),
+	})
 	return true
 }
 
@@ -103,7 +114,9 @@ func (a *appendFilter) noteResponse(m *raftpb.Message) {
 		a.noteRejection(from)
 		return
 	}
-	a.large.inflight = slices.DeleteFunc(a.large.inflight, func(x inflightAppend) bool { return x.to == from && x.last <= m.GetIndex() })
+	a.large.inflight = slices.DeleteFunc(a.large.inflight, func(x inflightAppend) bool {
+		return x.to == from && x.last <= m.GetIndex()
+	})
 	if a.large.bytes(from) < g.set.flow.InflightBytesMax && a.large.resume(from) {
 		// This makes Raft resume after the acknowledged index when it processes the response.
 		g.rn.ReportUnreachable(uint64(from))

@@ -56,7 +56,8 @@ func (l *logStore) attachPayloads(entries []*raftpb.Entry) {
 			l.large.payloads = l.large.payloads[1:]
 		}
 	}
-	invariant.Check(len(l.large.payloads) == 0, "every large proposal of partition %d has its data attached to a log entry", l.group.id)
+	invariant.Check(len(l.large.payloads) == 0,
+		"every large proposal of partition %d has its data attached to a log entry", l.group.id)
 	l.large.payloads = nil
 }
 
@@ -135,7 +136,9 @@ func (l *logStore) keepLarge(a *wal.Append, pos []wal.Position) {
 	}
 	size, f := uint64(0), &l.group.set.flow
 	// Drop the entries that this write overwrites.
-	l.large.kept = slices.DeleteFunc(l.large.kept, func(x largeEntry) bool { return x.entry.Index >= a.Entries[0].Index })
+	l.large.kept = slices.DeleteFunc(l.large.kept, func(x largeEntry) bool {
+		return x.entry.Index >= a.Entries[0].Index
+	})
 	for i := range l.large.kept {
 		size += uint64(len(l.large.kept[i].entry.Data))
 	}

@@ -19,7 +19,12 @@ type leaderState struct {
 }
 
 func newLeaderState(g *Group) leaderState {
-	return leaderState{lease: lease{group: g}, reads: readQueue{group: g}, appends: appendFilter{group: g}, transfer: transfer{group: g}}
+	return leaderState{
+		lease:    lease{group: g},
+		reads:    readQueue{group: g},
+		appends:  appendFilter{group: g},
+		transfer: transfer{group: g},
+	}
 }
 
 // begin starts the leadership of term t.

@@ -45,7 +45,9 @@ func checkContext(e *raftpb.Entry, cc *raftpb.ConfChangeV2) error {
 		return nil
 	}
 	if _, _, err := decodeContext(cc); err != nil {
-		return kv.Newer("the configuration change at log index %d contains data that this version of kvd does not understand: %v", e.GetIndex(), err)
+		return kv.Newer(
+			"the configuration change at log index %d contains data that this version of kvd does not understand: %v",
+			e.GetIndex(), err)
 	}
 	return nil
 }

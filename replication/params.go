@@ -38,16 +38,20 @@ func DefaultParams() Params {
 // This makes the promise expire on the requester before it expires on the supporter, despite clock
 // drift (L3).
 func (p Params) Margin() time.Duration {
-	return time.Duration(int64(p.SupportDuration)*2*p.ClockRateErrorPPM/(1_000_000+p.ClockRateErrorPPM)) + time.Millisecond
+	drift := int64(p.SupportDuration) * 2 * p.ClockRateErrorPPM / (1_000_000 + p.ClockRateErrorPPM)
+	return time.Duration(drift) + time.Millisecond
 }
 
 // Validate returns an error if the constants violate the assumptions that leases depend on.
 func (p Params) Validate() error {
 	switch {
 	case p.HeartbeatInterval <= 0 || p.SupportDuration < 4*p.HeartbeatInterval:
-		return kv.Errorf(kv.Invalid, "support duration %s is shorter than four heartbeat intervals of %s; increase it", p.SupportDuration, p.HeartbeatInterval)
+		return kv.Errorf(kv.Invalid, "support duration %s is shorter than four heartbeat intervals of %s; increase it",
+			p.SupportDuration, p.HeartbeatInterval)
 	case p.RaftTick <= 0 || time.Duration(p.ElectionTicks)*p.RaftTick < p.SupportDuration:
-		return kv.Errorf(kv.Invalid, "election timeout of %d ticks of %s is shorter than the support duration %s; increase it", p.ElectionTicks, p.RaftTick, p.SupportDuration)
+		return kv.Errorf(kv.Invalid,
+			"election timeout of %d ticks of %s is shorter than the support duration %s; increase it",
+			p.ElectionTicks, p.RaftTick, p.SupportDuration)
 	}
 	return nil
 }

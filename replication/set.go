@@ -86,8 +86,23 @@ type Options struct {
 
 // NewSet returns the Set for an event loop of a node that has just started.
 func NewSet(now kv.Instant, o Options, env Env) *Set {
-	s := &Set{self: o.Self, params: o.Params, flow: o.Flow.WithDefaults(), env: env, cache: o.Cache, byID: map[kv.PartitionID]*Group{}, logger: o.Logger}
-	s.support = Support{params: o.Params, incarnation: o.Incarnation, loop: o.Loop, loops: max(o.Loops, 1), onEnd: s.promiseEnded, onChange: s.wakeLeaders}
+	s := &Set{
+		self:   o.Self,
+		params: o.Params,
+		flow:   o.Flow.WithDefaults(),
+		env:    env,
+		cache:  o.Cache,
+		byID:   map[kv.PartitionID]*Group{},
+		logger: o.Logger,
+	}
+	s.support = Support{
+		params:      o.Params,
+		incarnation: o.Incarnation,
+		loop:        o.Loop,
+		loops:       max(o.Loops, 1),
+		onEnd:       s.promiseEnded,
+		onChange:    s.wakeLeaders,
+	}
 	const never = kv.Instant(-1 << 60)
 	s.timers = timers{heartbeatAt: never, tickAt: never}
 	if !o.Fresh {
@@ -141,7 +156,9 @@ func (s *Set) Silent(n kv.NodeID, p kv.PartitionID) bool {
 }
 
 func (s *Set) insert(g *Group) {
-	i, found := slices.BinarySearchFunc(s.groups, g.id, func(a *Group, id kv.PartitionID) int { return cmp.Compare(a.id, id) })
+	i, found := slices.BinarySearchFunc(s.groups, g.id, func(a *Group, id kv.PartitionID) int {
+		return cmp.Compare(a.id, id)
+	})
 	invariant.Check(!found, "a node has at most one replica of partition %d", g.id)
 	s.groups = slices.Insert(s.groups, i, g)
 	s.byID[g.id] = g

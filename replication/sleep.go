@@ -19,7 +19,8 @@ func (g *Group) wake() {
 // called when that loop's support starts, expires or changes epoch (L27, L28).
 func (s *Set) wakeLeaders(p *pair, loop int) {
 	for _, g := range s.groups {
-		if g.status.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) && g.hasReplicaOn(p.node) {
+		if g.status.role == Leader && (loop == allLoops || g.id.Loop(len(p.promises)) == loop) &&
+			g.hasReplicaOn(p.node) {
 			g.wake()
 		}
 	}

@@ -16,22 +16,32 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	g := t.group
 	node := g.nodeOf(to)
 	if g.status.role != Leader {
-		return kv.Errorf(kv.NotLeader, "this node is not the leader of partition %d, so it cannot transfer the leadership", g.id)
+		return kv.Errorf(kv.NotLeader,
+			"this node is not the leader of partition %d, so it cannot transfer the leadership", g.id)
 	}
 	if to == g.replica || !slices.Contains(g.conf.Voters, uint64(to)) || node == 0 {
 		return kv.Errorf(kv.Invalid, "partition %d has no voter on node %d that can become its leader", g.id, node)
 	}
 	if !g.set.Supported(node, g.id) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because it is not responding; start it or choose another node", node, g.id)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d now because it is not responding; start it or choose another node",
+			node, g.id)
 	}
 	if t.restarted(to) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it has only just started; try again in a second", node, g.id)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d yet because it has only just started; try again in a second",
+			node, g.id)
 	}
 	if g.healthOf(to).report.Stopping {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d because it is shutting down; choose another node", node, g.id)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d because it is shutting down; choose another node",
+			node, g.id)
 	}
 	if h := g.healthOf(to).report; h.Blocked || g.set.stalled(&h.Disk, &g.set.health.disk) {
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d now because its disk is full or stalled; repair it or choose another node", node, g.id)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d now because its disk is full or stalled; "+
+				"repair it or choose another node",
+			node, g.id)
 	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
@@ -44,9 +54,13 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	lacks := v.BytesAfter(f.Match)
 	switch {
 	case f.Copying || f.Match+1 < v.FirstIndex():
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it needs a replica snapshot first; %s", node, g.id, remedy)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d yet because it needs a replica snapshot first; %s",
+			node, g.id, remedy)
 	case lacks > int64(g.set.flow.InflightBytesMax): // the successor lacks more than may be in flight at once
-		return kv.Errorf(kv.Unavailable, "node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s", node, g.id, lacks>>20, remedy)
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d yet because it is missing %d MiB of the log; %s",
+			node, g.id, lacks>>20, remedy)
 	}
 	return nil
 }
@@ -86,7 +100,15 @@ func (t *transfer) promptSuccessor() kv.ReplicaID {
 // later ones combined.
 func (t *transfer) drawbacks(id kv.ReplicaID) (n int) {
 	h := t.group.healthOf(id)
-	for _, has := range [...]bool{h.report.Stopping, t.restarted(id), t.checkSuccessor(id) != nil, h.report.Lagging, h.advantage == noAdvantage, h.report.Resting} {
+	drawbacks := [...]bool{
+		h.report.Stopping,
+		t.restarted(id),
+		t.checkSuccessor(id) != nil,
+		h.report.Lagging,
+		h.advantage == noAdvantage,
+		h.report.Resting,
+	}
+	for _, has := range drawbacks {
 		n <<= 1
 		if has {
 			n++

@@ -41,7 +41,10 @@ func (g *Group) Takeovers() []Takeover {
 	for _, f := range all {
 		if n := g.nodeOf(f.Replica); n != 0 {
 			out = append(out, Takeover{To: n, Frame: Frame{Partition: g.id, Message: &raftpb.Message{
-				Type: raftpb.MsgTimeoutNow.Enum(), From: new(uint64(g.replica)), To: new(uint64(f.Replica)), Term: new(uint64(g.status.term)),
+				Type: raftpb.MsgTimeoutNow.Enum(),
+				From: new(uint64(g.replica)),
+				To:   new(uint64(f.Replica)),
+				Term: new(uint64(g.status.term)),
 			}}})
 		}
 	}
@@ -54,7 +57,12 @@ func (g *Group) Takeovers() []Takeover {
 func (g *Group) releaseFollowers() {
 	for _, id := range g.conf.Voters {
 		if id != uint64(g.replica) {
-			g.send(&raftpb.Message{Type: raftpb.MsgPreVote.Enum(), From: new(uint64(g.replica)), To: new(id), Term: new(uint64(g.status.term) + 1)})
+			g.send(&raftpb.Message{
+				Type: raftpb.MsgPreVote.Enum(),
+				From: new(uint64(g.replica)),
+				To:   new(id),
+				Term: new(uint64(g.status.term) + 1),
+			})
 		}
 	}
 }
