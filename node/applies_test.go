@@ -10,13 +10,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// hasCommitted has an entry of so many bytes committed at a replica, which no leader of this term has proposed.
+// hasCommitted commits an entry of the given size at a replica, without a proposal from this term's
+// leader.
 func (f *followed) hasCommitted(n *Node, bytes int, confs ...*raftpb.ConfState) {
 	e := &raftpb.Entry{Type: raftpb.EntryNormal.Enum(), Term: new(uint64), Index: new(uint64), Data: make([]byte, bytes)}
 	n.applies.committed(n.loop.replicas[f.p].group, []*raftpb.Entry{e}, confs, nil)
 }
 
-// handed takes what was handed out to be applied: its bytes, and whether nobody waits for them.
+// handed takes the submitted applies, and returns their sizes and whether each is deferred.
 func handed(n *Node) (bytes []int, deferred []bool) {
 	for _, a := range n.loop.out.Applies {
 		x := 0
@@ -36,8 +37,8 @@ func wantHanded(t *testing.T, when string, n *Node, bytes []int, deferred []bool
 	}
 }
 
-// TestFollowersDefer: nobody waits for what a follower applies, unless it is far behind. What goes at once takes along
-// what came before.
+// TestFollowersDefer checks that a follower defers its applies unless it is far behind, and that an
+// immediate apply also releases the earlier ones.
 func TestFollowersDefer(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.other]
@@ -77,7 +78,8 @@ func TestFollowersDefer(t *testing.T) {
 	}
 }
 
-// TestDeferringKeepsReplicasApart: what one of them is in a hurry for does not hurry another.
+// TestDeferringKeepsReplicasApart checks that releasing one replica's applies does not release
+// another's.
 func TestDeferringKeepsReplicasApart(t *testing.T) {
 	f := newFollowed(t)
 	if f.other == f.anchorLeader {
@@ -97,8 +99,9 @@ func TestDeferringKeepsReplicasApart(t *testing.T) {
 	wantHanded(t, "of the other", n, []int{2}, []bool{true})
 }
 
-// TestLeadersDeferLocks: a prepare is acknowledged before it is applied, and so is the transaction committed. A read that
-// must see what is locked does not wait for a tick. What commits alone is applied at once, since it is read soon.
+// TestLeadersDeferLocks checks that a Prepare is acknowledged, and its transaction committed,
+// before they are applied. A read of a locked key does not wait for a tick. A single-partition
+// commit is applied immediately, because it is likely to be read soon.
 func TestLeadersDeferLocks(t *testing.T) {
 	f := newFollowed(t)
 	r := f.nodes[f.leader].loop.replicas[f.p]
@@ -126,7 +129,7 @@ func TestLeadersDeferLocks(t *testing.T) {
 	}
 }
 
-// TestDeferringLeavesRoom: with a small bound on what raft hands out at once, no more than half of it waits.
+// TestDeferringLeavesRoom checks that at most half of a small ApplyBytesMax is deferred.
 func TestDeferringLeavesRoom(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.other]
@@ -139,7 +142,8 @@ func TestDeferringLeavesRoom(t *testing.T) {
 	wantHanded(t, "more than half", n, []int{50, 1}, []bool{false, false})
 }
 
-// TestReadsThatAwaitApplyDeferNothing: proven reads go on as soon as what they wait for is applied.
+// TestReadsThatAwaitApplyDeferNothing checks that applies are not deferred while a confirmed
+// ReadIndex read waits for them.
 func TestReadsThatAwaitApplyDeferNothing(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.other]
@@ -154,7 +158,8 @@ func TestReadsThatAwaitApplyDeferNothing(t *testing.T) {
 	wantHanded(t, "while it waits", n, []int{2}, []bool{false})
 }
 
-// TestDeferringTicks: a quiet node ticks often again while it holds something back.
+// TestDeferringTicks checks that an idle node ticks at the short interval while it has deferred
+// applies.
 func TestDeferringTicks(t *testing.T) {
 	f := newFollowed(t)
 	f.run(20 * time.Second)

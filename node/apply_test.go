@@ -27,7 +27,7 @@ func openEngine(t *testing.T, faults *mvcc.Faults) *mvcc.Engine {
 	return e
 }
 
-// replicaIn is a replica that the engine holds, with nothing applied.
+// replicaIn creates a replica in the engine, with no entries applied.
 func replicaIn(t *testing.T, e *mvcc.Engine, p kv.PartitionID) *replica {
 	t.Helper()
 	return replicaWith(t, e, kv.Descriptor{Partition: p, Span: kv.Span{Start: kv.Key{byte(p)}, End: kv.Key{byte(p + 1)}}})
@@ -46,7 +46,7 @@ func replicaWith(t *testing.T, e *mvcc.Engine, d kv.Descriptor) *replica {
 	return &replica{applier: applier{machine: machine.New(&s)}}
 }
 
-// entriesOf are entries from an index on, with these data.
+// entriesOf returns consecutive entries with the given data, starting at an index.
 func entriesOf(r *replica, first uint64, data ...string) *Apply {
 	s := r.machine.State()
 	a := &Apply{rep: r, state: s, deferred: true}
@@ -56,7 +56,8 @@ func entriesOf(r *replica, first uint64, data ...string) *Apply {
 	return a
 }
 
-// TestDamageToOneReplicaStopsNoOther: what is applied with it in one batch is applied, and nothing of its own is.
+// TestDamageToOneReplicaStopsNoOther checks that none of a damaged replica's entries are applied,
+// and that the other replicas' entries in the same batch are.
 func TestDamageToOneReplicaStopsNoOther(t *testing.T) {
 	e := openEngine(t, &mvcc.Faults{})
 	before, bad, after := replicaIn(t, e, 1), replicaIn(t, e, 2), replicaIn(t, e, 3)
@@ -89,8 +90,9 @@ func TestDamageToOneReplicaStopsNoOther(t *testing.T) {
 	}
 }
 
-// TestRevisionsAreTakenBack: a batch that is thrown away takes its revisions along, and they come again.
-func TestRevisionsAreTakenBack(t *testing.T) {
+// TestRevisionsAreRolledBack checks that a discarded batch also discards its revisions, and that
+// the rerun assigns them again.
+func TestRevisionsAreRolledBack(t *testing.T) {
 	const id kv.KeyspaceID = 9
 	e := openEngine(t, &mvcc.Faults{})
 	revised := replicaWith(t, e, kv.Descriptor{Partition: 1, Keyspace: id, Span: kv.Keyspace{ID: id}.Span()})
@@ -103,7 +105,7 @@ func TestRevisionsAreTakenBack(t *testing.T) {
 		{entriesOf(revised, 4, revise(5))},
 	} {
 		if err := RunApplies(e, applies, nil); err != nil || applies[0].damage != nil {
-			t.Fatal(err, applies[0].damage)
+			t.Fatalf("the applies failed: error %v, damage %v", err, applies[0].damage)
 		}
 	}
 	r, err := e.NewReader()
@@ -119,7 +121,8 @@ func TestRevisionsAreTakenBack(t *testing.T) {
 	}
 }
 
-// TestApplyWaitsForDescriptors: an entry is applied once, as soon as the engine can read and write again.
+// TestApplyWaitsForDescriptors checks that an entry is applied exactly once, as soon as the engine
+// has file descriptors again.
 func TestApplyWaitsForDescriptors(t *testing.T) {
 	faults := &mvcc.Faults{}
 	e := openEngine(t, faults)

@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// logOf is a group's log with replica 2 and the given entries, all of term 3, from first on.
+// logOf returns the log of a group with replica 2 and entries of term 3, starting at index first.
 func logOf(first, last kv.LogIndex, commit kv.LogIndex, marks ...wal.Mark) *wal.View {
 	v := wal.NewView(9, nil)
 	h := wal.HardState{Term: 3, Vote: 1, Commit: commit}
@@ -37,7 +37,7 @@ func logOf(first, last kv.LogIndex, commit kv.LogIndex, marks ...wal.Mark) *wal.
 	return v
 }
 
-// TestReconcile goes through what a restart can find, and what it may trust (rules 52-56).
+// TestReconcile checks which combinations of log and engine a restart may trust (rules 52-56).
 func TestReconcile(t *testing.T) {
 	install := wal.Mark{Kind: wal.MarkInstall, Index: 20, Term: 4}
 	for _, c := range []struct {
@@ -75,7 +75,8 @@ func TestReconcile(t *testing.T) {
 	}
 }
 
-// TestBootWithoutADamagedReplica: a node starts with the replicas that it can open, and says which one it cannot.
+// TestBootWithoutADamagedReplica checks that a node starts with the replicas that it can open, and
+// reports the one that it cannot.
 func TestBootWithoutADamagedReplica(t *testing.T) {
 	cfg := Config{Replication: replication.DefaultParams(), LogKeepBytes: 1 << 20, EntryCacheBytes: 1 << 20}
 	for what, conf := range map[string]*raftpb.ConfState{

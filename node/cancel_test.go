@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// alone lets time pass for node i, to which nobody speaks.
+// alone advances the time of node i, which receives no messages.
 func (w *trio) alone(i int, d time.Duration) {
 	for end := w.now + kv.Instant(d); w.now < end; {
 		w.now += kv.Instant(10 * time.Millisecond)
@@ -18,7 +18,7 @@ func (w *trio) alone(i int, d time.Duration) {
 	}
 }
 
-// hashed is a trio with a keyspace of n partitions.
+// hashed returns a trio with a hash keyspace of n partitions.
 func hashed(t testing.TB, n int) (*trio, *kv.Topology) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
@@ -39,23 +39,24 @@ func (w *trio) put(i int, top *kv.Topology, part int) RequestID {
 	return w.nextID
 }
 
-// TestCancel: a canceled request is not answered, wherever it waits; those beside it are.
+// TestCancel checks that a canceled request gets no response, wherever it waits, and that the other
+// requests there do.
 func TestCancel(t *testing.T) {
 	w, top := hashed(t, 2)
 	p := top.Partitions[0].Descriptor.Partition
 	leader, _ := w.leads(p)
-	// With the leader, on its way through the log.
+	// The request is at the leader, which is replicating it.
 	gone, stays := w.put(leader, top, 0), w.put(leader, top, 0)
 	w.nodes[leader].Cancel(w.now, gone, p)
 	w.turn(leader)
 	w.run(200 * time.Millisecond)
 	if _, answered := w.replies[gone]; answered {
-		t.Error("a canceled commit was answered")
+		t.Error("a canceled commit got a response")
 	}
 	if r, answered := w.replies[stays]; !answered || r.Err != nil {
 		t.Errorf("the commit beside it: %v, %v", answered, r.Err)
 	}
-	// With a node that knows of no leader: nothing comes from the others any more.
+	// The request is at a node that knows no leader, because it receives no more messages.
 	follower := (leader + 1) % 3
 	w.alone(follower, 2*time.Second)
 	if n := w.nodes[follower].loop.groups.Group(p).LeaderNode(); n != 0 {
@@ -72,17 +73,17 @@ func TestCancel(t *testing.T) {
 	}
 	w.alone(follower, time.Second)
 	if _, answered := w.replies[gone]; answered {
-		t.Error("a canceled request that waited was answered")
+		t.Error("a canceled request that waited got a response")
 	}
 	if _, answered := w.admin[check]; answered {
-		t.Error("a canceled request of an administrator that waited was answered")
+		t.Error("a canceled admin request that was waiting got a response")
 	}
 	if r, answered := w.replies[stays]; !answered || kv.KindOf(r.Err) != kv.Unavailable {
 		t.Errorf("the request beside it: %v, %v", answered, r.Err)
 	}
 }
 
-// BenchmarkCancel is a mass timeout: all requests that wait are canceled.
+// BenchmarkCancel measures a mass timeout, in which all waiting requests are canceled.
 func BenchmarkCancel(b *testing.B) {
 	for _, partitions := range []int{4, 256} {
 		b.Run(fmt.Sprintf("partitions=%d", partitions), func(b *testing.B) {

@@ -7,10 +7,11 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestSumGoesToWhoAsked: a replica that knows of no leader when its sum is ready sends it to the node that asked.
-func TestSumGoesToWhoAsked(t *testing.T) { sumGoesToWhoAsked(t) }
+// TestChecksumGoesToTheRequester checks that a replica that knows no leader sends its checksum to
+// the node that requested it.
+func TestChecksumGoesToTheRequester(t *testing.T) { checksumGoesToTheRequester(t) }
 
-func sumGoesToWhoAsked(t testing.TB) {
+func checksumGoesToTheRequester(t testing.TB) {
 	f := newFollowed(t)
 	n := f.nodes[f.other]
 	asker := kv.NodeID(f.leader + 1)
@@ -32,14 +33,15 @@ func sumGoesToWhoAsked(t testing.TB) {
 		t.Errorf("without one: %+v", s)
 	}
 	if s := sum(0); len(s) != 0 {
-		t.Errorf("what nobody asked for goes out: %+v", s)
+		t.Errorf("an unrequested result was sent: %+v", s)
 	}
 }
 
-// TestSumForAnotherLeader checks that a leader ignores a checksum that its predecessor requested.
-func TestSumForAnotherLeader(t *testing.T) { sumForAnotherLeader(t) }
+// TestChecksumForAnotherLeader checks that a leader ignores a checksum that its predecessor
+// requested.
+func TestChecksumForAnotherLeader(t *testing.T) { checksumForAnotherLeader(t) }
 
-func sumForAnotherLeader(t testing.TB) {
+func checksumForAnotherLeader(t testing.TB) {
 	f := newFollowed(t)
 	begin := func(n *Node) *check {
 		n.maintenance.checks.begin(n.loop.replicas[f.p], 1000)
@@ -57,8 +59,9 @@ func sumForAnotherLeader(t testing.TB) {
 	}
 }
 
-// TestEqualIsSaidOfAll: replicas of which one was not compared are not called equal.
-func TestEqualIsSaidOfAll(t *testing.T) {
+// TestEqualNeedsAllChecksums checks that replicas are not reported as equal if one of them was not
+// compared.
+func TestEqualNeedsAllChecksums(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.leader]
 	desc := n.loop.replicas[f.p].group.Descriptor()
@@ -70,7 +73,7 @@ func TestEqualIsSaidOfAll(t *testing.T) {
 		n.maintenance.checks.open, n.loop.out.AdminReplies = []*check{c}, nil
 		n.maintenance.checks.finish(0)
 		if a := n.loop.out.AdminReplies[0].Response.Check; a.Equal != (answered == 3) || len(a.Digests) != 3 {
-			t.Errorf("%d of 3 replicas answered: %+v", answered, a)
+			t.Errorf("%d of 3 replicas responded: %+v", answered, a)
 		}
 	}
 }

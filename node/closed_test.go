@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// followed is a partition of a trio, one of its followers, and a key of it.
+// followed is a partition of a trio, with one of its followers and one of its keys.
 type followed struct {
 	*trio
 	p             kv.PartitionID
@@ -72,8 +72,8 @@ func (f *followed) wantLeader(r Reply) {
 	}
 }
 
-// TestFollowersRead: what is closed any replica serves; what is not, or is asked of the leader alone, only the
-// leader.
+// TestFollowersRead checks that any replica serves a read at a closed timestamp. Only the leader
+// serves newer reads, and reads that do not allow a follower.
 //
 // Shows G5.
 func TestFollowersRead(t *testing.T) {
@@ -102,9 +102,10 @@ func TestFollowersRead(t *testing.T) {
 	f.want(scan, "one")
 }
 
-// TestRefusalsTellWhatIsClosed: a follower that is behind says so at once, with or without a leader that it knows; so
-// it does when only the leader can decide on a lock.
-func TestRefusalsTellWhatIsClosed(t *testing.T) {
+// TestRejectionsCarryTheClosedTimestamp checks that a lagging follower rejects a read immediately
+// and names its closed timestamp, whether or not it knows a leader. It does the same if only the
+// leader can resolve a lock.
+func TestRejectionsCarryTheClosedTimestamp(t *testing.T) {
 	f := newFollowed(t)
 	first := f.put("one")
 	f.run(300 * time.Millisecond)
@@ -128,12 +129,12 @@ func TestRefusalsTellWhatIsClosed(t *testing.T) {
 	f.nodes[f.other].Request(f.now, f.nextID, &kv.Request{Partition: f.p, Read: &kv.Read{Keys: []kv.Key{f.key}, Timestamp: closed + 1, Stale: kv.Stale{Follower: true}}})
 	f.turn(f.other)
 	if r, ok := f.replies[f.nextID]; !ok || r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != 0 || r.Err.Closed != closed {
-		t.Errorf("without a leader it does not say at once what is closed: %+v", r.Err)
+		t.Errorf("without a leader the follower did not immediately return its closed timestamp: %+v", r.Err)
 	}
 }
 
-// TestElectedReplicaWaits: one that was elected and does not serve yet refuses no read of the past, naming itself: it is
-// about to answer all.
+// TestElectedReplicaWaits checks that a newly elected leader that does not serve yet queues a
+// historical read, instead of redirecting it to itself.
 func TestElectedReplicaWaits(t *testing.T) {
 	f := newFollowed(t)
 	ts := f.put("one") // not closed anywhere yet
@@ -154,8 +155,8 @@ func TestElectedReplicaWaits(t *testing.T) {
 	f.want(f.replies[asked], "one")
 }
 
-// TestStatusTellsWhatIsClosed: leader and follower say up to where reads are answered at any replica.
-func TestStatusTellsWhatIsClosed(t *testing.T) {
+// TestStatusHasTheClosedTimestamp checks that leaders and followers report their closed timestamp.
+func TestStatusHasTheClosedTimestamp(t *testing.T) {
 	f := newFollowed(t)
 	closedOn := func(node int) kv.Timestamp {
 		s := f.nodes[node].admin.status()
@@ -188,11 +189,11 @@ func TestStatusTellsWhatIsClosed(t *testing.T) {
 	}
 }
 
-// TestFollowerAsksAnchors: the lock of a committed transaction counts, and of one without record only the
-// leader knows what became.
+// TestFollowerQueriesAnchors checks that a follower read sees the lock of a committed transaction,
+// and is redirected to the leader if the transaction has no record.
 //
 // Shows D8, G5.
-func TestFollowerAsksAnchors(t *testing.T) {
+func TestFollowerQueriesAnchors(t *testing.T) {
 	f := newFollowed(t)
 	f.put("old")
 	f.lose = func(m *Message) bool {
@@ -227,7 +228,8 @@ func TestFollowerAsksAnchors(t *testing.T) {
 	}
 }
 
-// TestClosedIsSentAgain: after a gap, and after a lost stream, everything comes again under a new epoch.
+// TestClosedIsSentAgain checks that the whole table is resent under a new epoch after a gap or a
+// broken connection.
 func TestClosedIsSentAgain(t *testing.T) {
 	f := newFollowed(t)
 	f.run(300 * time.Millisecond)
@@ -253,7 +255,7 @@ func TestClosedIsSentAgain(t *testing.T) {
 	}
 }
 
-// TestClosedTable is the table of a receiver, message by message.
+// TestClosedTable checks a receiver's table of closed timestamps after each message.
 func TestClosedTable(t *testing.T) { closedTable(t) }
 
 func closedTable(t testing.TB) {
@@ -308,8 +310,8 @@ func closedTable(t testing.TB) {
 	}
 }
 
-// BenchmarkCloseIdle is one second of closing idle partitions on their leader, of which it has 1000. Their
-// leases are looked for anew every second round.
+// BenchmarkCloseIdle measures one second of closing timestamps on the leader of 1000 idle
+// partitions. Their leases are checked again in every second round.
 func BenchmarkCloseIdle(b *testing.B) {
 	w := newTrio(b)
 	w.run(4 * time.Second)

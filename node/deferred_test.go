@@ -6,9 +6,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestDeferredMessagesGoAlong: they go with the next message to their node, in order, or at a tick, or when there are many.
+// TestDeferredMessagesGoAlong checks that deferred messages are sent in order with the next message
+// to their node, at a tick, or when there are too many.
 func TestDeferredMessagesGoAlong(t *testing.T) {
-	a, _ := newAsker(t, 3)
+	a, _ := newRequester(t, 3)
 	n := a.node
 	me := n.loop.id.Node
 	other, third := me%3+1, (me+1)%3+1
@@ -42,7 +43,7 @@ func TestDeferredMessagesGoAlong(t *testing.T) {
 	sent(4, 1, 3)
 	n.loop.releaseAllSends()
 	sent(2)
-	n.loop.sendDeferred(me, done(5)) // no message at all
+	n.loop.sendDeferred(me, done(5)) // a message to this node itself
 	sent(5)
 	for i := range deferredSendsMax {
 		n.loop.sendDeferred(third, done(uint64(i)))
@@ -50,7 +51,7 @@ func TestDeferredMessagesGoAlong(t *testing.T) {
 	if len(n.loop.out.Sends) != deferredSendsMax || len(n.loop.deferred.Items) != 0 {
 		t.Errorf("%d sent, %d wait", len(n.loop.out.Sends), len(n.loop.deferred.Items))
 	}
-	// The answer to a Resolve is such a message, its refusal is not.
+	// The response to a Resolve is deferred, but an error is not.
 	n.loop.out.Sends = nil
 	n.remote.inbound.respond(inboundRequest{node: other, number: 6, deferred: true}, &kv.Response{}, nil)
 	sent()
@@ -58,9 +59,10 @@ func TestDeferredMessagesGoAlong(t *testing.T) {
 	sent(7)
 }
 
-// TestResolvesAreDeferred: while somebody waits for a node a Resolve goes with the next message; alone it goes at once.
+// TestResolvesAreDeferred checks that a Resolve is deferred while other requests to its node are in
+// flight, and is otherwise sent immediately.
 func TestResolvesAreDeferred(t *testing.T) {
-	a, _ := newAsker(t, 3)
+	a, _ := newRequester(t, 3)
 	n := a.node
 	from := n.loop.replicas[a.from]
 	other := n.loop.id.Node%3 + 1
@@ -72,7 +74,7 @@ func TestResolvesAreDeferred(t *testing.T) {
 	n.remote.outbound.leaders[99] = other
 	for range deferFrom {
 		if resolve() != 1 || len(n.remote.outbound.awaited) != 0 {
-			t.Fatalf("nobody waits for the requests under way (%v), and a Resolve does not go at once", n.remote.outbound.awaited)
+			t.Fatalf("no request in flight is awaited (%v), but a Resolve was deferred", n.remote.outbound.awaited)
 		}
 	}
 	for i := range deferFrom {
@@ -99,6 +101,6 @@ func TestResolvesAreDeferred(t *testing.T) {
 	}
 	n.remote.outbound.peerLost(other%3 + 1)
 	if n.remote.outbound.peerLost(other); len(n.remote.outbound.awaited) != 0 || len(n.remote.outbound.byNumber) != 0 {
-		t.Errorf("%v requests are waited for, %d under way, after all were given up", n.remote.outbound.awaited, len(n.remote.outbound.byNumber))
+		t.Errorf("%v requests are awaited and %d are in flight after all have failed", n.remote.outbound.awaited, len(n.remote.outbound.byNumber))
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition/view"
 )
 
-// TestReadsAreMeasured: the clock is read for those whose asker wants to know, and for no others.
+// TestReadsAreMeasured checks that the clock is read only for reads that requested their timing.
 func TestReadsAreMeasured(t *testing.T) {
 	e, err := mvcc.Open(mvcc.Options{Dir: "state", FS: mvcc.NewMemFS(), CacheBytes: 1 << 20, MemTableBytes: 4 << 20, Deterministic: true})
 	if err != nil {
@@ -36,6 +36,6 @@ func TestReadsAreMeasured(t *testing.T) {
 	}
 	reads[1].Result = &view.Result{Response: &kv.Response{}, Took: time.Microsecond}
 	if r, ok := reads[1].Finish(0); !ok || r.Response.Timing == nil || r.Response.Timing.Storage != time.Microsecond {
-		t.Errorf("%+v", r)
+		t.Errorf("the reply is %+v, want a storage time of one microsecond", r)
 	}
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/mvcc"
 )
 
-// littered is a trio with a keyspace of two partitions, and clocks that move an hour in a minute.
+// littered is a trio with a keyspace of two partitions, whose wall clocks advance by an hour per
+// minute.
 type littered struct {
 	*trio
 	core  int
@@ -31,7 +32,7 @@ func newLittered(t *testing.T, retention time.Duration) *littered {
 	return w
 }
 
-// pass lets an amount of the oracle's time pass, a minute a second.
+// pass advances cluster time by the given amount, at one minute per second.
 func (w *littered) pass(d time.Duration) {
 	for range int(d / time.Minute) {
 		w.ahead += 59_000
@@ -45,9 +46,10 @@ func (w *littered) gc(p kv.PartitionID) (kv.Timestamp, kv.LogIndex) {
 	return r.applied.gc, r.group.Applied()
 }
 
-// TestNothingIsReadForNothing: a partition in which nothing was overwritten is neither given a GC threshold nor looked at;
-// one that has old versions is, once, until there are new ones.
-func TestNothingIsReadForNothing(t *testing.T) {
+// TestNoPassWithoutGarbage checks that a partition without overwritten versions gets neither a GC
+// threshold nor a collection. A partition with old versions is collected once, until it has new
+// garbage.
+func TestNoPassWithoutGarbage(t *testing.T) {
 	w := newLittered(t, 0)
 	p := w.parts[0]
 	w.commit(p, w.space, 500, kv.WritePut)
@@ -81,12 +83,12 @@ func TestNothingIsReadForNothing(t *testing.T) {
 		t.Error(err)
 	}
 	if g, _ := w.gc(w.parts[1]); g != 0 {
-		t.Errorf("a partition that nobody has used has the GC threshold %v", g)
+		t.Errorf("an unused partition has the GC threshold %v", g)
 	}
 }
 
-// TestNewLeaderCollects has a leader raise the GC threshold that has not seen a write. The accounts of
-// all replicas are exact before and after the collection.
+// TestNewLeaderCollects checks that a leader that has seen no write raises the GC threshold, and
+// that the size accounts of all replicas are exact before and after the collection.
 func TestNewLeaderCollects(t *testing.T) {
 	w := newLittered(t, kv.RetentionMin)
 	p := w.parts[0]
@@ -155,7 +157,7 @@ func TestCompactionWithinABurstStartsAPass(t *testing.T) {
 	err = errors.Join(err, b.Delete(kv.MakeKey(7, []byte("large")), last, kv.TxID{}), b.Commit())
 	census := mvcc.NewCensus(span, 0)
 	if done, failed := census.Step(e, span.End); !done || err != nil || failed != nil {
-		t.Fatal(done, err, failed)
+		t.Fatalf("the census did not finish: done %v, errors %v and %v", done, err, failed)
 	}
 	for threshold, want := range map[kv.Timestamp]bool{last / 2: false, last - 1: true} {
 		r := &replica{sizing: sizing{known: true, found: *census}, garbage: gcState{threshold: threshold}}
@@ -166,7 +168,8 @@ func TestCompactionWithinABurstStartsAPass(t *testing.T) {
 	}
 }
 
-// TestRetentionIsThatOfTheKeyspace, and a hold keeps it from being all that counts.
+// TestRetentionIsThatOfTheKeyspace checks that the GC threshold follows the keyspace's retention,
+// and that a GC hold keeps it back.
 func TestRetentionIsThatOfTheKeyspace(t *testing.T) {
 	w := newLittered(t, kv.RetentionMin)
 	p := w.parts[0]
@@ -211,7 +214,8 @@ func TestRetentionIsThatOfTheKeyspace(t *testing.T) {
 	}
 }
 
-// TestCeilingsOnlyRise: a word that is late, or of a leader that was replaced, takes nothing back.
+// TestCeilingsOnlyRise checks that a Retain message that is late, or comes from a deposed leader,
+// reverts nothing.
 func TestCeilingsOnlyRise(t *testing.T) {
 	var x retention
 	own := func(d time.Duration) []core.KeyspaceRetention {
@@ -226,7 +230,7 @@ func TestCeilingsOnlyRise(t *testing.T) {
 		x.update(&r)
 	}
 	if x.ceiling != 30 || x.own[1] != 4*time.Hour {
-		t.Errorf("%+v", x)
+		t.Errorf("the settings are %+v, want a ceiling of 30 and a retention of 4 hours", x)
 	}
 }
 

@@ -7,8 +7,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestLeasesEndUnasked: a new leader has the time of leases pass though nobody asks it for anything.
-func TestLeasesEndUnasked(t *testing.T) {
+// TestLeasesExpireWithoutRequests checks that a new leader expires client leases even if it
+// receives no request.
+func TestLeasesExpireWithoutRequests(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
 	for _, n := range w.nodes {

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// loads has the cluster of a version, and its nodes measured; it returns the newest report of the node that leads the
-// partition.
+// loads sets the cluster version and reports the nodes' CPU utilization. It returns the newest load
+// report of the partition's leader.
 func (f *followed) loads(v kv.Version) **core.LoadReport {
 	newest := new(*core.LoadReport)
 	for _, n := range f.nodes {
@@ -26,7 +26,8 @@ func (f *followed) loads(v kv.Version) **core.LoadReport {
 	return newest
 }
 
-// TestLoadReports: the core hears how much a partition is asked for, and no more of it once it is left alone.
+// TestLoadReports checks that the core learns a partition's request rate, and that the reports omit
+// the partition once it is idle.
 func TestLoadReports(t *testing.T) {
 	f := newFollowed(t)
 	newest := f.loads(8)
@@ -49,7 +50,8 @@ func TestLoadReports(t *testing.T) {
 	}
 }
 
-// TestLoadReportsWaitForTheCluster: an older program would not know them.
+// TestLoadReportsWaitForTheCluster checks that load reports wait for their cluster version, because
+// an older release cannot decode them.
 func TestLoadReportsWaitForTheCluster(t *testing.T) {
 	f := newFollowed(t)
 	newest := f.loads(kv.VersionOldest)
@@ -62,7 +64,7 @@ func TestLoadReportsWaitForTheCluster(t *testing.T) {
 	}
 }
 
-func TestQuickest(t *testing.T) {
+func TestWindowedMin(t *testing.T) {
 	var q windowedMin
 	for i, x := range []struct{ at, took, least time.Duration }{
 		{10 * time.Second, 5, 5},
@@ -79,7 +81,8 @@ func TestQuickest(t *testing.T) {
 	}
 }
 
-// TestWritersAreCounted: each place with its part of all writes, also of those by clients that do not say where they are.
+// TestWritersAreCounted checks each locality's share of all writes, which include those of clients
+// that report no locality.
 func TestWritersAreCounted(t *testing.T) {
 	for name, x := range map[string]struct {
 		writes map[string]int // in a second
@@ -124,7 +127,8 @@ func TestWritersAreCounted(t *testing.T) {
 	}
 }
 
-// TestPartsAreCountedOnce: a part of a transaction that another leader coordinates is one draw, whoever sends what for it.
+// TestPartsAreCountedOnce checks that a participant counts a transaction as one timestamp request,
+// whichever messages it receives for it.
 func TestPartsAreCountedOnce(t *testing.T) {
 	for name, x := range map[string]struct {
 		asked    []*kv.Request
@@ -139,13 +143,14 @@ func TestPartsAreCountedOnce(t *testing.T) {
 			d.request(q)
 		}
 		if d.requests.count != x.requests || d.timestamps.count != 1 {
-			t.Errorf("%s: %d requests and %d draws are counted, want %d and 1", name, d.requests.count, d.timestamps.count, x.requests)
+			t.Errorf("%s: %d requests and %d timestamp requests are counted, want %d and 1", name, d.requests.count, d.timestamps.count, x.requests)
 		}
 	}
 }
 
-// TestAdministratorsMoveIsTold: also if the leader is there already.
-func TestAdministratorsMoveIsTold(t *testing.T) {
+// TestManualMoveIsReported checks that the core is notified of an administrator's leader move, even
+// if the leader is already on that node.
+func TestManualMoveIsReported(t *testing.T) {
 	f := newFollowed(t)
 	f.loads(8)
 	told := 0
@@ -159,7 +164,7 @@ func TestAdministratorsMoveIsTold(t *testing.T) {
 		f.tell(f.leader, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: f.p, To: kv.NodeID(to + 1)}})
 		f.run(50 * time.Millisecond)
 		if told != want+1 {
-			t.Errorf("the core was told %d times, want %d", told, want+1)
+			t.Errorf("the core was notified %d times, want %d", told, want+1)
 		}
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestLogWaitMax: the log waits for a follower as long as it is no longer than the data and than what is free, and
-// for one that is away not as long.
+// TestLogWaitMax checks that the log retained for a follower is limited by the size of the data and
+// by the free space, and that the limit is lower for an unreachable follower.
 func TestLogWaitMax(t *testing.T) {
 	const mb = 1 << 20
 	for _, c := range []struct {
@@ -33,8 +33,9 @@ func TestLogWaitMax(t *testing.T) {
 	}
 }
 
-// TestLogWaitsForOneAway: entries stay while a follower lacks them, until there is no room for them.
-func TestLogWaitsForOneAway(t *testing.T) {
+// TestLogWaitsForAnAbsentFollower checks that entries are retained while a follower lacks them,
+// until there is no room for them.
+func TestLogWaitsForAnAbsentFollower(t *testing.T) {
 	w, top := hashed(t, 1)
 	d := top.Partitions[0].Descriptor
 	leader, term := w.leads(d.Partition)
@@ -59,8 +60,8 @@ func TestLogWaitsForOneAway(t *testing.T) {
 	}
 }
 
-// TestNewestEntriesStay: every replica keeps what lies in the newest two segments, leading or not. It goes once it is older, though
-// the engine is not flushed again.
+// TestNewestEntriesStay checks that every replica retains the entries in the newest two segments,
+// and discards them once they are older, even without another engine flush.
 func TestNewestEntriesStay(t *testing.T) {
 	w, top := hashed(t, 1)
 	d := top.Partitions[0].Descriptor
@@ -89,7 +90,8 @@ func TestNewestEntriesStay(t *testing.T) {
 	}
 }
 
-// TestIdleLogIsShort: once nobody writes, a start reads the newest segments only, though replicas keep more than is written forward.
+// TestIdleLogIsShort checks that a restart reads only the newest segments once writes have stopped,
+// although replicas retain more than a checkpoint rewrites.
 func TestIdleLogIsShort(t *testing.T) {
 	w, top := hashed(t, 1)
 	d := top.Partitions[0].Descriptor

@@ -11,8 +11,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// trio is three nodes on perfect disks and a perfect network, for stories and benchmarks;
-// the pretend world with faults is package sim.
+// trio is three nodes with reliable disks and a reliable network, for tests and benchmarks. Package
+// sim simulates faults.
 type trio struct {
 	t       testing.TB
 	nodes   []*Node
@@ -23,7 +23,7 @@ type trio struct {
 	replies map[RequestID]Reply
 	admin   map[RequestID]AdminReply
 	mail    []mail
-	lose    func(*Message) bool // messages that do not arrive; nil: all do
+	lose    func(*Message) bool // selects the messages to drop; nil drops none
 	ahead   int64               // ms by which the wall clocks are
 	passes  []mvcc.GCArgs       // of collections, each step
 }
@@ -64,7 +64,7 @@ func newTrioWith(t testing.TB, change func(*Config)) *trio {
 	return w
 }
 
-// turn does all that node i wants done, at once.
+// turn runs an event-loop iteration of node i, and carries out its effects immediately.
 func (w *trio) turn(i int) {
 	n := w.nodes[i]
 	for {
@@ -177,7 +177,7 @@ func (w *trio) leads(p kv.PartitionID) (int, kv.Term) {
 			return i, term
 		}
 	}
-	w.t.Fatalf("nobody leads partition %d", p)
+	w.t.Fatalf("no node leads partition %d", p)
 	return 0, 0
 }
 
@@ -194,7 +194,7 @@ func (w *trio) ask(i int, req *kv.Request) Reply {
 			w.run(10 * time.Millisecond)
 		}
 	}
-	w.t.Fatalf("no answer to %+v", req)
+	w.t.Fatalf("no response to %+v", req)
 	return Reply{}
 }
 
@@ -209,7 +209,7 @@ func (w *trio) tell(i int, req *kv.AdminRequest) AdminReply {
 		}
 		w.run(10 * time.Millisecond)
 	}
-	w.t.Fatalf("no answer to %+v", req)
+	w.t.Fatalf("no response to %+v", req)
 	return AdminReply{}
 }
 
@@ -218,7 +218,7 @@ func txid(n uint64) (id kv.TxID) {
 	return id
 }
 
-// TestTrio forms a cluster, makes a keyspace, writes, reads, compares the replicas.
+// TestTrio forms a cluster, creates a keyspace, writes, reads and compares the replicas.
 func TestTrio(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
@@ -233,7 +233,7 @@ func TestTrio(t *testing.T) {
 	for i := range w.nodes { // each tells what it believes
 		r := w.tell(i, &kv.AdminRequest{Topology: &kv.TopologyQuery{Keyspace: "k", Local: true}})
 		if r.Err != nil || r.Response.Topology.CoreLeader != w.nodes[core].Info().ID {
-			t.Errorf("node %d does not know who leads the core: %+v, %v", i, r.Response, r.Err)
+			t.Errorf("node %d does not know the core's leader: %+v, %v", i, r.Response, r.Err)
 		}
 	}
 	for i, p := range top.Partitions {
@@ -275,8 +275,8 @@ func TestTrio(t *testing.T) {
 	}
 }
 
-// BenchmarkPut is the CPU of a put on three nodes together, without network and disk: 64 at
-// a time over 8 partitions.
+// BenchmarkPut measures the CPU time of a put on all three nodes, without network or disk. It runs
+// 64 puts at a time over 8 partitions.
 func BenchmarkPut(b *testing.B) {
 	w := newTrio(b)
 	w.run(4 * time.Second)

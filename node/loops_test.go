@@ -11,7 +11,7 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// TestLowWaterIsTheLowest: a segment goes when every loop has said that it needs nothing below it.
+// TestLowWaterIsTheLowest checks that a segment is released only when no loop needs it.
 func TestLowWaterIsTheLowest(t *testing.T) {
 	w := NewLowWater(3)
 	for i, step := range []struct {
@@ -28,8 +28,8 @@ func TestLowWaterIsTheLowest(t *testing.T) {
 	}
 }
 
-// TestLoopsOfMessagesAndRequests: what is about a partition goes to its loop, the core's business to
-// loop 0, an answer to the loop that has asked.
+// TestLoopsOfMessagesAndRequests checks that an input about a partition goes to that partition's
+// loop, an input for the core to loop 0, and a response to the loop that sent the request.
 func TestLoopsOfMessagesAndRequests(t *testing.T) {
 	if got := kv.SystemPartition.Loop(kv.LoopsMax); got != 0 {
 		t.Fatalf("the core is in loop %d", got)
@@ -78,8 +78,8 @@ func TestLoopsOfMessagesAndRequests(t *testing.T) {
 	}
 }
 
-// TestOtherLoopsKnowTheCore: a loop without the system partition asks whom loop 0 names, and reports its
-// own replicas only.
+// TestOtherLoopsKnowTheCore checks that a loop without the system partition uses the core leader
+// that loop 0 names, and reports only its own replicas.
 func TestOtherLoopsKnowTheCore(t *testing.T) {
 	cfg := Config{Replication: replication.DefaultParams(), LogKeepBytes: 1 << 20, EntryCacheBytes: 1 << 20}
 	n, err := New(0, cfg, Identity{Node: 3, Incarnation: 1, Fresh: true, Loop: 1, Loops: 2, Founders: []kv.NodeInfo{{ID: 3}}}, Boot{})
@@ -91,14 +91,14 @@ func TestOtherLoopsKnowTheCore(t *testing.T) {
 		return n.Flush(at).Sends
 	}
 	if s := sent(kv.Instant(time.Second)); len(s) != 0 || n.lifecycle.creations.has(kv.SystemPartition) {
-		t.Errorf("loop 1 knows nobody, has founded nothing, and sends %+v", s)
+		t.Errorf("loop 1 has no peers and no cluster, but sends %+v", s)
 	}
 	n.CoreLeader(kv.Instant(time.Second), CoreLeader{Node: 2, Term: 4})
 	s := sent(kv.Instant(2 * time.Second))
 	if len(s) != 1 || s[0].To != 2 || s[0].Message.Report == nil || s[0].Message.Report.Loop != 1 || s[0].Message.Report.Loops != 2 || !s[0].Message.Report.Complete {
 		t.Fatalf("loop 1 sends %+v", s)
 	}
-	n.CoreLeader(kv.Instant(2*time.Second), CoreLeader{Node: 2, Term: 5}) // the same node, in another term, has forgotten all
+	n.CoreLeader(kv.Instant(2*time.Second), CoreLeader{Node: 2, Term: 5}) // the same node in a new term has lost the reports
 	if s = sent(kv.Instant(2100 * time.Millisecond)); len(s) != 1 || !s[0].Message.Report.Complete {
 		t.Errorf("loop 1 sends %+v", s)
 	}
@@ -111,7 +111,8 @@ func TestOtherLoopsKnowTheCore(t *testing.T) {
 	}
 }
 
-// TestIdleLoopHoldsNoLog: a loop with nothing in the log holds nothing back, once it knows how far the log is.
+// TestIdleLoopHoldsNoLog checks that a loop without log records pins no segment once it knows the
+// newest one.
 func TestIdleLoopHoldsNoLog(t *testing.T) {
 	cfg := Config{Replication: replication.DefaultParams(), LogKeepBytes: 1 << 20, EntryCacheBytes: 1 << 20}
 	n, err := New(0, cfg, Identity{Node: 3, Incarnation: 1, Fresh: true, Loop: 1, Loops: 2}, Boot{})
@@ -129,8 +130,9 @@ func TestIdleLoopHoldsNoLog(t *testing.T) {
 	}
 }
 
-// TestReplicaIsNotMadeOverAnother: the applier sees the keys of all replicas, whichever loop has them.
-func TestReplicaIsNotMadeOverAnother(t *testing.T) {
+// TestNewReplicaOverlapsNoOther checks that the applier detects an overlap with a replica of any
+// loop.
+func TestNewReplicaOverlapsNoOther(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
 	n := w.nodes[0]
@@ -154,13 +156,13 @@ func TestReplicaIsNotMadeOverAnother(t *testing.T) {
 	}
 	inside := kv.Span{Start: append(slices.Clone(holder.Span.Start), 'x'), End: holder.Span.End}
 	if d := order(900, inside); d == nil || d.Replica != 1 || !strings.Contains(d.Err, "key range overlaps") || n.lifecycle.creations.has(900) {
-		t.Errorf("a replica over the keys of partition %d: answer %+v, made %v", holder.Partition, d, n.lifecycle.creations.has(900))
+		t.Errorf("a replica over the keys of partition %d: response %+v, created %v", holder.Partition, d, n.lifecycle.creations.has(900))
 	}
 	free := kv.Keyspace{ID: 77}.Span()
 	if d := order(901, free); d == nil || d.Err != "" || !n.lifecycle.creations.has(901) {
-		t.Errorf("a replica of keys that nobody has: answer %+v, made %v", d, n.lifecycle.creations.has(901))
+		t.Errorf("a replica of unowned keys: response %+v, created %v", d, n.lifecycle.creations.has(901))
 	}
 	if d := order(902, free); d == nil || d.Err == "" || n.lifecycle.creations.has(902) {
-		t.Errorf("once more under another name: answer %+v", d)
+		t.Errorf("under another partition ID: response %+v", d)
 	}
 }

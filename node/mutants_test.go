@@ -12,16 +12,16 @@ import (
 	"github.com/kvd-db/kvd/test/planted/bugs"
 )
 
-// shownHere are the planted bugs of this package that concern a rule of transactions, each with the test that
+// shownHere maps each planted bug of this package that breaks a transaction rule to the test that
 // shows the rule.
 var shownHere = map[invariant.Mutant]func(testing.TB){
-	invariant.DrawRide:         drawsDoNotRide,
-	invariant.BoundPrefetched:  batchedDrawsAreFresh,
-	invariant.BoundObserved:    clientDrawsAreFresh,
-	invariant.DrawSeqRestarts:  grantOfAnEarlierLife,
+	invariant.DrawRide:         timestampsComeFromALaterBatch,
+	invariant.BoundPrefetched:  batchedTimestampsAreFresh,
+	invariant.BoundObserved:    clientTimestampsAreFresh,
+	invariant.DrawSeqRestarts:  timestampsOfAnEarlierIncarnation,
 	invariant.ServeEarly:       servesWhatEarlierLeadersCommitted,
-	invariant.ClosedNoWait:     closedNamesWhatIsProposed,
-	invariant.ClosedAppliedIdx: closedNamesWhatIsProposed,
+	invariant.ClosedNoWait:     closedIndexCoversEarlierCommits,
+	invariant.ClosedAppliedIdx: closedIndexCoversEarlierCommits,
 	invariant.ClosedGhost:      closedUnderTheLease,
 	invariant.ClosedKeepsIndex: closedTable,
 
@@ -29,17 +29,17 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,
-	invariant.CheckIDShared:      sumForAnotherLeader,
-	invariant.SumNeedsLeader:     sumGoesToWhoAsked,
-	invariant.DrawsOutliveTerm:   drawsDoNotPileUp,
-	invariant.TimeRequestsPileUp: drawsDoNotPileUp,
+	invariant.CheckIDShared:      checksumForAnotherLeader,
+	invariant.SumNeedsLeader:     checksumGoesToTheRequester,
+	invariant.DrawsOutliveTerm:   timestampRequestsStayBounded,
+	invariant.TimeRequestsPileUp: timestampRequestsStayBounded,
 }
 
-// shownByStories are those that the stories of package partition show.
+// shownByStories lists the planted bugs that the scripted tests of package partition catch.
 var shownByStories = map[invariant.Mutant]bool{invariant.EvalSurvives: true}
 
-// TestTestsShowMutants: each planted bug of this package that a rule of transactions names fails the test that shows
-// the rule.
+// TestTestsShowMutants checks that each planted bug of this package that a transaction rule names
+// fails the test that shows the rule.
 func TestTestsShowMutants(t *testing.T) {
 	planted.Each(t, shownHere)
 	rules := source(t, "../docs/design/transactions.md")

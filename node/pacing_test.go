@@ -30,9 +30,9 @@ func TestPacerHoldsTheRate(t *testing.T) {
 }
 
 // Shows B6, D13.
-func TestBatchedDraws(t *testing.T) { batchedDrawsAreFresh(t) }
+func TestBatchedTimestamps(t *testing.T) { batchedTimestampsAreFresh(t) }
 
-func batchedDrawsAreFresh(t testing.TB) {
+func batchedTimestampsAreFresh(t testing.TB) {
 	f := newFollowed(t)
 	oracle := f.nodes[0].core.locator.leader()
 	i := int(oracle) % len(f.nodes) // the next node
@@ -51,7 +51,7 @@ func batchedDrawsAreFresh(t testing.TB) {
 		f.turn(i)
 		for _, id := range ids {
 			if r := f.replies[id]; r.Response == nil || r.Response.Timestamp < ts || r.Response.Timestamp >= ts+10 {
-				t.Fatalf("request %d got %+v, want a timestamp of the grant at %v", id, r, ts)
+				t.Fatalf("request %d got %+v, want a timestamp from the batch at %v", id, r, ts)
 			}
 		}
 	}
@@ -68,7 +68,7 @@ func batchedDrawsAreFresh(t testing.TB) {
 }
 
 // The requests of clients that have long given up must not pile up while the oracle is unreachable.
-func TestBatchedDrawsStayBounded(t *testing.T) {
+func TestBatchedTimestampsStayBounded(t *testing.T) {
 	f := newFollowed(t)
 	i := int(f.nodes[0].core.locator.leader()) % len(f.nodes)
 	n := f.nodes[i]

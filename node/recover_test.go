@@ -44,7 +44,7 @@ func newSurvivorDisk(t *testing.T, n kv.NodeID, logs ...wal.Append) *survivorDis
 	return d.crashed(wal.CrashLose)
 }
 
-// groupLog is a log of term 2 that is known to be committed up to an index.
+// groupLog returns a log of term 2 that is known to be committed up to an index.
 func groupLog(p kv.PartitionID, commit kv.LogIndex, entries ...wal.Entry) wal.Append {
 	a := wal.Append{Group: p, Mark: wal.Mark{Kind: wal.MarkCreate, Index: firstIndex, Term: 2}, HardState: &wal.HardState{Term: 2, Commit: commit}}
 	if p == 2 {
@@ -63,7 +63,7 @@ func commandEntry(c *command.Command) wal.Entry {
 	return wal.Entry{Data: command.AppendBytes([]byte{command.Format}, command.Append(nil, c))}
 }
 
-// putEntry writes a key at the timestamp that is its letter.
+// putEntry returns an entry that writes a one-letter key, with that letter as its timestamp.
 func putEntry(k byte) wal.Entry {
 	return commandEntry(&command.Command{Kind: command.KindWrite, Attempt: kv.Attempt{ID: kv.TxID{k}}, Timestamp: kv.Timestamp(k), Versions: []command.Version{{Key: userKey(k)}}})
 }
@@ -102,7 +102,7 @@ func (d *survivorDisk) open(open func(wal.Options) (*wal.Log, *wal.Recovered, er
 	return &Stopped{Node: d.node, Log: log, Groups: groups, Engine: e}
 }
 
-// crashed is what a crash would leave now.
+// crashed returns the disk that a crash would leave now.
 func (d *survivorDisk) crashed(mode wal.CrashMode) *survivorDisk {
 	c := &survivorDisk{d.t, d.node, d.log.Clone(), mvcc.CrashClone(d.engine)}
 	c.log.Crash(rand.New(rand.NewPCG(1, 2)), mode)
@@ -127,7 +127,8 @@ func (d *survivorDisk) recover(plan *recovery.Plan) (crashes []*survivorDisk) {
 	return append(crashes, d.crashed(wal.CrashLose))
 }
 
-// content lists the data partitions, which must be fit to start, with their numbers of replicas; then all keys, locks and records.
+// content lists the data partitions, which must be able to start, with their replica counts. It
+// then lists all keys, locks and records.
 func (d *survivorDisk) content() string {
 	s := d.crashed(wal.CrashLose).open(wal.Open)
 	states, err := s.Engine.Replicas()
@@ -215,7 +216,7 @@ func TestRecoverStores(t *testing.T) {
 			}
 			plan, err := recovery.Make(stores, 0)
 			if err != nil || plan.Partitions[1].Newest != c.newest {
-				t.Fatalf("%+v, %v", plan, err)
+				t.Fatalf("got plan %+v and error %v, want a newest timestamp of %v", plan, err, c.newest)
 			}
 			for i, want := range strings.Split(c.want, "|") {
 				for step, d := range disks[i].recover(plan) {

@@ -9,36 +9,36 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// requester is a node of a trio that leads a partition, from which the test asks others.
+// requester is a node of a trio that leads a partition, on whose behalf the test sends requests.
 type requester struct {
 	*trio
 	i       int
 	node    *Node
 	from    kv.PartitionID
-	answers map[uint64][]remoteAnswer // by token
+	answers map[uint64][]remoteResult // by token
 	last    uint64
 }
 
-type remoteAnswer struct {
+type remoteResult struct {
 	resp *kv.Response
 	err  *kv.Error
 }
 
-func newAsker(t *testing.T, partitions int) (*requester, *kv.Topology) {
+func newRequester(t *testing.T, partitions int) (*requester, *kv.Topology) {
 	w, top := hashed(t, partitions)
 	p := top.Partitions[0].Descriptor.Partition
 	i, _ := w.leads(p)
-	a := &requester{trio: w, i: i, node: w.nodes[i], from: p, answers: map[uint64][]remoteAnswer{}}
+	a := &requester{trio: w, i: i, node: w.nodes[i], from: p, answers: map[uint64][]remoteResult{}}
 	a.node.remote.outbound.deliver = func(r *replica, token uint64, resp *kv.Response, err *kv.Error) {
 		if r.group.Partition() != a.from || (resp == nil) == (err == nil) {
-			t.Errorf("partition %d is answered %+v and %v", r.group.Partition(), resp, err)
+			t.Errorf("partition %d got %+v and %v", r.group.Partition(), resp, err)
 		}
-		a.answers[token] = append(a.answers[token], remoteAnswer{resp, err})
+		a.answers[token] = append(a.answers[token], remoteResult{resp, err})
 	}
 	return a, top
 }
 
-// ask asks for what became of a commit that nobody has made.
+// ask queries the outcome of a commit that was never made.
 func (a *requester) ask(to kv.PartitionID) uint64 {
 	a.last++
 	a.node.remote.outbound.send(a.node.loop.replicas[a.from], a.last, to, outcomeOf(a.last))
@@ -49,7 +49,7 @@ func outcomeOf(n uint64) *kv.Request {
 	return &kv.Request{Outcome: &kv.OutcomeOf{ID: txid(n), Term: 1, AsOf: 1, Anchor: kv.MakeHashKey(1, 0, []byte("k"))}}
 }
 
-// sent is the one request that the node has just sent, which nobody gets.
+// sent intercepts and returns the single request that the node has just sent.
 func (a *requester) sent() (to kv.NodeID, c *RemoteRequest) {
 	a.t.Helper()
 	a.mail = nil
@@ -77,11 +77,12 @@ func (a *requester) done(from kv.NodeID, c *RemoteRequest, resp *kv.Response, er
 	a.node.Receive(a.now, from, Message{RemoteResponse: &RemoteResponse{Number: c.Number, Loop: c.Loop, Observed: a.node.Observed(), Response: resp, Err: err}})
 }
 
-// only is the one answer to a token, after which nothing of the request is left.
-func (a *requester) only(token uint64) remoteAnswer {
+// only returns the single response for a token, and checks that the request has left no state
+// behind.
+func (a *requester) only(token uint64) remoteResult {
 	a.t.Helper()
 	if len(a.answers[token]) != 1 {
-		a.t.Fatalf("request %d has the answers %+v", token, a.answers[token])
+		a.t.Fatalf("request %d has the responses %+v", token, a.answers[token])
 	}
 	if n := len(a.node.remote.outbound.byNumber) + len(a.node.remote.outbound.failed); n != 0 {
 		a.t.Errorf("%d requests are still kept", n)
@@ -114,9 +115,10 @@ func (w *trio) led(p kv.PartitionID, by int) {
 	w.t.Fatalf("node %d does not lead partition %d", by+1, p)
 }
 
-// TestOutboundReachesTheLeader: wherever it is, and what comes twice is answered once.
+// TestOutboundReachesTheLeader checks that a request reaches the leader on any node, and that
+// duplicated messages produce one response.
 func TestOutboundReachesTheLeader(t *testing.T) {
-	a, top := newAsker(t, 2)
+	a, top := newRequester(t, 2)
 	to := top.Partitions[1].Descriptor.Partition
 	for i := range a.nodes {
 		a.led(to, i)
@@ -149,43 +151,44 @@ func TestOutboundReachesTheLeader(t *testing.T) {
 	a.idle()
 }
 
-// TestOutboundFollowsRedirects: from the core over a replica to the leader, whom the next request asks at once.
+// TestOutboundFollowsRedirects checks that a request goes from the core via a replica to the
+// leader, and that the next request goes there directly.
 func TestOutboundFollowsRedirects(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	const p = 900
 	others := []kv.Replica{{ID: 1, Node: 7, Role: kv.RoleVoter}, {ID: 2, Node: 8, Role: kv.RoleVoter}, {ID: 3, Node: 9, Role: kv.RoleLearner}}
 	d := &kv.Descriptor{Partition: p, Generation: 1, NextReplica: 4, Replicas: others}
 	token := a.ask(p)
 	to, c := a.sent()
 	if core, _ := a.leads(kv.SystemPartition); to != kv.NodeID(core+1) || c.Find != p || c.Request != nil {
-		t.Fatalf("first node %d is asked %+v", to, c)
+		t.Fatalf("the first request went to node %d: %+v", to, c)
 	}
 	first := c
 	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p, Descriptors: []*kv.Descriptor{d}})
 	to, c = a.sent()
 	if to != 7 && to != 8 || c.Request == nil || c.Request.Partition != p {
-		t.Fatalf("then node %d is asked %+v", to, c)
+		t.Fatalf("the next request went to node %d: %+v", to, c)
 	}
-	a.done(to, first, nil, &kv.Error{Kind: kv.Invalid}) // a copy of an answer that was heeded
+	a.done(to, first, nil, &kv.Error{Kind: kv.Invalid}) // a duplicate of a processed response
 	leader := 15 - to
-	a.done(9, c, &kv.Response{}, nil) // from a node that was not asked
+	a.done(9, c, &kv.Response{}, nil) // from the wrong node
 	a.done(to, c, nil, &kv.Error{Kind: kv.NotLeader, Leader: leader})
 	to, c = a.sent()
 	if to != leader {
-		t.Fatalf("node %d leads, node %d is asked", leader, to)
+		t.Fatalf("node %d leads, the request went to node %d", leader, to)
 	}
 	a.done(to, c, &kv.Response{Outcome: kv.OutcomeCommitted, Timestamp: 5}, nil)
 	a.done(to, c, &kv.Response{}, nil)
 	if x := a.only(token); x.err != nil || x.resp.Timestamp != 5 {
-		t.Errorf("%+v, %v", x.resp, x.err)
+		t.Errorf("got response %+v and error %v, want the leader's response", x.resp, x.err)
 	}
 	token = a.ask(p)
 	if to, c = a.sent(); to != leader || c.Find != 0 {
 		t.Errorf("the next request goes to node %d: %+v", to, c)
 	}
-	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p}) // it has no replica any more, and not the core's state
+	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p}) // the node has neither the partition nor the core
 	if to, c = a.sent(); c.Find != p {
-		t.Errorf("then node %d is asked %+v", to, c)
+		t.Errorf("the next request went to node %d: %+v", to, c)
 	}
 	a.done(to, c, nil, &kv.Error{Kind: kv.WrongPartition, Partition: p})
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.WrongPartition {
@@ -193,9 +196,10 @@ func TestOutboundFollowsRedirects(t *testing.T) {
 	}
 }
 
-// TestOutboundGivesUpHopping: nodes that name each other.
+// TestOutboundGivesUpHopping checks that a request fails if nodes keep redirecting it to each
+// other.
 func TestOutboundGivesUpHopping(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	token := a.ask(900)
 	for range hopsMax + 1 {
@@ -203,30 +207,32 @@ func TestOutboundGivesUpHopping(t *testing.T) {
 		a.done(to, c, nil, &kv.Error{Kind: kv.NotLeader, Leader: 15 - to})
 	}
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.Unavailable {
-		t.Errorf("%v", x.err)
+		t.Errorf("after too many redirects, got %v, want Unavailable", x.err)
 	}
 	token = a.ask(900)
 	to, c := a.sent()
 	a.done(to, c, nil, &kv.Error{Kind: kv.NotLeader})
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.Unavailable || a.node.remote.outbound.leaders[900] != 0 {
-		t.Errorf("%v", x.err)
+		t.Errorf("without a known leader, got %v, want Unavailable and no cached leader", x.err)
 	}
 }
 
-// TestOutboundToAnUnknownPartition: the core's leader says that there is none.
+// TestOutboundToAnUnknownPartition checks that a request fails if the core's leader does not know
+// its partition.
 func TestOutboundToAnUnknownPartition(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	token := a.ask(900)
 	a.run(50 * time.Millisecond)
 	if x := a.only(token); x.err == nil || x.err.Kind != kv.WrongPartition || len(x.err.Descriptors) != 0 {
-		t.Errorf("%v", x.err)
+		t.Errorf("got %v, want WrongPartition without descriptors", x.err)
 	}
 	a.idle()
 }
 
-// TestOutboundEndsWithItsConnection, at once; a late answer is nobody's.
+// TestOutboundEndsWithItsConnection checks that a request fails as soon as its connection breaks,
+// and that a late response is ignored.
 func TestOutboundEndsWithItsConnection(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	a.node.remote.outbound.learn(901, 8)
 	gone, stays := a.ask(900), a.ask(901)
@@ -240,34 +246,35 @@ func TestOutboundEndsWithItsConnection(t *testing.T) {
 	a.mail = nil
 	a.node.PeerLost(a.now, 7)
 	if x := a.answers[gone]; len(x) != 1 || kv.KindOf(x[0].err) != kv.Unavailable || len(a.answers[stays]) != 0 {
-		t.Errorf("%+v, %+v", x, a.answers[stays])
+		t.Errorf("the request to the lost node got %+v and the other one %+v, want Unavailable and nothing", x, a.answers[stays])
 	}
 	a.done(7, late, &kv.Response{}, nil)
 	if len(a.answers[gone]) != 1 {
-		t.Errorf("a late answer is taken: %+v", a.answers[gone])
+		t.Errorf("a late response is taken: %+v", a.answers[gone])
 	}
 	a.node.PeerLost(a.now, 7)
 	a.node.PeerLost(a.now, 8)
 	if x := a.answers[stays]; len(x) != 1 || kv.KindOf(x[0].err) != kv.Unavailable || len(a.answers[gone]) != 1 {
-		t.Errorf("%+v, %+v", x, a.answers[gone])
+		t.Errorf("the second request got %+v and the first %+v, want Unavailable and one result", x, a.answers[gone])
 	}
 	a.idle()
 }
 
-// TestOutboundTimesOut: nobody answers, and the partition is answered so.
+// TestOutboundTimesOut checks that the partition gets a timeout error if no node responds.
 func TestOutboundTimesOut(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	token := a.ask(900)
 	a.runInside(2 * time.Second)
 	if x := a.only(token); kv.KindOf(x.err) != kv.Timeout || a.node.remote.outbound.leaders[900] != 0 {
-		t.Errorf("%v", x.err)
+		t.Errorf("got %v, want a timeout and no cached leader", x.err)
 	}
 }
 
-// TestOutboundAvoidsSilentNodes: after a node has died, transactions go on as soon as its partitions have new leaders.
+// TestOutboundAvoidsSilentNodes checks that transactions continue after a node has died, as soon as
+// its partitions have new leaders.
 func TestOutboundAvoidsSilentNodes(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	out := a.node.remote.outbound
 	a.node.Receive(a.now, 7, Message{Ack: &replication.HeartbeatAck{Incarnation: 1, Epoch: 1<<32 | 1, Sent: a.now, Loops: 1}})
 	out.learn(900, 7)
@@ -278,12 +285,12 @@ func TestOutboundAvoidsSilentNodes(t *testing.T) {
 		t.Errorf("a request to a node that has fallen silent: %v", x.err)
 	}
 	if to, find := out.pickTarget(901); to == 7 || !find {
-		t.Errorf("node %d is asked for a partition that the silent node has led", to)
+		t.Errorf("node %d got a request for a partition that the silent node has led", to)
 	}
 	d := &kv.Descriptor{Partition: 901, Replicas: []kv.Replica{{ID: 1, Node: 7, Role: kv.RoleVoter}, {ID: 2, Node: 8, Role: kv.RoleVoter}}}
 	for range 20 {
 		if to := out.voterOf(d, 0); to != 8 {
-			t.Fatalf("of a silent voter and another, node %d is asked", to)
+			t.Fatalf("of a silent voter and another, the request went to node %d", to)
 		}
 	}
 
@@ -295,11 +302,11 @@ func TestOutboundAvoidsSilentNodes(t *testing.T) {
 	a.runInside(100 * time.Millisecond)
 	a.done(7, c, &kv.Response{}, nil)
 	if x := a.only(token); to != 7 || x.err != nil {
-		t.Errorf("the only voter is silent, but answers: node %d is asked, %v", to, x.err)
+		t.Errorf("the only voter is silent, but responds: the request went to node %d, %v", to, x.err)
 	}
 }
 
-// runInside is run, while mail to other nodes than the trio's goes nowhere.
+// runInside is like run, but drops the messages to nodes outside the trio.
 func (w *trio) runInside(d time.Duration) {
 	for end := w.now + kv.Instant(d); w.now < end; {
 		w.now += kv.Instant(10 * time.Millisecond)
@@ -311,7 +318,7 @@ func (w *trio) runInside(d time.Duration) {
 	}
 }
 
-// mailInside delivers what is for nodes of the trio.
+// mailInside delivers the messages to the nodes of the trio.
 func (w *trio) mailInside() {
 	for len(w.mail) > 0 {
 		var inside []mail
@@ -325,11 +332,12 @@ func (w *trio) mailInside() {
 	}
 }
 
-// TestOutboundEndsWithItsTerm: what a term asked is not answered in another one (A5).
+// TestOutboundEndsWithItsTerm checks that the response to a request from one term is not delivered
+// in another (A5).
 //
 // Shows A5.
 func TestOutboundEndsWithItsTerm(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	token := a.ask(900)
 	to, c := a.sent()
@@ -346,35 +354,37 @@ func TestOutboundEndsWithItsTerm(t *testing.T) {
 	a.led(a.from, a.i)
 	a.done(to, c, &kv.Response{}, nil)
 	if len(a.answers[token]) != 0 {
-		t.Errorf("%+v", a.answers[token])
+		t.Errorf("a request from an earlier term got the response %+v", a.answers[token])
 	}
 	a.idle()
 }
 
-// TestOutboundIsBounded: what is too much fails at the next tick, and the rest goes on.
+// TestOutboundIsBounded checks that requests above the limit fail at the next tick, and that the
+// others continue.
 func TestOutboundIsBounded(t *testing.T) {
-	a, _ := newAsker(t, 1)
+	a, _ := newRequester(t, 1)
 	a.node.remote.outbound.learn(900, 7)
 	for range outboundMax {
 		a.ask(900)
 	}
 	over := a.ask(900)
 	if len(a.answers) != 0 {
-		t.Fatal("a request was answered inside of itself")
+		t.Fatal("a response was delivered while its request was being sent")
 	}
 	a.mail = nil
 	a.node.Tick(a.now, 0)
 	if len(a.answers) != 1 || kv.KindOf(a.answers[over][0].err) != kv.Unavailable {
-		t.Errorf("%d answers, the last one has %+v", len(a.answers), a.answers[over])
+		t.Errorf("%d responses, the last one has %+v", len(a.answers), a.answers[over])
 	}
 	a.node.PeerLost(a.now, 7)
 	if len(a.answers) != outboundMax+1 {
-		t.Errorf("%d answers to %d requests", len(a.answers), outboundMax+1)
+		t.Errorf("%d responses to %d requests", len(a.answers), outboundMax+1)
 	}
 	a.idle()
 }
 
-// TestInbound: every request is answered, whatever the replica that it comes to is doing, and none is kept.
+// TestInbound checks that every inbound request gets a response and is then forgotten, whatever the
+// state of its replica.
 func TestInbound(t *testing.T) {
 	w, top := hashed(t, 2)
 	d := top.Partitions[0].Descriptor
@@ -404,7 +414,7 @@ func TestInbound(t *testing.T) {
 			w.nodes[i].Tick(w.now, 1_700_000_000_000+int64(w.now)/1e6)
 		}
 		if done == nil {
-			t.Fatalf("no answer to %+v", c)
+			t.Fatalf("no response to %+v", c)
 		}
 		if n := len(w.nodes[i].remote.inbound.open); n != 0 {
 			t.Errorf("%d requests are still kept", n)
@@ -421,7 +431,7 @@ func TestInbound(t *testing.T) {
 	}
 	for _, r := range []kv.Request{{Read: &kv.Read{Keys: []kv.Key{d.Span.Start}}}, {Scan: &kv.Scan{Span: d.Span}}, {Commit: &kv.Commit{ID: txid(1)}}} {
 		if x := answer(leader, at(r), time.Second); x.Err == nil || x.Err.Kind != kv.Invalid {
-			t.Errorf("%+v is answered %+v, %v", r, x.Response, x.Err)
+			t.Errorf("%+v got %+v, %v", r, x.Response, x.Err)
 		}
 	}
 	unwritten := &kv.Commit{ID: txid(2), Term: term, AsOf: w.nodes[leader].Observed(), Start: w.nodes[leader].Observed(), Reads: []kv.ReadMark{{Key: d.Span.Start}}}
@@ -444,10 +454,10 @@ func TestInbound(t *testing.T) {
 	}
 	other := (core + 1) % 3
 	if x := answer(other, &RemoteRequest{Find: 900}, time.Second); x.Err == nil || x.Err.Kind != kv.NotLeader || x.Err.Leader != kv.NodeID(core+1) {
-		t.Errorf("one who may not know everything says %v", x.Err)
+		t.Errorf("a node whose map may be incomplete responded with %v", x.Err)
 	}
 	w.alone(follower, 2*time.Second)
 	if x := answer(follower, at(outcome), time.Second); x.Err == nil || x.Err.Kind != kv.Unavailable {
-		t.Errorf("nobody leads: %v", x.Err)
+		t.Errorf("no node leads: %v", x.Err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/kvd-db/kvd/partition"
 )
 
-// begin has the leader begin a commit of a key; the answer is looked for in replies.
+// begin sends the leader a commit of one key. Its response arrives in replies.
 func (f *followed) begin(key kv.Key, v string) RequestID {
 	f.commits++
 	f.nextID++
@@ -20,13 +20,13 @@ func (f *followed) begin(key kv.Key, v string) RequestID {
 	return f.nextID
 }
 
-// grantAll answers every request to the oracle that is under way with 1000 timestamps more than it asked for. It
-// returns the first and the last of all.
+// grantAll responds to every batch in flight with 1000 more timestamps than it requested. It
+// returns the first and the last timestamp.
 func (f *followed) grantAll() (first, last kv.Timestamp) {
 	f.t.Helper()
 	n := f.nodes[f.leader]
 	if len(n.timestamps.batches) == 0 {
-		f.t.Fatal("the oracle is asked for nothing")
+		f.t.Fatal("no request was sent to the oracle")
 	}
 	first = n.Observed() + 1000
 	last = first - 1
@@ -38,7 +38,7 @@ func (f *followed) grantAll() (first, last kv.Timestamp) {
 	return first, last
 }
 
-// committed is the commit timestamp of a commit, once there is time for it; 0: it has none.
+// committed waits for a commit and returns its timestamp, or 0 if it has none.
 func (f *followed) committed(id RequestID) kv.Timestamp {
 	f.t.Helper()
 	f.turn(f.leader)
@@ -56,13 +56,13 @@ func (f *followed) committed(id RequestID) kv.Timestamp {
 
 func noGrants(m *Message) bool { return m.Grant != nil }
 
-// TestDrawsDoNotRide: what is asked for while a request to the oracle is under way is not served by it, though it
-// brings more than it asked for.
+// TestTimestampsComeFromALaterBatch checks that a timestamp request is not served from a batch that
+// was already in flight, even if that batch has timestamps to spare.
 //
 // Shows B1.
-func TestDrawsDoNotRide(t *testing.T) { drawsDoNotRide(t) }
+func TestTimestampsComeFromALaterBatch(t *testing.T) { timestampsComeFromALaterBatch(t) }
 
-func drawsDoNotRide(t testing.TB) {
+func timestampsComeFromALaterBatch(t testing.TB) {
 	f := newFollowed(t)
 	f.lose = noGrants
 	early := f.begin(f.key, "early")
@@ -73,18 +73,18 @@ func drawsDoNotRide(t testing.TB) {
 		t.Errorf("the first commit is at %d, not between %d and %d", c, first, last)
 	}
 	if c := f.committed(late); c != 0 {
-		t.Fatalf("the second commit is at %d, of a grant between %d and %d that it was too late for", c, first, last)
+		t.Fatalf("the second commit is at %d, from a batch between %d and %d that it was too late for", c, first, last)
 	}
 	next, _ := f.grantAll()
 	if c := f.committed(late); c < next || next <= last {
-		t.Errorf("the second commit is at %d, and the second grant begins at %d", c, next)
+		t.Errorf("the second commit is at %d, and the second batch begins at %d", c, next)
 	}
 }
 
-// TestDrawsDoNotPileUp ends and begins leaderships while the oracle is silent.
-func TestDrawsDoNotPileUp(t *testing.T) { drawsDoNotPileUp(t) }
+// TestTimestampRequestsStayBounded ends and begins leaderships while the oracle does not respond.
+func TestTimestampRequestsStayBounded(t *testing.T) { timestampRequestsStayBounded(t) }
 
-func drawsDoNotPileUp(t testing.TB) {
+func timestampRequestsStayBounded(t testing.TB) {
 	f := newFollowed(t)
 	f.lose = noGrants
 	pending := func() Gauge { return f.nodes[f.leader].timestamps.gauges()[0] }
@@ -103,12 +103,13 @@ func drawsDoNotPileUp(t testing.TB) {
 	}
 }
 
-// TestGrantOfAnEarlierLife: what an earlier life of the node has asked for is nobody's in this one.
+// TestTimestampsOfAnEarlierIncarnation checks that the oracle's response to a request from before a
+// restart is ignored.
 //
 // Shows B1.
-func TestGrantOfAnEarlierLife(t *testing.T) { grantOfAnEarlierLife(t) }
+func TestTimestampsOfAnEarlierIncarnation(t *testing.T) { timestampsOfAnEarlierIncarnation(t) }
 
-func grantOfAnEarlierLife(t testing.TB) {
+func timestampsOfAnEarlierIncarnation(t testing.TB) {
 	f := newFollowed(t)
 	n := f.nodes[f.leader]
 	earlier := n.Observed()
@@ -120,12 +121,13 @@ func grantOfAnEarlierLife(t testing.TB) {
 		n.timestamps.receive(n.core.locator.leader(), &core.Grant{Seq: seq, First: earlier + 1, Count: 100})
 	}
 	if c := f.committed(id); c != 0 || len(n.timestamps.batches) != under {
-		t.Errorf("a commit is at %d, by a grant of an earlier life; %d of %d requests are left", c, len(n.timestamps.batches), under)
+		t.Errorf("a commit got timestamp %d from a response to an earlier incarnation; %d of %d requests are left", c, len(n.timestamps.batches), under)
 	}
 }
 
-// TestServesWhatEarlierLeadersCommitted: a new leader that cannot commit the first entry of its term does not know
-// what earlier ones have committed, and serves nothing.
+// TestServesWhatEarlierLeadersCommitted checks that a new leader serves nothing until it has
+// committed an entry of its term, because it cannot know the commits of earlier leaders before
+// then.
 //
 // Shows A6.
 func TestServesWhatEarlierLeadersCommitted(t *testing.T) { servesWhatEarlierLeadersCommitted(t) }
@@ -158,7 +160,7 @@ func servesWhatEarlierLeadersCommitted(t testing.TB) {
 		t.Error("the partition leads before its first entry is applied")
 	}
 	if r, ok := f.replies[id]; ok && r.Err == nil {
-		t.Errorf("answered before that: %+v", r.Response)
+		t.Errorf("got a response too early: %+v", r.Response)
 	}
 	f.lose = nil
 	f.run(time.Second)
@@ -166,7 +168,7 @@ func servesWhatEarlierLeadersCommitted(t testing.TB) {
 	f.want(f.get(f.leader, kv.Read{}), "v")
 }
 
-// closes lets time pass until the leader has asked for the timestamp of a round of closing.
+// closes advances time until the leader has requested the next timestamp to close.
 func (f *followed) closes() {
 	f.t.Helper()
 	for range 200 {
@@ -178,7 +180,7 @@ func (f *followed) closes() {
 	f.t.Fatal("no round of closing has begun")
 }
 
-// toOther are the messages that the leader has sent to a follower and that are on their way; they are taken off it.
+// toOther intercepts and returns the messages in flight from the leader to a follower.
 func (f *followed) toOther() (all []Message) {
 	f.t.Helper()
 	for _, m := range f.mail {
@@ -195,7 +197,7 @@ func (f *followed) toOther() (all []Message) {
 	return all
 }
 
-// closedAtOther delivers to a follower what the leader has closed, and nothing else.
+// closedAtOther delivers only the leader's Closed messages to a follower.
 func (f *followed) closedAtOther() kv.Timestamp {
 	n := f.nodes[f.other]
 	for _, m := range f.toOther() {
@@ -206,13 +208,14 @@ func (f *followed) closedAtOther() kv.Timestamp {
 	return n.closed.receiver.closedOn(n.loop.replicas[f.p])
 }
 
-// TestClosedNamesWhatIsProposed: a commit that has drawn before a round of closing is in the entries that the round
-// names, though it is not in the log yet when the timestamps come.
+// TestClosedIndexCoversEarlierCommits checks that the published index covers a commit that
+// requested its timestamp before the round, although that commit is not in the log yet when the
+// timestamps arrive.
 //
 // Shows G1.
-func TestClosedNamesWhatIsProposed(t *testing.T) { closedNamesWhatIsProposed(t) }
+func TestClosedIndexCoversEarlierCommits(t *testing.T) { closedIndexCoversEarlierCommits(t) }
 
-func closedNamesWhatIsProposed(t testing.TB) {
+func closedIndexCoversEarlierCommits(t testing.TB) {
 	f := newFollowed(t)
 	f.put("old")
 	f.run(300 * time.Millisecond)
@@ -240,8 +243,8 @@ func closedNamesWhatIsProposed(t testing.TB) {
 	f.want(f.at(f.other, f.committed(id)), "new")
 }
 
-// TestClosedUnderTheLease: a leader that was cut off gets its timestamp late. Others may have written below it by then,
-// and it publishes nothing.
+// TestClosedUnderTheLease checks that a disconnected leader publishes nothing when its timestamp
+// arrives late, because another leader may have written below it by then.
 //
 // Shows G1, G3.
 func TestClosedUnderTheLease(t *testing.T) { closedUnderTheLease(t) }
@@ -265,7 +268,7 @@ func closedUnderTheLease(t testing.TB) {
 		t.Fatalf("the lease holds: %t; it leads: %t", ok, r.leading)
 	}
 	if first, _ := f.grantAll(); first <= old {
-		t.Fatalf("%d is granted, and %d was closed", first, old)
+		t.Fatalf("timestamp %d was allocated, and %d was closed", first, old)
 	}
 	f.turn(f.leader)
 	if n.closed.sender.requesting || n.closed.sender.t != 0 {
@@ -276,7 +279,7 @@ func closedUnderTheLease(t testing.TB) {
 	}
 }
 
-// without lets time pass while node i is gone, and nobody hears of what it has sent.
+// without advances time while node i is down, and drops the messages that it has sent.
 func (w *trio) without(i int, d time.Duration) {
 	for end := w.now + kv.Instant(d); w.now < end; {
 		w.now += kv.Instant(10 * time.Millisecond)
@@ -299,8 +302,9 @@ func (w *trio) without(i int, d time.Duration) {
 	}
 }
 
-// TestClosedWithALostIndex: the entry that a closed timestamp names is lost with its leader. Others take its place, all
-// drawn later: so who believes the timestamp once it has applied as many reads what there was.
+// TestClosedWithALostIndex loses the entry at a published index together with its leader. The
+// entries that replace it all have later timestamps, so a follower that has applied that index
+// still reads the right data.
 //
 // Shows G4.
 func TestClosedWithALostIndex(t *testing.T) {
@@ -327,7 +331,7 @@ func TestClosedWithALostIndex(t *testing.T) {
 		}
 	}
 	if f.leader == gone {
-		t.Fatal("nobody leads")
+		t.Fatal("no node leads")
 	}
 	for range 3 {
 		id := f.begin(f.key, "later")
@@ -343,8 +347,8 @@ func TestClosedWithALostIndex(t *testing.T) {
 	f.want(f.at(f.leader, at.t), "old")
 }
 
-// TestReadsAreCheckedAfterwards: a read that was begun under a lease is not answered when that has ended by the time
-// it is done, whatever it has read.
+// TestReadsAreCheckedAfterwards checks that the result of a read is not returned if its lease has
+// expired by the time the read completes.
 //
 // Shows D5.
 func TestReadsAreCheckedAfterwards(t *testing.T) {
@@ -365,12 +369,12 @@ func TestReadsAreCheckedAfterwards(t *testing.T) {
 		t.Errorf("under the lease: %t, %+v %v", ok, r.Response, r.Err)
 	}
 	if r, ok := reads[0].Finish(guard.Until); ok {
-		t.Errorf("answered when the lease had ended: %+v", r.Response)
+		t.Errorf("got a response when the lease had ended: %+v", r.Response)
 	}
 	f.tell(f.leader, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: f.p, To: kv.NodeID(f.other + 1)}})
 	f.run(time.Second)
 	if r, ok := reads[0].Finish(guard.Until - 1); ok {
-		t.Errorf("answered in another term: %+v", r.Response)
+		t.Errorf("got a response in another term: %+v", r.Response)
 	}
 }
 

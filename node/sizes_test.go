@@ -26,7 +26,7 @@ func (w *trio) commit(p kv.PartitionID, keyspace kv.KeyspaceID, n int, kind kv.W
 	w.turn(node)
 	w.run(200 * time.Millisecond)
 	if len(w.replies) != n {
-		w.t.Fatalf("%d answers to %d commits", len(w.replies), n)
+		w.t.Fatalf("%d responses to %d commits", len(w.replies), n)
 	}
 }
 
@@ -60,7 +60,7 @@ func TestPartitionsTellHowMuchTheyHold(t *testing.T) {
 	if full, _ = holds(); full.Keys != 600 || full.Bytes < 60_000 || full.Bytes > 90_000 {
 		t.Errorf("after 400 deletions it holds %d keys, %d bytes", full.Keys, full.Bytes)
 	}
-	w.commit(p, keyspace, 1, kv.WritePut) // what was measured goes with the next apply
+	w.commit(p, keyspace, 1, kv.WritePut) // the next apply persists the measurement
 	for i, e := range w.engines {
 		if s, ok, err := e.ReplicaState(p); err != nil || !ok || s.Counters.Keys != 600 {
 			t.Errorf("the state of the replica on node %d: %+v %v %v", i+1, s.Counters, ok, err)

@@ -8,7 +8,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// spaced is a trio with one partition, and nodes that report their room.
+// spaced is a trio with one partition, whose nodes report their free disk space.
 type spaced struct {
 	*trio
 	keyspace  kv.KeyspaceID

@@ -27,7 +27,7 @@ func TestPressureOfAQuorum(t *testing.T) {
 	}
 }
 
-// TestThrottleKeepsItsRate has writers repeat a write as soon as it is let through, in simulated time.
+// TestThrottleKeepsItsRate has writers repeat a write as soon as it is admitted, in simulated time.
 func TestThrottleKeepsItsRate(t *testing.T) {
 	for _, c := range []struct{ pressure, writers, bytes int }{{7, 64, 200}, {5, 1000, 200}, {3, 8, 1 << 20}, {7, 1, 100 << 10}} {
 		l, r := &loop{}, &replica{leadership: leadership{rebuilding: rebuilding{pressure: c.pressure}}}
@@ -70,6 +70,6 @@ func TestRebuildOutrunsTheWriters(t *testing.T) {
 		x = x.next(f, 2*commit, 0)
 	}
 	if x.pressure != 0 {
-		t.Errorf("a learner that stands still keeps the pressure %d", x.pressure)
+		t.Errorf("a learner that makes no progress keeps the pressure %d", x.pressure)
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestTickEvery: a node is ticked seldom once its groups sleep, and as often as it takes while anything
-// is under way.
+// TestTickEvery checks that a node is ticked rarely once its groups sleep, and often while it has
+// work in progress.
 func TestTickEvery(t *testing.T) {
 	f := newFollowed(t)
 	f.run(10 * time.Second)
@@ -33,11 +33,12 @@ func TestTickEvery(t *testing.T) {
 	}})
 	n.Flush(f.now)
 	if every := n.TickEvery(); every != tickEvery {
-		t.Errorf("ticks every %s with a commit under way, want %s", every, tickEvery)
+		t.Errorf("ticks every %s with a commit in flight, want %s", every, tickEvery)
 	}
 }
 
-// TestClosedSeldomWhileIdle: rounds of closing are a second apart while nothing is in use.
+// TestClosedSeldomWhileIdle checks that timestamps are closed once per second while no partition is
+// active.
 func TestClosedSeldomWhileIdle(t *testing.T) {
 	f := newFollowed(t)
 	sent := 0

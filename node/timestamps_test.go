@@ -9,15 +9,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestFarOracle: a node whose oracle takes long to answer waits longer, instead of asking again and again for
-// what is on its way: it would never have a timestamp.
+// TestFarOracle checks that a node extends its retry timeout for a distant oracle. Otherwise it
+// would keep abandoning the batches in flight, and never get a timestamp.
 func TestFarOracle(t *testing.T) {
 	f := newFollowed(t)
 	f.lose = func(m *Message) bool { return m.Grant != nil }
 	n := f.nodes[f.leader]
 	oracle := n.core.locator.leader()
 	asked := map[uint64]kv.Instant{}
-	const away = kv.Instant(500 * time.Millisecond) // there and back
+	const away = kv.Instant(500 * time.Millisecond) // round trip
 	granted, timestamp := 0, n.Observed()+1000
 	n.Request(f.now, 77, &kv.Request{Partition: f.p, Commit: &kv.Commit{
 		ID: txid(77), Term: f.term, AsOf: n.Observed(), Writes: []kv.Write{f.write(f.key, "v")},
@@ -43,12 +43,13 @@ func TestFarOracle(t *testing.T) {
 		}
 	}
 	if r, done := f.replies[77]; !done || r.Err != nil {
-		t.Fatalf("no commit after %d answers of the oracle: %v", granted, r.Err)
+		t.Fatalf("no commit after %d responses of the oracle: %v", granted, r.Err)
 	}
 }
 
-// TestPatienceWithTheOracle: it doubles while nothing comes, up to a bound, and is that of the answers again when they do.
-func TestPatienceWithTheOracle(t *testing.T) {
+// TestOracleRetryTimeout checks that the retry timeout doubles up to a limit while no response
+// arrives, and follows the round-trip time again afterwards.
+func TestOracleRetryTimeout(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.leader]
 	d := &n.timestamps
@@ -66,20 +67,20 @@ func TestPatienceWithTheOracle(t *testing.T) {
 	n.loop.now += kv.Instant(200 * time.Millisecond)
 	d.receive(n.core.locator.leader(), &core.Grant{Seq: 1 << 40, First: n.Observed() + 1, Count: 1})
 	if n.Answered() == 0 {
-		t.Error("the oracle has answered, and the node does not say so")
+		t.Error("the oracle has responded, and the node does not say so")
 	}
 	if want := kv.Instant(400 * time.Millisecond); d.retryTimeout != want {
-		t.Errorf("it waits for %s after an answer in 200 ms, want %s", time.Duration(d.retryTimeout), time.Duration(want))
+		t.Errorf("the retry timeout is %s after a round trip of 200 ms, want %s", time.Duration(d.retryTimeout), time.Duration(want))
 	}
 }
 
-// TestClientDraws: a client gets a timestamp that was requested after its own request had arrived,
-// and only from the core's leader.
+// TestClientTimestamps checks that a client gets a timestamp that was requested after its own
+// request had arrived, and only from the core's leader.
 //
 // Shows D13.
-func TestClientDraws(t *testing.T) { clientDrawsAreFresh(t) }
+func TestClientTimestamps(t *testing.T) { clientTimestampsAreFresh(t) }
 
-func clientDrawsAreFresh(t testing.TB) {
+func clientTimestampsAreFresh(t testing.TB) {
 	f := newFollowed(t)
 	leader := f.nodes[f.leader].core.locator.leader()
 	oracle := slices.IndexFunc(f.nodes[:], func(n *Node) bool { return n.loop.id.Node == leader })
@@ -87,7 +88,7 @@ func clientDrawsAreFresh(t testing.TB) {
 	f.nodes[other].Request(f.now, 70, kv.DrawRequest())
 	f.turn(other)
 	if r := f.replies[70]; r.Err == nil || r.Err.Kind != kv.NotLeader || r.Err.Leader != leader {
-		t.Errorf("another node answered %+v", r)
+		t.Errorf("another node responded %+v", r)
 	}
 
 	f.lose = func(m *Message) bool { return m.Grant != nil }
@@ -97,7 +98,7 @@ func clientDrawsAreFresh(t testing.TB) {
 	}
 	n.Cancel(f.now, 73, kv.SystemPartition)
 	if r, ok := f.replies[71]; ok {
-		t.Fatalf("a request was answered without a grant: %+v", r)
+		t.Fatalf("a request got a response without a response from the oracle: %+v", r)
 	}
 	ts := n.Observed() + 1
 	n.timestamps.receive(leader, &core.Grant{Seq: n.timestamps.batches[0].seq, First: ts, Count: 1})
@@ -106,11 +107,11 @@ func clientDrawsAreFresh(t testing.TB) {
 		t.Errorf("the first request got %+v, want %v", r, ts)
 	}
 	if r, ok := f.replies[72]; ok {
-		t.Errorf("the second request shared the draw of the first: %+v", r)
+		t.Errorf("the second request shared the timestamp of the first: %+v", r)
 	}
 	f.run(time.Second)
 	if r := f.replies[72]; r.Err == nil || r.Err.Kind != kv.Unavailable {
-		t.Errorf("without a grant, the second request got %+v", r)
+		t.Errorf("without a response from the oracle, the second request got %+v", r)
 	}
 	if r, ok := f.replies[73]; ok {
 		t.Errorf("a canceled request got %+v", r)
@@ -119,7 +120,7 @@ func clientDrawsAreFresh(t testing.TB) {
 
 // A new leader of the core keeps a limited number of timestamp requests until its oracle starts, and
 // then grants them (L90).
-func TestEarlyDrawsAreLimited(t *testing.T) {
+func TestEarlyTimestampRequestsAreLimited(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)
 	old, _ := w.leads(kv.SystemPartition)
@@ -143,6 +144,6 @@ func TestEarlyDrawsAreLimited(t *testing.T) {
 	}
 	w.without(old, 3*time.Second)
 	if granted != core.DrawsWaitingMax {
-		t.Errorf("%d early requests were granted, want %d", granted, core.DrawsWaitingMax)
+		t.Errorf("%d early requests were served, want %d", granted, core.DrawsWaitingMax)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// TestForgottenOnce destroys two replicas of one partition before the engine has flushed the end of the
-// first: the log forgets the group once, after the flush that has both.
+// TestForgottenOnce destroys two replicas of one partition before the engine has flushed the first
+// deletion. The log must forget the group once, after the flush that covers both.
 func TestForgottenOnce(t *testing.T) { forgottenOnce(t) }
 
 func forgottenOnce(t testing.TB) {

@@ -96,7 +96,7 @@ func TestWireRoundTrip(t *testing.T) {
 		b := AppendMessage(nil, &m)
 		got, err := DecodeMessage(b)
 		if err != nil {
-			t.Fatalf("%+v: %v", m, err)
+			t.Fatalf("cannot decode %+v: %v", m, err)
 		}
 		if m.Raft != nil {
 			if !proto.Equal(got.Raft.Message, m.Raft.Message) || got.Raft.Tag != m.Raft.Tag || got.Raft.Commit != m.Raft.Commit {
@@ -110,41 +110,43 @@ func TestWireRoundTrip(t *testing.T) {
 	}
 }
 
-// TestWireRefusesLocalMessages: raft's messages to itself never come from another node.
+// TestWireRefusesLocalMessages checks that Raft's local message types are not accepted from another
+// node.
 func TestWireRefusesLocalMessages(t *testing.T) {
 	m := Message{Raft: &replication.Frame{Message: &raftpb.Message{Type: raftpb.MsgHup.Enum()}}}
 	if _, err := DecodeMessage(AppendMessage(nil, &m)); kv.KindOf(err) != kv.Corruption {
-		t.Errorf("a MsgHup from another node was taken: %v", err)
+		t.Errorf("a MsgHup from another node was accepted: %v", err)
 	}
 }
 
-// TestWireRefuses: what is named by its loop is looked up by it, and a request asks for one thing.
+// TestWireRefuses checks that decoding rejects loop numbers that are out of range and malformed
+// remote requests.
 func TestWireRefuses(t *testing.T) {
 	for what, m := range map[string]Message{
-		"an answer of loop 3 of 3": {Ack: &replication.HeartbeatAck{Loop: 3, Loops: 3}},
-		"an answer of no loop":     {Ack: &replication.HeartbeatAck{}},
+		"an ack of loop 3 of 3":    {Ack: &replication.HeartbeatAck{Loop: 3, Loops: 3}},
+		"an ack of no loop":        {Ack: &replication.HeartbeatAck{}},
 		"a report of loop 1 of 1":  {Report: &core.Report{Loop: 1, Loops: 1}},
 		"a pause of an hour":       {Grant: &core.Grant{Pause: time.Hour}},
-		"a draw of loop 64":        {Draw: &core.Draw{Loop: 64}},
-		"an answer of 65 loops":    {Ack: &replication.HeartbeatAck{Loops: 65}},
+		"a Draw of loop 64":        {Draw: &core.Draw{Loop: 64}},
+		"an ack of 65 loops":       {Ack: &replication.HeartbeatAck{Loops: 65}},
 		"a request of loop 64":     {RemoteRequest: &RemoteRequest{Loop: 64, Find: 7}},
-		"an answer of loop 64":     {RemoteResponse: &RemoteResponse{Loop: 64, Err: &kv.Error{Kind: kv.Timeout}}},
+		"a response of loop 64":    {RemoteResponse: &RemoteResponse{Loop: 64, Err: &kv.Error{Kind: kv.Timeout}}},
 		"a table of loop 2 of 2":   {Closed: &Closed{Loop: 2, Loops: 2}},
 		"a table of 8193 changes":  {Closed: &Closed{Loops: 1, Changed: make([]ClosedPartition, closedChangesMax+1)}},
 		"a gap of loop 64":         {ClosedGap: &ClosedGap{Loop: 64}},
-		"a word to loop 64":        {Retain: &core.Retain{Loop: 64}},
+		"a Retain to loop 64":      {Retain: &core.Retain{Loop: 64}},
 		"the load of loop 64":      {LoadReport: &core.LoadReport{Loop: 64}},
 		"a load beyond counting":   {LoadReport: &core.LoadReport{Partitions: []core.PartitionLoad{{Partition: 7, Requests: 1 << 40}}}},
 		"a request for nothing":    {RemoteRequest: &RemoteRequest{}},
 		"a request without a part": {RemoteRequest: &RemoteRequest{Request: &kv.Request{Partition: 7}}},
 	} {
 		if _, err := DecodeMessage(AppendMessage(nil, &m)); kv.KindOf(err) != kv.Corruption {
-			t.Errorf("%s was taken: %v", what, err)
+			t.Errorf("%s was accepted: %v", what, err)
 		}
 	}
 }
 
-// large is an append and a Prepare; of their kinds are the messages that may hold much.
+// large returns an append and a Prepare, the two kinds of messages that can be large.
 func large() []Message {
 	entry := func(data []byte) *raftpb.Entry {
 		return &raftpb.Entry{Term: new(uint64(3)), Index: new(uint64(8)), Type: raftpb.EntryNormal.Enum(), Data: data}
@@ -167,7 +169,8 @@ func large() []Message {
 
 func bulk(m Message) []byte { return bytes.Join(AppendBulk(&m), nil) }
 
-// TestBulkRoundTrip: a large message arrives as it was, and is sent without a change of its own.
+// TestBulkRoundTrip checks that a large message arrives unchanged, and that encoding does not
+// modify it.
 func TestBulkRoundTrip(t *testing.T) {
 	for _, m := range large() {
 		was := AppendMessage(nil, &m)

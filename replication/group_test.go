@@ -29,7 +29,8 @@ func TestElectReplicateLease(t *testing.T) {
 	}
 }
 
-// TestIsolatedLeaderLosesLeaseFirst: the others elect only after the old leader's lease ended.
+// TestIsolatedLeaderLosesLeaseFirst checks that the other replicas elect a leader only after the
+// old leader's lease has expired.
 func TestIsolatedLeaderLosesLeaseFirst(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -49,10 +50,11 @@ func TestIsolatedLeaderLosesLeaseFirst(t *testing.T) {
 			return
 		}
 	}
-	t.Fatal("nobody took over within 2 s")
+	t.Fatal("no node took over within 2 s")
 }
 
-// TestSleepAndWake: an idle group sends nothing, and a dead leader's idle groups are taken over.
+// TestSleepAndWake checks that an idle group sends nothing, and that a dead leader's idle groups
+// elect new leaders.
 func TestSleepAndWake(t *testing.T) {
 	w := newWorld(t, 3)
 	for p := range kv.PartitionID(30) {
@@ -85,7 +87,8 @@ func TestSleepAndWake(t *testing.T) {
 	w.wantApplied(1, "after")
 }
 
-// TestTransferGivesUpLease: the lease of the term never comes back (L37), and the new leader gets one.
+// TestTransferGivesUpLease checks that a transfer ends the lease for the rest of the term (L37),
+// and that the new leader gets one.
 func TestTransferGivesUpLease(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -106,7 +109,8 @@ func TestTransferGivesUpLease(t *testing.T) {
 	}
 }
 
-// TestTransferWaitsForCommits: what was proposed before a transfer is committed by the old leader, which can then answer for it (L37).
+// TestTransferWaitsForCommits checks that the old leader commits its proposals before a transfer,
+// so that it can respond to their requests (L37).
 func TestTransferWaitsForCommits(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -128,9 +132,10 @@ func TestTransferWaitsForCommits(t *testing.T) {
 	w.wantApplied(1, "before")
 }
 
-// TestTransferRefusesWhoIsBehind: a leader keeps its leadership, and its lease, if the successor could not lead soon. One that
-// must not lead on hands over to the best one there is.
-func TestTransferRefusesWhoIsBehind(t *testing.T) {
+// TestTransferRejectsALaggingSuccessor checks that a leader keeps its leadership and its lease if
+// the successor could not take over promptly. A leader that must stop hands over to the best voter
+// regardless.
+func TestTransferRejectsALaggingSuccessor(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
 	w.run(3 * time.Second)
@@ -143,7 +148,7 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 		t.Helper()
 		term := g.Term()
 		if err := g.Transfer(kv.ReplicaID(behind)); err == nil || !strings.Contains(err.Message, why) {
-			t.Errorf("%s: %v", about, err)
+			t.Errorf("%s: the transfer returned %v, want an error with %q", about, err, why)
 		}
 		w.run(time.Second)
 		if g.Term() != term || !g.Leads() || g.LeaseUntil() <= w.now {
@@ -173,7 +178,8 @@ func TestTransferRefusesWhoIsBehind(t *testing.T) {
 	}
 }
 
-// TestFailedTransferTakesANewTerm: an isolated target costs the lease for one election timeout only (L38).
+// TestFailedTransferTakesANewTerm checks that a transfer to an isolated voter costs the lease for
+// only one election timeout (L38).
 func TestFailedTransferTakesANewTerm(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -190,8 +196,9 @@ func TestFailedTransferTakesANewTerm(t *testing.T) {
 	}
 }
 
-// TestNothingForTheSilent: a leader hands over to no node that it has not heard of for a while, and writes go on (L37).
-func TestNothingForTheSilent(t *testing.T) {
+// TestNoTransferToAnUnresponsiveNode checks that a leader starts no transfer to a node that has
+// stopped responding, and that writes continue (L37).
+func TestNoTransferToAnUnresponsiveNode(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
 	w.run(3 * time.Second)
@@ -214,7 +221,7 @@ func TestNothingForTheSilent(t *testing.T) {
 	}
 }
 
-// TestStepDown pins the way to step down without a fork of raft (L41).
+// TestStepDown checks that a leader can step down with an unmodified Raft library (L41).
 func TestStepDown(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -248,18 +255,18 @@ func TestReadIndex(t *testing.T) {
 	}
 	w.run(200 * time.Millisecond)
 	if len(m.reads) != 5 || m.reads[3] < m.set.Group(1).Commit() {
-		t.Errorf("answers %v, want 5 at or above %d", m.reads, m.set.Group(1).Commit())
+		t.Errorf("responses %v, want 5 at or above %d", m.reads, m.set.Group(1).Commit())
 	}
 	cutOff := m
 	w.isolate(m.id, true)
 	cutOff.set.Group(1).ReadIndex(99)
 	w.run(300 * time.Millisecond)
 	if _, ok := cutOff.reads[99]; ok {
-		t.Error("a leader that hears nobody proved its leadership")
+		t.Error("an isolated leader confirmed its leadership")
 	}
 }
 
-// TestSlowDiskHandsOver: a node whose disk hangs gives its leaderships away (L9).
+// TestSlowDiskHandsOver checks that a node with a stalled disk transfers its leaderships (L9).
 func TestSlowDiskHandsOver(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -272,7 +279,8 @@ func TestSlowDiskHandsOver(t *testing.T) {
 	}
 }
 
-// TestStalledLoopHandsOver: loop 0 gives its leaderships away while another loop of its node stands still (L9).
+// TestStalledLoopHandsOver checks that loop 0 transfers its leaderships while another loop of its
+// node is stalled (L9).
 func TestStalledLoopHandsOver(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -285,8 +293,8 @@ func TestStalledLoopHandsOver(t *testing.T) {
 	}
 }
 
-// TestUnhealthyNodeCampaignsLast: a node with a loop that stands still campaigns if nobody else has the whole log, and then gives the
-// leadership to whom it has brought it (L9).
+// TestUnhealthyNodeCampaignsLast checks that a node with a stalled loop campaigns if no other node
+// has the whole log, and transfers the leadership once a follower has caught up (L9).
 func TestUnhealthyNodeCampaignsLast(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -324,11 +332,11 @@ func TestParams(t *testing.T) {
 	}
 	p.SupportDuration = time.Second
 	if p.Validate() == nil {
-		t.Error("an election timeout below the support duration was taken")
+		t.Error("an election timeout below the support duration was accepted")
 	}
 }
 
-// BenchmarkIdle is one second of a node with 10,000 idle groups, a third of them led by it.
+// BenchmarkIdle measures one second of a node with 10,000 idle groups, of which it leads a third.
 func BenchmarkIdle(b *testing.B) {
 	w := newWorld(b, 3)
 	for p := range kv.PartitionID(10_000) {

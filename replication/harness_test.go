@@ -14,8 +14,8 @@ import (
 
 const ms = kv.Instant(time.Millisecond)
 
-// world is a few Sets whose messages, disks and state machines are perfect but for what a
-// test cuts. Time moves in steps of 5 ms.
+// world is a few Sets whose network, disks and state machines are reliable unless a test breaks
+// them. Time advances in steps of 5 ms.
 type world struct {
 	t     testing.TB
 	nodes []*machine
@@ -61,7 +61,7 @@ func newWorld(t testing.TB, nodes int) *world {
 	return w
 }
 
-// open makes a group with one voter on each of the first n nodes.
+// open creates a group with one voter on each of the first n nodes.
 func (w *world) open(p kv.PartitionID, n int) {
 	d := &kv.Descriptor{Partition: p, Generation: 1, NextReplica: kv.ReplicaID(n + 1)}
 	conf := raftpb.EnsureConfState(&raftpb.ConfState{})
@@ -112,7 +112,7 @@ func (m *machine) SendHeartbeatAck(to kv.NodeID, a HeartbeatAck) {
 }
 
 func (m *machine) SendSnapshot(*Group, kv.ReplicaID, *raftpb.Message) {
-	m.w.t.Fatal("a snapshot is wanted, where everybody has the whole log")
+	m.w.t.Fatal("a snapshot was requested although every replica has the whole log")
 }
 func (m *machine) Append(a *Append) { m.appends = append(m.appends, a) }
 
@@ -141,7 +141,7 @@ func (m *machine) ReadEntry(p wal.Position, e *wal.Entry) error {
 
 func (m *machine) Faulty(g *Group, err error) { m.w.t.Fatalf("partition %d: %v", g.Partition(), err) }
 
-// turn does everything that the node wants done.
+// turn runs an event-loop iteration of the node, and carries out its effects.
 func (m *machine) turn() {
 	m.set.Drain()
 	for len(m.appends) > 0 || len(m.applies) > 0 && !m.full {
@@ -169,7 +169,7 @@ func (m *machine) turn() {
 	}
 }
 
-// run lets time pass.
+// run advances time.
 func (w *world) run(d time.Duration) {
 	for end := w.now + kv.Instant(d); w.now < end; {
 		w.now += 5 * ms
@@ -213,7 +213,7 @@ func (w *world) isolate(n kv.NodeID, cut bool) {
 	}
 }
 
-// leader is the one node that leads p in the newest term.
+// leader returns the node that leads p in the newest term.
 func (w *world) leader(p kv.PartitionID) *machine {
 	var best *machine
 	for _, m := range w.nodes {
@@ -223,7 +223,7 @@ func (w *world) leader(p kv.PartitionID) *machine {
 		}
 	}
 	if best == nil {
-		w.t.Fatalf("at %s: nobody leads partition %d", time.Duration(w.now), p)
+		w.t.Fatalf("at %s: no node leads partition %d", time.Duration(w.now), p)
 	}
 	return best
 }

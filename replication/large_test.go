@@ -11,7 +11,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// TestLargeEntries: what is proposed without its data has them in the log, in its place, on all nodes.
+// TestLargeEntries checks that an entry that is proposed with a placeholder has its data, at the
+// right index, in the logs of all nodes.
 func TestLargeEntries(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -24,7 +25,7 @@ func TestLargeEntries(t *testing.T) {
 		}
 	}
 	if err := g.Propose(make([]byte, DefaultFlow().UncommittedBytesMax)); err == nil {
-		t.Error("more is under way than may be")
+		t.Error("the requests in flight exceed the limit")
 	}
 	m.turn()
 	w.run(time.Second)
@@ -38,7 +39,8 @@ func TestLargeEntries(t *testing.T) {
 	}
 }
 
-// TestLargeAppendsAreSentOnce: a follower of which raft is not sure is sent no copies of what is on its way to it.
+// TestLargeAppendsAreSentOnce checks that a follower that Raft is probing gets no duplicates of a
+// large append in flight.
 func TestLargeAppendsAreSentOnce(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -53,14 +55,15 @@ func TestLargeAppendsAreSentOnce(t *testing.T) {
 		t.Errorf("%d appends are on their way, want the one that is not acknowledged", n)
 	}
 	w.cut[[2]kv.NodeID{m.id, to}] = false
-	m.set.PeerLost(to) // it was lost: it is sent again at once
+	m.set.PeerLost(to) // the append was lost, so it is resent immediately
 	w.run(time.Second)
 	if got := len(w.nodes[to-1].applied[1]); got != 1 {
 		t.Errorf("the follower has applied %d entries", got)
 	}
 }
 
-// TestALargeAppendThatWasDroppedIsSentAgain as soon as the follower rejects what came after it, and once.
+// TestALargeAppendThatWasDroppedIsSentAgain checks that a lost large append is resent once, as soon
+// as the follower rejects a later append.
 func TestALargeAppendThatWasDroppedIsSentAgain(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -87,7 +90,8 @@ func TestALargeAppendThatWasDroppedIsSentAgain(t *testing.T) {
 	}
 }
 
-// TestLargeAppendsToASlowFollowerAreBounded: it is sent no more until it acknowledges, and then the rest, once.
+// TestLargeAppendsToASlowFollowerAreBounded checks that a slow follower gets no further large
+// appends until it acknowledges, and then gets each remaining one once.
 func TestLargeAppendsToASlowFollowerAreBounded(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -102,7 +106,7 @@ func TestLargeAppendsToASlowFollowerAreBounded(t *testing.T) {
 		}
 		return false
 	}
-	w.cut[[2]kv.NodeID{slow, m.id}] = true // its answers wait
+	w.cut[[2]kv.NodeID{slow, m.id}] = true // its responses are held back
 	const size, count = 6 << 20, 6
 	for i := range count {
 		w.propose(1, strings.Repeat(string(rune('a'+i)), size))
@@ -124,11 +128,12 @@ func TestLargeAppendsToASlowFollowerAreBounded(t *testing.T) {
 		t.Errorf("%d large appends were sent, want %d", sent, count)
 	}
 	if left := len(m.set.Group(1).lead.appends.large.inflight) + len(m.set.Group(1).lead.appends.large.pauses); left > 0 {
-		t.Errorf("%d notes of what was on its way are left", left)
+		t.Errorf("%d records of appends in flight are left", left)
 	}
 }
 
-// TestALostAppendIsFoundInAPause: what a follower is asked meanwhile shows that it has missed the large append before.
+// TestALostAppendIsFoundInAPause checks that the empty appends to a paused follower reveal that it
+// has missed an earlier large append.
 func TestALostAppendIsFoundInAPause(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -150,7 +155,8 @@ func TestALostAppendIsFoundInAPause(t *testing.T) {
 	}
 }
 
-// TestLargeEntriesKeptAreBounded: a replica that applies nothing, while the others go on, does not keep all that it is sent.
+// TestLargeEntriesKeptAreBounded checks that a replica whose applier has stopped keeps only a
+// bounded amount of large entries in memory.
 func TestLargeEntriesKeptAreBounded(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -176,7 +182,7 @@ func TestLargeEntriesKeptAreBounded(t *testing.T) {
 	}
 }
 
-// TestLargeEntriesOverwritten are kept no longer.
+// TestLargeEntriesOverwritten checks that overwritten large entries are dropped from memory.
 func TestLargeEntriesOverwritten(t *testing.T) {
 	w := newWorld(t, 1)
 	w.open(1, 1)

@@ -8,7 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestLeaderChangesSayWhy: who wins and who loses leaderships says why, in one line for all of them.
+// TestLeaderChangesSayWhy checks that a node reports the reasons for all leaderships won and lost
+// in one line.
 func TestLeaderChangesSayWhy(t *testing.T) {
 	w := newWorld(t, 3)
 	const partitions = 30
@@ -36,10 +37,10 @@ func TestLeaderChangesSayWhy(t *testing.T) {
 	old.set.Group(1).Transfer(kv.ReplicaID(to.id))
 	run(2 * time.Second)
 	if got := strings.Join(said[old.id], "\n"); got != "lost 1 (partition 1): transferred leadership to node "+string('0'+rune(to.id)) {
-		t.Errorf("who hands over says %q", got)
+		t.Errorf("the old leader reports %q", got)
 	}
 	if got := strings.Join(said[to.id], "\n"); got != "won 1 (partition 1): node "+string('0'+rune(old.id))+" transferred leadership" {
-		t.Errorf("who takes over says %q", got)
+		t.Errorf("the new leader reports %q", got)
 	}
 	clear(said)
 	to.paused = true

@@ -9,7 +9,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// withLearner is a world of four nodes: three have voters of partition 1, and node 4 has a learner that has everything.
+// withLearner returns a world of four nodes. Three have voters of partition 1, and node 4 has an
+// up-to-date learner.
 func withLearner(t *testing.T) (*world, *machine) {
 	w := newWorld(t, 4)
 	w.open(1, 3)
@@ -40,15 +41,15 @@ func (m *machine) changes(cc *raftpb.ConfChangeV2) {
 	m.turn()
 }
 
-// next is the descriptor in force with the next generation.
+// next returns the current descriptor with the next generation.
 func (m *machine) next() *kv.Descriptor {
 	d := m.set.Group(1).Descriptor().Clone()
 	d.Generation++
 	return d
 }
 
-// TestReplaceReplica: a learner takes the vote of another replica in one joint change; that one is a learner then, and goes in
-// a change of its own.
+// TestReplaceReplica checks that one joint change promotes a learner and demotes a voter, and that
+// a separate change removes the former voter.
 func TestReplaceReplica(t *testing.T) {
 	w, lead := withLearner(t)
 	g, remove := lead.set.Group(1), lead.id%3+1
@@ -70,8 +71,9 @@ func TestReplaceReplica(t *testing.T) {
 	}
 }
 
-// TestLeaderLostWhileReplacing: one voter is away while its leader replaces another one; then it returns, and the leader is
-// lost. The new voter has the longest log and has not heard that it votes; who has heard it has less. They must find a leader.
+// TestLeaderLostWhileReplacing disconnects one voter while the leader replaces another. The voter
+// then returns, and the leader is lost. The new voter has the longest log but does not know of its
+// promotion, and the replica that knows has a shorter log. They must still elect a leader.
 func TestLeaderLostWhileReplacing(t *testing.T) {
 	w, lead := withLearner(t)
 	away, old := lead.id%3+1, (lead.id+1)%3+1
@@ -102,8 +104,9 @@ func TestLeaderLostWhileReplacing(t *testing.T) {
 	}
 }
 
-// TestRemovedReplicaHearsOfIt: the leader says that a removal is committed, though the descriptor no longer names who is to hear it.
-func TestRemovedReplicaHearsOfIt(t *testing.T) {
+// TestRemovedReplicaIsNotified checks that the leader tells a replica that its removal is
+// committed, although the descriptor no longer names it.
+func TestRemovedReplicaIsNotified(t *testing.T) {
 	w, lead := withLearner(t)
 	w.drop = func(to kv.NodeID, _ *raftpb.Message) bool { return to != 4 && to != lead.id } // so that the learner answers first
 	lead.changes(Remove(4, lead.next()))
@@ -115,8 +118,9 @@ func TestRemovedReplicaHearsOfIt(t *testing.T) {
 	}
 }
 
-// TestLeaderLosesItsVote: nobody hears that the change is committed by which the leader becomes a learner. Its followers are bound to
-// it, and it cannot campaign: it must set them free all the same (L82).
+// TestLeaderLosesItsVote demotes the leader to a learner, while no follower learns that the change
+// is committed. The followers are bound to it and it cannot campaign, but it must still release
+// them (L82).
 func TestLeaderLosesItsVote(t *testing.T) {
 	w, lead := withLearner(t)
 	g := lead.set.Group(1)

@@ -14,7 +14,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// damaged is a machine whose disk gives nothing back that is not cached, and that takes note of replicas that stop.
+// damaged is a machine that can read only cached entries, and that records the replicas that stop.
 type damaged struct {
 	*machine
 	stopped map[kv.PartitionID]error
@@ -34,7 +34,7 @@ func (d *damaged) Faulty(g *Group, err error) {
 	}
 }
 
-// damage takes a machine's disk away.
+// damage makes a machine's disk unreadable.
 func (w *world) damage(m *machine) *damaged {
 	d := &damaged{machine: m, stopped: map[kv.PartitionID]error{}}
 	m.set.env = d
@@ -50,8 +50,9 @@ func uncached(t *testing.T, nodes int) *world {
 	return w
 }
 
-// TestLeaderWithAnUnreadableEntry: a follower that lags needs an entry that the leader's disk does not give back. That ends
-// the leader's replica of this partition, and nothing else; the others go on with all that was committed.
+// TestLeaderWithAnUnreadableEntry has a lagging follower need an entry that the leader cannot read.
+// Only the leader's replica of that partition stops, and the others continue with all committed
+// entries.
 func TestLeaderWithAnUnreadableEntry(t *testing.T) {
 	w := uncached(t, 3)
 	w.open(1, 3)
@@ -84,7 +85,8 @@ func TestLeaderWithAnUnreadableEntry(t *testing.T) {
 	w.wantApplied(1, append(want, "after")...)
 }
 
-// TestContradictionStopsTheReplica: what raft takes for impossible is damage to one replica.
+// TestContradictionStopsTheReplica checks that a state that Raft considers impossible stops only
+// one replica.
 func TestContradictionStopsTheReplica(t *testing.T) {
 	w := newWorld(t, 3)
 	w.open(1, 3)
@@ -110,8 +112,8 @@ func TestContradictionStopsTheReplica(t *testing.T) {
 	w.run(time.Second)
 }
 
-// TestDamagedConfigurationIsNotOpened: a configuration that raft cannot restore is damage of one replica, and not the
-// end of the node.
+// TestDamagedConfigurationIsNotOpened checks that a configuration that Raft cannot restore stops
+// one replica, and not the node.
 func TestDamagedConfigurationIsNotOpened(t *testing.T) {
 	w := newWorld(t, 1)
 	m := w.nodes[0]
@@ -126,27 +128,28 @@ func TestDamagedConfigurationIsNotOpened(t *testing.T) {
 	} {
 		o.Descriptor, o.Replica, o.View, o.AppliedTerm, o.Conf = d, 1, v, 1, raftpb.EnsureConfState(o.Conf)
 		if _, err := m.set.Open(o); kv.KindOf(err) != kv.Corruption || m.set.Group(1) != nil {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: Open returned %v, want a corruption error and no group", what, err)
 		}
 	}
 }
 
-// TestUnknownTermBeforeTheLog: after a restart the term of the entry before the first one may not be known. A
-// follower that needs it gets a snapshot.
+// TestUnknownTermBeforeTheLog checks that a follower gets a snapshot if it needs the term of the
+// entry before the first one, which may be unknown after a restart.
 func TestUnknownTermBeforeTheLog(t *testing.T) {
 	v := wal.NewView(1, nil)
 	v.Stored(&wal.Append{Group: 1, Entries: []wal.Entry{{Index: 8, Term: 3}}}, []wal.Position{{Segment: 2}, {Segment: 2}})
 	l := &logStore{view: v}
 	if _, err := l.Term(7); err != raft.ErrCompacted {
-		t.Errorf("the term of what is not there any more: %v, and raft knows only ErrCompacted", err)
+		t.Errorf("the term of a discarded entry returned %v, but Raft expects ErrCompacted", err)
 	}
 	if got, err := l.Term(8); got != 3 || err != nil {
 		t.Errorf("term %d, %v", got, err)
 	}
 }
 
-// TestOwnFailuresGoOn: an invariant of ours, and what the runtime finds, end the process.
-func TestOwnFailuresGoOn(t *testing.T) {
+// TestOwnPanicsPropagate checks that invariant violations and runtime errors still terminate the
+// process.
+func TestOwnPanicsPropagate(t *testing.T) {
 	w := newWorld(t, 1)
 	w.open(1, 1)
 	g := w.nodes[0].set.Group(1)
@@ -157,7 +160,7 @@ func TestOwnFailuresGoOn(t *testing.T) {
 		func() {
 			defer func() {
 				if recover() == nil {
-					t.Errorf("%s was taken for damage", what)
+					t.Errorf("%s was accepted for damage", what)
 				}
 			}()
 			_ = g.rn.do(func(*raft.RawNode) error { call(); return nil })

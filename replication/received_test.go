@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lossy is a machine that may lose replicas, and that takes no snapshot in.
+// lossy is a machine that may lose replicas, and that installs no snapshots.
 type lossy struct {
 	*machine
 	stopped map[kv.PartitionID]error
@@ -20,7 +20,8 @@ func (p *lossy) Faulty(g *Group, err error)                         { p.stopped[
 func (p *lossy) Install(*Group, *raftpb.Snapshot)                   {}
 func (p *lossy) SendSnapshot(*Group, kv.ReplicaID, *raftpb.Message) {}
 
-// TestNonsenseFromPeers: whatever a peer says about one partition, the process lives, and so do its other partitions.
+// TestNonsenseFromPeers checks that no message about one partition terminates the process or stops
+// its other partitions.
 func TestNonsenseFromPeers(t *testing.T) {
 	stopped := 0
 	for seed := range uint64(300) {
@@ -57,7 +58,7 @@ func TestNonsenseFromPeers(t *testing.T) {
 	t.Logf("%d replicas stopped", stopped)
 }
 
-// nonsense is a message whose fields are near to what would be right.
+// nonsense returns a message whose fields are close to valid values.
 func nonsense(rng *rand.Rand, g *Group, from kv.NodeID) *raftpb.Message {
 	near := func(x uint64) *uint64 {
 		switch rng.IntN(8) {

@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// BenchmarkSupport is one round of heartbeats and answers between a node and all others, without the network (docs/scale.md).
+// BenchmarkSupport measures one round of heartbeats and responses between a node and all others,
+// without the network (docs/scale.md).
 func BenchmarkSupport(b *testing.B) {
 	for _, nodes := range []kv.NodeID{100, 1000} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {

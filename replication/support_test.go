@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// newSupport is the promises of one loop of node 1, in its fifth life. heard collects what changes.
+// newSupport returns the Support of one loop of node 1, in its fifth incarnation, and collects the
+// changes that it reports.
 func newSupport(loop, loops int) (s *Support, heard *[]string) {
 	heard = new([]string)
 	s = &Support{params: DefaultParams(), incarnation: 5, loop: loop, loops: loops}
@@ -24,8 +25,8 @@ func (s *Support) supportedAt(now kv.Instant, n kv.NodeID, g kv.PartitionID) boo
 	return ok
 }
 
-// TestEachLoopPromisesForItself: a lease of a partition rests on the promise of the loop that owns
-// the follower, and on no other's.
+// TestEachLoopPromisesForItself checks that a partition's lease depends only on the promise of the
+// loop that owns the follower.
 func TestEachLoopPromisesForItself(t *testing.T) {
 	s, heard := newSupport(0, 1)
 	ack := func(loop int, epoch uint64, sent kv.Instant) {
@@ -53,20 +54,20 @@ func TestEachLoopPromisesForItself(t *testing.T) {
 	}
 }
 
-// TestALifeReplacesTheLifeBefore: what a node has promised in an earlier life counts no more once a
-// newer one was heard, also if it runs another number of loops.
-func TestALifeReplacesTheLifeBefore(t *testing.T) {
+// TestNewIncarnationVoidsPromises checks that a node's earlier promises stop counting once a newer
+// incarnation has responded, even if it runs a different number of loops.
+func TestNewIncarnationVoidsPromises(t *testing.T) {
 	s, heard := newSupport(0, 1)
 	old := HeartbeatAck{Incarnation: 5, Epoch: 7<<32 | 9, Loop: 1, Loops: 3}
 	s.ack(ms, 2, old)
 	*heard = nil
 	s.ack(2*ms, 2, HeartbeatAck{Incarnation: 5, Epoch: 8<<32 | 1, Loop: 1, Loops: 2})
 	if want := []string{"change 2 -1", "change 2 1"}; !slices.Equal(*heard, want) {
-		t.Errorf("heard %v, want %v", *heard, want)
+		t.Errorf("got %v, want %v", *heard, want)
 	}
 	for p, want := range map[kv.PartitionID]bool{1: false, 2: true, 3: false, 4: true} {
 		if got := s.supportedAt(3*ms, 2, p); got != want {
-			t.Errorf("partition %d: supported %v by the new life", p, got)
+			t.Errorf("partition %d: supported %v by the new incarnation", p, got)
 		}
 	}
 	for what, a := range map[string]HeartbeatAck{
@@ -77,18 +78,19 @@ func TestALifeReplacesTheLifeBefore(t *testing.T) {
 	} {
 		s.ack(4*ms, 2, a)
 		if s.supportedAt(5*ms, 2, 1) || s.supportedAt(5*ms, 2, 3) || !s.supportedAt(5*ms, 2, 2) {
-			t.Errorf("an answer of %s counts", what)
+			t.Errorf("a response of %s counts", what)
 		}
 	}
 }
 
-// TestEveryLoopAnswers: each loop gives epochs of its own, and says which loop it is.
-func TestEveryLoopAnswers(t *testing.T) {
+// TestEveryLoopResponds checks that each loop has its own epochs, and names itself in its
+// responses.
+func TestEveryLoopResponds(t *testing.T) {
 	s, heard := newSupport(2, 3)
 	s.heartbeat(0, 4, Heartbeat{Incarnation: 1})
 	a, ok := s.heartbeat(0, 2, Heartbeat{Incarnation: 1, Sent: 77})
 	if want := (HeartbeatAck{Incarnation: 1, Epoch: 5<<32 | 2, Sent: 77, Loop: 2, Loops: 3}); !ok || a != want {
-		t.Errorf("answer %+v, want %+v", a, want)
+		t.Errorf("response %+v, want %+v", a, want)
 	}
 	s.heartbeat(500*ms, 2, Heartbeat{Incarnation: 1})
 	s.lapse(599 * ms)
@@ -105,7 +107,7 @@ func TestEveryLoopAnswers(t *testing.T) {
 	}
 }
 
-// heartbeats counts what a Set asks for.
+// heartbeats counts the heartbeats that a Set sends.
 type heartbeats struct {
 	machine
 	readBatches int
@@ -114,8 +116,9 @@ type heartbeats struct {
 func (h *heartbeats) SendHeartbeat(kv.NodeID, Heartbeat) { h.readBatches++ }
 func (h *heartbeats) SendHealth(kv.NodeID, Health)       {}
 
-// TestOneLoopAsksForTheNode: loop 0 does, and not while another one stands still (L9).
-func TestOneLoopAsksForTheNode(t *testing.T) {
+// TestOneLoopRequestsSupport checks that only loop 0 sends heartbeats, and that it sends none while
+// another loop is stalled (L9).
+func TestOneLoopRequestsSupport(t *testing.T) {
 	for loop := range 2 {
 		h := &heartbeats{}
 		s := NewSet(0, Options{Self: 1, Incarnation: 1, Params: DefaultParams(), Cache: wal.NewCache(1), Loop: loop, Loops: 2}, h)
@@ -133,7 +136,7 @@ func TestOneLoopAsksForTheNode(t *testing.T) {
 		}
 		s.LoopStalled(true)
 		if n := tick(time.Second); n != 0 {
-			t.Errorf("loop %d asks while another loop stands still", loop)
+			t.Errorf("loop %d requests support while another loop is stalled", loop)
 		}
 		s.LoopStalled(false)
 		if n := tick(time.Second); n != []int{10, 0}[loop] {
