@@ -152,7 +152,8 @@ type runner struct {
 	flush   bool
 	wait    func(error) bool
 	pause   func()
-	// unapplied is the size of the current apply's remaining entries, for which a new batch is sized.
+	// unapplied is the size of the current apply's remaining entries, for which a new batch is
+	// sized.
 	unapplied int64
 }
 

@@ -73,8 +73,8 @@ func splitOff(e *raftpb.Entry) *kv.Descriptor {
 	return replication.SplitOff(cc)
 }
 
-// applySplit applies a split entry, turning one replica into two in a single batch (rule X4). No data
-// moves, because engine keys do not include the partition. Each replica gets half of the size
+// applySplit applies a split entry, turning one replica into two in a single batch (rule X4). No
+// data moves, because engine keys do not include the partition. Each replica gets half of the size
 // counters until its size is measured.
 func (r *runner) applySplit(a *Apply, i int, upper *kv.Descriptor) error {
 	m := a.rep.machine

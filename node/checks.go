@@ -87,8 +87,8 @@ type check struct {
 	incomplete bool       // some replica will not respond to this attempt
 	retryAt    kv.Instant // earliest time of the next attempt
 	pause      kv.Instant // delay between attempts; doubles, because each reads all data
-	// overdue is when a missing checksum counts as lost, or 0. That happens only once, so that a slow
-	// replica can finish.
+	// overdue is when a missing checksum counts as lost, or 0. That happens only once, so that a
+	// slow replica can finish.
 	overdue    kv.Instant
 	wasOverdue bool
 }
@@ -97,7 +97,8 @@ const (
 	checksMax    = 64                                 // maximum number of concurrent checks
 	attemptPause = kv.Instant(500 * time.Millisecond) // delay before the first retry
 	checkTimeout = kv.Instant(60 * time.Second)
-	// checkBytesPerSecond extends checkTimeout for a large replica. It is below the speed of a busy node.
+	// checkBytesPerSecond extends checkTimeout for a large replica. It is below the speed of a busy
+	// node.
 	checkBytesPerSecond = 8 << 20
 	// checkSilenceMin is how long a checksum may follow the others, plus four times what they took.
 	checkSilenceMin = kv.Instant(10 * time.Second)
@@ -141,9 +142,9 @@ func (s *checks) begin(r *replica, id RequestID) {
 	s.proposeDigest(c)
 }
 
-// proposeDigest proposes a digest command, at which every replica computes its checksum, under a new check
-// ID. The ID includes the node and its incarnation, because a restarted replica may reapply the
-// commands of earlier leaders and send those checksums to the current leader.
+// proposeDigest proposes a digest command, at which every replica computes its checksum, under a
+// new check ID. The ID includes the node and its incarnation, because a restarted replica may
+// reapply the commands of earlier leaders and send those checksums to the current leader.
 func (s *checks) proposeDigest(c *check) {
 	s.next++
 	seq := s.next*kv.LoopsMax + uint64(s.loop.id.Loop)

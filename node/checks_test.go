@@ -78,7 +78,8 @@ func TestEqualNeedsAllChecksums(t *testing.T) {
 	}
 }
 
-// TestCheckWaitsForALargeReplica checks that the time for the checksums grows with the stored versions.
+// TestCheckWaitsForALargeReplica checks that the time for the checksums grows with the stored
+// versions.
 func TestCheckWaitsForALargeReplica(t *testing.T) {
 	f := newFollowed(t)
 	n := f.nodes[f.leader]

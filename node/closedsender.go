@@ -106,8 +106,9 @@ func (c *closedSender) tick() {
 // closes reports whether r closes timestamps, which only the leader of an ordinary partition does.
 func closes(r *replica) bool { return r.leading && r.timestamped != nil }
 
-// timestampReceived receives the round's timestamp t from the oracle and tells the active partitions to close
-// it. Inactive partitions have no timestamp requests in flight, so t is already closed for them.
+// timestampReceived receives the round's timestamp t from the oracle and tells the active
+// partitions to close it. Inactive partitions have no timestamp requests in flight, so t is already
+// closed for them.
 func (c *closedSender) timestampReceived(t kv.Timestamp) {
 	c.requesting = false
 	c.t = t

@@ -87,8 +87,9 @@ func decodeChecksum(d *kv.Decoder) *core.Checksum {
 	}
 }
 
-// outvotedPrefix starts the system keys that name the replicas which a majority has outvoted. Unlike
-// other damage, a divergence cannot be found again at startup. The keys are local to this store.
+// outvotedPrefix starts the system keys that name the replicas which a majority has outvoted.
+// Unlike other damage, a divergence cannot be found again at startup. The keys are local to this
+// store.
 const outvotedPrefix = "outvoted/"
 
 func outvotedKey(p kv.PartitionID, id kv.ReplicaID) string {

@@ -22,9 +22,9 @@ type coreReplica struct {
 	commands   [][]byte    // commands queued for the next entry
 	announced  kv.Revision // core revision at the last call to announce
 	notifiedAt kv.Instant  // when the registry was last sent to unresponsive nodes
-	// earlyRequests holds the timestamp requests that arrived between this replica's election and the start
-	// of its oracle. Followers send them as soon as they learn of the election, and would retry
-	// only after timestampTimeoutMin.
+	// earlyRequests holds the timestamp requests that arrived between this replica's election and
+	// the start of its oracle. Followers send them as soon as they learn of the election, and would
+	// retry only after timestampTimeoutMin.
 	earlyRequests []earlyRequest
 	// earlyReports holds the reports from the same period. The next complete ones follow only after
 	// completeInterval, and the core cannot plan without them.
@@ -117,8 +117,8 @@ func (c *coreReplica) handleTimestampRequest(from kv.NodeID, d *core.Draw) {
 	}
 }
 
-// sendTimestamps sends the oracle's response, guarded by the system partition's lease. The host drops the
-// message if the lease has expired by the time it is sent.
+// sendTimestamps sends the oracle's response, guarded by the system partition's lease. The host
+// drops the message if the lease has expired by the time it is sent.
 func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	// These timestamps are used up even if the message is dropped.
 	c.loop.observe(g.First + kv.Timestamp(g.Count) - 1)
@@ -136,8 +136,8 @@ func (c *coreReplica) sendTimestamps(to kv.NodeID, g core.Grant) {
 	c.loop.out.Sends = append(c.loop.out.Sends, s)
 }
 
-// allocateTimestamps serves a timestamp request after ReadIndex has confirmed that this node leads the
-// core.
+// allocateTimestamps serves a timestamp request after ReadIndex has confirmed that this node leads
+// the core.
 func (c *coreReplica) allocateTimestamps(from kv.NodeID, d *core.Draw) {
 	c.machine.DrawAt(c.loop.now, from, *d)
 }

@@ -10,9 +10,9 @@ import (
 
 // A node without a usable replica of the system partition has to search for the core's leader. This
 // applies to the sixth and later nodes of a cluster and to a node whose replica is damaged. The
-// node tries one peer after another until a peer allocates a timestamp or names the leader (rule L78).
-// A node whose replica may have been removed without its knowledge searches in the same way (L79).
-// Only loop 0 searches; it passes the result to the other loops as a CoreLeader event.
+// node tries one peer after another until a peer allocates a timestamp or names the leader (rule
+// L78). A node whose replica may have been removed without its knowledge searches in the same way
+// (L79). Only loop 0 searches; it passes the result to the other loops as a CoreLeader event.
 
 // CoreHint names the core's leader as known to the sender. Leader is 0 if the sender does not know
 // it.

@@ -83,8 +83,8 @@ func (k *coreOrders) create(from kv.NodeID, d *kv.Descriptor, learner kv.Replica
 		if r.group.Replica() == rep.ID {
 			k.loop.send(from, Message{OrderDone: &core.OrderDone{Partition: p, Replica: rep.ID}})
 		} else if r.group.Replica() < learner {
-			// The descriptor proves that the older replica was removed. The core's order to drop it may come
-			// so late that the new one would be reported as lost.
+			// The descriptor proves that the older replica was removed. The core's order to drop it
+			// may come so late that the new one would be reported as lost.
 			k.drop(from, &core.DropOrder{Partition: p, Replica: r.group.Replica()})
 		}
 		return // the replica exists, or an older one must be dropped first

@@ -8,7 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestJoinDropsAnOlderReplica gives a node a new replica before the core has had it drop the removed one.
+// TestJoinDropsAnOlderReplica gives a node a new replica before the core has had it drop the
+// removed one.
 func TestJoinDropsAnOlderReplica(t *testing.T) {
 	w := newLittered(t, 0)
 	w.run(2 * time.Second)

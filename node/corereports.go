@@ -69,8 +69,9 @@ func (p *coreReports) tick() {
 	}
 }
 
-// completeDue reports whether the same leader should get another complete report. The core drops the
-// reports that precede its initialization, and cannot remove a member until it has accepted one.
+// completeDue reports whether the same leader should get another complete report. The core drops
+// the reports that precede its initialization, and cannot remove a member until it has accepted
+// one.
 func (p *coreReports) completeDue() bool {
 	interval := completeInterval
 	if !p.accepted {
@@ -160,8 +161,8 @@ func (p *coreReports) add(rep *core.Report, r *replica) {
 	}
 }
 
-// sendSupportedVersion tells the core's leader, after each report, if this node supports a newer version
-// than the cluster uses.
+// sendSupportedVersion tells the core's leader, after each report, if this node supports a newer
+// version than the cluster uses.
 func (p *coreReports) sendSupportedVersion(to kv.NodeID) {
 	if p.loop.id.Loop == 0 && p.loop.id.Speaks > p.loop.id.Version() {
 		p.loop.send(to, Message{Ability: &core.Ability{Speaks: p.loop.id.Speaks, Marked: p.loop.id.Marked}})

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestCompleteReportIsRepeated checks that a new core leader gets complete reports at short intervals
-// until it responds, and at the usual interval afterwards.
+// TestCompleteReportIsRepeated checks that a new core leader gets complete reports at short
+// intervals until it responds, and at the usual interval afterwards.
 func TestCompleteReportIsRepeated(t *testing.T) {
 	f := newFollowed(t)
 	leader, _ := f.leads(kv.SystemPartition)

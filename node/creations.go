@@ -248,7 +248,8 @@ func (x *creations) oldestSegment() uint64 {
 // isCreating reports whether a replica of the partition is being created.
 func (x *creations) isCreating(p kv.PartitionID) bool { return x.creating[p] != nil }
 
-// isStarting reports whether a replica of the partition is being created or is waiting to be opened.
+// isStarting reports whether a replica of the partition is being created or is waiting to be
+// opened.
 func (x *creations) isStarting(p kv.PartitionID) bool {
 	return x.isCreating(p) || x.resetting[p] != nil
 }

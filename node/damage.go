@@ -24,8 +24,8 @@ type damage struct {
 	outvoted    map[string]bool // the keys from outvotedKey that are stored, or about to be
 
 	outdated map[kv.PartitionID]kv.ReplicaID // Boot.Outdated
-	// contradicted is set once a leader has contradicted a committed entry. The loop then ignores all
-	// messages, so that nothing replaces its data before the host stops the node (rule L98).
+	// contradicted is set once a leader has contradicted a committed entry. The loop then ignores
+	// all messages, so that nothing replaces its data before the host stops the node (rule L98).
 	contradicted bool
 }
 

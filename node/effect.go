@@ -69,8 +69,8 @@ type Effects struct {
 	// Unknown is set when the node has found data that only a newer release understands. The host
 	// must shut the node down.
 	Unknown *kv.Error
-	// Contradiction is set when a leader lacks an entry that is committed on this node. The host must
-	// stop the node and keep its data (rule L98).
+	// Contradiction is set when a leader lacks an entry that is committed on this node. The host
+	// must stop the node and keep its data (rule L98).
 	Contradiction string
 	// Core is set when the core's leader has changed. The host passes it to the other loops. Only
 	// loop 0 sets it, and only if there are several loops.
@@ -129,8 +129,9 @@ type Read struct {
 	Bare   bool // no lease check is needed: ReadIndex confirmed the leader, or it is a follower read
 	// Meter limits the memory that the read retains; nil means no limit. The host sets it.
 	Meter mvcc.Meter
-	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading it. The
-	// host sets it for a read that may outlast the lease, and would then have to run again (L17).
+	// Clock, if set, makes RunReads check the lease between opening the engine snapshot and reading
+	// it. The host sets it for a read that may outlast the lease, and would then have to run again
+	// (L17).
 	Clock interface{ Now() kv.Instant }
 
 	leased  bool         // the lease has held after the snapshot was opened

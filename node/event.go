@@ -319,8 +319,8 @@ func (n *Node) Damaged(now kv.Instant, p kv.PartitionID, err error) {
 }
 
 // Drain makes the node transfer its leaderships and reject requests for partitions that it does not
-// lead. It returns the number of leaderships that remain to be transferred, including those that the
-// node may win in elections that are in progress.
+// lead. It returns the number of leaderships that remain to be transferred, including those that
+// the node may win in elections that are in progress.
 func (n *Node) Drain(now kv.Instant) int {
 	n.at(now)
 	n.health.draining = true

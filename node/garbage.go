@@ -103,8 +103,8 @@ func (k *garbageCollection) retentionOf(id kv.KeyspaceID) time.Duration {
 
 // gcState is the garbage collection state of one replica.
 type gcState struct {
-	// threshold is the GC threshold of the next pass. It follows the applied one only once per retain
-	// interval, because automatic compaction moves that every second.
+	// threshold is the GC threshold of the next pass. It follows the applied one only once per
+	// retain interval, because automatic compaction moves that every second.
 	threshold kv.Timestamp
 	done      kv.Timestamp // the threshold of the last complete pass
 }
@@ -166,9 +166,9 @@ func (k *garbageCollection) advance(r *replica, since, until kv.Timestamp) (rais
 	return raise
 }
 
-// RaiseThreshold raises a partition's GC threshold as far as its retention and the holds allow, without
-// waiting for a pass to find garbage. Call it repeatedly on the only node of a cluster until it returns
-// true.
+// RaiseThreshold raises a partition's GC threshold as far as its retention and the holds allow,
+// without waiting for a pass to find garbage. Call it repeatedly on the only node of a cluster
+// until it returns true.
 func (n *Node) RaiseThreshold(p kv.PartitionID) (done bool) {
 	k := &n.maintenance.garbage
 	k.horizon.refresh(k.loop)

@@ -138,8 +138,9 @@ func TestPassesFollowChanges(t *testing.T) {
 	}
 }
 
-// TestCompactionWithinABurstStartsAPass overwrites a large value many times at the end of a long history,
-// deletes it, and compacts at the current revision. The threshold then stays just below the last garbage.
+// TestCompactionWithinABurstStartsAPass overwrites a large value many times at the end of a long
+// history, deletes it, and compacts at the current revision. The threshold then stays just below
+// the last garbage.
 func TestCompactionWithinABurstStartsAPass(t *testing.T) {
 	e, err := mvcc.Open(mvcc.Options{FS: mvcc.NewMemFS(), Dir: "state"})
 	if err != nil {
@@ -257,8 +258,8 @@ func TestStepKeepsOutcomes(t *testing.T) {
 	}
 }
 
-// TestCollectorRestsUnlessBehind checks which steps of a pass are marked as behind, and that the reported
-// debt falls while the pass runs.
+// TestCollectorRestsUnlessBehind checks which steps of a pass are marked as behind, and that the
+// reported debt falls while the pass runs.
 func TestCollectorRestsUnlessBehind(t *testing.T) {
 	w := newLittered(t, kv.RetentionMin)
 	p := w.parts[0]

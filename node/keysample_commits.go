@@ -22,8 +22,9 @@ func writtenBy(q *kv.Request) writtenRange {
 	return writtenRange{bounded(slices.MinFunc(c.Writes, byKey)), bounded(slices.MaxFunc(c.Writes, byKey))}
 }
 
-// dividesCommits reports whether a split at a key would turn over a sixth of the requests into commits
-// across partitions. Those cost several times as much, so the split would lower the throughput.
+// dividesCommits reports whether a split at a key would turn over a sixth of the requests into
+// commits across partitions. Those cost several times as much, so the split would lower the
+// throughput.
 func (s *keySample) dividesCommits(at kv.Key) bool {
 	divided := 0
 	for _, k := range s.keys {

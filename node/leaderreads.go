@@ -44,7 +44,8 @@ type indexRead struct {
 // L19).
 func (s *leaderReads) read(t *view.Task) {
 	r := s.loop.replicas[t.Partition]
-	// Responses about transactions need no lease (E6), so other partitions send no reads but validations.
+	// Responses about transactions need no lease (E6), so other partitions send no reads but
+	// validations.
 	invariant.Check(!t.Serve || t.Request&InboundRequest == 0 || t.Read.Validates(),
 		"partition %d serves only validations to other partitions", t.Partition)
 	if !t.Serve {
@@ -64,7 +65,8 @@ func (s *leaderReads) read(t *view.Task) {
 // applied.
 const indexReadsMax = 1 << 16
 
-// confirmLeadership starts a ReadIndex round for x, in which a majority confirms that r still leads.
+// confirmLeadership starts a ReadIndex round for x, in which a majority confirms that r still
+// leads.
 func (s *leaderReads) confirmLeadership(r *replica, x *indexRead) {
 	s.next++
 	x.ctx = s.next
@@ -97,8 +99,8 @@ func (s *leaderReads) timeConfirmation(x *indexRead) {
 	x.task.Proven(time.Duration(s.loop.now - x.since))
 }
 
-// leadershipConfirmed handles a ReadIndex result, which proves that this node was the leader when the
-// read arrived.
+// leadershipConfirmed handles a ReadIndex result, which proves that this node was the leader when
+// the read arrived.
 func (s *leaderReads) leadershipConfirmed(ctx uint64, index kv.LogIndex) {
 	x := s.unconfirmed[ctx]
 	if x == nil {

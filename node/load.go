@@ -40,9 +40,9 @@ func (l *loop) gauges() []Gauge {
 	return []Gauge{{"cached bytes of the log", l.groups.Cache().Bytes(), l.cfg.EntryCacheBytes, l.cfg.EntryCacheBytes}}
 }
 
-// timestampRequestsMax returns the maximum number of timestamp requests that one partition can have in flight:
-// one for each admitted request, and as many again for abandoned requests that have no response
-// yet.
+// timestampRequestsMax returns the maximum number of timestamp requests that one partition can have
+// in flight: one for each admitted request, and as many again for abandoned requests that have no
+// response yet.
 func timestampRequestsMax(requestsMax int) int { return 2 * requestsMax }
 
 // groupGauges returns the gauges of the replication queues, each for its fullest group.

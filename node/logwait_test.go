@@ -115,9 +115,9 @@ func TestIdleLogIsShort(t *testing.T) {
 	}
 }
 
-// TestQuietPartitionKeepsItsLog has other partitions fill the log while a node is away. The leader and the
-// follower keep the few entries that it has missed, until it counts as dead. So does a new leader, which has
-// never heard from it.
+// TestQuietPartitionKeepsItsLog has other partitions fill the log while a node is away. The leader
+// and the follower keep the few entries that it has missed, until it counts as dead. So does a new
+// leader, which has never heard from it.
 func TestQuietPartitionKeepsItsLog(t *testing.T) {
 	t.Run("same leader", func(t *testing.T) { quietPartitionKeepsItsLog(t, false) })
 	t.Run("new leader", func(t *testing.T) { quietPartitionKeepsItsLog(t, true) })

@@ -37,8 +37,9 @@ func (l *loop) observe(t kv.Timestamp) {
 	}
 }
 
-// estimatedNow returns the observed timestamp. If the next one is overdue, as it is while the core has
-// no leader, estimatedNow adds the delay, and so stays timestampIdleEvery behind cluster time (rule R20).
+// estimatedNow returns the observed timestamp. If the next one is overdue, as it is while the core
+// has no leader, estimatedNow adds the delay, and so stays timestampIdleEvery behind cluster time
+// (rule R20).
 func (l *loop) estimatedNow() kv.Timestamp {
 	overdue := time.Duration(l.now - l.observedAt - timestampIdleEvery).Milliseconds()
 	if overdue <= 0 || l.observed == 0 {

@@ -105,8 +105,8 @@ func (m *merges) report() {
 	}
 }
 
-// convert performs one step of a committed merge. The order visits the loops of the lower, the upper
-// and the merged partition in turn. Every step may be repeated (rule X16).
+// convert performs one step of a committed merge. The order visits the loops of the lower, the
+// upper and the merged partition in turn. Every step may be repeated (rule X16).
 func (m *merges) convert(o core.ConvertOrder) {
 	p := o.Partition
 	own, member := o.Merged.ReplicaOn(m.loop.id.Node)
@@ -208,9 +208,10 @@ func deleteState(b *mvcc.Batch, p kv.PartitionID, id kv.ReplicaID) error {
 // partitionMerged is the What of the response to a lookup by key whose partition was merged.
 const partitionMerged = "merged partition"
 
-// followMerge continues a request for a partition of which the core has no record, and reports whether
-// it has handled e. A second lookup, by key, tells a merge from a drop. A merged partition had no
-// locks left, which decides the response to a Resolve or a Stage. followAnchor redirects a query (rule X18).
+// followMerge continues a request for a partition of which the core has no record, and reports
+// whether it has handled e. A second lookup, by key, tells a merge from a drop. A merged partition
+// had no locks left, which decides the response to a Resolve or a Stage. followAnchor redirects a
+// query (rule X18).
 func (c *outboundRequests) followMerge(x *outboundRequest, e *kv.Error) bool {
 	if !x.find || e.Kind != kv.WrongPartition || c.loop.id.Version() < kv.VersionMerges {
 		return false

@@ -2,8 +2,9 @@ package node
 
 import "github.com/kvd-db/kvd/kv"
 
-// Progress tells a peer that the sender's log is durable below record number End. The host sends and
-// receives it, so that peers can tell if the sender's directory is later rolled back (rule L94).
+// Progress tells a peer that the sender's log is durable below record number End. The host sends
+// and receives it, so that peers can tell if the sender's directory is later rolled back (rule
+// L94).
 type Progress struct {
 	Run, End uint64
 	Served   bool // the run could vote while the core was working

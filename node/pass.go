@@ -6,8 +6,8 @@ import (
 )
 
 // CollectTask is background work on one replica's data: one bounded step of a pass that collects
-// garbage and counts the rest, or a search for a split key. Garbage collection deletes only versions
-// that no permitted read can see, so each replica runs it independently.
+// garbage and counts the rest, or a search for a split key. Garbage collection deletes only
+// versions that no permitted read can see, so each replica runs it independently.
 type CollectTask struct {
 	partition kv.PartitionID
 	rep       *replica
@@ -20,7 +20,8 @@ type CollectTask struct {
 // Partition returns the partition that the task works on.
 func (t *CollectTask) Partition() kv.PartitionID { return t.partition }
 
-// Behind reports whether so much garbage is due that the task should not leave CPU time to other work.
+// Behind reports whether so much garbage is due that the task should not leave CPU time to other
+// work.
 func (t *CollectTask) Behind() bool { return t.behind }
 
 // Run executes the task. Call it outside the event loop.
@@ -32,8 +33,8 @@ func (t *CollectTask) Run(e *mvcc.Engine) {
 	t.err = t.pass.step(e)
 }
 
-// pass goes through a replica in key order. It collects a stretch of keys, and then counts what is left
-// of them while their blocks are still cached.
+// pass goes through a replica in key order. It collects a stretch of keys, and then counts what is
+// left of them while their blocks are still cached.
 type pass struct {
 	span       kv.Span
 	gc         mvcc.GCArgs // the next step of collection

@@ -17,7 +17,8 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// survivorDisk is the disk of a node that had one of three replicas of partition 2. Its engine has applied nothing.
+// survivorDisk is the disk of a node that had one of three replicas of partition 2. Its engine has
+// applied nothing.
 type survivorDisk struct {
 	t      *testing.T
 	node   kv.NodeID
@@ -109,7 +110,8 @@ func (d *survivorDisk) crashed(mode wal.CrashMode) *survivorDisk {
 	return c
 }
 
-// recover applies a plan, and returns the disks that a crash at each step would leave, the finished one too.
+// recover applies a plan, and returns the disks that a crash at each step would leave, the finished
+// one too.
 func (d *survivorDisk) recover(plan *recovery.Plan) (crashes []*survivorDisk) {
 	replayed := d.crashed(wal.CrashLose)
 	s := replayed.open(wal.Open)

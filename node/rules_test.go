@@ -382,8 +382,8 @@ type stoppedClock kv.Instant
 
 func (c stoppedClock) Now() kv.Instant { return kv.Instant(c) }
 
-// TestLongReadsAreCheckedFirst checks that a read with a clock is not repeated if it outlasts its lease, and is not
-// executed if the lease has expired in its queue (L17).
+// TestLongReadsAreCheckedFirst checks that a read with a clock is not repeated if it outlasts its
+// lease, and is not executed if the lease has expired in its queue (L17).
 func TestLongReadsAreCheckedFirst(t *testing.T) {
 	f := newFollowed(t)
 	f.put("v")

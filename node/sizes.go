@@ -13,21 +13,24 @@ import (
 // These constants decide when a replica gets its next pass (rule S19).
 const (
 	measureInterval = kv.Instant(time.Second)
-	// A replica with at most smallVersions gets a pass after any change. It waits measurePerVersion for
-	// each of its versions, up to measureIntervalMax.
+	// A replica with at most smallVersions gets a pass after any change. It waits measurePerVersion
+	// for each of its versions, up to measureIntervalMax.
 	smallVersions      = 100_000
 	measurePerVersion  = kv.Instant(5 * time.Millisecond)
 	measureIntervalMax = kv.Instant(time.Minute)
-	// Any replica gets a pass once the time since the last one, multiplied by the share that has been
-	// written or has become collectable, reaches changedFor. That is 50 s for a tenth.
+	// Any replica gets a pass once the time since the last one, multiplied by the share that has
+	// been written or has become collectable, reaches changedFor. That is 50 s for a tenth.
 	changedFor = kv.Instant(5 * time.Second)
-	// Small writes may have replaced large values. The bound on that share is usually far too high, so it
-	// has this longer time. One write among a million similar versions waits for most of a day.
+	// Small writes may have replaced large values. The bound on that share is usually far too high,
+	// so it has this longer time. One write among a million similar versions waits for most of a
+	// day.
 	maybeChangedFor = kv.Instant(time.Minute)
-	// A pass for a share of 1/neededShare or more costs a constant per write, and is never postponed.
+	// A pass for a share of 1/neededShare or more costs a constant per write, and is never
+	// postponed.
 	neededShare = 5
-	// The other passes of a loop examine this many versions per second, which is under 10% of a CPU.
-	// Small and large replicas each have this allowance, so that the former never wait for the latter.
+	// The other passes of a loop examine this many versions per second, which is under 10% of a
+	// CPU. Small and large replicas each have this allowance, so that the former never wait for the
+	// latter.
 	measureVersionsMax = 200_000
 )
 
@@ -43,8 +46,8 @@ type sizes struct {
 
 // sizing is the account of one replica.
 type sizing struct {
-	// stored is the size of all versions. Applies add to it, and collection subtracts from it. It is an
-	// estimate from the start of the replica until its first pass.
+	// stored is the size of all versions. Applies add to it, and collection subtracts from it. It
+	// is an estimate from the start of the replica until its first pass.
 	stored  int64
 	written mvcc.Tally // since the latest pass began
 	logged  int64      // the same in bytes of the log, which include leases and locks
@@ -103,8 +106,8 @@ func (m *sizes) reset(r *replica) {
 	m.changed(r)
 }
 
-// grew records an apply. A replica that may now exceed the partition size limit is counted early, so
-// that it can be split promptly.
+// grew records an apply. A replica that may now exceed the partition size limit is counted early,
+// so that it can be split promptly.
 func (m *sizes) grew(r *replica, a *Apply) {
 	s, limit := &r.sizing, cmp.Or(m.loop.cfg.Core.PartitionBytes, core.PartitionBytesDefault)
 	s.stored += a.written.Bytes
@@ -213,11 +216,12 @@ func (m *sizes) stepped(r *replica, t *CollectTask) {
 	m.counted(r, p)
 }
 
-// counted records the result of a pass. The next apply persists the counters in the replica's state.
+// counted records the result of a pass. The next apply persists the counters in the replica's
+// state.
 func (m *sizes) counted(r *replica, p *pass) {
 	s, c, was := &r.sizing, p.census, r.applied.Counters
-	// The pass has seen an unknown part of the versions that were written while it ran, and of those
-	// whose applies are not reported yet.
+	// The pass has seen an unknown part of the versions that were written while it ran, and of
+	// those whose applies are not reported yet.
 	seen := c.Bytes + c.OldBytes
 	s.stored = min(max(s.stored, seen-r.applying.bytes), seen+s.written.Bytes)
 	if was != c.Counters || s.leaseBytes != p.leaseBytes || p.charged {

@@ -99,8 +99,8 @@ func (s *splits) admit(from kv.NodeID, o *core.SplitOrder) *split {
 	return x
 }
 
-// middleSearch is the result of a search for a split key: the key that halves the partition's bytes, or
-// the partition's only key.
+// middleSearch is the result of a search for a split key: the key that halves the partition's
+// bytes, or the partition's only key.
 type middleSearch struct {
 	split        *split
 	span         kv.Span

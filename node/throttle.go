@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21). It only
-// delays a request before the leader sees it, as a slow network would.
+// throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21). It
+// only delays a request before the leader sees it, as a slow network would.
 type throttle struct {
 	loop      *loop
 	requests  *requests
@@ -39,16 +39,20 @@ type rebuilding struct {
 }
 
 const (
-	// A loop admits throttleBytes per second, halved for each level of pressure. The first level is about
-	// the peak throughput of a loop, and the last is 512 KiB.
+	// A loop admits throttleBytes per second, halved for each level of pressure. The first level is
+	// about the peak throughput of a loop, and the last is 512 KiB.
 	throttleBytes = 64 << 20
-	// throttleKeyBytes is added for each key, whose cost in compactions does not depend on its size.
+	// throttleKeyBytes is added for each key, whose cost in compactions does not depend on its
+	// size.
 	throttleKeyBytes = 256
-	// throttleBurst is how far writes may run ahead of the rate. It covers the time between two ticks.
+	// throttleBurst is how far writes may run ahead of the rate. It covers the time between two
+	// ticks.
 	throttleBurst = quietTickEvery
-	// writeDelayMax is below the first attempt timeout of the clients, whose retry would wait again.
+	// writeDelayMax is below the first attempt timeout of the clients, whose retry would wait
+	// again.
 	writeDelayMax = 900 * time.Millisecond
-	// rebuildReviewEvery is long enough for a learner's progress to outweigh the bursts of a workload.
+	// rebuildReviewEvery is long enough for a learner's progress to outweigh the bursts of a
+	// workload.
 	rebuildReviewEvery = 3 * time.Second
 )
 
@@ -66,8 +70,8 @@ func (t *throttle) reported(from kv.NodeID, pressure int) {
 	}
 }
 
-// pressure returns the level that applies to a partition that this loop leads. It ignores the engines of
-// a minority of followers, and of those that have stopped reporting.
+// pressure returns the level that applies to a partition that this loop leads. It ignores the
+// engines of a minority of followers, and of those that have stopped reporting.
 func (t *throttle) pressure(r *replica) int {
 	if len(t.engines) == 0 {
 		return r.rebuilding.pressure
@@ -86,8 +90,8 @@ func (t *throttle) pressure(r *replica) int {
 	return level
 }
 
-// delay reports whether it has taken a request, which it routes again later. The steps of a commit that
-// has begun are not delayed, because they hold locks.
+// delay reports whether it has taken a request, which it routes again later. The steps of a commit
+// that has begun are not delayed, because they hold locks.
 func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 	pressure := t.pressure(r)
 	if pressure == 0 || req.Prepare != nil {
@@ -135,7 +139,8 @@ func (t *throttle) tick() {
 	}
 }
 
-// reviewRebuild sets the pressure that the new replica of a membership change needs in order to catch up.
+// reviewRebuild sets the pressure that the new replica of a membership change needs in order to
+// catch up.
 func (t *throttle) reviewRebuild(r *replica) {
 	was := r.rebuilding
 	r.rebuilding = rebuilding{}

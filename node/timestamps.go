@@ -12,8 +12,8 @@ import (
 // core.Draw, and the oracle responds with a core.Grant.
 //
 // Invariants: a request is served only from a batch that was sent after the request was added (B1).
-// Requests are served in the order in which they were added, so a partition's commands get ascending
-// timestamps in the order in which the leader evaluated them.
+// Requests are served in the order in which they were added, so a partition's commands get
+// ascending timestamps in the order in which the leader evaluated them.
 type timestampRequests struct {
 	loop         *loop
 	locator      *coreLocator
@@ -126,7 +126,8 @@ func (t *timestampRequests) send() {
 	}
 }
 
-// receive handles a response from the oracle and distributes timestamps in the order of the batches.
+// receive handles a response from the oracle and distributes timestamps in the order of the
+// batches.
 func (t *timestampRequests) receive(from kv.NodeID, resp *core.Grant) {
 	t.locator.contacted(from)
 	if resp.Loop != t.loop.id.Loop {

@@ -118,8 +118,8 @@ func clientTimestampsAreFresh(t testing.TB) {
 	}
 }
 
-// A new leader of the core keeps a limited number of timestamp requests until its oracle starts, and
-// then grants them (L90).
+// A new leader of the core keeps a limited number of timestamp requests until its oracle starts,
+// and then grants them (L90).
 func TestEarlyTimestampRequestsAreLimited(t *testing.T) {
 	w := newTrio(t)
 	w.run(4 * time.Second)

@@ -124,7 +124,8 @@ func (t *tombstones) forget(flushed []Flushed) {
 	}
 }
 
-// needFlush reports whether any tombstones in the log are waiting for an engine flush to be requested.
+// needFlush reports whether any tombstones in the log are waiting for an engine flush to be
+// requested.
 func (t *tombstones) needFlush() bool { return len(t.unflushed) > 0 }
 
 // flushStarted records that an engine flush is starting, which covers all deletions so far.

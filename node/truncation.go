@@ -87,8 +87,8 @@ func (t *logTruncation) tick() {
 	t.release()
 }
 
-// unflushed returns a lower bound on the growth of the log since the last flush, whoever started that.
-// Loop 0 counts the segments that all loops have filled, including those of earlier runs.
+// unflushed returns a lower bound on the growth of the log since the last flush, whoever started
+// that. Loop 0 counts the segments that all loops have filled, including those of earlier runs.
 func (t *logTruncation) unflushed() int64 {
 	if t.loop.id.Loop != 0 {
 		return t.appended
@@ -168,8 +168,8 @@ const (
 	recentEntries  = 1 << 16 // entries kept per partition; each takes 32 bytes of memory
 )
 
-// lastOldIndex returns the index of the last entry that is not retained as recent. If the disk is short of
-// space, no entries count as recent.
+// lastOldIndex returns the index of the last entry that is not retained as recent. If the disk is
+// short of space, no entries count as recent.
 func (t *logTruncation) lastOldIndex(v *wal.View) kv.LogIndex {
 	if t.health.full() || t.room > 0 && t.room < recentSegments*t.segmentBytes() {
 		return v.LastIndex()
@@ -201,9 +201,9 @@ func (t *logTruncation) truncate(r *replica) {
 	g.Compact(to)
 }
 
-// lagUnknown reports whether another replica may lack entries without this one knowing which. A follower
-// never knows, and may be the leader when an absent replica returns. A leader knows once it has had a
-// response in its term.
+// lagUnknown reports whether another replica may lack entries without this one knowing which. A
+// follower never knows, and may be the leader when an absent replica returns. A leader knows once
+// it has had a response in its term.
 func (t *logTruncation) lagUnknown(g *replication.Group) (unknown bool) {
 	if !g.Leads() {
 		return slices.ContainsFunc(g.Descriptor().Replicas, func(x kv.Replica) bool { return t.space.of(x.Node) < 0 })

@@ -35,9 +35,9 @@ func (a *Append) IsMark() bool { return a.group == nil }
 // Partition returns the partition that the write belongs to.
 func (a *Append) Partition() kv.PartitionID { return a.Log.Group }
 
-// Order tells an overtake.Line how to order the write, given whether it is worth staging (rule S15).
-// The creation of a replica overtakes nothing, because after a split the parent's commit index must
-// reach the log first (rule X6).
+// Order tells an overtake.Line how to order the write, given whether it is worth staging (rule
+// S15). The creation of a replica overtakes nothing, because after a split the parent's commit
+// index must reach the log first (rule X6).
 func (a *Append) Order(large bool) (overtake.Kind, kv.PartitionID) {
 	switch {
 	case a.Log.Mark.Kind == wal.MarkCreate:

@@ -7,15 +7,15 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A node that returns from an outage receives the log much faster than it applies it. It can then win
-// elections, but serves none of those partitions until its applier has caught up (L9).
+// A node that returns from an outage receives the log much faster than it applies it. It can then
+// win elections, but serves none of those partitions until its applier has caught up (L9).
 
-// applyLagMax is how long committed entries may wait before the applier counts as lagging. A shorter
-// wait would cost about as much as a failed transfer.
+// applyLagMax is how long committed entries may wait before the applier counts as lagging. A
+// shorter wait would cost about as much as a failed transfer.
 const applyLagMax = time.Second
 
-// lagReportDelay is how long a lagging leader waits before it trusts the health reports of the other
-// voters. They may have begun to lag at the same time, and report only with their heartbeats.
+// lagReportDelay is how long a lagging leader waits before it trusts the health reports of the
+// other voters. They may have begun to lag at the same time, and report only with their heartbeats.
 const lagReportDelay = 300 * time.Millisecond
 
 // backlog detects that the applier, which all groups of the Set share, lags behind their logs.
@@ -32,8 +32,8 @@ type pendingIndex struct {
 	at    kv.Instant
 }
 
-// applicable returns the last index that the applier can have received. Committed entries wait for the
-// local sync first, and a slow sync is no lag of the applier.
+// applicable returns the last index that the applier can have received. Committed entries wait for
+// the local sync first, and a slow sync is no lag of the applier.
 func (g *Group) applicable() kv.LogIndex { return min(g.Commit(), g.LastIndex()) }
 
 // watch is called when a group passes entries to the applier.
@@ -67,8 +67,8 @@ func (b *backlog) tick(now kv.Instant) {
 func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
 
 // transferIfLagging transfers a leadership that cannot begin to serve because the applier lags, and
-// reports whether it did. A replica does so at most once in restMin, because a health report covers only
-// the first event loop, and voters that all lag must not pass the leadership around forever.
+// reports whether it did. A replica does so at most once in restMin, because a health report covers
+// only the first event loop, and voters that all lag must not pass the leadership around forever.
 func (t *transfer) transferIfLagging(now kv.Instant) bool {
 	g := t.group
 	if g.Serves() || !g.set.backlog.overdue || now < t.noTransferUntil {

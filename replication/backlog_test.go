@@ -10,8 +10,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestLaggingWinnerPassesOn checks that a node whose applier lags keeps a leadership only if the other
-// voters lag too, and that it accepts leaderships once it has caught up (L9).
+// TestLaggingWinnerPassesOn checks that a node whose applier lags keeps a leadership only if the
+// other voters lag too, and that it accepts leaderships once it has caught up (L9).
 func TestLaggingWinnerPassesOn(t *testing.T) {
 	for _, bothLag := range []bool{false, true} {
 		w, leader, first, second := beforeFailover(t)
@@ -36,7 +36,8 @@ func TestLaggingWinnerPassesOn(t *testing.T) {
 	}
 }
 
-// TestStopPrefersLagToAMissingLog checks that a voter that lags outranks one that cannot be elected.
+// TestStopPrefersLagToAMissingLog checks that a voter that lags outranks one that cannot be
+// elected.
 func TestStopPrefersLagToAMissingLog(t *testing.T) {
 	w, leader, laggard, behind := beforeFailover(t)
 	leader.set.flow.InflightBytesMax = 100 // stands for 8 MiB, or for a snapshot in progress
@@ -98,7 +99,8 @@ func TestSteadyLagAllowsATransfer(t *testing.T) {
 	t.Errorf("every transfer was refused for 57 s: %v", last)
 }
 
-// TestEqualLagCausesNoTransfer makes all voters begin to lag at once, before any of them has reported it.
+// TestEqualLagCausesNoTransfer makes all voters begin to lag at once, before any of them has
+// reported it.
 func TestEqualLagCausesNoTransfer(t *testing.T) {
 	w, leader, first, _ := beforeFailover(t)
 	for _, m := range w.nodes {

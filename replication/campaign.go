@@ -60,8 +60,8 @@ func (e *election) noteStatus(was, now raftStatus) {
 	switch {
 	case now.lostSince(was) && now.role == Follower && now.leader == 0:
 		// The pre-vote of this campaign frees our former followers to vote again (L33). If a vote
-		// request has ended the term, noteCandidate has planned a later campaign. An earlier one would
-		// depose a successor that is still collecting its votes.
+		// request has ended the term, noteCandidate has planned a later campaign. An earlier one
+		// would depose a successor that is still collecting its votes.
 		e.at = max(e.at, s.env.Now().Add(s.params.CampaignWait))
 		e.led = now.term
 	case now.wonSince(was):
@@ -78,7 +78,8 @@ func (e *election) noteCandidate(m *raftpb.Message, now kv.Instant) {
 	switch {
 	case e.group.log.aheadOf(m):
 		// The candidate cannot win our vote, but we might win its vote, so do not delay our
-		// campaign. After the loss of a leader, skip the delay that the candidate's rank adds (L34).
+		// campaign. After the loss of a leader, skip the delay that the candidate's rank adds
+		// (L34).
 		if e.silent.node != 0 && e.at > now {
 			e.at = max(now, e.at.Add(-p.CampaignRank))
 		}

@@ -6,13 +6,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Contradicted is the What of the error that Env.Faulty receives if a leader lacks an entry that the
-// replica knows to be committed. The replica is intact, and may hold the only copy of that entry.
+// Contradicted is the What of the error that Env.Faulty receives if a leader lacks an entry that
+// the replica knows to be committed. The replica is intact, and may hold the only copy of that
+// entry.
 const Contradicted = "a committed entry"
 
 // contradiction returns an error if an append or a snapshot proves that its sender, a leader, lacks
-// a committed entry (rule L97). That can happen only after a voter has lost durable state. Raft would
-// acknowledge such a message without comparing it.
+// a committed entry (rule L97). That can happen only after a voter has lost durable state. Raft
+// would acknowledge such a message without comparing it.
 func (l *logStore) contradiction(m *raftpb.Message) error {
 	g := l.group
 	commit, commitTerm := l.committed()
@@ -22,7 +23,8 @@ func (l *logStore) contradiction(m *raftpb.Message) error {
 	if commit == 0 || m.GetTerm() < uint64(g.status.term) || g.Installing() {
 		return nil
 	}
-	// Logs that agree at one index agree before it, so the position closest to the commit index decides.
+	// Logs that agree at one index agree before it, so the position closest to the commit index
+	// decides.
 	index, term := kv.LogIndex(m.GetIndex()), kv.Term(m.GetLogTerm())
 	if s := m.GetSnapshot().GetMetadata(); m.GetType() == raftpb.MsgSnap {
 		index, term = kv.LogIndex(s.GetIndex()), kv.Term(s.GetTerm())

@@ -29,7 +29,8 @@ func (a *appendFilter) end() {
 	a.large = largeAppends{}
 }
 
-// AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be committed.
+// AnnounceCommit sends a leader's deferred appends now, unless more entries are about to be
+// committed.
 //
 // Deprecated: The next tick sends them.
 func (s *Set) AnnounceCommit(g *Group) {

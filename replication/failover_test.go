@@ -187,7 +187,8 @@ func transferAwaitsTheApplier(t testing.TB) {
 	}
 }
 
-// TestStopEndsAWaitingTransfer checks that a node does not take over once it is ready to stop (L91).
+// TestStopEndsAWaitingTransfer checks that a node does not take over once it is ready to stop
+// (L91).
 func TestStopEndsAWaitingTransfer(t *testing.T) {
 	w, successor := transferBeforeApply(t)
 	stopNode(t, successor)
@@ -198,8 +199,8 @@ func TestStopEndsAWaitingTransfer(t *testing.T) {
 	}
 }
 
-// TestFormerLeaderAwaitsItsSuccessor delays the votes for a busy successor. The former leader must not
-// win the leadership back in the meantime (L33).
+// TestFormerLeaderAwaitsItsSuccessor delays the votes for a busy successor. The former leader must
+// not win the leadership back in the meantime (L33).
 func TestFormerLeaderAwaitsItsSuccessor(t *testing.T) { formerLeaderAwaitsItsSuccessor(t) }
 
 func formerLeaderAwaitsItsSuccessor(t testing.TB) {

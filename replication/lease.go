@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// followerAck records that a follower acknowledged this leader in a term, and under which epoch of support
-// it was then committed not to vote for another (L14).
+// followerAck records that a follower acknowledged this leader in a term, and under which epoch of
+// support it was then committed not to vote for another (L14).
 type followerAck struct {
 	replica kv.ReplicaID
 	term    kv.Term

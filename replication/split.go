@@ -37,7 +37,8 @@ func Freeze(d *kv.Descriptor, into kv.PartitionID) *raftpb.ConfChangeV2 {
 	return cc
 }
 
-// MergingInto returns the ID that was passed to Freeze. ok is false if cc is another kind of change.
+// MergingInto returns the ID that was passed to Freeze. ok is false if cc is another kind of
+// change.
 func MergingInto(cc *raftpb.ConfChangeV2) (into kv.PartitionID, ok bool) {
 	if _, _, err := decodeContext(cc); err != nil || !isFreeze(cc) {
 		return 0, false

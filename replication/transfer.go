@@ -17,8 +17,8 @@ type transfer struct {
 	// successor is the target of a transfer that waits for the proposals to commit. It is 0 if
 	// there is no transfer or Raft has already been told to start it.
 	successor kv.ReplicaID
-	// noTransferUntil is the time before which a lagging applier causes no further transfer. It outlasts
-	// the leadership.
+	// noTransferUntil is the time before which a lagging applier causes no further transfer. It
+	// outlasts the leadership.
 	noTransferUntil kv.Instant
 }
 
