@@ -18,8 +18,7 @@ type adminRequests struct {
 	versions   *versions
 	policies   *policies
 	operators  *operators
-	roster     roster
-	closings   closings
+	closings   *closings
 
 	waiting    map[RequestID]*pendingRequest
 	proposals  map[uint64]*pendingRequest // by proposal number, until the command is applied
@@ -87,17 +86,19 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Status != nil && req.Status.Operators:
 		m.sink.Reply(id, &kv.AdminResponse{Operators: m.lead.operators.list()}, nil)
 	case req.Status != nil && req.Status.Members != nil:
-		m.sink.Reply(id, &kv.AdminResponse{Members: m.lead.admin.roster.query()}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Members: m.lead.roster.query()}, nil)
 	case req.Status != nil && req.Status.Backup != nil:
 		m.lead.admin.reportBackup(id, req.Status.Backup)
 	case req.Status != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Status: m.status()}, nil)
 	case req.ChangeReplicas != nil:
 		m.lead.admin.changeReplicas(id, req.ChangeReplicas)
+	case req.Split != nil && len(req.Split.MergeAt) > 0:
+		m.lead.merges.request(id, req.Split)
 	case req.Split != nil:
 		m.lead.splits.request(id, req.Split)
 	case req.SetDuty != nil && req.SetDuty.Member != nil:
-		m.lead.admin.roster.change(id, req.SetDuty.Member)
+		m.lead.roster.change(id, req.SetDuty.Member)
 	case req.SetDuty != nil:
 		m.lead.admin.setDuty(id, req.SetDuty)
 	case req.Policy != nil:

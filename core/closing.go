@@ -14,8 +14,11 @@ const closeWaitMax = kv.Instant(3 * time.Second)
 // closings delays the response to a drop, and the creation of a keyspace, until the dropped keyspaces
 // of that name have stopped serving (rule Q10). Clients with an old map would still use them.
 type closings struct {
-	drops   *drops
-	admin   *adminRequests
+	env   *leaderEnv
+	state *state
+	drops *drops
+	admin *adminRequests
+
 	waiting []closing
 }
 
@@ -28,7 +31,7 @@ type closing struct {
 
 // await calls resume once the name is closed, unless the request has ended by then.
 func (cl *closings) await(w *pendingRequest, name string, resume func()) {
-	if c := (closing{w, name, cl.drops.env.listened, resume}); !cl.poll(c) {
+	if c := (closing{w, name, cl.env.listened, resume}); !cl.poll(c) {
 		cl.waiting = append(cl.waiting, c)
 	}
 }
@@ -41,8 +44,8 @@ func (cl *closings) poll(c closing) (over bool) {
 		return true
 	}
 	over = true
-	if cl.drops.env.listened-c.since < closeWaitMax {
-		cl.drops.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
+	if cl.env.listened-c.since < closeWaitMax {
+		cl.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 			over = k.Name != c.name || !k.dropped() || cl.drops.close(k)
 			return over
 		})

@@ -222,7 +222,7 @@ func (cs *comparisons) start(d *kv.Descriptor) {
 // Checksum handles a replica's checksum.
 func (m *Machine) Checksum(from kv.NodeID, sum *Checksum) {
 	if m.lead != nil {
-		m.lead.reports.comparisons.receive(from, sum)
+		m.lead.comparisons.receive(from, sum)
 	}
 }
 

@@ -214,7 +214,7 @@ func (m *Machine) ComparisonStats() *ComparisonStats {
 	if m.lead == nil {
 		return nil
 	}
-	cs, records := &m.lead.reports.comparisons, &m.state.compared
+	cs, records := &m.lead.comparisons, &m.state.compared
 	stats := &ComparisonStats{Alarms: len(records.alarms), Mismatches: records.raised, MismatchAge: cs.age(records.raisedAt)}
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if at, ok := records.agreedAt[d.Partition]; len(d.Replicas) > 1 && (!ok || cs.age(at)/2 > m.opts.CompareEvery) {

@@ -29,7 +29,7 @@ func newComparing(t *testing.T, nodes int, every time.Duration, v kv.Version) *c
 func (c *comparing) run(d time.Duration) {
 	for end := c.now.Add(d); c.now < end; {
 		c.step()
-		cs := &c.m.lead.reports.comparisons
+		cs := &c.m.lead.comparisons
 		if len(cs.running) > 1 {
 			c.t.Fatalf("%d comparisons run on the same nodes", len(cs.running))
 		}
@@ -126,7 +126,7 @@ func TestDisputeStaysPinnedWhileComparisonsAreOff(t *testing.T) {
 	c.restart()
 	c.run(time.Minute)
 	disputed := sortedKeys(c.m.state.compared.alarms)
-	if len(disputed) != 1 || c.m.lead.reports.comparisons.partitions.peek(disputed[0]).pinnedUntil <= c.now {
+	if len(disputed) != 1 || c.m.lead.comparisons.partitions.peek(disputed[0]).pinnedUntil <= c.now {
 		t.Errorf("partitions %v have an alarm; want one, which does not move", disputed)
 	}
 }

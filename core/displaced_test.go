@@ -106,11 +106,11 @@ func TestPromotionBesideADeadMember(t *testing.T) {
 	f.m.lead.env.propose(&changeMember{action: kv.MemberAdd, record: memberRecord{peerURLs: []string{"http://n4:1"}}})
 	f.commit()
 	f.tryJoin(kv.JoinCluster{Address: "n4:1", Nonce: 900}, 0)
-	if f.m.lead.admin.roster.replicated() {
+	if f.m.lead.roster.replicated() {
 		t.Error("a promotion would succeed before the member has any vote")
 	}
 	f.addNode(4)
-	if f.run(20 * time.Second); !f.m.lead.admin.roster.replicated() {
+	if f.run(20 * time.Second); !f.m.lead.roster.replicated() {
 		t.Error("a promotion would wait for the dead member")
 	}
 }

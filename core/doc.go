@@ -33,6 +33,7 @@
 //	splits          split.go       splits partitions; the records are in split_state.go
 //	merges          merge.go       merges partitions; see also merge_plan.go and merge_state.go
 //	drops           drop.go        drains dropped keyspaces; also unresolved.go
+//	closings        closing.go     delays requests until a dropped keyspace has stopped serving
 //	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
 //	roster          roster.go      serves etcd's member API; the records are in roster_state.go
 //	versions        version.go     raises the cluster version

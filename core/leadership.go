@@ -13,19 +13,25 @@ type leadership struct {
 	oracle *oracle
 	time   timeKeeping
 
-	partitions partitionTable
-	events     eventLog
-	members    members
-	versions   versions
-	policies   policies
-	orders     orders
-	drops      drops
-	operators  operators
-	splits     splits
-	plans      plans
-	holds      holds
-	reports    reports
-	admin      adminRequests
+	partitions  partitionTable
+	events      eventLog
+	members     members
+	versions    versions
+	policies    policies
+	orders      orders
+	drops       drops
+	operators   operators
+	splits      splits
+	merges      merges
+	plans       plans
+	holds       holds
+	reports     reports
+	comparisons comparisons
+	admin       adminRequests
+	closings    closings
+	roster      roster
+
+	nextRoundAt kv.Instant // when the next round of periodic work is due
 }
 
 // leaderEnv holds the options, the sink and the clocks that all parts of a leader share.
@@ -63,7 +69,7 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
 	l.orders = orders{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, drops: &l.drops,
-		operators: &l.operators,
+		operators: &l.operators, merges: &l.merges,
 		finishing: map[kv.KeyspaceID]kv.Instant{},
 	}
 	l.drops = drops{
@@ -72,14 +78,14 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 	}
 	l.operators = operators{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
-		splits: &l.splits, admin: &l.admin,
+		splits: &l.splits, merges: &l.merges, admin: &l.admin,
 	}
 	l.splits = splits{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, versions: &l.versions,
 		operators: &l.operators, reports: &l.reports, admin: &l.admin,
 		early: map[kv.PartitionID]earlyReport{},
 	}
-	l.splits.merges = merges{
+	l.merges = merges{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		versions: &l.versions, operators: &l.operators, admin: &l.admin,
 	}
@@ -95,20 +101,20 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
 	}
-	l.reports.comparisons = comparisons{
+	l.comparisons = comparisons{
 		env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members,
 		unsettled: map[kv.PartitionID]unsettled{}, suspected: map[kv.PartitionID]bool{},
 	}
 	l.admin = adminRequests{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
-		policies: &l.policies, operators: &l.operators, oracle: l.oracle,
+		policies: &l.policies, operators: &l.operators, oracle: l.oracle, closings: &l.closings,
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
 	}
-	l.admin.closings = closings{drops: &l.drops, admin: &l.admin}
-	l.admin.roster = roster{
+	l.closings = closings{env: &l.env, state: s, drops: &l.drops, admin: &l.admin}
+	l.roster = roster{
 		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
-		plans: &l.plans, admin: &l.admin,
+		versions: &l.versions, plans: &l.plans, admin: &l.admin,
 		askedAt: map[kv.NodeID]kv.Instant{},
 	}
 	return l
@@ -142,7 +148,7 @@ func (m *Machine) advance(now kv.Instant) {
 	if m.lead.env.ticked {
 		m.lead.env.listened += min(max(now-m.lead.env.now, 0), listenGapMax)
 	} else {
-		m.lead.plans.nextAt = now.Add(m.opts.SuspectAfter) // give all nodes time to report first
+		m.lead.nextRoundAt = now.Add(m.opts.SuspectAfter) // give all nodes time to report first
 		for _, o := range m.lead.operators.running {
 			o.progressAt, o.startedAt = now, now
 		}
@@ -161,7 +167,7 @@ func (m *Machine) stateChanged(res result) {
 			m.lead.orders.sync(d)
 		} else {
 			m.lead.orders.forgetPartition(p)
-			m.lead.reports.comparisons.forget(p)
+			m.lead.comparisons.forget(p)
 		}
 	}
 	if res.born != 0 {

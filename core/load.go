@@ -124,7 +124,7 @@ type workMove struct {
 func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 	if m.lead != nil {
 		m.lead.members.loadReport(from, r)
-		m.lead.splits.merges.noteLoad(r)
+		m.lead.merges.noteLoad(r)
 	}
 }
 

@@ -61,7 +61,7 @@ func (m *Machine) Apply(index kv.LogIndex, term kv.Term, data []byte) ([]Write, 
 
 // commandApplied passes a command that was just applied to the components that run on the leader.
 func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed bool) {
-	m.lead.splits.merges.commandApplied(p.command, res) // before stateChanged forgets the merged partitions
+	m.lead.merges.commandApplied(p.command, res) // before stateChanged forgets the merged partitions
 	if changed {
 		m.stateChanged(res)
 		m.lead.events.addNodeChange(p.command, res)
@@ -80,7 +80,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 		m.boundApplied()
 	case *recordComparison:
 		if c.Alarm.text == "" {
-			m.lead.reports.comparisons.forget(c.Partition)
+			m.lead.comparisons.forget(c.Partition)
 		}
 	case *recordTime:
 		m.timeRecorded(c)
@@ -125,16 +125,18 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 	m.advance(now)
 	m.lead.orders.sendLeft = ordersPerTickMax
 	m.keepTime()
-	m.lead.admin.closings.tick()
+	m.lead.closings.tick()
 	m.lead.orders.send()
 	m.lead.operators.tick()
+	m.lead.merges.tick()
 	m.lead.splits.tick()
-	m.lead.reports.comparisons.tick()
+	m.lead.comparisons.tick()
 	m.lead.events.flush()
-	if m.lead.env.now >= m.lead.plans.nextAt {
-		m.lead.plans.nextAt = m.lead.env.now.Add(m.opts.PlanEvery)
+	if m.lead.env.now >= m.lead.nextRoundAt {
+		m.lead.nextRoundAt = m.lead.env.now.Add(m.opts.PlanEvery)
 		m.lead.orders.finishKeyspaces()
 		m.lead.drops.expireReports()
+		m.lead.merges.plan()
 		m.lead.splits.finish()
 		m.lead.members.retireNodes()
 		m.lead.members.settleDisplacements()

@@ -86,7 +86,7 @@ func (mg *merges) start(lower, upper *kv.Descriptor, reason string, w *pendingRe
 	x := &merge{phase: mergeAligning, reason: reason, waiter: w, startedAt: mg.env.now}
 	a, b := mg.partitions.edit(lower.Partition), mg.partitions.edit(upper.Partition)
 	x.sides[0].partition, x.sides[1].partition = a.id, b.id
-	a.split.merge.running, b.split.merge.running = true, true
+	a.merge.running, b.merge.running = true, true
 	if b.size.stored <= a.size.stored {
 		x.moved = 1
 	}
@@ -139,7 +139,7 @@ func (mg *merges) finish(id kv.PartitionID) {
 // raises its generation, so its leader would ignore the next freeze order while the other half waits.
 func (mg *merges) awaitThaw(p kv.PartitionID) {
 	if mg.state.byID[p] != nil {
-		mg.partitions.edit(p).split.merge.thawedAt = mg.env.now + thawPause
+		mg.partitions.edit(p).merge.thawedAt = mg.env.now + thawPause
 	}
 }
 
@@ -218,13 +218,13 @@ func (m *Machine) Frozen(from kv.NodeID, r FreezeReport) {
 	case m.lead == nil:
 	case m.state.byID[r.Partition] != nil && m.Retired(r.Into): // a commit would have deleted the partition
 		m.sink.Order(from, Order{Freeze: &FreezeOrder{Partition: r.Partition, Into: r.Into, Thaw: true}})
-		mg := &m.lead.splits.merges
+		mg := &m.lead.merges
 		mg.awaitThaw(r.Partition)
 		if x := mg.of(r.Partition); x != nil {
 			mg.abort(x, fmt.Sprintf("partition %d is still frozen for an abandoned merge", r.Partition))
 		}
 	case r.Term != 0:
-		m.lead.splits.merges.confirm(from, r)
+		m.lead.merges.confirm(from, r)
 	}
 }
 
@@ -307,7 +307,7 @@ func (mg *merges) committed(x *merge) {
 	lower, upper, ps := mg.partitions.peek(x.sides[0].partition), mg.partitions.peek(x.sides[1].partition), mg.partitions.edit(x.id)
 	a, b := lower.size, upper.size
 	ps.size = size{keys: a.keys + b.keys, bytes: a.bytes + b.bytes, garbage: a.garbage + b.garbage, stored: a.stored + b.stored, history: a.history + b.history}
-	ps.split.merge.busyAt = max(lower.split.merge.busyAt, upper.split.merge.busyAt)
+	ps.merge.busyAt = max(lower.merge.busyAt, upper.merge.busyAt)
 	ps.pinnedUntil = max(lower.pinnedUntil, upper.pinnedUntil)
 	mg.events.addDecision(x.id, "merge", 0, fmt.Sprintf("partitions %d and %d were merged into partition %d: %s", lower.id, upper.id, x.id, x.reason))
 	mg.running = slices.DeleteFunc(mg.running, func(y *merge) bool { return y == x })
@@ -318,7 +318,7 @@ func (mg *merges) fail(x *merge, why string) {
 	mg.running = slices.DeleteFunc(mg.running, func(y *merge) bool { return y == x })
 	for _, s := range x.sides {
 		if mg.state.byID[s.partition] != nil {
-			h := &mg.partitions.edit(s.partition).split.merge
+			h := &mg.partitions.edit(s.partition).merge
 			h.running, h.retryAt = false, mg.env.now.Add(mg.env.opts.OperatorPause<<min(h.failures, doublingsMax))
 			h.failures++
 		}

@@ -26,7 +26,7 @@ const (
 func (mg *merges) noteLoad(r *LoadReport) {
 	for _, x := range r.Partitions {
 		if x.Requests > idleRequests && mg.partitions.peek(x.Partition).size.keys > 0 {
-			mg.partitions.edit(x.Partition).split.merge.busyAt = mg.env.listened
+			mg.partitions.edit(x.Partition).merge.busyAt = mg.env.listened
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (mg *merges) liveBytes(a, b *kv.Descriptor) int64 {
 // idle reports whether d may merge with its neighbor without a request.
 func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 	ps := mg.partitions.peek(d.Partition)
-	if h := ps.split.merge; time.Duration(mg.env.listened-h.busyAt) < mg.env.opts.MergeAfter || mg.env.now < h.retryAt {
+	if h := ps.merge; time.Duration(mg.env.listened-h.busyAt) < mg.env.opts.MergeAfter || mg.env.now < h.retryAt {
 		return false
 	}
 	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
@@ -112,7 +112,7 @@ func (mg *merges) unhealthy(d *kv.Descriptor) string {
 // changing reports whether a partition's leader or descriptor is about to change.
 func (mg *merges) changing(d *kv.Descriptor) bool {
 	ps := mg.partitions.peek(d.Partition)
-	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation || mg.env.now < ps.split.merge.thawedAt
+	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation || mg.env.now < ps.merge.thawedAt
 }
 
 // complete reports whether a partition has exactly the replicas that it should have.

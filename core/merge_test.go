@@ -154,7 +154,7 @@ func unconverted(t *testing.T) *fakeCluster {
 	f.reply(f.split("default", "m"))
 	f.merge("m")
 	f.until(time.Minute, "the freezes", func() bool {
-		x := f.m.lead.splits.merges.of(2)
+		x := f.m.lead.merges.of(2)
 		return x != nil && x.phase == mergeDeciding
 	})
 	f.nodes[3].alive = false

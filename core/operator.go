@@ -18,6 +18,7 @@ type operators struct {
 	events     *eventLog
 	members    *members
 	splits     *splits
+	merges     *merges
 	admin      *adminRequests
 
 	running []*operator // oldest first
@@ -273,7 +274,7 @@ func (ops *operators) end(o *operator, err *kv.Error) {
 }
 
 func (ops *operators) list() *kv.OperatorsAnswer {
-	a := &kv.OperatorsAnswer{Operators: ops.splits.merges.list()}
+	a := &kv.OperatorsAnswer{Operators: ops.merges.list()}
 	for _, o := range ops.running {
 		s := kv.OperatorStatus{
 			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: ops.describeStep(o), Age: time.Duration(ops.env.now - o.startedAt),

@@ -14,6 +14,7 @@ type orders struct {
 	members    *members
 	drops      *drops
 	operators  *operators
+	merges     *merges
 
 	fresh    []*order // orders not sent yet
 	sent     []*order // sorted by due time; completed orders are skipped
@@ -148,7 +149,7 @@ func (ord *orders) handleDone(from kv.NodeID, done OrderDone) {
 	ps := ord.partitions.edit(done.Partition)
 	switch {
 	case done.Err != "" && done.Replica == 0:
-		ord.operators.splits.merges.orderFailed(done)
+		ord.merges.orderFailed(done)
 		if op := ps.operator; op != nil && op.sent.to == from {
 			ord.operators.orderFailed(op, done.Err)
 		}

@@ -76,6 +76,7 @@ type partitionState struct {
 	place             leaderPlacement
 	pinnedUntil       kv.Instant // no replica moves for balance before this time
 	split             splitHistory
+	merge             mergeHistory
 	reason            string // text of the last placement decision
 }
 

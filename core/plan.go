@@ -32,10 +32,9 @@ type plans struct {
 	operators  *operators
 	splits     *splits
 
-	nextAt    kv.Instant // when the next round of periodic work is due
-	due       bool       // TakePlan should return a task
-	task      *PlanTask  // the task in progress, or nil
-	rounds    int        // number of tasks handed out
+	due       bool      // TakePlan should return a task
+	task      *PlanTask // the task in progress, or nil
+	rounds    int       // number of tasks handed out
 	shrink    shrinkGuard
 	settlesAt kv.Instant // see placement.View.Settled
 }
@@ -188,7 +187,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 }
 
 func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
-	return ps.operator != nil || ps.split.merge.running || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
+	return ps.operator != nil || ps.merge.running || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
 }
 
 // Planned starts the steps of a completed plan. It skips steps whose preconditions have changed

@@ -20,8 +20,6 @@ type reports struct {
 	splits     *splits
 	holds      *holds
 	admin      *adminRequests
-
-	comparisons comparisons
 }
 
 // Report handles a node's periodic report, which also serves as its heartbeat.

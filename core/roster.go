@@ -14,6 +14,7 @@ type roster struct {
 	state      *state
 	partitions *partitionTable
 	members    *members
+	versions   *versions
 	operators  *operators
 	plans      *plans
 	admin      *adminRequests
@@ -27,7 +28,7 @@ type roster struct {
 // not the leader.
 func (m *Machine) Members() *kv.MembersAnswer {
 	if m.lead != nil {
-		return m.lead.admin.roster.list()
+		return m.lead.roster.list()
 	}
 	return memberList(m.state)
 }
@@ -73,7 +74,7 @@ func (ro *roster) response(outcome kv.MemberOutcome, added kv.NodeID) *kv.AdminR
 
 // change proposes the next command for a request, or responds at once if there is none.
 func (ro *roster) change(id RequestID, r *kv.MemberChange) {
-	err := ro.admin.versions.require("changes of etcd members", kv.VersionMembers)
+	err := ro.versions.require("changes of etcd members", kv.VersionMembers)
 	if err == nil {
 		err = checkMemberChange(r)
 	}

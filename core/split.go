@@ -45,7 +45,6 @@ type splits struct {
 
 	requests []*pendingRequest              // admin requests, oldest first
 	early    map[kv.PartitionID]earlyReport // reports from new partitions that have no record yet, by ID
-	merges   merges
 }
 
 // earlyReport is a report from the leader of a newly split partition that has no record yet.
@@ -73,14 +72,9 @@ type splitHistory struct {
 	skew        kv.Skew
 	skewKey     kv.Key
 	skewUntil   kv.Instant
-	merge       mergeHistory
 }
 
 func (sp *splits) request(id RequestID, r *kv.Split) {
-	if len(r.MergeAt) > 0 {
-		sp.merges.request(id, r)
-		return
-	}
 	k, ok := sp.state.keyspaceNamed(r.Keyspace)
 	var err *kv.Error
 	switch {
@@ -117,7 +111,6 @@ func (s *state) quoteKey(key kv.Key) string {
 }
 
 func (sp *splits) tick() {
-	sp.merges.tick()
 	sp.requests = slices.DeleteFunc(sp.requests, func(w *pendingRequest) bool { return sp.admin.waiting[w.id] != w })
 	for _, w := range sp.requests {
 		sp.driveRequest(w)
@@ -146,7 +139,7 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 		}
 	case !k.established(sp.state.version):
 		w.delay = "the split has not started, because some initial replicas of the keyspace do not exist yet; try again when all its nodes are live"
-	case running != nil || hasLearner(d) || sp.partitions.peek(d.Partition).split.merge.running:
+	case running != nil || hasLearner(d) || sp.partitions.peek(d.Partition).merge.running:
 		w.delay = "the split has not started, because the partition is being changed; try again when kvcli operators no longer lists the change"
 	default:
 		w.delay = "the split has started; check whether it has completed"
@@ -213,9 +206,12 @@ func (sp *splits) active() (n int) {
 func (sp *splits) applied(p, born kv.PartitionID) {
 	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(born)
 	lower.split = splitHistory{lastSplitAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
-	lower.split.merge.busyAt = sp.env.listened
+	lower.merge = mergeHistory{busyAt: sp.env.listened}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
-	upper.split, upper.size, upper.pinnedUntil = lower.split, lower.size, lower.pinnedUntil
+	upper.split = lower.split
+	upper.merge = lower.merge
+	upper.size = lower.size
+	upper.pinnedUntil = lower.pinnedUntil
 	// The new half has the same leader, so it inherits the placement inputs.
 	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
 	reason := "the split was ordered earlier"
@@ -254,7 +250,6 @@ func (ps *partitionState) measured(s size, now kv.Instant) {
 // finish proposes partitionBorn for each new partition whose initial replicas all exist, and
 // discards obsolete early reports.
 func (sp *splits) finish() {
-	sp.merges.plan()
 	for _, p := range sortedKeys(sp.state.splits.newborn) {
 		first := func(o *order) bool { return o.replica < sp.state.splits.newborn[p] }
 		if !slices.ContainsFunc(sp.partitions.peek(p).orders, first) {

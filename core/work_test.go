@@ -93,7 +93,7 @@ func TestMergesOfFiveReplicasArePacedUnderOverload(t *testing.T) {
 		}
 		copies := 0
 		for _, o := range f.m.lead.operators.running {
-			if f.m.lead.splits.merges.of(o.partition) != nil {
+			if f.m.lead.merges.of(o.partition) != nil {
 				copies++
 			}
 		}
