@@ -220,7 +220,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 		return nil, err
 	}
 	nodes, live := ar.members.candidates()
-	voters := min(targetsOf(ar.state).ofNew(r), len(nodes))
+	voters := min(ar.state.voterTargets().ofNew(r), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
 	}

@@ -97,12 +97,12 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	s.putIDs(ids)
 	n := kv.NodeInfo{ID: id, Address: c.Address, Locality: c.Locality, Nonce: c.Nonce}
 	if sameAddress != nil && s.version >= kv.VersionIdentities {
-		displace(s, n)
+		s.displace(n)
 		if s.roster[sameAddress.ID].learner() { // losing its disk must not promote a learner
 			s.putStage(id, stageLearner)
 		}
 	} else if sameAddress != nil {
-		replace(s, *sameAddress)
+		s.replaceNode(*sameAddress)
 	}
 	s.putNode(n)
 	return result{node: id}
@@ -317,7 +317,7 @@ func (c *putDescriptor) apply(s *state) result {
 	s.putPartition(d)
 	if !sameSpan(old, d) {
 		born := s.putUpperHalf(old, d.Span.End)
-		s.compared.inheritAlarm(s, d.Partition, born)
+		s.inheritAlarm(d.Partition, born)
 		return result{touched: []kv.PartitionID{d.Partition, born}, born: born}
 	}
 	if d.Partition == kv.SystemPartition {

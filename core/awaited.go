@@ -30,7 +30,7 @@ func (ro *roster) countAwaited(all []kv.Member) {
 	})
 	for i, m := range all {
 		switch n, _ := ro.state.node(m.ID); {
-		case learnsAll(ro.state, n):
+		case ro.state.learnsAll(n):
 			all[i].Awaited = partitions - held[n.ID]
 		case ro.state.counts(n) && ro.state.duties[n.ID] == kv.DutyActive:
 			all[i].Awaited = growing + vacant - heldVacant[n.ID]
@@ -48,7 +48,7 @@ type census struct {
 }
 
 func (ro *roster) census() *census {
-	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: targetsOf(ro.state)}
+	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: ro.state.voterTargets()}
 	for _, n := range ro.state.nodeList() {
 		v := ro.members.view(n)
 		if c.liveness[n.ID] = v.Liveness; ro.state.counts(n) && !v.Leaving {

@@ -55,9 +55,9 @@ func (c *recordBackup) sameDestination(other recordBackup) bool {
 	return c.Destination == other.Destination
 }
 
-// followersIn returns a copy of the followers. Before kv.VersionFollowers, only the newest report
+// followerList returns a copy of the followers. Before kv.VersionFollowers, only the newest report
 // was stored.
-func followersIn(s *state) []recordBackup {
+func (s *state) followerList() []recordBackup {
 	if len(s.followers) == 0 && s.backup.Continuous {
 		return []recordBackup{s.backup}
 	}
@@ -65,7 +65,7 @@ func followersIn(s *state) []recordBackup {
 }
 
 func (c *recordBackup) updateFollowers(s *state) {
-	all := followersIn(s)
+	all := s.followerList()
 	switch i := slices.IndexFunc(all, c.sameDestination); {
 	case !c.Continuous:
 	case c.Restorable == 0:
@@ -138,7 +138,7 @@ func (m *Machine) backupStatus(s *kv.Status) {
 	if m.state.backup.Restorable != 0 {
 		s.Backup = new(withAge(m.state.backup))
 	}
-	for _, b := range followersIn(m.state) {
+	for _, b := range m.state.followerList() {
 		s.ContinuousBackups = append(s.ContinuousBackups, withAge(b))
 	}
 }

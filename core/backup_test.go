@@ -65,7 +65,7 @@ func TestOnlyARollbackChangesATimeline(t *testing.T) {
 	f.run(2 * time.Second)
 	granted := f.m.Bound() - 1
 	timeline := func() uint64 {
-		all := timelinesIn(f.m.state)
+		all := f.m.state.timelineList()
 		return all[slices.IndexFunc(all, func(x kv.Timeline) bool { return x.From <= granted && granted < x.To })].ID
 	}
 	restart := func() {

@@ -52,27 +52,27 @@ func decodeAlarm(d *kv.Decoder) alarm {
 	return a
 }
 
-func (cr *comparisonRecords) putAlarm(s *state, p kv.PartitionID, a alarm) {
-	cr.alarms[p] = a
+func (s *state) putAlarm(p kv.PartitionID, a alarm) {
+	s.compared.alarms[p] = a
 	s.put(idKey(prefixAlarm, p), appendAlarm([]byte{valueFormat}, a))
 }
 
-// deleteResult deletes the result of a partition's last comparison.
-func (cr *comparisonRecords) deleteResult(s *state, p kv.PartitionID) {
-	if _, ok := cr.alarms[p]; ok {
-		delete(cr.alarms, p)
+// deleteComparisonResult deletes the result of a partition's last comparison.
+func (s *state) deleteComparisonResult(p kv.PartitionID) {
+	if _, ok := s.compared.alarms[p]; ok {
+		delete(s.compared.alarms, p)
 		s.del(idKey(prefixAlarm, p))
 	}
-	if _, ok := cr.agreedAt[p]; ok {
-		delete(cr.agreedAt, p)
+	if _, ok := s.compared.agreedAt[p]; ok {
+		delete(s.compared.agreedAt, p)
 		s.del(idKey(prefixAgreed, p))
 	}
 }
 
 // inheritAlarm extends an alarm to the upper half of a split, which may hold the difference.
-func (cr *comparisonRecords) inheritAlarm(s *state, lower, upper kv.PartitionID) {
-	if a, ok := cr.alarms[lower]; ok {
-		cr.putAlarm(s, upper, alarm{copiesFrom: a.copiesFrom, text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet", upper, lower)})
+func (s *state) inheritAlarm(lower, upper kv.PartitionID) {
+	if a, ok := s.compared.alarms[lower]; ok {
+		s.putAlarm(upper, alarm{copiesFrom: a.copiesFrom, text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet", upper, lower)})
 	}
 }
 
@@ -106,12 +106,12 @@ func (c *recordComparison) apply(s *state) result {
 	}
 	old, alarmed := records.alarms[p]
 	event := kv.Event{At: c.At, Partition: p, Kind: eventMismatch, Text: c.Alarm.text}
-	s.compared.deleteResult(s, p)
+	s.deleteComparisonResult(p)
 	if c.Alarm.text == "" {
 		records.agreedAt[p] = c.At
 		s.put(idKey(prefixAgreed, p), appendNumber(nil, uint64(c.At)))
 		event.Kind, event.Text = eventMatch, fmt.Sprintf("all replicas of partition %d are identical again", p)
-	} else if s.compared.putAlarm(s, p, c.Alarm); !alarmed {
+	} else if s.putAlarm(p, c.Alarm); !alarmed {
 		records.raised, records.raisedAt = records.raised+1, c.At
 		s.put(keyAlarms, binary.AppendUvarint(appendNumber(nil, records.raised), uint64(c.At)))
 	}
@@ -191,10 +191,10 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 }
 
 // alarmStatus adds a problem for each partition whose replicas differ.
-func (cr *comparisonRecords) alarmStatus(s *state, problems *problemList) {
-	for _, p := range sortedKeys(cr.alarms) {
+func (s *state) alarmStatus(problems *problemList) {
+	for _, p := range sortedKeys(s.compared.alarms) {
 		if d, ok := s.partition(p); ok && !s.dropped(d) {
-			problems.add(kv.ProblemDiverged, cr.alarms[p].text)
+			problems.add(kv.ProblemDiverged, s.compared.alarms[p].text)
 		}
 	}
 }

@@ -39,7 +39,7 @@ func (c *recordContradiction) text() string {
 }
 
 // contradictionStatus adds a problem for each alarm.
-func contradictionStatus(s *state, problems *problemList) {
+func (s *state) contradictionStatus(problems *problemList) {
 	for _, n := range sortedKeys(s.contradictions) {
 		problems.add(kv.ProblemContradicted, (&recordContradiction{n, s.contradictions[n]}).text())
 	}

@@ -13,8 +13,8 @@ import (
 // start at once, but keeps its ID for as long as a partition lists it (rules L92 and L93).
 
 // displace marks the other nodes that have joined at n's address as displaced.
-func displace(s *state, n kv.NodeInfo) {
-	for _, o := range sharingAddress(s, n) {
+func (s *state) displace(n kv.NodeInfo) {
+	for _, o := range s.sharingAddress(n) {
 		s.displaced[o.ID] = true
 		s.put(idKey(prefixDisplaced, o.ID), []byte{valueFormat})
 	}
@@ -22,7 +22,7 @@ func displace(s *state, n kv.NodeInfo) {
 
 // sharingAddress returns the other nodes that have joined at n's address, and are neither displaced
 // nor replaced.
-func sharingAddress(s *state, n kv.NodeInfo) []kv.NodeInfo {
+func (s *state) sharingAddress(n kv.NodeInfo) []kv.NodeInfo {
 	return slices.DeleteFunc(s.nodeList(), func(o kv.NodeInfo) bool {
 		return o.ID == n.ID || o.Address != n.Address || o.Nonce == 0 || o.Replaced || s.displaced[o.ID]
 	})
@@ -36,8 +36,8 @@ func deleteRecord[ID ~uint64, V any](s *state, records map[ID]V, prefix string, 
 	}
 }
 
-// replace retires the ID of a node whose place another one has taken.
-func replace(s *state, n kv.NodeInfo) {
+// replaceNode retires the ID of a node whose place another one has taken.
+func (s *state) replaceNode(n kv.NodeInfo) {
 	n.Replaced = true
 	s.putNode(n)
 	s.putReplaced(n.ID, s.bound)
@@ -71,9 +71,9 @@ func (c *settleDisplaced) apply(s *state) result {
 	case !s.displaced[n.ID]:
 	case c.Returned:
 		deleteRecord(s, s.displaced, prefixDisplaced, n.ID)
-		displace(s, n)
+		s.displace(n)
 	case s.replicas[n.ID] == 0:
-		replace(s, n)
+		s.replaceNode(n)
 	}
 	return result{}
 }
@@ -91,7 +91,7 @@ func (m *members) settleDisplacements() {
 	live := func(n kv.NodeInfo) bool { return m.liveness(n.ID) == kv.NodeLive }
 	for _, id := range sortedKeys(m.state.displaced) {
 		// If two nodes are live at one address, one has just stopped or is about to register another.
-		if n, _ := m.state.node(id); live(n) && !slices.ContainsFunc(sharingAddress(m.state, n), live) {
+		if n, _ := m.state.node(id); live(n) && !slices.ContainsFunc(m.state.sharingAddress(n), live) {
 			m.env.propose(&settleDisplaced{Node: id, Returned: true})
 		} else if !live(n) && m.state.replicas[id] == 0 {
 			m.env.propose(&settleDisplaced{Node: id})

@@ -98,7 +98,7 @@ func (s *state) putDuty(n kv.NodeID, duty kv.Duty) {
 // removeNode marks a node as removed. It preserves the target number of voters, so that a cluster
 // with too few nodes reports its partitions as under-replicated.
 func (s *state) removeNode(n kv.NodeInfo) {
-	s.votersMin = baseVoters(s)
+	s.votersMin = s.baseVoters()
 	s.put(keyVotersMin, appendNumber(nil, uint64(s.votersMin)))
 	n.Replaced = true
 	s.putNode(n)
@@ -172,15 +172,15 @@ func (s *state) remainingNodes() int {
 	return n
 }
 
-// dataVoters returns the target number of voters for a data partition, unless targetsOf raises it.
-func (s *state) dataVoters() int { return max(baseVoters(s), memberCopies(s)) }
+// dataVoters returns the target number of voters for a data partition, unless voterTargets raises it.
+func (s *state) dataVoters() int { return max(s.baseVoters(), s.memberCopies()) }
 
-// systemVoters returns the target number of voters for the core, unless targetsOf raises it.
-func systemVoters(s *state) int { return max(s.cluster.Voters, memberCopies(s)) }
+// systemVoters returns the target number of voters for the core, unless voterTargets raises it.
+func (s *state) systemVoters() int { return max(s.cluster.Voters, s.memberCopies()) }
 
 // baseVoters is the part of dataVoters that outlasts the loss of a node. Dead and leaving nodes are
 // counted, so that missing replicas show up as under-replication.
-func baseVoters(s *state) int {
+func (s *state) baseVoters() int {
 	most := placement.Voters(s.cluster.Replicas, s.registered())
 	want := min(most, 3)
 	// More than three voters must fit the failure domains (rule Z3). The rule is applied to the
@@ -198,7 +198,7 @@ func baseVoters(s *state) int {
 }
 
 // wantedVoters returns the target number of voters for a partition.
-func (s *state) wantedVoters(d *kv.Descriptor) int { return targetsOf(s).of(d) }
+func (s *state) wantedVoters(d *kv.Descriptor) int { return s.voterTargets().of(d) }
 
 func (s *state) verifyDuties() error {
 	for _, id := range sortedKeys(s.duties) {

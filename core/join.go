@@ -58,7 +58,7 @@ func (ar *adminRequests) checkIdentity(r *kv.JoinCluster) *kv.Error {
 	case s.version >= kv.VersionIdentities || slices.ContainsFunc(s.nodeList(), func(n kv.NodeInfo) bool { return n.Nonce == r.Nonce }):
 		return nil
 	}
-	for _, old := range sharingAddress(s, kv.NodeInfo{Address: r.Address}) {
+	for _, old := range s.sharingAddress(kv.NodeInfo{Address: r.Address}) {
 		if err := s.checkRemovable(old.ID, func(kv.PartitionID) []kv.ReplicaID { return nil }); err != nil {
 			return kv.Errorf(kv.Unavailable, "a new node cannot take the address %s yet: %s", r.Address, err.Message)
 		}

@@ -155,7 +155,7 @@ func (mg *merges) align(x *merge) {
 		return
 	}
 	add, remove := onlyIn(fixed, moved), onlyIn(moved, fixed)
-	switch f, t := mg.partitions.peek(moved.Partition).failure, targetsOf(mg.state); {
+	switch f, t := mg.partitions.peek(moved.Partition).failure, mg.state.voterTargets(); {
 	case f.why != "" && f.at > x.startedAt:
 		mg.fail(x, f.why)
 	case !t.complete(moved) || !t.complete(fixed):

@@ -44,7 +44,7 @@ func (mg *merges) plan() {
 	var lower *kv.Descriptor
 	from, left := &kv.Descriptor{Span: kv.Span{Start: mg.cursor}}, mergeSearchMax
 	mg.cursor = nil
-	t := targetsOf(mg.state) // once, because it visits all keyspaces and nodes
+	t := mg.state.voterTargets() // once, because it visits all keyspaces and nodes
 	mg.state.bySpan.AscendGreaterOrEqual(from, func(d *kv.Descriptor) bool {
 		if lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit && mg.idle(lower, d, t) && mg.idle(d, lower, t) {
 			mg.start(lower, d, fmt.Sprintf("both were idle for %v, and together hold %d bytes, less than %d", mg.env.opts.MergeAfter, mg.liveBytes(lower, d), limit), nil)
@@ -173,7 +173,7 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 		mg.refuse(w, why)
 	case limit > 0 && mg.liveBytes(lower, d) > limit:
 		mg.admin.reply(w, nil, kv.LimitError("the size of the merged partition in bytes", limit, mg.liveBytes(lower, d), "it would split again at once; delete keys first, or raise --partition-size"))
-	case !mg.env.ticked || !mg.ready(lower, targetsOf(mg.state)) || !mg.ready(d, targetsOf(mg.state)):
+	case !mg.env.ticked || !mg.ready(lower, mg.state.voterTargets()) || !mg.ready(d, mg.state.voterTargets()):
 		w.delay = "the merge has not started, because a partition has no leader or is being changed; see kvcli operators, and try again"
 	default:
 		w.delay = "the merge has started; check whether it has completed"

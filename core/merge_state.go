@@ -20,7 +20,7 @@ type mergeRecord struct {
 	term         kv.Term        // the first term of M; 0 until the merge is committed
 }
 
-func putMerge(s *state, r *mergeRecord) {
+func (s *state) putMerge(r *mergeRecord) {
 	s.merges[r.merged.Partition] = r
 	b := appendNumbers([]byte{valueFormat}, uint64(r.lower), uint64(r.upper), uint64(r.term))
 	s.put(idKey(prefixMerge, r.merged.Partition), kv.AppendDescriptor(b, r.merged))
@@ -39,7 +39,7 @@ func appendNumbers(b []byte, all ...uint64) []byte {
 
 func decodePartitionID(d *kv.Decoder) kv.PartitionID { return kv.PartitionID(d.Uvarint(maxUint64)) }
 
-func putAutomatic(s *state, p kv.PartitionID) {
+func (s *state) putAutomatic(p kv.PartitionID) {
 	s.automatic[p] = true
 	s.put(idKey(prefixAutomatic, p), []byte{valueFormat})
 }
@@ -53,7 +53,7 @@ func (r *mergeRecord) order() *ConvertOrder {
 
 // awaitsConversion reports whether a node may still need its replica of a merged partition (rule X17).
 // A node that has crashed after its conversion does not, and cannot truncate its log until the drop.
-func awaitsConversion(s *state, reported *partitionTable, p kv.PartitionID, n kv.NodeID) bool {
+func (s *state) awaitsConversion(reported *partitionTable, p kv.PartitionID, n kv.NodeID) bool {
 	for id, r := range s.merges { // at most one committed merge names p, so the order has no effect
 		if d, committed := s.partition(id); committed && (r.lower == p || r.upper == p) {
 			x, member := d.ReplicaOn(n)
@@ -82,7 +82,7 @@ func onlyIn(a, b *kv.Descriptor) (nodes []kv.NodeID) {
 
 // mergeable reports whether two partitions are neighbors in a live keyspace, with voters on the same
 // nodes and without an alarm. Either may be nil.
-func mergeable(s *state, lower, upper *kv.Descriptor) bool {
+func (s *state) mergeable(lower, upper *kv.Descriptor) bool {
 	unfit := func(d *kv.Descriptor) bool {
 		return d == nil || s.dropped(d) || hasLearner(d) || s.compared.alarms[d.Partition].text != ""
 	}
@@ -119,7 +119,7 @@ func (c *reserveMerge) decodeBody(d *kv.Decoder) {
 
 func (c *reserveMerge) apply(s *state) result {
 	lower, upper := s.byID[c.Lower], s.byID[c.Upper]
-	if !mergeable(s, lower, upper) {
+	if !s.mergeable(lower, upper) {
 		return result{}
 	}
 	ids, d := s.ids, lower.Clone()
@@ -127,7 +127,7 @@ func (c *reserveMerge) apply(s *state) result {
 	d.Generation = max(lower.Generation, upper.Generation) + 2 // the freezes take one generation
 	ids.Partition++
 	s.putIDs(ids)
-	putMerge(s, &mergeRecord{lower: c.Lower, upper: c.Upper, merged: d})
+	s.putMerge(&mergeRecord{lower: c.Lower, upper: c.Upper, merged: d})
 	return result{touched: []kv.PartitionID{c.Lower, c.Upper}}
 }
 
@@ -157,12 +157,12 @@ func (c *decideMerge) apply(s *state) result {
 		return result{}
 	}
 	lower, upper := s.byID[r.lower], s.byID[r.upper]
-	if c.Term == 0 || !mergeable(s, lower, upper) || !c.Requested && !s.automatic[r.upper] {
+	if c.Term == 0 || !s.mergeable(lower, upper) || !c.Requested && !s.automatic[r.upper] {
 		deleteRecord(s, s.merges, prefixMerge, c.Merged)
 		return result{}
 	}
 	if s.automatic[r.lower] {
-		putAutomatic(s, c.Merged)
+		s.putAutomatic(c.Merged)
 	}
 	if k, _ := s.keyspace(lower.Keyspace); k.FirstPartition == 0 {
 		k.FirstPartition = slices.Min(s.idsOf(k.Keyspace))
@@ -172,7 +172,7 @@ func (c *decideMerge) apply(s *state) result {
 	s.deletePartition(upper)
 	s.putPartition(r.merged)
 	r.term = c.Term
-	putMerge(s, r)
+	s.putMerge(r)
 	return result{touched: []kv.PartitionID{r.lower, r.upper, c.Merged}}
 }
 

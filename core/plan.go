@@ -68,7 +68,7 @@ func (pl *plans) take() *PlanTask {
 		return nil
 	}
 	t := &PlanTask{
-		view: pl.limits(), now: pl.env.now, version: pl.state.version, voterTargets: targetsOf(pl.state),
+		view: pl.limits(), now: pl.env.now, version: pl.state.version, voterTargets: pl.state.voterTargets(),
 		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
 	}
 	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
@@ -204,7 +204,7 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	pl.task = nil
 	pl.partitions.release()
-	if len(t.steps) == 0 || !t.voterTargets.equal(targetsOf(pl.state)) {
+	if len(t.steps) == 0 || !t.voterTargets.equal(pl.state.voterTargets()) {
 		return
 	}
 	changed := pl.changedNodes(t)

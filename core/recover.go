@@ -49,7 +49,7 @@ func (m *Machine) Records() *Records {
 	}
 	r := &Records{
 		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
-		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.state.nodeList(), VotersMin: baseVoters(s),
+		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.state.nodeList(), VotersMin: s.baseVoters(),
 	}
 	r.TimeSteps = slices.Clone(s.time.steps)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
@@ -128,7 +128,7 @@ func (r *Records) Keys() ([]Write, error) {
 	}
 	for _, p := range r.Automatic {
 		if _, ok := s.partition(p); ok {
-			putAutomatic(s, p)
+			s.putAutomatic(p)
 		}
 	}
 	return s.out, New(Options{}, nil).Load(func(yield func(string, []byte) bool) {

@@ -19,11 +19,11 @@ type voterTargets struct {
 	keyspaces    []kv.KeyspaceID // the keyspaces whose target is raised, sorted
 }
 
-// targetsOf computes the targets. If any keyspace asks for five replicas, the core and the internal
+// voterTargets computes the targets. If any keyspace asks for five replicas, the core and the internal
 // keyspaces get as many (rule Z5).
-func targetsOf(s *state) voterTargets {
+func (s *state) voterTargets() voterTargets {
 	data, five := s.dataVoters(), min(kv.ReplicasRaised, s.registered())
-	t := voterTargets{data: data, system: systemVoters(s), internal: data, raised: max(data, five)}
+	t := voterTargets{data: data, system: s.systemVoters(), internal: data, raised: max(data, five)}
 	var internal []kv.KeyspaceID
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.Own() {

@@ -41,7 +41,7 @@ func TestFiveReplicasIncludeDependencies(t *testing.T) {
 		f.wantCore(5, "any node, any zone", "")
 		f.wantHealthy()
 		f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "k"}}))
-		f.m.lead.env.propose(&endSealing{Keyspaces: targetsOf(f.m.state).keyspaces, Drained: true})
+		f.m.lead.env.propose(&endSealing{Keyspaces: f.m.state.voterTargets().keyspaces, Drained: true})
 		f.run(30 * time.Second)
 		f.wantTolerance(kv.KeyspaceRequests, 3, 1, "")
 		f.wantCore(5, "any node, any zone", "")

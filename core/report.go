@@ -162,7 +162,7 @@ func (rp *reports) classifyReplica(from kv.NodeID, h ReplicaRef) replicaKind {
 	switch {
 	case rp.state.cluster == nil || h.Partition >= rp.state.ids.Partition || rp.state.splits.reserved[h.Partition]:
 		return replicaUnknown
-	case !ok && awaitsConversion(rp.state, rp.partitions, h.Partition, from):
+	case !ok && rp.state.awaitsConversion(rp.partitions, h.Partition, from):
 		return replicaUnknown
 	case !ok:
 		return replicaOrphan

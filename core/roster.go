@@ -30,10 +30,10 @@ func (m *Machine) Members() *kv.MembersAnswer {
 	if m.lead != nil {
 		return m.lead.roster.list()
 	}
-	return memberList(m.state)
+	return m.state.memberList()
 }
 
-func memberList(s *state) *kv.MembersAnswer {
+func (s *state) memberList() *kv.MembersAnswer {
 	a := &kv.MembersAnswer{}
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if r, recorded := s.roster[n.ID]; s.listed(n) {
@@ -47,7 +47,7 @@ func memberList(s *state) *kv.MembersAnswer {
 }
 
 func (ro *roster) list() *kv.MembersAnswer {
-	a := memberList(ro.state)
+	a := ro.state.memberList()
 	for i, m := range a.Members {
 		a.Members[i].Live = m.Joined && ro.live(m.ID)
 	}
@@ -151,7 +151,7 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 // replicated reports whether every partition, including the core, has all the voters that the
 // remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
-	enough, least, copies, data := true, memberVoters(ro.state), memberCopies(ro.state), ro.state.dataVoters()
+	enough, least, copies, data := true, ro.state.memberVoters(), ro.state.memberCopies(), ro.state.dataVoters()
 	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool { return !ro.state.counts(n) || ro.members.liveness(n.ID) != kv.NodeDead })
 	nodes := ro.state.remainingNodes()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {

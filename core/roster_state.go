@@ -90,14 +90,14 @@ func (s *state) reachedAt(n kv.NodeInfo, address string) bool {
 
 // memberVoters returns the number of voters that the member API gives the core: one on each
 // remaining node up to three, or five if data partitions have that many.
-func memberVoters(s *state) int {
+func (s *state) memberVoters() int {
 	nodes := s.remainingNodes()
-	return max(min(nodes, coreVotersKept), placement.Voters(min(baseVoters(s), CoreVotersMax), nodes))
+	return max(min(nodes, coreVotersKept), placement.Voters(min(s.baseVoters(), CoreVotersMax), nodes))
 }
 
 // memberCopies returns the number of voters that gives one to each of up to five etcd members, or 0
 // unless kvd etcd founded the cluster (rule O4). It is not stored, so it falls when a node leaves.
-func memberCopies(s *state) int {
+func (s *state) memberCopies() int {
 	if s.version < kv.VersionMemberCopies || len(s.roster) == 0 || s.cluster.Replicas < CoreVotersMax {
 		return 0
 	}
@@ -120,7 +120,7 @@ func (s *state) fitVoters(shrink bool) {
 		s.put(keyVotersMin, appendNumber(nil, uint64(least)))
 	}
 	cluster := *s.cluster
-	if cluster.Voters = fit(cluster.Voters, memberVoters(s)); cluster != *s.cluster {
+	if cluster.Voters = fit(cluster.Voters, s.memberVoters()); cluster != *s.cluster {
 		s.putCluster(&cluster)
 	}
 }

@@ -97,7 +97,7 @@ func (s *state) putUpperHalf(old *kv.Descriptor, at kv.Key) kv.PartitionID {
 	s.deleteReservation(old.Partition)
 	s.putPartition(upper)
 	if s.version >= kv.VersionMerges {
-		putAutomatic(s, upper.Partition)
+		s.putAutomatic(upper.Partition)
 	}
 	s.splits.newborn[upper.Partition] = upper.NextReplica
 	s.put(idKey(prefixNewborn, upper.Partition), appendNumber(nil, uint64(upper.NextReplica)))

@@ -13,31 +13,47 @@ import (
 // state is the applied state, which is derived from the log alone. All changes go through the put
 // and delete methods, which also write the system keys.
 type state struct {
-	cluster   *clusterRecord // nil until the cluster is initialized
-	nodes     *btree.BTreeG[kv.NodeInfo]
-	keyspaces *btree.BTreeG[keyspaceRecord]
-	descriptors
-	names    map[string]kv.KeyspaceID // excludes dropped keyspaces
+	cluster  *clusterRecord // nil until the cluster is initialized
 	ids      idsRecord
-	bound    kv.Timestamp // all granted timestamps are below it
-	time     timeRecord
 	revision kv.Revision
 	version  kv.Version // cluster version
-	splits   splitRecords
-	drops    dropRecords
-	departures
+	// votersMin is the lower limit for the target number of voters of a data partition. It is the
+	// target that applied when a node was last removed, or that fitVoters has set.
+	votersMin int
+
+	// Nodes.
+	nodes          *btree.BTreeG[kv.NodeInfo] // the registry
+	duties         map[kv.NodeID]kv.Duty      // only nodes that are not active
+	replaced       map[kv.NodeID]kv.Timestamp // the oracle's timestamp bound when each node was replaced
+	displaced      map[kv.NodeID]bool         // nodes whose address was taken, until they return or are replaced
+	contradictions map[kv.NodeID]string       // the alarm of each node that has stopped to keep lost writes
+	roster         map[kv.NodeID]memberRecord // only nodes that etcd's member API has changed
+
+	// Keyspaces and their users.
+	keyspaces *btree.BTreeG[keyspaceRecord]
+	names     map[string]kv.KeyspaceID // excludes dropped keyspaces
+	drops     dropRecords
 	policyRecords
-	journal
+
+	// Partitions.
+	descriptors
+	splits    splitRecords
+	merges    map[kv.PartitionID]*mergeRecord // by the ID of the merged partition
+	automatic map[kv.PartitionID]bool         // partitions whose start key no administrator has asked for
+	compared  comparisonRecords
+
+	// Timestamps.
+	bound     kv.Timestamp // all granted timestamps are below it
+	time      timeRecord
+	timelines []kv.Timeline // oldest first, without their ends
+
+	// Backups.
+	backup    recordBackup   // the newest restorable point
+	followers []recordBackup // the newest continuous report of each destination, oldest first
+
+	events []kv.Event // most recent events, sorted by Seq
 
 	out []Write // writes of the entry being applied
-}
-
-// journal holds the records that inform operators, and on which no decision depends.
-type journal struct {
-	events    []kv.Event // most recent events, sorted by Seq
-	backup    recordBackup
-	followers []recordBackup // the newest continuous report of each destination, oldest first
-	timelines []kv.Timeline  // oldest first, without their ends
 }
 
 // descriptors holds the records of all partitions, and indexes on them.
@@ -46,23 +62,6 @@ type descriptors struct {
 	byID       map[kv.PartitionID]*kv.Descriptor // fast lookup for reports
 	bySpan     *btree.BTreeG[*kv.Descriptor]     // by span start and ID; omits the system partition
 	replicas   map[kv.NodeID]int                 // number of replicas on each node
-	compared   comparisonRecords
-
-	merges    map[kv.PartitionID]*mergeRecord // by the ID of the merged partition
-	automatic map[kv.PartitionID]bool         // partitions whose start key no administrator has asked for
-}
-
-// departures holds the state of nodes that are drained, leaving, removed or replaced.
-type departures struct {
-	duties   map[kv.NodeID]kv.Duty      // only nodes that are not active
-	replaced map[kv.NodeID]kv.Timestamp // the oracle's timestamp bound when each node was replaced
-	roster   map[kv.NodeID]memberRecord // only nodes that etcd's member API has changed
-	// votersMin is the lower limit for the target number of voters of a data partition. It is the
-	// target that applied when a node was last removed, or that fitVoters has set.
-	votersMin int
-
-	displaced      map[kv.NodeID]bool   // nodes whose address another has taken, until they return or are replaced
-	contradictions map[kv.NodeID]string // the cause of each node's alarm
 }
 
 // Write is a change to one system key.
@@ -110,27 +109,31 @@ const treeDegree = 32
 
 func newState() *state {
 	return &state{
-		nodes:     btree.NewG(treeDegree, func(a, b kv.NodeInfo) bool { return a.ID < b.ID }),
-		keyspaces: btree.NewG(treeDegree, func(a, b keyspaceRecord) bool { return a.ID < b.ID }),
+		ids:     idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
+		version: kv.VersionOldest,
+
+		nodes:          btree.NewG(treeDegree, func(a, b kv.NodeInfo) bool { return a.ID < b.ID }),
+		duties:         map[kv.NodeID]kv.Duty{},
+		replaced:       map[kv.NodeID]kv.Timestamp{},
+		displaced:      map[kv.NodeID]bool{},
+		contradictions: map[kv.NodeID]string{},
+		roster:         map[kv.NodeID]memberRecord{},
+
+		keyspaces:     btree.NewG(treeDegree, func(a, b keyspaceRecord) bool { return a.ID < b.ID }),
+		names:         map[string]kv.KeyspaceID{},
+		drops:         dropRecords{isLost: map[lostWriteID]bool{}},
+		policyRecords: newPolicyRecords(),
+
 		descriptors: descriptors{
 			partitions: btree.NewG(treeDegree, func(a, b *kv.Descriptor) bool { return a.Partition < b.Partition }),
 			bySpan:     btree.NewG(treeDegree, spanLess),
 			byID:       map[kv.PartitionID]*kv.Descriptor{},
 			replicas:   map[kv.NodeID]int{},
-			compared:   comparisonRecords{agreedAt: map[kv.PartitionID]kv.Timestamp{}, alarms: map[kv.PartitionID]alarm{}},
-			merges:     map[kv.PartitionID]*mergeRecord{},
-			automatic:  map[kv.PartitionID]bool{},
 		},
-		names:   map[string]kv.KeyspaceID{},
-		ids:     idsRecord{Node: 1, Keyspace: 1, Partition: kv.SystemPartition},
-		version: kv.VersionOldest,
-		splits:  newSplitRecords(),
-		drops:   dropRecords{isLost: map[lostWriteID]bool{}},
-		departures: departures{
-			duties: map[kv.NodeID]kv.Duty{}, replaced: map[kv.NodeID]kv.Timestamp{}, roster: map[kv.NodeID]memberRecord{},
-			displaced: map[kv.NodeID]bool{}, contradictions: map[kv.NodeID]string{},
-		},
-		policyRecords: newPolicyRecords(),
+		splits:    newSplitRecords(),
+		merges:    map[kv.PartitionID]*mergeRecord{},
+		automatic: map[kv.PartitionID]bool{},
+		compared:  comparisonRecords{agreedAt: map[kv.PartitionID]kv.Timestamp{}, alarms: map[kv.PartitionID]alarm{}},
 	}
 }
 
@@ -245,7 +248,7 @@ func (s *state) deletePartition(d *kv.Descriptor) {
 	s.deleteNewborn(d.Partition)
 	deleteRecord(s, s.merges, prefixMerge, d.Partition)
 	deleteRecord(s, s.automatic, prefixAutomatic, d.Partition)
-	s.compared.deleteResult(s, d.Partition)
+	s.deleteComparisonResult(d.Partition)
 }
 
 func (s *state) putIDs(ids idsRecord) {

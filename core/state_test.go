@@ -206,10 +206,10 @@ func dump(s *state) map[string]string {
 	dumpComparisons(&s.compared, keys)
 	merges := newState()
 	for p := range s.automatic {
-		putAutomatic(merges, p)
+		merges.putAutomatic(p)
 	}
 	for _, r := range s.merges {
-		putMerge(merges, r)
+		merges.putMerge(r)
 	}
 	putAll(keys, merges.out)
 	if s.time.exists {

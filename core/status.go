@@ -55,7 +55,7 @@ func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partition
 
 func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
-		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime(), Timelines: timelinesIn(m.state)}}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime(), Timelines: m.state.timelineList()}}, nil)
 		return
 	}
 	t := m.Topology(q.Keyspace)
@@ -81,8 +81,8 @@ func (m *Machine) status() *kv.Status {
 	s.HeldBy = m.lead.holds.oldest(m.lead.oracle.limit).owner
 	m.backupStatus(s)
 	problems := &problemList{status: s}
-	contradictionStatus(m.state, problems)
-	m.state.compared.alarmStatus(m.state, problems)
+	m.state.contradictionStatus(problems)
+	m.state.alarmStatus(problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		m.lead.members.nodeStatus(s, n, problems)
 		m.lead.members.findingsStatus(n, problems)

@@ -39,7 +39,7 @@ type blocker struct {
 func (m *Machine) survey() *survey {
 	s := &survey{
 		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, members: &m.lead.members,
-		nodes: map[kv.NodeID]*placement.Node{}, targets: targetsOf(m.state), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
+		nodes: map[kv.NodeID]*placement.Node{}, targets: m.state.voterTargets(), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
 	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {

@@ -55,8 +55,8 @@ func (m *Machine) proposeBound(bound kv.Timestamp) {
 	m.lead.env.propose(&extendBound{Bound: bound})
 }
 
-// timelinesIn returns the timelines with their ends.
-func timelinesIn(s *state) []kv.Timeline {
+// timelineList returns the timelines with their ends.
+func (s *state) timelineList() []kv.Timeline {
 	all, end := slices.Clone(s.timelines), s.bound
 	for i := range slices.Backward(all) {
 		all[i].To, end = end, all[i].From
