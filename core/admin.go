@@ -14,7 +14,7 @@ type adminRequests struct {
 	state      *state
 	oracle     *oracle
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 	versions   *versions
 	policies   *policies
 	operators  *operators
@@ -53,7 +53,7 @@ type pendingRequest struct {
 // or Policy query with Local set.
 func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	if t := req.Topology; t != nil && (t.Local || m.lead != nil) {
-		m.answerTopology(id, t)
+		m.replyTopology(id, t)
 		return
 	}
 	if p := req.Policy; p != nil && p.Local {
@@ -188,7 +188,7 @@ func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 		var c command
 		planned, err := ar.planKeyspace(r)
 		if err == nil {
-			c, err = ar.dateIfReused(planned)
+			c, err = ar.stampIfReused(planned)
 		}
 		if err != nil {
 			ar.reply(w, nil, err)
@@ -219,7 +219,7 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	if err := ar.checkReplicas(kv.Keyspace{Name: r.Name, Scheme: r.Scheme}, r.Replicas); err != nil {
 		return nil, err
 	}
-	nodes, live := ar.members.candidates()
+	nodes, live := ar.nodes.candidates()
 	voters := min(ar.state.voterTargets().ofNew(r), len(nodes))
 	if live < voters/2+1 {
 		return nil, kv.Errorf(kv.Unavailable, "only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
@@ -307,7 +307,7 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 	if op := ar.partitions.edit(r.Partition).operator; op != nil {
 		return kv.Errorf(kv.Unavailable, "partition %d is already being changed (%v); try again", r.Partition, op)
 	}
-	if r.Add != 0 && ar.members.liveness(r.Add) != kv.NodeLive {
+	if r.Add != 0 && ar.nodes.liveness(r.Add) != kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not registered or not live", r.Add)
 	}
 	if duty := ar.state.duties[r.Add]; duty != kv.DutyActive {

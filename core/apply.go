@@ -254,11 +254,11 @@ func spans(k kv.Keyspace, splitAt [][]byte) []kv.Span {
 		if i == 0 {
 			continue
 		}
-		cut := kv.MakeHashKey(k.ID, uint16(i), nil)
+		boundary := kv.MakeHashKey(k.ID, uint16(i), nil)
 		if k.Scheme == kv.SchemeRange {
-			cut = kv.MakeKey(k.ID, splitAt[i-1])
+			boundary = kv.MakeKey(k.ID, splitAt[i-1])
 		}
-		all[i-1].End, all[i].Start = cut, cut
+		all[i-1].End, all[i].Start = boundary, boundary
 	}
 	return all
 }
@@ -316,9 +316,9 @@ func (c *putDescriptor) apply(s *state) result {
 	}
 	s.putPartition(d)
 	if !sameSpan(old, d) {
-		born := s.putUpperHalf(old, d.Span.End)
-		s.inheritAlarm(d.Partition, born)
-		return result{touched: []kv.PartitionID{d.Partition, born}, born: born}
+		upper := s.putUpperHalf(old, d.Span.End)
+		s.inheritAlarm(d.Partition, upper)
+		return result{touched: []kv.PartitionID{d.Partition, upper}, upperHalf: upper}
 	}
 	if d.Partition == kv.SystemPartition {
 		s.markCore(d)

@@ -12,16 +12,16 @@ import (
 // still noticed after a leader change or a restart.
 const keyBackup = "meta/backup"
 
-// keyFollowers holds the newest point of each continuous backup, so that no other backup hides that
+// keyContinuous holds the newest point of each continuous backup, so that no other backup hides that
 // one has stopped.
-const keyFollowers = "meta/followers"
+const keyContinuous = "meta/followers"
 
-// followersMax limits the destinations in keyFollowers. Beyond it, the second oldest is dropped,
+// continuousMax limits the destinations in keyContinuous. Beyond it, the second oldest is dropped,
 // because the oldest determines the alert.
-const followersMax = 16
+const continuousMax = 16
 
 // recordBackup is the command that stores a backup report, unless a newer point is stored. A report
-// without a point removes the follower of its destination.
+// without a point removes the continuous backup of its destination.
 type recordBackup kv.BackupReport
 
 func (*recordBackup) kind() kind { return kindRecordBackup }
@@ -43,7 +43,7 @@ func (c *recordBackup) apply(s *state) result {
 		return result{}
 	}
 	if s.version >= kv.VersionFollowers {
-		c.updateFollowers(s)
+		c.updateContinuous(s)
 	}
 	if c.Restorable > s.backup.Restorable {
 		s.putBackup(*c)
@@ -55,17 +55,17 @@ func (c *recordBackup) sameDestination(other recordBackup) bool {
 	return c.Destination == other.Destination
 }
 
-// followerList returns a copy of the followers. Before kv.VersionFollowers, only the newest report
-// was stored.
-func (s *state) followerList() []recordBackup {
-	if len(s.followers) == 0 && s.backup.Continuous {
+// continuousBackupList returns a copy of the newest report of each continuous backup. Before
+// kv.VersionFollowers, only the newest of all reports was stored.
+func (s *state) continuousBackupList() []recordBackup {
+	if len(s.continuousBackups) == 0 && s.backup.Continuous {
 		return []recordBackup{s.backup}
 	}
-	return slices.Clone(s.followers)
+	return slices.Clone(s.continuousBackups)
 }
 
-func (c *recordBackup) updateFollowers(s *state) {
-	all := s.followerList()
+func (c *recordBackup) updateContinuous(s *state) {
+	all := s.continuousBackupList()
 	switch i := slices.IndexFunc(all, c.sameDestination); {
 	case !c.Continuous:
 	case c.Restorable == 0:
@@ -74,24 +74,24 @@ func (c *recordBackup) updateFollowers(s *state) {
 		}
 	case i >= 0:
 		all[i].Restorable = max(all[i].Restorable, c.Restorable)
-	case len(all) == followersMax:
+	case len(all) == continuousMax:
 		all[1] = *c
 	default:
 		all = append(all, *c)
 	}
 	slices.SortStableFunc(all, func(a, b recordBackup) int { return cmp.Compare(a.Restorable, b.Restorable) })
 	switch {
-	case slices.Equal(all, s.followers):
+	case slices.Equal(all, s.continuousBackups):
 	case len(all) == 0:
-		s.followers = nil
-		s.del(keyFollowers)
+		s.continuousBackups = nil
+		s.del(keyContinuous)
 	default:
-		s.followers = all
-		s.put(keyFollowers, encodeFollowers(all))
+		s.continuousBackups = all
+		s.put(keyContinuous, encodeContinuous(all))
 	}
 }
 
-func encodeFollowers(all []recordBackup) []byte {
+func encodeContinuous(all []recordBackup) []byte {
 	b := appendNumber(nil, uint64(len(all)))
 	for i := range all {
 		b = all[i].appendBody(b)
@@ -99,9 +99,9 @@ func encodeFollowers(all []recordBackup) []byte {
 	return b
 }
 
-func decodeFollowers(d *kv.Decoder) []recordBackup {
+func decodeContinuous(d *kv.Decoder) []recordBackup {
 	d.Format(valueFormat)
-	all := make([]recordBackup, d.Uvarint(followersMax))
+	all := make([]recordBackup, d.Uvarint(continuousMax))
 	for i := range all {
 		all[i].decodeBody(d)
 	}
@@ -138,7 +138,7 @@ func (m *Machine) backupStatus(s *kv.Status) {
 	if m.state.backup.Restorable != 0 {
 		s.Backup = new(withAge(m.state.backup))
 	}
-	for _, b := range m.state.followerList() {
+	for _, b := range m.state.continuousBackupList() {
 		s.ContinuousBackups = append(s.ContinuousBackups, withAge(b))
 	}
 }

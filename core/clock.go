@@ -117,7 +117,7 @@ func (m *Machine) keepTime() {
 		}
 	}
 	m.recordTrust()
-	m.serve()
+	m.grantWaiting()
 }
 
 // establish sets cluster time, when no node has a copy of it, to the time of the majority of the

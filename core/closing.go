@@ -73,5 +73,5 @@ func (dr *drops) close(k keyspaceRecord) bool {
 
 // hasLiveReplica reports whether a live node has yet to delete its replica of a dropped partition.
 func (dr *drops) hasLiveReplica(p kv.PartitionID) bool {
-	return slices.ContainsFunc(dr.partitions.peek(p).orders, func(o *order) bool { return dr.members.liveness(o.to) == kv.NodeLive })
+	return slices.ContainsFunc(dr.partitions.peek(p).orders, func(o *order) bool { return dr.nodes.liveness(o.to) == kv.NodeLive })
 }

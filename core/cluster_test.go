@@ -281,9 +281,9 @@ func (c *mayhem) checkVolatile(t *testing.T) {
 		}
 		led[c.m.lead.partitions.byID[p].leader]++
 	}
-	for _, n := range sortedKeys(c.m.lead.members.nodes) {
-		if len(c.m.lead.members.nodes[n].leads) != led[n] {
-			t.Errorf("node %d leads %d partitions, counted as %d", n, led[n], len(c.m.lead.members.nodes[n].leads))
+	for _, n := range sortedKeys(c.m.lead.nodes.byID) {
+		if len(c.m.lead.nodes.byID[n].leads) != led[n] {
+			t.Errorf("node %d leads %d partitions, counted as %d", n, led[n], len(c.m.lead.nodes.byID[n].leads))
 		}
 	}
 	if len(c.m.lead.operators.running) != 0 || len(c.m.lead.admin.proposals) != 0 {

@@ -73,12 +73,12 @@ type command interface {
 
 // result is the outcome of an applied command, for use by the leader.
 type result struct {
-	err      *kv.Error
-	node     kv.NodeID
-	keyspace kv.KeyspaceID
-	touched  []kv.PartitionID // partitions whose orders may have changed
-	member   kv.MemberOutcome
-	born     kv.PartitionID // partition created by a split of touched[0]
+	err       *kv.Error
+	node      kv.NodeID
+	keyspace  kv.KeyspaceID
+	touched   []kv.PartitionID // partitions whose orders may have changed
+	member    kv.MemberOutcome
+	upperHalf kv.PartitionID // partition created by a split of touched[0]
 }
 
 // proposed is a command with the number by which its leader finds the pending request. The number

@@ -52,7 +52,7 @@ type comparisons struct {
 	state      *state
 	oracle     *oracle
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 
 	queue     []kv.PartitionID // partitions that were due at the last scan
 	scanAt    kv.Instant       // like all instants in this file, on the clock leaderEnv.listened
@@ -65,19 +65,19 @@ type comparisons struct {
 
 // comparison is a comparison in progress.
 type comparison struct {
-	id      uint64
-	desc    *kv.Descriptor
-	asked   []kv.ReplicaID // the replicas that were reachable at the start
-	index   kv.LogIndex
-	sums    map[kv.ReplicaID]uint64
-	heardAt kv.Instant
+	id          uint64
+	desc        *kv.Descriptor
+	expected    []kv.ReplicaID // the replicas that were reachable at the start
+	index       kv.LogIndex
+	sums        map[kv.ReplicaID]uint64
+	respondedAt kv.Instant
 }
 
 // unsettled describes a partition's last comparison, until the core has recorded an agreement.
 type unsettled struct {
 	at         kv.Instant
 	generation kv.Generation
-	asked      []kv.ReplicaID
+	expected   []kv.ReplicaID
 	timeouts   int // consecutive comparisons in which a reachable replica did not respond
 }
 
@@ -104,12 +104,12 @@ func (cs *comparisons) tick() {
 		cs.scan()
 	}
 	if enforcing {
-		hastened := 0
+		prioritized := 0
 		for _, p := range sortedKeys(cs.state.compared.alarms) {
 			cs.enforce(p)
-			if d, ok := cs.state.partition(p); ok && hastened < compareLookahead && time.Duration(now) >= cs.delay() && cs.due(d) {
-				cs.hasten(p)
-				hastened++
+			if d, ok := cs.state.partition(p); ok && prioritized < compareLookahead && time.Duration(now) >= cs.delay() && cs.due(d) {
+				cs.prioritize(p)
+				prioritized++
 			}
 		}
 	}
@@ -147,8 +147,8 @@ func (cs *comparisons) scan() {
 	cs.queue = slices.Concat(never, cs.queue[oldest:], cs.queue[:oldest])
 }
 
-// hasten puts a partition at the head of the queue.
-func (cs *comparisons) hasten(p kv.PartitionID) {
+// prioritize puts a partition at the head of the queue.
+func (cs *comparisons) prioritize(p kv.PartitionID) {
 	if i := slices.Index(cs.queue, p); i >= 0 {
 		cs.queue[0], cs.queue[i] = p, cs.queue[0]
 	} else {
@@ -165,7 +165,7 @@ func (cs *comparisons) forget(p kv.PartitionID) {
 // reachable returns the replicas that can be expected to send a checksum.
 func (cs *comparisons) reachable(d *kv.Descriptor) (ids []kv.ReplicaID) {
 	for _, r := range d.Replicas {
-		if cs.members.liveness(r.Node) == kv.NodeLive && !slices.Contains(cs.partitions.peek(d.Partition).damaged, r.ID) {
+		if cs.nodes.liveness(r.Node) == kv.NodeLive && !slices.Contains(cs.partitions.peek(d.Partition).damaged, r.ID) {
 			ids = append(ids, r.ID)
 		}
 	}
@@ -186,7 +186,7 @@ func (cs *comparisons) due(d *kv.Descriptor) bool {
 	switch {
 	case !tried:
 		return true
-	case last.generation != d.Generation || !slices.Equal(last.asked, cs.reachable(d)):
+	case last.generation != d.Generation || !slices.Equal(last.expected, cs.reachable(d)):
 		wait = cs.delay()
 	case last.timeouts > 0:
 		wait = min(wait, cs.delay()<<min(last.timeouts-1, 8))
@@ -211,7 +211,7 @@ func (cs *comparisons) busy(d *kv.Descriptor) bool {
 func (cs *comparisons) start(d *kv.Descriptor) {
 	cs.started++
 	id := comparisonBits | uint64(cs.env.term)<<24 | cs.started&(1<<24-1)
-	cs.running = append(cs.running, &comparison{id: id, desc: d, asked: cs.reachable(d), sums: map[kv.ReplicaID]uint64{}, heardAt: cs.env.listened})
+	cs.running = append(cs.running, &comparison{id: id, desc: d, expected: cs.reachable(d), sums: map[kv.ReplicaID]uint64{}, respondedAt: cs.env.listened})
 	if d.Partition == kv.SystemPartition {
 		cs.env.propose(&markComparison{ID: id})
 		return
@@ -230,7 +230,7 @@ func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
 	if _, ok := cs.state.partition(sum.Partition); ok && sum.ID == 0 && !cs.suspected[sum.Partition] {
 		cs.forget(sum.Partition)
 		cs.suspected[sum.Partition] = true
-		cs.hasten(sum.Partition)
+		cs.prioritize(sum.Partition)
 	}
 	for _, c := range cs.running {
 		if c.id != sum.ID || c.desc.Partition != sum.Partition || c.desc.Generation != sum.Generation || c.desc.NodeOf(sum.Replica) != from {
@@ -241,7 +241,7 @@ func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
 			c.index = sum.Index
 			clear(c.sums)
 		}
-		if c.heardAt = cs.env.listened; sum.Index == c.index && !sum.Pending {
+		if c.respondedAt = cs.env.listened; sum.Index == c.index && !sum.Pending {
 			c.sums[sum.Replica] = sum.Hash
 		}
 	}
@@ -255,10 +255,10 @@ func (cs *comparisons) finish(c *comparison) bool {
 	if d, ok := cs.state.partition(p); !ok || d.Generation != c.desc.Generation {
 		return true
 	}
-	last := unsettled{at: now, generation: c.desc.Generation, asked: c.asked}
-	if slices.ContainsFunc(c.asked, func(id kv.ReplicaID) bool { _, ok := c.sums[id]; return !ok }) {
+	last := unsettled{at: now, generation: c.desc.Generation, expected: c.expected}
+	if slices.ContainsFunc(c.expected, func(id kv.ReplicaID) bool { _, ok := c.sums[id]; return !ok }) {
 		last.timeouts = cs.unsettled[p].timeouts + 1
-		if now < c.heardAt.Add(cs.env.opts.SuspectAfter*time.Duration(min(last.timeouts, 20))) {
+		if now < c.respondedAt.Add(cs.env.opts.SuspectAfter*time.Duration(min(last.timeouts, 20))) {
 			return false
 		}
 	}
@@ -293,17 +293,17 @@ func (cs *comparisons) enforce(p kv.PartitionID) {
 	}
 	ps := cs.partitions.peek(p)
 	var stop []kv.Replica
-	sound := 0
+	healthy := 0
 	for _, r := range d.Replicas {
 		switch {
 		case slices.Contains(ps.damaged, r.ID):
 		case slices.Contains(cs.state.compared.alarms[p].outvoted, r.ID):
 			stop = append(stop, r)
-		case r.Role == kv.RoleVoter && cs.members.liveness(r.Node) == kv.NodeLive:
-			sound++
+		case r.Role == kv.RoleVoter && cs.nodes.liveness(r.Node) == kv.NodeLive:
+			healthy++
 		}
 	}
-	if sound > voters(d)/2 {
+	if healthy > voters(d)/2 {
 		for _, r := range stop {
 			cs.env.sink.Order(r.Node, Order{Stop: &ReplicaRef{Partition: p, Replica: r.ID}})
 		}

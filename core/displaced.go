@@ -87,23 +87,23 @@ func (c *settleDisplaced) event() kv.Event {
 
 // settleDisplacements proposes to reinstate the displaced nodes that report again, and to replace
 // those whose data is no longer needed.
-func (m *members) settleDisplacements() {
-	live := func(n kv.NodeInfo) bool { return m.liveness(n.ID) == kv.NodeLive }
-	for _, id := range sortedKeys(m.state.displaced) {
+func (nt *nodeTable) settleDisplacements() {
+	live := func(n kv.NodeInfo) bool { return nt.liveness(n.ID) == kv.NodeLive }
+	for _, id := range sortedKeys(nt.state.displaced) {
 		// If two nodes are live at one address, one has just stopped or is about to register another.
-		if n, _ := m.state.node(id); live(n) && !slices.ContainsFunc(m.state.sharingAddress(n), live) {
-			m.env.propose(&settleDisplaced{Node: id, Returned: true})
-		} else if !live(n) && m.state.replicas[id] == 0 {
-			m.env.propose(&settleDisplaced{Node: id})
+		if n, _ := nt.state.node(id); live(n) && !slices.ContainsFunc(nt.state.sharingAddress(n), live) {
+			nt.env.propose(&settleDisplaced{Node: id, Returned: true})
+		} else if !live(n) && nt.state.replicas[id] == 0 {
+			nt.env.propose(&settleDisplaced{Node: id})
 		}
 	}
 }
 
-// standsIn reports whether n has the address of a displaced node. It may then run on a directory
+// hasDisplacedAddress reports whether n has the address of a displaced node. It may then run on a directory
 // that is about to be discarded, so it receives replicas only for repairs.
-func (m *members) standsIn(n kv.NodeInfo) bool {
-	return slices.ContainsFunc(sortedKeys(m.state.displaced), func(id kv.NodeID) bool {
-		o, _ := m.state.node(id)
+func (nt *nodeTable) hasDisplacedAddress(n kv.NodeInfo) bool {
+	return slices.ContainsFunc(sortedKeys(nt.state.displaced), func(id kv.NodeID) bool {
+		o, _ := nt.state.node(id)
 		return o.Address == n.Address
 	})
 }

@@ -25,17 +25,17 @@
 //	oracle          oracle.go      allocates timestamps below a replicated upper bound
 //	holds           hold.go        limits garbage collection for open snapshots
 //	reports         report.go      applies the periodic reports of the nodes
-//	members         members.go     liveness and load of nodes; also load.go, grow.go, duty.go
+//	nodeTable       nodes.go       liveness and load of nodes; also load.go, grow.go, duty.go
 //	partitionTable  partitions.go  the reported leader, size and health of each partition
 //	orders          orders.go      tells nodes to create and drop replicas
 //	plans           plan.go        runs package placement off the event loop
 //	operators       operator.go    moves replicas and leaders, one step at a time
 //	splits          split.go       splits partitions; the records are in split_state.go
 //	merges          merge.go       merges partitions; see also merge_plan.go and merge_state.go
-//	drops           drop.go        drains dropped keyspaces; also unresolved.go
+//	drops           drop.go        drains dropped keyspaces; also unresolved.go, lost_writes.go
 //	closings        closing.go     delays requests until a dropped keyspace has stopped serving
 //	policies        policy.go      serves users (users.go) and quotas (quota.go) to the nodes
-//	roster          roster.go      serves etcd's member API; the records are in roster_state.go
+//	roster          roster.go      serves etcd's member API; see also the files roster_*.go
 //	versions        version.go     raises the cluster version
 //	comparisons     compare.go     compares replicas, and stops those that have diverged
 //	eventLog        events.go      records decisions for administrators

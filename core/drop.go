@@ -123,7 +123,7 @@ type drops struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 	orders     *orders
 
 	sealing    map[kv.KeyspaceID]*sealing

@@ -140,7 +140,7 @@ func voters(d *kv.Descriptor) (n int) {
 // registered returns the number of nodes that count toward the numbers of voters.
 func (s *state) registered() (n int) {
 	s.nodes.Ascend(func(i kv.NodeInfo) bool {
-		if s.counts(i) {
+		if s.mayVote(i) {
 			n++
 		}
 		return true
@@ -152,7 +152,7 @@ func (s *state) registered() (n int) {
 // only fields that are known from the applied state.
 func (s *state) registeredNodes() (all []placement.Node) {
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if s.counts(n) {
+		if s.mayVote(n) {
 			c := placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: s.replicas[n.ID]}
 			all = append(all, placement.Node{Candidate: c, Leaving: s.duties[n.ID] == kv.DutyLeaving})
 		}
@@ -165,7 +165,7 @@ func (s *state) registeredNodes() (all []placement.Node) {
 func (s *state) remainingNodes() int {
 	n := s.registered()
 	for id, duty := range s.duties {
-		if info, _ := s.node(id); duty == kv.DutyLeaving && s.counts(info) {
+		if info, _ := s.node(id); duty == kv.DutyLeaving && s.mayVote(info) {
 			n--
 		}
 	}
@@ -230,12 +230,12 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	switch n, ok := ar.state.node(r.Node); {
 	case !ok || n.Replaced || r.Duty == kv.DutyLeaving:
 		return nil
-	case r.Duty != kv.DutyRemoved && !ar.state.listed(n): // its machine may be gone already (rule O3)
+	case r.Duty != kv.DutyRemoved && !ar.state.isMember(n): // its machine may be gone already (rule O3)
 		return kv.Errorf(kv.Invalid, "the removal of etcd member %d has completed and cannot be undone; add the member again", n.ID)
 	case r.Duty != kv.DutyRemoved:
 		return nil
 	}
-	if ar.members.liveness(r.Node) == kv.NodeLive {
+	if ar.nodes.liveness(r.Node) == kv.NodeLive {
 		return kv.Errorf(kv.Unavailable, "node %d is live and cannot be declared lost; decommission it while it is running, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
 	}
 	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
@@ -243,21 +243,21 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 
 // draining reports whether a node should lead no partitions and receive no replicas, because of its
 // duty, because it is shutting down, or because it is an etcd member that does not vote.
-func (m *members) draining(n kv.NodeID) bool {
-	info, _ := m.state.node(n)
-	return m.state.duties[n] != kv.DutyActive || m.node(n).draining() || !info.Replaced && !m.state.counts(info)
+func (nt *nodeTable) draining(n kv.NodeID) bool {
+	info, _ := nt.state.node(n)
+	return nt.state.duties[n] != kv.DutyActive || nt.node(n).draining() || !info.Replaced && !nt.state.mayVote(info)
 }
 
 // retireNodes proposes to remove the leaving nodes that have no replicas left. It waits for a live
 // node to delete its data first, because other nodes no longer talk to a removed node.
-func (m *members) retireNodes() {
-	for _, n := range sortedKeys(m.state.duties) {
-		if m.state.duties[n] != kv.DutyLeaving || m.state.replicas[n] > 0 {
+func (nt *nodeTable) retireNodes() {
+	for _, n := range sortedKeys(nt.state.duties) {
+		if nt.state.duties[n] != kv.DutyLeaving || nt.state.replicas[n] > 0 {
 			continue
 		}
-		deleting := m.liveness(n) == kv.NodeLive && m.node(n).replicas() > 0
-		if !deleting && !slices.ContainsFunc(m.operators.running, func(o *operator) bool { return o.add == n }) {
-			m.env.propose(&retireNode{Node: n})
+		deleting := nt.liveness(n) == kv.NodeLive && nt.node(n).replicas() > 0
+		if !deleting && !slices.ContainsFunc(nt.operators.running, func(o *operator) bool { return o.add == n }) {
+			nt.env.propose(&retireNode{Node: n})
 		}
 	}
 }

@@ -95,7 +95,7 @@ type eventLog struct {
 	state      *state
 	oracle     *oracle
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 
 	pending []kv.Event
 	due     kv.Instant // earliest time of the next proposal
@@ -123,7 +123,7 @@ func (el *eventLog) restore() {
 		if _, ok := el.state.partition(e.Partition); ok && !slices.Contains([]string{eventSkew, eventGivenUp, eventMismatch, eventMatch}, e.Kind) {
 			el.partitions.edit(e.Partition).reason = e.Text
 		}
-		switch ns := el.members.nodes[e.Node]; {
+		switch ns := el.nodes.byID[e.Node]; {
 		case ns == nil:
 		case e.Kind == eventNodeSilent:
 			ns.logged = kv.NodeSuspected

@@ -27,23 +27,23 @@ func (c *forgetNode) apply(s *state) result {
 // not reported, for ReplacedKeep. The age is measured with the oracle's upper bound on timestamps,
 // which survives leader changes. In addition, this leader must not have heard from the node for
 // DeadAfter.
-func (m *members) forgetReplaced() {
+func (nt *nodeTable) forgetReplaced() {
 	var old []kv.NodeID
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if n.Replaced && m.state.contradictions[n.ID] == "" {
-			ns := m.node(n.ID)
-			since := max(m.state.replaced[n.ID], ns.boundAtLastReport)
-			age := m.state.bound.UnixMillis() - since.UnixMillis()
-			if age >= m.env.opts.ReplacedKeep.Milliseconds() && m.silence(n.ID) >= m.env.opts.DeadAfter && m.env.now >= ns.forgetAt {
+	nt.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		if n.Replaced && nt.state.contradictions[n.ID] == "" {
+			ns := nt.node(n.ID)
+			since := max(nt.state.replaced[n.ID], ns.boundAtLastReport)
+			age := nt.state.bound.UnixMillis() - since.UnixMillis()
+			if age >= nt.env.opts.ReplacedKeep.Milliseconds() && nt.silence(n.ID) >= nt.env.opts.DeadAfter && nt.env.now >= ns.forgetAt {
 				old = append(old, n.ID)
 			}
 		}
 		return true
 	})
 	for _, n := range old {
-		if ns := m.node(n); m.state.replicas[n] == 0 && len(ns.leads) == 0 {
-			ns.forgetAt = m.env.now.Add(m.env.opts.OperatorPause)
-			m.env.propose(&forgetNode{Node: n})
+		if ns := nt.node(n); nt.state.replicas[n] == 0 && len(ns.leads) == 0 {
+			ns.forgetAt = nt.env.now.Add(nt.env.opts.OperatorPause)
+			nt.env.propose(&forgetNode{Node: n})
 		}
 	}
 }

@@ -42,8 +42,8 @@ func (c *setVoters) apply(s *state) result {
 // balance.
 const steadyIntervals = 3
 
-func (m *members) steady(ns *nodeState) bool {
-	return ns.steady && m.env.listened >= ns.steadySince.Add(steadyIntervals*m.env.opts.SuspectAfter)
+func (nt *nodeTable) steady(ns *nodeState) bool {
+	return ns.steady && nt.env.listened >= ns.steadySince.Add(steadyIntervals*nt.env.opts.SuspectAfter)
 }
 
 // resizeCore adjusts the core's target number of voters to the number of steady nodes: 1 voter for
@@ -51,58 +51,58 @@ func (m *members) steady(ns *nodeState) bool {
 // voters tolerate no failure either, and stall when either node is down. The core stays at 3
 // voters, or returns to 3, if 5 would not survive the loss of a failure domain that 3 survive (rule
 // Z3).
-func (m *members) resizeCore() {
-	if m.state.cluster == nil {
+func (nt *nodeTable) resizeCore() {
+	if nt.state.cluster == nil {
 		return
 	}
 	steady := 0
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.node(n.ID)
-		duty := m.state.duties[n.ID]
+	nt.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		ns := nt.node(n.ID)
+		duty := nt.state.duties[n.ID]
 		// A drained node keeps its voter, but does not receive a new one.
 		votes := duty == kv.DutyActive || duty == kv.DutyDrained && n.Core
 		switch {
-		case m.liveness(n.ID) != kv.NodeLive || !votes || !m.state.counts(n) || ns.draining() || ns.full():
+		case nt.liveness(n.ID) != kv.NodeLive || !votes || !nt.state.mayVote(n) || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
-			ns.steady, ns.steadySince = true, m.env.listened
-		case m.steady(ns):
+			ns.steady, ns.steadySince = true, nt.env.listened
+		case nt.steady(ns):
 			steady++
 		}
 		return true
 	})
-	want := max(m.state.cluster.Voters, placement.Voters(coreVotersKept, steady))
+	want := max(nt.state.cluster.Voters, placement.Voters(coreVotersKept, steady))
 	if want < placement.Voters(CoreVotersMax, steady) {
-		want = max(want, m.safeCoreVoters(func(n kv.NodeID) bool { return m.steady(m.node(n)) }))
-	} else if m.coreTooLarge() {
+		want = max(want, nt.safeCoreVoters(func(n kv.NodeID) bool { return nt.steady(nt.node(n)) }))
+	} else if nt.coreTooLarge() {
 		want = coreVotersKept
 	}
-	if want != m.state.cluster.Voters && m.env.now >= m.growAt {
-		m.growAt = m.env.now.Add(m.env.opts.OperatorPause)
-		m.env.propose(&setVoters{Voters: want})
+	if want != nt.state.cluster.Voters && nt.env.now >= nt.growAt {
+		nt.growAt = nt.env.now.Add(nt.env.opts.OperatorPause)
+		nt.env.propose(&setVoters{Voters: want})
 	}
 }
 
 // coreTooLarge reports whether there are enough nodes for the core's voters, but not enough failure
 // domains. A core that has merely lost nodes keeps its size, and waits for replacements.
-func (m *members) coreTooLarge() bool {
-	has := m.state.cluster.Voters
-	if has <= coreVotersKept || m.state.version < kv.VersionDomains {
+func (nt *nodeTable) coreTooLarge() bool {
+	has := nt.state.cluster.Voters
+	if has <= coreVotersKept || nt.state.version < kv.VersionDomains {
 		return false
 	}
-	present := func(n kv.NodeID) bool { return m.liveness(n) != kv.NodeDead }
-	live := func(n kv.NodeID) bool { return m.liveness(n) == kv.NodeLive }
-	nodes := slices.DeleteFunc(m.state.registeredNodes(), func(n placement.Node) bool { return n.Leaving || !present(n.Node) })
-	return len(nodes) >= has && m.safeCoreVoters(present) < has && m.safeCoreVoters(live) == coreVotersKept
+	present := func(n kv.NodeID) bool { return nt.liveness(n) != kv.NodeDead }
+	live := func(n kv.NodeID) bool { return nt.liveness(n) == kv.NodeLive }
+	nodes := slices.DeleteFunc(nt.state.registeredNodes(), func(n placement.Node) bool { return n.Leaving || !present(n.Node) })
+	return len(nodes) >= has && nt.safeCoreVoters(present) < has && nt.safeCoreVoters(live) == coreVotersKept
 }
 
 // safeCoreVoters returns the number of voters that the usable nodes can safely hold. The failure
 // domains of the other nodes still count, so that the core does not grow into one zone while
 // another zone is down.
-func (m *members) safeCoreVoters(usable func(kv.NodeID) bool) int {
-	nodes := m.state.registeredNodes()
+func (nt *nodeTable) safeCoreVoters(usable func(kv.NodeID) bool) int {
+	nodes := nt.state.registeredNodes()
 	for i := range nodes {
 		nodes[i].Avoid = !usable(nodes[i].Node)
 	}
-	return placement.SafeVoters(nodes, m.state.dataVoters(), CoreVotersMax)
+	return placement.SafeVoters(nodes, nt.state.dataVoters(), CoreVotersMax)
 }

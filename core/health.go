@@ -34,19 +34,19 @@ const (
 // Findings stores a node's problems for the cluster status, and records its new notices as events.
 func (m *Machine) Findings(from kv.NodeID, f *Findings) {
 	if m.lead != nil {
-		m.lead.members.setFindings(from, f)
+		m.lead.nodes.setFindings(from, f)
 	}
 }
 
-func (m *members) setFindings(from kv.NodeID, f *Findings) {
-	if _, ok := m.state.node(from); !ok {
+func (nt *nodeTable) setFindings(from kv.NodeID, f *Findings) {
+	if _, ok := nt.state.node(from); !ok {
 		return
 	}
-	ns := m.node(from)
+	ns := nt.node(from)
 	for _, n := range f.Notices {
 		logged := func(e kv.Event) bool { return e.Node == from && e.Text == n.Text }
-		if !slices.Contains(ns.findings.Notices, n) && !slices.ContainsFunc(m.state.events, logged) {
-			m.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
+		if !slices.Contains(ns.findings.Notices, n) && !slices.ContainsFunc(nt.state.events, logged) {
+			nt.events.add(kv.Event{Kind: n.Kind, Node: from, Text: n.Text})
 		}
 	}
 	ns.findings = *f
@@ -54,11 +54,11 @@ func (m *members) setFindings(from kv.NodeID, f *Findings) {
 
 // findingsStatus adds the problems that a node has reported. It skips nodes that are not live,
 // because their findings are out of date.
-func (m *members) findingsStatus(n kv.NodeInfo, problems *problemList) {
-	if m.liveness(n.ID) != kv.NodeLive {
+func (nt *nodeTable) findingsStatus(n kv.NodeInfo, problems *problemList) {
+	if nt.liveness(n.ID) != kv.NodeLive {
 		return
 	}
-	for _, p := range m.node(n.ID).findings.Problems {
+	for _, p := range nt.node(n.ID).findings.Problems {
 		problems.add(p.Sort, fmt.Sprintf("node %d at %s: %s", n.ID, n.Address, p.Text))
 	}
 }

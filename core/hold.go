@@ -218,7 +218,7 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
 	}
 	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})
-	waiting := waitingHold{request: w, above: max(o.limit, o.asked)}
+	waiting := waitingHold{request: w, above: max(o.limit, o.proposed)}
 	if h.tooLate(r) {
 		waiting.oldest = r.Timestamp + 1
 	}

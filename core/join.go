@@ -19,7 +19,7 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 	ar.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if n.Nonce == r.Nonce {
 			known = n
-		} else if n.Address == r.Address && n.Nonce != 0 && ar.members.liveness(n.ID) == kv.NodeLive {
+		} else if n.Address == r.Address && n.Nonce != 0 && ar.nodes.liveness(n.ID) == kv.NodeLive {
 			occupant = n
 		}
 		return true

@@ -143,8 +143,8 @@ func (s *state) load(key string, value []byte) error {
 	case keyBackup:
 		d.Format(valueFormat)
 		s.backup.decodeBody(d)
-	case keyFollowers:
-		s.followers = decodeFollowers(d)
+	case keyContinuous:
+		s.continuousBackups = decodeContinuous(d)
 	case keyTimelines:
 		s.timelines = decodeTimelines(d)
 	case keyAlarms:

@@ -15,7 +15,7 @@ type leadership struct {
 
 	partitions  partitionTable
 	events      eventLog
-	members     members
+	nodes       nodeTable
 	versions    versions
 	policies    policies
 	orders      orders
@@ -60,24 +60,24 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		time:   timeKeeping{founder: s.bound == 0},
 	}
 	l.partitions = newPartitionTable()
-	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members}
-	l.members = members{
+	l.events = eventLog{env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, nodes: &l.nodes}
+	l.nodes = nodeTable{
 		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, operators: &l.operators,
-		nodes: map[kv.NodeID]*nodeState{},
+		byID: map[kv.NodeID]*nodeState{},
 	}
-	l.versions = versions{env: &l.env, state: s, members: &l.members}
+	l.versions = versions{env: &l.env, state: s, nodes: &l.nodes}
 	l.policies = policies{env: &l.env, state: s, partitions: &l.partitions, events: &l.events}
 	l.orders = orders{
-		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, drops: &l.drops,
+		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, drops: &l.drops,
 		operators: &l.operators, merges: &l.merges,
 		finishing: map[kv.KeyspaceID]kv.Instant{},
 	}
 	l.drops = drops{
-		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, orders: &l.orders,
+		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, orders: &l.orders,
 		sealing: map[kv.KeyspaceID]*sealing{}, unresolved: map[kv.PartitionID]unresolvedReport{},
 	}
 	l.operators = operators{
-		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
 		splits: &l.splits, merges: &l.merges, admin: &l.admin,
 	}
 	l.splits = splits{
@@ -86,11 +86,11 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		early: map[kv.PartitionID]earlyReport{},
 	}
 	l.merges = merges{
-		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
 		versions: &l.versions, operators: &l.operators, admin: &l.admin,
 	}
 	l.plans = plans{
-		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
 		operators: &l.operators, splits: &l.splits,
 	}
 	l.holds = holds{
@@ -98,24 +98,24 @@ func (m *Machine) newLeadership(term kv.Term) *leadership {
 		since: s.bound, named: map[uint64]namedHold{},
 	}
 	l.reports = reports{
-		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, members: &l.members,
+		env: &l.env, state: s, partitions: &l.partitions, events: &l.events, nodes: &l.nodes,
 		versions: &l.versions, orders: &l.orders, splits: &l.splits, holds: &l.holds, admin: &l.admin,
 	}
 	l.comparisons = comparisons{
-		env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, members: &l.members,
+		env: &l.env, state: s, oracle: l.oracle, partitions: &l.partitions, nodes: &l.nodes,
 		unsettled: map[kv.PartitionID]unsettled{}, suspected: map[kv.PartitionID]bool{},
 	}
 	l.admin = adminRequests{
-		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, versions: &l.versions,
+		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, versions: &l.versions,
 		policies: &l.policies, operators: &l.operators, oracle: l.oracle, closings: &l.closings,
 		waiting: map[RequestID]*pendingRequest{}, proposals: map[uint64]*pendingRequest{},
 		awaitingLeader: map[kv.PartitionID]*pendingRequest{},
 	}
 	l.closings = closings{env: &l.env, state: s, drops: &l.drops, admin: &l.admin}
 	l.roster = roster{
-		env: &l.env, state: s, partitions: &l.partitions, members: &l.members, operators: &l.operators,
+		env: &l.env, state: s, partitions: &l.partitions, nodes: &l.nodes, operators: &l.operators,
 		versions: &l.versions, plans: &l.plans, admin: &l.admin,
-		askedAt: map[kv.NodeID]kv.Instant{},
+		removalRequestedAt: map[kv.NodeID]kv.Instant{},
 	}
 	return l
 }
@@ -133,7 +133,7 @@ const (
 func (m *Machine) startLeadership() {
 	m.lead.versions.founding = m.state.cluster == nil
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		m.lead.members.node(n.ID)
+		m.lead.nodes.node(n.ID)
 		return true
 	})
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
@@ -170,8 +170,8 @@ func (m *Machine) stateChanged(res result) {
 			m.lead.comparisons.forget(p)
 		}
 	}
-	if res.born != 0 {
-		m.lead.splits.applied(res.touched[0], res.born)
+	if res.upperHalf != 0 {
+		m.lead.splits.applied(res.touched[0], res.upperHalf)
 	}
 	if k, _ := m.state.keyspace(res.keyspace); k.Sealing {
 		m.lead.drops.driveSealing(k)

@@ -37,15 +37,15 @@ type LeaderMoved struct{ Partition kv.PartitionID }
 const (
 	// leaderCooldown is how long a moved leader stays on its node, unless the node is draining.
 	leaderCooldown = kv.Instant(time.Minute)
-	// recentDrawWindow is how long after its last timestamp request a partition's leader is not
+	// recentTimestampWindow is how long after its last timestamp request a partition's leader is not
 	// moved away from the oracle merely to balance leader counts.
-	recentDrawWindow = kv.Instant(5 * time.Minute)
-	demandTTL        = kv.Instant(1500 * time.Millisecond) // reported request rates expire after three report intervals
-	drawGapMax       = kv.Instant(3 * time.Second)
-	drawSteadyMin    = kv.Instant(2 * time.Second)
-	// frequentDraws is the number of timestamp requests per second from which a leader moves to the
+	recentTimestampWindow = kv.Instant(5 * time.Minute)
+	demandTTL             = kv.Instant(1500 * time.Millisecond) // reported request rates expire after three report intervals
+	timestampGapMax       = kv.Instant(3 * time.Second)
+	timestampSteadyMin    = kv.Instant(2 * time.Second)
+	// frequentTimestampRate is the number of timestamp requests per second from which a leader moves to the
 	// oracle's node even on a fast network. Below it, the gain is not worth concentrating leaders.
-	frequentDraws = 100
+	frequentTimestampRate = 100
 	// workMoveTTL is how long it takes for load reports to reflect a leader move.
 	workMoveTTL = kv.Instant(5 * time.Second)
 	// A node becomes overloaded when its CPU utilization stays above cpuHigh for cpuHighFor. It
@@ -62,7 +62,7 @@ const (
 // overload tracks whether a node is overloaded.
 type overload struct {
 	since       kv.Instant // when utilization rose above cpuHigh; 0 if it is not above
-	now         bool
+	active      bool
 	began, last kv.Instant // first and last moment of overloads less than strainTTL apart, or 0
 }
 
@@ -70,39 +70,39 @@ func (o *overload) recent(now kv.Instant) bool { return o.last != 0 && now-o.las
 
 // leaderPlacement holds the inputs for deciding where a partition's leader should be.
 type leaderPlacement struct {
-	demand        demand
-	work          averageWork
-	refused       []refusedNode
-	lastDrawAt    kv.Instant // last report with timestamp requests; 0 if none
-	frequent      frequency
-	drawingSince  kv.Instant             // since when reports have had timestamp requests without a long gap
-	writers       []placement.WriteShare // localities of the writers as of lastDrawAt
-	cooldownUntil kv.Instant
+	demand          demand
+	work            averageWork
+	refused         []refusedNode
+	lastTimestampAt kv.Instant // last report with timestamp requests; 0 if none
+	frequent        frequency
+	timestampsSince kv.Instant             // since when reports have had timestamp requests without a long gap
+	writers         []placement.WriteShare // localities of the writers as of lastTimestampAt
+	cooldownUntil   kv.Instant
 }
 
-// frequency tracks whether a partition has recently sustained frequentDraws for drawSteadyMin.
+// frequency tracks whether a partition has recently sustained frequentTimestampRate for timestampSteadyMin.
 type frequency struct {
 	since, last kv.Instant // first and last of the consecutive reports with that rate
 	until       kv.Instant
 }
 
-func (f *frequency) record(now kv.Instant, draws int) {
-	if draws < frequentDraws {
+func (f *frequency) record(now kv.Instant, timestampRequests int) {
+	if timestampRequests < frequentTimestampRate {
 		return
 	}
 	if now-f.last > demandTTL {
 		f.since = now
 	}
-	if f.last = now; now-f.since >= drawSteadyMin {
-		f.until = now + recentDrawWindow
+	if f.last = now; now-f.since >= timestampSteadyMin {
+		f.until = now + recentTimestampWindow
 	}
 }
 
 // demand holds the rates from a partition's last PartitionLoad, and their expiry time.
 type demand struct {
-	requests, draws int
-	written         int64
-	until           kv.Instant
+	requests, timestampRequests int
+	written                     int64
+	until                       kv.Instant
 }
 
 // refusedNode is a node that failed to take over a partition's leadership, because its replica was
@@ -123,31 +123,31 @@ type workMove struct {
 // LoadReport records the load that one event loop of a node has reported.
 func (m *Machine) LoadReport(from kv.NodeID, r *LoadReport) {
 	if m.lead != nil {
-		m.lead.members.loadReport(from, r)
+		m.lead.nodes.loadReport(from, r)
 		m.lead.merges.noteLoad(r)
 	}
 }
 
-func (m *members) loadReport(from kv.NodeID, r *LoadReport) {
-	ns := m.nodes[from]
+func (nt *nodeTable) loadReport(from kv.NodeID, r *LoadReport) {
+	ns := nt.byID[from]
 	if ns == nil || r.Loop >= len(ns.loops) {
 		return // no Report has been received from this loop yet
 	}
 	ns.loops[r.Loop].load = *r
 	ns.loops[r.Loop].load.Partitions = nil
 	for _, x := range r.Partitions {
-		if m.partitions.peek(x.Partition).leader != from {
+		if nt.partitions.peek(x.Partition).leader != from {
 			continue
 		}
-		m.partitions.edit(x.Partition).size.stored = x.Stored
-		p := &m.partitions.edit(x.Partition).place
-		p.demand = demand{requests: x.Requests, draws: x.Draws, written: x.Written, until: m.env.now + demandTTL}
+		nt.partitions.edit(x.Partition).size.stored = x.Stored
+		p := &nt.partitions.edit(x.Partition).place
+		p.demand = demand{requests: x.Requests, timestampRequests: x.Draws, written: x.Written, until: nt.env.now + demandTTL}
 		if x.Draws > 0 {
-			p.recordDraw(max(m.env.now, 1))
+			p.recordTimestampRequest(max(nt.env.now, 1))
 			p.writers = x.Writers
 		}
-		p.frequent.record(m.env.now, x.Draws)
-		p.work.record(m.env.now, from, x)
+		p.frequent.record(nt.env.now, x.Draws)
+		p.work.record(nt.env.now, from, x)
 	}
 }
 
@@ -178,17 +178,17 @@ func (p *leaderPlacement) refusedBy(now kv.Instant) (nodes []kv.NodeID) {
 	return nodes
 }
 
-func (p *leaderPlacement) recordDraw(now kv.Instant) {
-	if p.lastDrawAt == 0 || now-p.lastDrawAt > drawGapMax {
-		p.drawingSince = now
+func (p *leaderPlacement) recordTimestampRequest(now kv.Instant) {
+	if p.lastTimestampAt == 0 || now-p.lastTimestampAt > timestampGapMax {
+		p.timestampsSince = now
 	}
-	p.lastDrawAt = now
+	p.lastTimestampAt = now
 }
 
-// drawing reports whether a partition has been requesting timestamps for at least drawSteadyMin. A
+// requestsTimestamps reports whether a partition has been requesting timestamps for at least timestampSteadyMin. A
 // shorter burst is not worth a leader move, and its CPU cost does not show in the load reports yet.
-func (p *leaderPlacement) drawing(now kv.Instant) bool {
-	return p.lastDrawAt != 0 && now-p.lastDrawAt <= drawGapMax && now-p.drawingSince >= drawSteadyMin
+func (p *leaderPlacement) requestsTimestamps(now kv.Instant) bool {
+	return p.lastTimestampAt != 0 && now-p.lastTimestampAt <= timestampGapMax && now-p.timestampsSince >= timestampSteadyMin
 }
 
 // LeaderMoved records that an administrator has moved a leader, so that the planner leaves it in
@@ -211,15 +211,15 @@ func (ns *nodeState) load() (l placement.NodeLoad) {
 			l.Draw = x.Draw
 		}
 	}
-	l.Overloaded = ns.overload.now
+	l.Overloaded = ns.overload.active
 	return l
 }
 
 // updateOverload updates each node's overload state from its CPU utilization.
-func (m *members) updateOverload() {
-	now := m.env.listened
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		ns := m.node(n.ID)
+func (nt *nodeTable) updateOverload() {
+	now := nt.env.listened
+	nt.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		ns := nt.node(n.ID)
 		o, cpu := &ns.overload, ns.load().CPU
 		switch {
 		case cpu <= cpuHigh:
@@ -227,7 +227,7 @@ func (m *members) updateOverload() {
 		case o.since == 0:
 			o.since = max(now, 1)
 		}
-		if o.now = o.now && cpu >= cpuLow || o.since != 0 && now-o.since >= cpuHighFor; o.now {
+		if o.active = o.active && cpu >= cpuLow || o.since != 0 && now-o.since >= cpuHighFor; o.active {
 			if !o.recent(now) {
 				o.began = now
 			}
@@ -238,10 +238,10 @@ func (m *members) updateOverload() {
 }
 
 // estimatedLoad returns a node's reported load, adjusted for recent leader moves.
-func (m *members) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
+func (nt *nodeTable) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	l, o := ns.load(), ns.overload
-	l.Lasting, l.Strained = o.now && o.last-o.began >= overloadLasting, o.recent(m.env.listened)
-	for _, x := range m.workMoves {
+	l.Lasting, l.Strained = o.active && o.last-o.began >= overloadLasting, o.recent(nt.env.listened)
+	for _, x := range nt.workMoves {
 		switch n {
 		case x.from:
 			l.CPU -= x.work
@@ -265,26 +265,26 @@ func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 // load returns the partition's load in the form that the planner uses.
 func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Frequent: now < p.frequent.until, Rests: now < p.cooldownUntil}
-	load.Rising = !load.Frequent && p.currentDemand(now).draws >= frequentDraws
+	load.Rising = !load.Frequent && p.currentDemand(now).timestampRequests >= frequentTimestampRate
 	work := p.work.current(now)
 	load.LeaderWork, load.ReplicaWork = work.leader, work.replica
-	if p.drawing(now) {
-		load.Draws = p.currentDemand(now).draws
+	if p.requestsTimestamps(now) {
+		load.Draws = p.currentDemand(now).timestampRequests
 	}
-	if load.Drew = p.lastDrawAt != 0 && now-p.lastDrawAt < recentDrawWindow; load.Drew {
+	if load.Drew = p.lastTimestampAt != 0 && now-p.lastTimestampAt < recentTimestampWindow; load.Drew {
 		load.Writers = p.writers
 	}
 	return load
 }
 
 // addWorkMove records the CPU load that an operator moves with a leader.
-func (m *members) addWorkMove(x *placement.Operator) {
+func (nt *nodeTable) addWorkMove(x *placement.Operator) {
 	if x.Work > 0 {
-		m.workMoves = append(m.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: m.env.now + workMoveTTL})
+		nt.workMoves = append(nt.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: nt.env.now + workMoveTTL})
 	}
 }
 
 // expireWorkMoves discards the moves that the load reports reflect by now.
-func (m *members) expireWorkMoves() {
-	m.workMoves = slices.DeleteFunc(m.workMoves, func(x workMove) bool { return m.env.now >= x.until })
+func (nt *nodeTable) expireWorkMoves() {
+	nt.workMoves = slices.DeleteFunc(nt.workMoves, func(x workMove) bool { return nt.env.now >= x.until })
 }

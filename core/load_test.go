@@ -139,10 +139,10 @@ func TestOnlyFrequentWritersGatherOnAFastNetwork(t *testing.T) {
 		lasts    time.Duration
 		gathered bool
 	}{
-		{frequentDraws - 1, 10 * time.Second, false},
-		{frequentDraws, time.Second, false}, // a burst
+		{frequentTimestampRate - 1, 10 * time.Second, false},
+		{frequentTimestampRate, time.Second, false}, // a burst
 		{1, 10 * time.Second, false},
-		{frequentDraws, 10 * time.Second, true},
+		{frequentTimestampRate, 10 * time.Second, true},
 		{1, 4 * time.Minute, true},
 		{1, 2 * time.Minute, false},
 	} {

@@ -68,7 +68,7 @@ func (m *Machine) commandApplied(p proposed, res result, term kv.Term, changed b
 		m.lead.policies.commandApplied(p.command)
 	}
 	if c, ok := p.command.(*forgetNode); ok && changed {
-		delete(m.lead.members.nodes, c.Node)
+		delete(m.lead.nodes.byID, c.Node)
 	}
 	if term != m.lead.env.term {
 		return
@@ -138,14 +138,14 @@ func (m *Machine) Tick(now kv.Instant, wallMillis int64) {
 		m.lead.drops.expireReports()
 		m.lead.merges.plan()
 		m.lead.splits.finish()
-		m.lead.members.retireNodes()
-		m.lead.members.settleDisplacements()
-		m.lead.members.forgetReplaced()
-		m.lead.members.resizeCore()
+		m.lead.nodes.retireNodes()
+		m.lead.nodes.settleDisplacements()
+		m.lead.nodes.forgetReplaced()
+		m.lead.nodes.resizeCore()
 		m.lead.versions.maybeRaise()
-		m.lead.members.logLivenessChanges()
-		m.lead.members.updateOverload()
-		m.lead.members.expireWorkMoves()
+		m.lead.nodes.logLivenessChanges()
+		m.lead.nodes.updateOverload()
+		m.lead.nodes.expireWorkMoves()
 		m.lead.plans.due = true
 	}
 }
@@ -191,7 +191,7 @@ func (m *Machine) Nodes() []kv.NodeInfo { return m.state.nodeList() }
 // omits replaced nodes, and returns nil unless the machine is the leader.
 func (m *Machine) Silent(d time.Duration) (ids []kv.NodeID) {
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if m.lead != nil && !n.Replaced && m.lead.members.silence(n.ID) >= d {
+		if m.lead != nil && !n.Replaced && m.lead.nodes.silence(n.ID) >= d {
 			ids = append(ids, n.ID)
 		}
 		return true

@@ -31,7 +31,7 @@ type merges struct {
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
-	members    *members
+	nodes      *nodeTable
 	versions   *versions
 	operators  *operators
 	admin      *adminRequests
@@ -164,7 +164,7 @@ func (mg *merges) align(x *merge) {
 		o := &operator{partition: moved.Partition, cause: placement.ForBalance, planned: true, reason: fmt.Sprintf("it is about to merge with partition %d", fixed.Partition)}
 		o.add, o.remove = mg.nearest(add, remove)
 		// The factor leaves room for the engine to compact the copy.
-		if disk := mg.members.node(o.add).usableDisk(); disk.Total > 0 && disk.Free <= 2*mg.partitions.peek(o.partition).size.stored {
+		if disk := mg.nodes.node(o.add).usableDisk(); disk.Total > 0 && disk.Free <= 2*mg.partitions.peek(o.partition).size.stored {
 			mg.fail(x, fmt.Sprintf("node %d has no disk space for a replica of partition %d", o.add, o.partition))
 			return
 		}

@@ -68,7 +68,7 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 		return false
 	}
 	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
-	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return mg.members.node(r.Node).overload.now })
+	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return mg.nodes.node(r.Node).overload.active })
 	stays := (paced || mg.env.now < ps.pinnedUntil) && len(onlyIn(d, neighbor)) > 0
 	return !stays && mg.ready(d, t) && mg.unhealthy(d) == "" && mg.slowDisks(d) == 0
 }
@@ -77,7 +77,7 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 // slowest one has flushed, which can take longer than their timeout.
 func (mg *merges) slowDisks(d *kv.Descriptor) (n int) {
 	for _, r := range d.Replicas {
-		if mg.members.node(r.Node).slow() {
+		if mg.nodes.node(r.Node).slow() {
 			n++
 		}
 	}
@@ -95,11 +95,11 @@ func (mg *merges) unhealthy(d *kv.Descriptor) string {
 	for _, r := range d.Replicas {
 		var problem string
 		switch {
-		case mg.members.liveness(r.Node) != kv.NodeLive:
+		case mg.nodes.liveness(r.Node) != kv.NodeLive:
 			problem = "is not responding"
-		case mg.members.draining(r.Node) || mg.state.duties[r.Node] != kv.DutyActive:
+		case mg.nodes.draining(r.Node) || mg.state.duties[r.Node] != kv.DutyActive:
 			problem = "is drained, leaving or shutting down"
-		case mg.members.node(r.Node).full():
+		case mg.nodes.node(r.Node).full():
 			problem = "has a full disk"
 		default:
 			continue

@@ -16,7 +16,7 @@ type operators struct {
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
-	members    *members
+	nodes      *nodeTable
 	splits     *splits
 	merges     *merges
 	admin      *adminRequests
@@ -154,14 +154,14 @@ func (ops *operators) drive(o *operator) {
 	}
 	added, _ := d.ReplicaOn(o.add)
 	switch {
-	case o.moveTo != 0 && ops.members.liveness(o.moveTo) != kv.NodeLive:
+	case o.moveTo != 0 && ops.nodes.liveness(o.moveTo) != kv.NodeLive:
 		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, is not responding", o.moveTo, o.partition))
 	case ops.env.now-o.progressAt >= ops.timeout(o):
 		ops.fail(o, "timed out without progress")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term:
 		// Do not retry, because each attempt blocks writes for an election timeout.
 		ops.fail(o, fmt.Sprintf("node %d did not take over leadership", o.moveTo))
-	case o.add != 0 && ops.members.liveness(o.add) == kv.NodeDead:
+	case o.add != 0 && ops.nodes.liveness(o.add) == kv.NodeDead:
 		ops.fail(o, fmt.Sprintf("node %d, the target for the new replica, is dead", o.add))
 	case o.add != 0 && slices.Contains(ps.damaged, added.ID):
 		ops.fail(o, fmt.Sprintf("the new replica on node %d is damaged", o.add))
@@ -188,7 +188,7 @@ func (ops *operators) timeout(o *operator) kv.Instant {
 // configurations.
 func (ops *operators) obsolete(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
-	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || ops.members.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || ops.nodes.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
 		return false
 	}
 	return voters(d) <= ops.state.wantedVoters(d)
@@ -290,7 +290,7 @@ func (ops *operators) list() *kv.OperatorsAnswer {
 // describeStep returns a description of the step that an operator is at.
 func (ops *operators) describeStep(o *operator) string {
 	d, ok := ops.state.partition(o.partition)
-	if !ok || ops.members.liveness(ops.partitions.peek(o.partition).leader) != kv.NodeLive {
+	if !ok || ops.nodes.liveness(ops.partitions.peek(o.partition).leader) != kv.NodeLive {
 		return "waiting for a leader"
 	}
 	switch added, has := d.ReplicaOn(o.add); {
@@ -302,7 +302,7 @@ func (ops *operators) describeStep(o *operator) string {
 		return "cutting"
 	case o.moveTo != 0:
 		return "handing over"
-	case o.add != 0 && ops.members.liveness(o.add) != kv.NodeLive:
+	case o.add != 0 && ops.nodes.liveness(o.add) != kv.NodeLive:
 		return fmt.Sprintf("waiting for node %d, which is silent", o.add)
 	case o.add != 0 && !has:
 		return "adding a learner"

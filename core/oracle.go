@@ -29,20 +29,20 @@ type oracle struct {
 
 	hasTimeline bool // this leader has proposed its timeline
 
-	asked kv.Timestamp // highest bound proposed so far
+	proposed kv.Timestamp // highest bound proposed so far
 	// timed is the proposed bound whose commit latency is being measured, or 0.
 	timed     kv.Timestamp
 	timedAt   kv.Instant
 	latencies delay.Window
 	widening  int64 // extra ms that the bound is kept ahead of the clock while commits are slow
 
-	waiting []waitingDraw // FIFO
+	waiting []waitingRequest // FIFO
 }
 
-type waitingDraw struct {
-	from  kv.NodeID
-	draw  Draw
-	floor kv.Timestamp // cluster time when the request arrived
+type waitingRequest struct {
+	from    kv.NodeID
+	request Draw
+	floor   kv.Timestamp // cluster time when the request arrived
 }
 
 // All of these durations are in ms.
@@ -57,9 +57,9 @@ const (
 	// extendEvery is the interval, in milliseconds, at which the oracle logs a higher limit for its
 	// timestamps. Each entry must commit before the timestamps reach the previous limit.
 	extendEvery = 500
-	// latencyFree is the commit latency up to which the bound is kept only windowMin ahead of the
+	// latencyTolerated is the commit latency up to which the bound is kept only windowMin ahead of the
 	// clock.
-	latencyFree = 150
+	latencyTolerated = 150
 	// windowUsualMax is the longest time that a new leader waits for the clock to reach its
 	// predecessor's bound. It is also how far releases before kv.VersionClocks keep the bound ahead
 	// of the clock.
@@ -98,12 +98,12 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 	switch {
 	case !o.running:
 		return 0, false
-	case o.asked < o.last+reserve:
+	case o.proposed < o.last+reserve:
 		bound = max(bound, o.last+2*reserve)
-	case bound < addDuration(o.asked, extendEvery*time.Millisecond):
+	case bound < addDuration(o.proposed, extendEvery*time.Millisecond):
 		return 0, false
 	}
-	if o.asked = bound; o.timed == 0 {
+	if o.proposed = bound; o.timed == 0 {
 		o.timed, o.timedAt = bound, o.clockAt
 	}
 	return bound, true
@@ -122,12 +122,12 @@ func (o *oracle) extended(bound kv.Timestamp) {
 	// over, and the next leader would have to wait longer for the clock to catch up.
 	const seconds, times = 20, 2
 	latency := o.latencies.Longest(o.clockAt, seconds, times).Milliseconds()
-	o.widening = min(max(latency-latencyFree, 0), boundLeadMax-2*windowMin)
+	o.widening = min(max(latency-latencyTolerated, 0), boundLeadMax-2*windowMin)
 }
 
-// draw allocates count consecutive timestamps at or above floor. It returns false if they cannot be
-// granted yet.
-func (o *oracle) draw(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok bool) {
+// allocate returns the first of count consecutive timestamps at or above floor. It returns false if
+// they cannot be granted yet.
+func (o *oracle) allocate(count uint32, floor kv.Timestamp) (first kv.Timestamp, ok bool) {
 	n := kv.Timestamp(count)
 	first = max(o.last+1, floor)
 	if first+n > o.limit || o.waitsForClock {
@@ -143,7 +143,7 @@ func (o *oracle) queue(from kv.NodeID, d Draw) {
 	if len(o.waiting) >= DrawsWaitingMax {
 		o.waiting = o.waiting[1:]
 	}
-	o.waiting = append(o.waiting, waitingDraw{from, d, o.now()})
+	o.waiting = append(o.waiting, waitingRequest{from, d, o.now()})
 }
 
 // DrawAt is like Draw, but takes the current time of the monotonic clock. After a process pause, a
@@ -165,36 +165,36 @@ func (m *Machine) Draw(from kv.NodeID, d Draw) {
 	d.Count = min(d.Count, DrawCountMax)
 	o := m.lead.oracle
 	if len(o.waiting) == 0 {
-		if first, ok := o.draw(d.Count, o.now()); ok {
+		if first, ok := o.allocate(d.Count, o.now()); ok {
 			m.sink.Grant(from, Grant{Seq: d.Seq, First: first, Count: d.Count, Loop: d.Loop})
 			return
 		}
 	}
 	o.queue(from, d)
-	m.serve()
+	m.grantWaiting()
 }
 
 // boundApplied is called when a bound extension from this leader has been applied.
 func (m *Machine) boundApplied() {
 	m.lead.oracle.extended(m.state.bound)
 	m.lead.holds.replyConfirmed()
-	m.serve()
+	m.grantWaiting()
 }
 
-// serve grants the waiting requests that fit below the limit, and proposes a higher bound if one is
-// due. A timestamp only has to be as recent as the arrival of its request. Each extension therefore
-// serves all requests that preceded it, however long it took to commit.
-func (m *Machine) serve() {
+// grantWaiting grants the waiting requests that fit below the limit, and proposes a higher bound if
+// one is due. A timestamp only has to be as recent as the arrival of its request. Each extension
+// therefore serves all requests that preceded it, however long it took to commit.
+func (m *Machine) grantWaiting() {
 	o := m.lead.oracle
 	o.waitsForClock = o.waitsForClock && o.lead() > windowMin+clockAgeMax
 	for len(o.waiting) > 0 {
 		w := o.waiting[0]
-		first, ok := o.draw(w.draw.Count, w.floor)
+		first, ok := o.allocate(w.request.Count, w.floor)
 		if !ok {
 			break
 		}
 		o.waiting = o.waiting[1:]
-		m.sink.Grant(w.from, Grant{Seq: w.draw.Seq, First: first, Count: w.draw.Count, Loop: w.draw.Loop})
+		m.sink.Grant(w.from, Grant{Seq: w.request.Seq, First: first, Count: w.request.Count, Loop: w.request.Loop})
 	}
 	if bound, ok := o.extension(); ok {
 		m.proposeBound(bound)

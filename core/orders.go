@@ -11,7 +11,7 @@ type orders struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 	drops      *drops
 	operators  *operators
 	merges     *merges
@@ -38,7 +38,7 @@ func (ord *orders) forgetPartition(p kv.PartitionID) {
 	for _, o := range ps.orders {
 		o.done = true
 	}
-	ord.members.setLeader(p, ps, 0)
+	ord.nodes.setLeader(p, ps, 0)
 	ord.partitions.delete(ps)
 }
 
@@ -124,7 +124,7 @@ func (ord *orders) sendFrom(queue *[]*order) {
 		if o.done {
 			continue
 		}
-		if ord.members.liveness(o.to) != kv.NodeDead {
+		if ord.nodes.liveness(o.to) != kv.NodeDead {
 			ord.env.sink.Order(o.to, o.order)
 			ord.sendLeft--
 		}
@@ -238,7 +238,7 @@ func (ord *orders) outstanding(k keyspaceRecord) bool {
 			return false
 		}
 		left = slices.ContainsFunc(ps.orders, func(o *order) bool {
-			return k.Phase == phaseCreating || ord.members.liveness(o.to) != kv.NodeDead
+			return k.Phase == phaseCreating || ord.nodes.liveness(o.to) != kv.NodeDead
 		})
 		return !left
 	})

@@ -28,7 +28,7 @@ type plans struct {
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
-	members    *members
+	nodes      *nodeTable
 	operators  *operators
 	splits     *splits
 
@@ -73,7 +73,7 @@ func (pl *plans) take() *PlanTask {
 	}
 	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
 	pl.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		view := pl.members.view(n)
+		view := pl.nodes.view(n)
 		t.view.Nodes = append(t.view.Nodes, view)
 		t.learners.note(pl.state, n, view)
 		if view.Liveness != kv.NodeDead && pl.state.roster[n.ID].stage == stagePromoting {
@@ -112,12 +112,12 @@ func (pl *plans) limits() placement.View {
 	return v
 }
 
-func (m *members) view(n kv.NodeInfo) placement.Node {
-	ns, duty := m.node(n.ID), m.state.duties[n.ID]
+func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
+	ns, duty := nt.node(n.ID), nt.state.duties[n.ID]
 	return placement.Node{
-		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID]}, Liveness: m.liveness(n.ID), Replaced: n.Replaced,
-		Draining: m.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !m.steady(ns) || m.standsIn(n),
-		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: m.estimatedLoad(n.ID, ns),
+		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: nt.state.replicas[n.ID]}, Liveness: nt.liveness(n.ID), Replaced: n.Replaced,
+		Draining: nt.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !nt.steady(ns) || nt.hasDisplacedAddress(n),
+		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: nt.estimatedLoad(n.ID, ns),
 	}
 }
 
@@ -181,7 +181,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 		p.Leader = ps.leader
 	}
 	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable(t.version) {
-		p.Split = placement.SplitRights{BySize: h.whole == 0 && t.now >= h.sizeAfter, ByLoad: t.now >= max(h.loadAfter, h.sampleEnd), Sample: t.now >= h.sampleAt}
+		p.Split = placement.SplitRights{BySize: h.bytesBefore == 0 && t.now >= h.sizeAfter, ByLoad: t.now >= max(h.loadAfter, h.sampleEnd), Sample: t.now >= h.sampleAt}
 	}
 	return p
 }
@@ -220,13 +220,13 @@ func (pl *plans) finish(t *PlanTask) {
 	for i := range t.steps {
 		x := &t.steps[i]
 		balances := x.Cause == placement.ForBalance || x.Cause == placement.ForLoad && x.Kind == placement.ReplaceReplica
-		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || balances && pl.members.silence(x.Node) > reportsMissed {
+		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || balances && pl.nodes.silence(x.Node) > reportsMissed {
 			continue
 		}
-		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.members.coreTooLarge() {
+		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.nodes.coreTooLarge() {
 			continue // The core is about to shrink, and the new voter could move its majority to another domain.
 		}
-		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) && !pl.shrink.delays(x, pl.members) {
+		if !changed[x.Node] && pl.unchanged(t, x.Partition, changed) && !pl.shrink.delays(x, pl.nodes) {
 			pl.startStep(x)
 		}
 	}
@@ -239,7 +239,7 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 	for i := range t.view.Nodes {
 		was := &t.view.Nodes[i]
 		if info, ok := pl.state.node(was.Node); ok { // skip a deleted node, which had no replicas
-			is := pl.members.view(info)
+			is := pl.nodes.view(info)
 			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full ||
 				is.Resting && !was.Resting
 		}
@@ -273,7 +273,7 @@ func (pl *plans) startStep(x *placement.Operator) {
 		o.remove = x.Node
 	case placement.MoveLeader:
 		o.moveTo, o.coolsDown = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
-		pl.members.addWorkMove(x)
+		pl.nodes.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}
 	case placement.Sample:

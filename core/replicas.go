@@ -89,17 +89,17 @@ func (g *shrinkGuard) observe(t voterTargets, listened kv.Instant) {
 }
 
 // delays reports whether a step must wait until all voters of its partition have reported again.
-func (g *shrinkGuard) delays(x *placement.Operator, m *members) bool {
-	d, ok := m.state.partition(x.Partition)
+func (g *shrinkGuard) delays(x *placement.Operator, nt *nodeTable) bool {
+	d, ok := nt.state.partition(x.Partition)
 	if !ok || x.Cause != placement.ForSurplus {
 		return false
 	}
 	removed, _ := d.ReplicaOn(x.Node)
-	unheard := func(r kv.Replica) bool {
-		ns := m.node(r.Node)
-		return r.Role == kv.RoleVoter && (!ns.known() || ns.lastReportAt() <= g.changedAt)
+	notReported := func(r kv.Replica) bool {
+		ns := nt.node(r.Node)
+		return r.Role == kv.RoleVoter && (!ns.fullyReported() || ns.lastReportAt() <= g.changedAt)
 	}
-	return removed.Role == kv.RoleVoter && slices.ContainsFunc(d.Replicas, unheard)
+	return removed.Role == kv.RoleVoter && slices.ContainsFunc(d.Replicas, notReported)
 }
 
 // setReplicas changes a keyspace's number of replicas. The planner then adds or removes them.

@@ -14,7 +14,7 @@ type reports struct {
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
-	members    *members
+	nodes      *nodeTable
 	versions   *versions
 	orders     *orders
 	splits     *splits
@@ -34,7 +34,7 @@ func (rp *reports) handle(from kv.NodeID, r *Report) {
 	if !ok {
 		return
 	}
-	ns := rp.members.node(from)
+	ns := rp.nodes.node(from)
 	if info.Replaced {
 		ns.boundAtLastReport = rp.state.bound
 	}
@@ -65,7 +65,7 @@ func (rp *reports) handleLeaders(from kv.NodeID, ns *nodeState, r *Report) {
 	}
 	for _, p := range sortedKeys(ns.leads) {
 		if _, still := named[p]; !still && r.covers(p) {
-			rp.members.setLeader(p, rp.partitions.edit(p), 0)
+			rp.nodes.setLeader(p, rp.partitions.edit(p), 0)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // accept the size only if it is for the recorded span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}
-	rp.members.setLeader(r.Partition, ps, from)
+	rp.nodes.setLeader(r.Partition, ps, from)
 	rp.admin.leaderReported(r.Partition)
 	n := r.Descriptor
 	if n == nil || n.Generation <= d.Generation || n.Partition != r.Partition || n.Keyspace != d.Keyspace {
@@ -221,7 +221,7 @@ func (rp *reports) refreshDamaged(touched []kv.PartitionID) {
 		}
 		var damaged []kv.ReplicaID
 		for _, r := range d.Replicas {
-			ns := rp.members.nodes[r.Node]
+			ns := rp.nodes.byID[r.Node]
 			if ns != nil && slices.Contains(ns.damaged(), ReplicaRef{p, r.ID}) {
 				damaged = append(damaged, r.ID)
 			}

@@ -13,15 +13,15 @@ type roster struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 	versions   *versions
 	operators  *operators
 	plans      *plans
 	admin      *adminRequests
 
-	// askedAt is when the removal of a node was requested, on the clock leaderEnv.listened, while
+	// removalRequestedAt is when the removal of a node was requested, on the clock leaderEnv.listened, while
 	// the removal waits for reports from the other nodes.
-	askedAt map[kv.NodeID]kv.Instant
+	removalRequestedAt map[kv.NodeID]kv.Instant
 }
 
 // Members returns the members according to the applied state. It also works on a machine that is
@@ -36,7 +36,7 @@ func (m *Machine) Members() *kv.MembersAnswer {
 func (s *state) memberList() *kv.MembersAnswer {
 	a := &kv.MembersAnswer{}
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if r, recorded := s.roster[n.ID]; s.listed(n) {
+		if r, recorded := s.roster[n.ID]; s.isMember(n) {
 			a.Members = append(a.Members, kv.Member{
 				ID: n.ID, Address: n.Address, Name: r.name, PeerURLs: r.peerURLs, Learner: r.learner(), Joined: n.Nonce != 0 || !recorded,
 			})
@@ -59,12 +59,12 @@ func (ro *roster) query() *kv.MembersAnswer {
 	a := ro.list()
 	ro.countAwaited(a.Members)
 	if slices.ContainsFunc(a.Members, func(m kv.Member) bool { return m.Awaited > 0 && m.Live && m.Name != "" }) {
-		ro.hurry()
+		ro.planEarly()
 	}
 	return a
 }
 
-func (ro *roster) live(n kv.NodeID) bool { return ro.members.liveness(n) == kv.NodeLive }
+func (ro *roster) live(n kv.NodeID) bool { return ro.nodes.liveness(n) == kv.NodeLive }
 
 func (ro *roster) response(outcome kv.MemberOutcome, added kv.NodeID) *kv.AdminResponse {
 	a := ro.list()
@@ -87,7 +87,7 @@ func (ro *roster) change(id RequestID, r *kv.MemberChange) {
 	switch n, ok := ro.state.node(r.Node); {
 	case r.Action == kv.MemberAdd:
 		c.node = 0
-	case !ok || !ro.state.listed(n):
+	case !ok || !ro.state.isMember(n):
 		outcome, propose = kv.MemberNotFound, false
 		if ok && !ro.removed(n.ID) {
 			outcome = kv.MemberPending
@@ -105,7 +105,7 @@ func (ro *roster) change(id RequestID, r *kv.MemberChange) {
 	w.respond = func(res result) *kv.AdminResponse {
 		unfinished := c.record.stage == stagePromoting || r.Action == kv.MemberRemove && !ro.removed(r.Node)
 		if res.member == kv.MemberDone && unfinished {
-			res.member = ro.hurry()
+			res.member = ro.planEarly()
 		}
 		return ro.response(res.member, res.node)
 	}
@@ -138,12 +138,12 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 		return kv.MemberNotLearner, false
 	case n.Nonce == 0:
 		return kv.MemberNotStarted, false
-	case !ro.live(n.ID) || !ro.members.node(n.ID).known():
+	case !ro.live(n.ID) || !ro.nodes.node(n.ID).fullyReported():
 		return kv.MemberPending, false
 	case r.stage == stageLearner:
 		c.record.stage = stagePromoting
 	case !ro.replicated():
-		return ro.hurry(), false
+		return ro.planEarly(), false
 	}
 	return kv.MemberDone, true
 }
@@ -152,7 +152,7 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 // remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
 	enough, least, copies, data := true, ro.state.memberVoters(), ro.state.memberCopies(), ro.state.dataVoters()
-	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool { return !ro.state.counts(n) || ro.members.liveness(n.ID) != kv.NodeDead })
+	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool { return !ro.state.mayVote(n) || ro.nodes.liveness(n.ID) != kv.NodeDead })
 	nodes := ro.state.remainingNodes()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		possible := nodes
@@ -166,7 +166,7 @@ func (ro *roster) replicated() bool {
 			missing = min(missing, data)
 		}
 		for _, r := range d.Replicas {
-			if n, ok := ro.state.node(r.Node); ok && ro.state.counts(n) && r.Role == kv.RoleVoter && !ro.damaged(d, r) {
+			if n, ok := ro.state.node(r.Node); ok && ro.state.mayVote(n) && r.Role == kv.RoleVoter && !ro.damaged(d, r) {
 				missing--
 			}
 		}
@@ -185,21 +185,21 @@ func (ro *roster) damaged(d *kv.Descriptor, r kv.Replica) bool {
 func (ro *roster) remove(n kv.NodeInfo) (_ kv.MemberOutcome, propose bool) {
 	switch {
 	case ro.state.roster[n.ID].stage == stageRemoving:
-		return ro.hurry(), false
-	case !ro.state.counts(n):
+		return ro.planEarly(), false
+	case !ro.state.mayVote(n):
 		return kv.MemberDone, true
 	}
-	asked, ok := ro.askedAt[n.ID]
-	if !ok || ro.env.listened > asked.Add(2*ro.env.opts.SuspectAfter) { // left by an abandoned request
-		asked = ro.env.listened
-		ro.askedAt[n.ID] = asked
+	requestedAt, ok := ro.removalRequestedAt[n.ID]
+	if !ok || ro.env.listened > requestedAt.Add(2*ro.env.opts.SuspectAfter) { // left by an abandoned request
+		requestedAt = ro.env.listened
+		ro.removalRequestedAt[n.ID] = requestedAt
 	}
 	if slices.ContainsFunc(ro.state.registeredNodes(), func(o placement.Node) bool {
-		return o.Node != n.ID && ro.live(o.Node) && ro.members.node(o.Node).lastReportAt() <= asked
+		return o.Node != n.ID && ro.live(o.Node) && ro.nodes.node(o.Node).lastReportAt() <= requestedAt
 	}) {
 		return kv.MemberPending, false
 	}
-	delete(ro.askedAt, n.ID)
+	delete(ro.removalRequestedAt, n.ID)
 	if !ro.dispensable(n.ID) {
 		return kv.MemberUnhealthy, false
 	}
@@ -230,15 +230,15 @@ func (ro *roster) dispensable(n kv.NodeID) bool {
 // removed reports whether a node has no replica and is not about to receive one (rule O3).
 func (ro *roster) removed(n kv.NodeID) bool {
 	info, _ := ro.state.node(n)
-	return !ro.state.listed(info) && !slices.ContainsFunc(ro.operators.running, func(o *operator) bool { return o.add == n })
+	return !ro.state.isMember(info) && !slices.ContainsFunc(ro.operators.running, func(o *operator) bool { return o.add == n })
 }
 
-// hurry requests a plan ahead of its interval, because etcd's tools allow a change only a few
+// planEarly requests a plan ahead of its interval, because etcd's tools allow a change only a few
 // seconds. It does so only once every live member has reported its replicas. It returns
 // kv.MemberPending.
-func (ro *roster) hurry() kv.MemberOutcome {
+func (ro *roster) planEarly() kv.MemberOutcome {
 	unknown := func(n kv.NodeInfo) bool {
-		return n.Nonce != 0 && ro.state.listed(n) && ro.live(n.ID) && !ro.members.node(n.ID).known()
+		return n.Nonce != 0 && ro.state.isMember(n) && ro.live(n.ID) && !ro.nodes.node(n.ID).fullyReported()
 	}
 	if ro.env.ticked && !slices.ContainsFunc(ro.state.nodeList(), unknown) {
 		ro.plans.due = true

@@ -64,16 +64,16 @@ func (s *state) putStage(n kv.NodeID, to stage) {
 	s.putMember(n, r)
 }
 
-// counts reports whether a node counts toward the numbers of voters and may receive votes. That
+// mayVote reports whether a node may receive votes, and counts toward the numbers of voters. That
 // excludes learners, members that are being removed, and added members that have not joined yet.
-func (s *state) counts(n kv.NodeInfo) bool {
+func (s *state) mayVote(n kv.NodeInfo) bool {
 	r, recorded := s.roster[n.ID]
 	return !n.Replaced && !s.displaced[n.ID] && (!recorded || n.Nonce != 0 && r.stage != stageLearner && r.stage != stageRemoving)
 }
 
-// listed reports whether a node is a member. A member that is being removed stays one for as long
+// isMember reports whether etcd's API lists a node. A member that is being removed stays one for as long
 // as it has replicas, because tools shut a node down as soon as it is no longer listed (rule O3).
-func (s *state) listed(n kv.NodeInfo) bool {
+func (s *state) isMember(n kv.NodeInfo) bool {
 	return !n.Replaced && (s.roster[n.ID].stage != stageRemoving || s.replicas[n.ID] > 0)
 }
 
@@ -156,7 +156,7 @@ func (c *changeMember) apply(s *state) result {
 		return c.add(s)
 	}
 	n, ok := s.node(c.node)
-	if !ok || !s.listed(n) {
+	if !ok || !s.isMember(n) {
 		return result{member: kv.MemberNotFound}
 	}
 	switch r := s.roster[n.ID]; {
@@ -183,7 +183,7 @@ func (c *changeMember) occupants(s *state) []kv.NodeInfo {
 // add registers a node without a nonce. The first node that joins from its address takes the entry.
 func (c *changeMember) add(s *state) result {
 	occupants := c.occupants(s)
-	if slices.ContainsFunc(occupants, s.listed) {
+	if slices.ContainsFunc(occupants, s.isMember) {
 		return result{member: kv.MemberURLTaken}
 	}
 	r := memberRecord{peerURLs: c.record.peerURLs}
@@ -208,7 +208,7 @@ func (c *changeMember) add(s *state) result {
 // own address whenever it differs.
 func (c *changeMember) describe(s *state, n kv.NodeInfo) result {
 	// Only the node itself sends a name. It is not refused, so that nodes can exchange addresses.
-	if c.record.name == "" && slices.ContainsFunc(c.occupants(s), s.listed) {
+	if c.record.name == "" && slices.ContainsFunc(c.occupants(s), s.isMember) {
 		return result{member: kv.MemberURLTaken}
 	}
 	r := s.roster[n.ID]
@@ -225,7 +225,7 @@ func (c *changeMember) describe(s *state, n kv.NodeInfo) result {
 // beginRemoval marks a member as leaving. It never declares a node lost: until its replicas are
 // gone, the node can come back and vote (rule O3).
 func (s *state) beginRemoval(n kv.NodeInfo) result {
-	voter := s.counts(n)
+	voter := s.mayVote(n)
 	if voter && s.duties[n.ID] != kv.DutyLeaving && s.remainingNodes() == 1 {
 		return result{member: kv.MemberLastVoter}
 	}

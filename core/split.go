@@ -64,7 +64,7 @@ type splitStep struct {
 // requests.
 type splitHistory struct {
 	lastSplitAt kv.Instant // 0 if not split in this term
-	whole       int64      // size before the split, to detect stale reports; 0 once remeasured
+	bytesBefore int64      // size before the split, to detect stale reports; 0 once remeasured
 	sizeAfter   kv.Instant // earliest time of the next split by size
 	loadAfter   kv.Instant // earliest time of the next split by load
 	sampleEnd   kv.Instant // deadline for the response to a sample
@@ -201,11 +201,11 @@ func (sp *splits) active() (n int) {
 	return n
 }
 
-// applied is called after a command has written the records of both halves of a split. born is the
+// applied is called after a command has written the records of both halves of a split. upperID is the
 // new upper half.
-func (sp *splits) applied(p, born kv.PartitionID) {
-	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(born)
-	lower.split = splitHistory{lastSplitAt: max(now, 1), whole: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
+func (sp *splits) applied(p, upperID kv.PartitionID) {
+	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(upperID)
+	lower.split = splitHistory{lastSplitAt: max(now, 1), bytesBefore: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
 	lower.merge = mergeHistory{busyAt: sp.env.listened}
 	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
 	upper.split = lower.split
@@ -213,20 +213,20 @@ func (sp *splits) applied(p, born kv.PartitionID) {
 	upper.size = lower.size
 	upper.pinnedUntil = lower.pinnedUntil
 	// The new half has the same leader, so it inherits the placement inputs.
-	upper.place = leaderPlacement{lastDrawAt: lower.place.lastDrawAt, drawingSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
+	upper.place = leaderPlacement{lastTimestampAt: lower.place.lastTimestampAt, timestampsSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
 	reason := "the split was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason, lower.failure = o.reason, failure{}
-		if !o.planned && sp.state.automatic[born] { // the administrator may have stopped waiting
-			sp.env.propose(&keepBoundary{mergeTarget{born}})
+		if !o.planned && sp.state.automatic[upperID] { // the administrator may have stopped waiting
+			sp.env.propose(&keepBoundary{mergeTarget{upperID}})
 		}
 		sp.operators.end(o, nil)
 	}
-	d, _ := sp.state.partition(born)
-	sp.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", born, p, sp.state.quoteKey(d.Span.Start), reason))
+	d, _ := sp.state.partition(upperID)
+	sp.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", upperID, p, sp.state.quoteKey(d.Span.Start), reason))
 	upper.reason = lower.reason
-	if e, ok := sp.early[born]; ok {
-		delete(sp.early, born)
+	if e, ok := sp.early[upperID]; ok {
+		delete(sp.early, upperID)
 		sp.reports.handleLeader(e.from, &e.report)
 	}
 }
@@ -242,8 +242,8 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 
 // measured stores a reported size, unless the size appears to predate the last split.
 func (ps *partitionState) measured(s size, now kv.Instant) {
-	if h := &ps.split; h.whole == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.whole {
-		ps.size, h.whole = s, 0
+	if h := &ps.split; h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {
+		ps.size, h.bytesBefore = s, 0
 	}
 }
 

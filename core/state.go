@@ -48,8 +48,8 @@ type state struct {
 	timelines []kv.Timeline // oldest first, without their ends
 
 	// Backups.
-	backup    recordBackup   // the newest restorable point
-	followers []recordBackup // the newest continuous report of each destination, oldest first
+	backup            recordBackup   // the newest restorable point
+	continuousBackups []recordBackup // the newest continuous report of each destination, oldest first
 
 	events []kv.Event // most recent events, sorted by Seq
 

@@ -197,8 +197,8 @@ func dump(s *state) map[string]string {
 	if s.backup.Restorable != 0 {
 		keys[keyBackup] = string(s.backup.appendBody([]byte{valueFormat}))
 	}
-	if len(s.followers) > 0 {
-		keys[keyFollowers] = string(encodeFollowers(s.followers))
+	if len(s.continuousBackups) > 0 {
+		keys[keyContinuous] = string(encodeContinuous(s.continuousBackups))
 	}
 	if len(s.timelines) > 0 {
 		keys[keyTimelines] = string(encodeTimelines(s.timelines))
@@ -462,7 +462,7 @@ func FuzzLoad(f *testing.F) {
 	f.Add(idKey(prefixSplit, uint64(2)), appendNumber(nil, 3))
 	f.Add(idKey(prefixEvent, uint64(1)), appendEvent([]byte{valueFormat}, kv.Event{Kind: "split", Text: "why"}))
 	f.Add(keyTimelines, encodeTimelines([]kv.Timeline{{ID: 7, From: 5}}))
-	f.Add(keyFollowers, encodeFollowers([]recordBackup{{Destination: "d", Restorable: 5, Continuous: true}}))
+	f.Add(keyContinuous, encodeContinuous([]recordBackup{{Destination: "d", Restorable: 5, Continuous: true}}))
 	f.Add(keyBound, appendNumber(nil, 5))
 	f.Add(idKey(prefixAlarm, uint64(2)), appendAlarm([]byte{valueFormat}, alarm{outvoted: []kv.ReplicaID{2}, text: "why"}))
 	f.Add(nodeKey(1), kv.AppendNodeInfo(nil, founders(1)[0]))

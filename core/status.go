@@ -53,7 +53,7 @@ func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partition
 	})
 }
 
-func (m *Machine) answerTopology(id RequestID, q *kv.TopologyQuery) {
+func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
 		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime(), Timelines: m.state.timelineList()}}, nil)
 		return
@@ -84,8 +84,8 @@ func (m *Machine) status() *kv.Status {
 	m.state.contradictionStatus(problems)
 	m.state.alarmStatus(problems)
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		m.lead.members.nodeStatus(s, n, problems)
-		m.lead.members.findingsStatus(n, problems)
+		m.lead.nodes.nodeStatus(s, n, problems)
+		m.lead.nodes.findingsStatus(n, problems)
 		return true
 	})
 	survey, sizes := m.survey(), map[kv.KeyspaceID]size{}
@@ -117,21 +117,21 @@ func (m *Machine) status() *kv.Status {
 	return s
 }
 
-func (m *members) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
-	ns := m.node(n.ID)
-	r := kv.NodeReport{Info: n, Liveness: m.liveness(n.ID), LastHeard: m.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
-	r.Duty, r.Disk, r.CPU = m.state.duties[n.ID], ns.disk(), ns.load().CPU
+func (nt *nodeTable) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
+	ns := nt.node(n.ID)
+	r := kv.NodeReport{Info: n, Liveness: nt.liveness(n.ID), LastHeard: nt.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
+	r.Duty, r.Disk, r.CPU = nt.state.duties[n.ID], ns.disk(), ns.load().CPU
 	if r.Duty == kv.DutyRemoved { // a removed node's last report is obsolete
-		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: m.state.replicas[n.ID]}
+		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: nt.state.replicas[n.ID]}
 	} else if n.Replaced {
 		r.Liveness = kv.NodeReplaced
 	}
 	s.Nodes = append(s.Nodes, r)
 	switch {
 	case n.Replaced:
-	case r.Liveness != kv.NodeLive && m.state.displaced[n.ID]:
+	case r.Liveness != kv.NodeLive && nt.state.displaced[n.ID]:
 		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d is dead, and a node with another data directory has its address %s; until its %d replicas are rebuilt, it can return with its own directory at any address",
-			n.ID, n.Address, m.state.replicas[n.ID]))
+			n.ID, n.Address, nt.state.replicas[n.ID]))
 	case r.Liveness != kv.NodeLive:
 		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: no response for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
 	case ns.full():
@@ -151,22 +151,22 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 	// The first election after a split is part of the split, so the partition does not count as
 	// leaderless.
 	led := s.live(ps.leader) || ps.term == 0 && ps.split.lastSplitAt != 0 && now < ps.split.lastSplitAt.Add(s.env.opts.SuspectAfter)
-	sound := 0
+	healthy := 0
 	for _, r := range d.Replicas {
-		if s.sound(ps, r) {
-			sound++
+		if s.healthy(ps, r) {
+			healthy++
 		}
 	}
-	s.addSpare(d, sound)
+	s.addSpare(d, healthy)
 	switch young := time.Duration(s.env.listened) < s.env.opts.SuspectAfter; {
 	case !led && young:
 		counts.Unknown++
 	case !led:
 		counts.Unavailable++
 		problems.add(kv.ProblemUnavailable, fmt.Sprintf("partition %d has no leader", d.Partition))
-	case sound < s.targets.of(d):
+	case healthy < s.targets.of(d):
 		counts.UnderReplicated++
-		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, sound, s.targets.of(d)))
+		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, healthy, s.targets.of(d)))
 	}
 	s.domainStatus(d, ps, problems)
 	for _, r := range ps.damaged {

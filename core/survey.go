@@ -14,9 +14,9 @@ type survey struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
-	members    *members
+	nodes      *nodeTable
 
-	nodes map[kv.NodeID]*placement.Node
+	views map[kv.NodeID]*placement.Node
 	all   []*placement.Node // sorted by ID
 	// alive is indexed by node ID for speed. A status looks up every replica, and timestamp
 	// requests wait until it is done.
@@ -38,13 +38,13 @@ type blocker struct {
 
 func (m *Machine) survey() *survey {
 	s := &survey{
-		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, members: &m.lead.members,
-		nodes: map[kv.NodeID]*placement.Node{}, targets: m.state.voterTargets(), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
+		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, nodes: &m.lead.nodes,
+		views: map[kv.NodeID]*placement.Node{}, targets: m.state.voterTargets(), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
 	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
-		n := m.lead.members.view(info)
-		s.nodes[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
+		n := m.lead.nodes.view(info)
+		s.views[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
 		s.alive = append(s.alive, make([]bool, int(info.ID)+1-len(s.alive))...)
 		s.alive[info.ID] = n.Liveness == kv.NodeLive
 		return true
@@ -58,7 +58,7 @@ func (s *survey) live(n kv.NodeID) bool {
 	return n < kv.NodeID(len(s.alive)) && s.alive[n]
 }
 
-func (s *survey) sound(ps *partitionState, r kv.Replica) bool {
+func (s *survey) healthy(ps *partitionState, r kv.Replica) bool {
 	return r.Role == kv.RoleVoter && s.live(r.Node) && !slices.Contains(ps.damaged, r.ID)
 }
 
@@ -84,7 +84,7 @@ func (s *survey) addBlockers(d *kv.Descriptor, ps *partitionState) {
 }
 
 func (s *survey) leaderBlocker(d *kv.Descriptor, ps *partitionState) string {
-	mayLead := func(r kv.Replica) bool { return s.sound(ps, r) && !s.nodes[r.Node].Draining && !s.nodes[r.Node].Full }
+	mayLead := func(r kv.Replica) bool { return s.healthy(ps, r) && !s.views[r.Node].Draining && !s.views[r.Node].Full }
 	switch {
 	case !slices.ContainsFunc(d.Replicas, mayLead):
 		return "no other replica can lead it: the new leader's node must be live, active and have free disk space"
@@ -98,7 +98,7 @@ func (s *survey) leaderBlocker(d *kv.Descriptor, ps *partitionState) string {
 
 func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeID) string {
 	part := &placement.Partition{Descriptor: d, Bytes: ps.size.bytes}
-	lost := s.nodes[n].Liveness == kv.NodeDead
+	lost := s.views[n].Liveness == kv.NodeDead
 	switch {
 	case s.state.phase(d) == phaseDropping:
 		return "its keyspace is being dropped"
@@ -116,7 +116,7 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	case lost:
 	case !s.live(n):
 		return "this node is not responding: start it, or declare it lost"
-	case slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.sound(ps, r) }):
+	case slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.healthy(ps, r) }):
 		return "one of its replicas is unreachable or damaged, and must recover or be replaced first"
 	case s.repairing:
 		return "it is waiting for repairs, which have priority"
@@ -138,7 +138,7 @@ func (s *survey) blockersOf(n kv.NodeID) (all []string) {
 	case all != nil:
 	case duty == kv.DutyLeaving:
 		return []string{"the node is deleting the replicas that have moved, and will then be removed"}
-	case duty == kv.DutyDrained && s.live(n) && !s.members.node(n).known():
+	case duty == kv.DutyDrained && s.live(n) && !s.nodes.node(n).fullyReported():
 		return []string{"the core has a new leader, which has not heard yet which partitions the node leads"}
 	}
 	return all

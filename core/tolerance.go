@@ -6,9 +6,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// addSpare records how many more voters a partition can lose, given the number of its sound ones.
-func (s *survey) addSpare(d *kv.Descriptor, sound int) {
-	spare := max(sound-(voters(d)/2+1), -1)
+// addSpare records how many more voters a partition can lose, given the number of its healthy ones.
+func (s *survey) addSpare(d *kv.Descriptor, healthy int) {
+	spare := max(healthy-(voters(d)/2+1), -1)
 	if least, ok := s.spare[d.Keyspace]; !ok || spare < least {
 		s.spare[d.Keyspace] = spare
 	}
@@ -30,7 +30,7 @@ func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 	})
 	for _, n := range s.all {
 		// A new leader counts every node as live at first, even one that has been down for long.
-		if n.Replicas > 0 && s.live(n.Node) && !s.members.node(n.Node).known() {
+		if n.Replicas > 0 && s.live(n.Node) && !s.nodes.node(n.Node).fullyReported() {
 			return nil
 		}
 	}

@@ -70,7 +70,7 @@ func (dr *drops) settle(leader kv.NodeID, u *kv.Unresolved) {
 	}
 	var unsaved []kv.LostWrite
 	for _, w := range u.Lost {
-		if dr.state.drops.isLost[lostWriteIDOf(&w)] || dr.state.harmless(&w) {
+		if dr.state.drops.isLost[lostWriteIDOf(&w)] || dr.state.discardable(&w) {
 			s.Saved = append(s.Saved, kv.LostWrite{ID: w.ID, Key: w.Key})
 		} else {
 			unsaved = append(unsaved, w)
@@ -119,7 +119,7 @@ func (dr *drops) sealingStatus(k keyspaceRecord, problems *problemList) {
 		return
 	}
 	why := "has unresolved transactions"
-	if dr.members.liveness(dr.partitions.peek(left[0]).leader) != kv.NodeLive {
+	if dr.nodes.liveness(dr.partitions.peek(left[0]).leader) != kv.NodeLive {
 		why = "has no leader"
 	}
 	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q is waiting for %d of its partitions, and partition %d %s: "+

@@ -118,10 +118,10 @@ func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
 
 // dropGrants revokes all grants on a keyspace.
 func (s *state) dropGrants(k kv.KeyspaceID) {
-	there := func(g kv.Grant) bool { return g.Keyspace == k }
+	onKeyspace := func(g kv.Grant) bool { return g.Keyspace == k }
 	for _, name := range sortedKeys(s.users) {
-		if u := s.users[name]; slices.ContainsFunc(u.Grants, there) {
-			u.Grants = without(u.Grants, there)
+		if u := s.users[name]; slices.ContainsFunc(u.Grants, onKeyspace) {
+			u.Grants = without(u.Grants, onKeyspace)
 			s.putUser(u)
 		}
 	}
@@ -142,20 +142,20 @@ func (s *state) addToken(u kv.User, t kv.TokenHash) *kv.Error {
 }
 
 func (s *state) revokeToken(u kv.User, id string) *kv.Error {
-	meant := func(t kv.TokenHash) bool { return id == "" || t.ID() == id }
-	if !slices.ContainsFunc(u.Tokens, meant) {
+	matches := func(t kv.TokenHash) bool { return id == "" || t.ID() == id }
+	if !slices.ContainsFunc(u.Tokens, matches) {
 		return kv.Errorf(kv.NotFound, "user %q has no such token; list the token IDs with kvcli user list", u.Name)
 	}
-	u.Tokens = without(u.Tokens, meant)
+	u.Tokens = without(u.Tokens, matches)
 	s.putUser(u)
 	return nil
 }
 
 // without returns a copy of all that omits the matching elements. It does not modify all, which
 // policies that were already handed out may share.
-func without[T any](all []T, goes func(T) bool) (kept []T) {
+func without[T any](all []T, omit func(T) bool) (kept []T) {
 	for _, x := range all {
-		if !goes(x) {
+		if !omit(x) {
 			kept = append(kept, x)
 		}
 	}

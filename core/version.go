@@ -71,9 +71,9 @@ func (m *Machine) InitVersion(v kv.Version) {
 
 // versions raises the cluster version once all nodes support a newer one.
 type versions struct {
-	env     *leaderEnv
-	state   *state
-	members *members
+	env   *leaderEnv
+	state *state
+	nodes *nodeTable
 
 	next nextVersion
 	// founding is set if the cluster did not exist when this leadership began, and no node has been
@@ -102,7 +102,7 @@ func (vs *versions) setAbility(from kv.NodeID, a Ability) {
 	if n, ok := vs.state.node(from); !ok || n.Replaced {
 		return
 	}
-	ns := vs.members.node(from)
+	ns := vs.nodes.node(from)
 	ns.ability, ns.reportsWithoutAbility = a, 0
 	vs.env.sink.Advance(from, Advance{Mark: vs.markVersion(), Reached: vs.state.version})
 }
@@ -134,41 +134,41 @@ func (vs *versions) maybeRaise() {
 		return
 	}
 	now := vs.state.version
-	speaks, marked, _ := vs.abilities()
+	supported, marked, _ := vs.abilities()
 	switch {
-	case speaks <= now:
+	case supported <= now:
 		vs.next = nextVersion{}
-	case speaks != vs.next.to:
-		vs.next = nextVersion{to: speaks, markAt: vs.env.listened}
+	case supported != vs.next.to:
+		vs.next = nextVersion{to: supported, markAt: vs.env.listened}
 		if !vs.founding { // wait before ruling out a rollback, unless the cluster is new
 			vs.next.markAt = vs.env.listened.Add(vs.env.opts.SuspectAfter)
 		}
-	case marked >= speaks:
-		vs.env.propose(&raiseVersion{Version: speaks})
+	case marked >= supported:
+		vs.env.propose(&raiseVersion{Version: supported})
 	}
 }
 
 // abilities returns the highest version that all nodes support, the highest version for which all
 // have marked their stores, and the nodes that block the upgrade. Dead nodes are ignored. A
 // suspected node blocks the upgrade, because it may come back with a different release.
-func (vs *versions) abilities() (speaks, marked kv.Version, behind []kv.NodeID) {
+func (vs *versions) abilities() (supported, marked kv.Version, behind []kv.NodeID) {
 	now := vs.state.version
-	speaks, marked = kv.VersionNewest, kv.VersionNewest
+	supported, marked = kv.VersionNewest, kv.VersionNewest
 	vs.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		a := Ability{}
-		switch vs.members.liveness(n.ID) {
+		switch vs.nodes.liveness(n.ID) {
 		case kv.NodeDead:
 			return true
 		case kv.NodeLive:
-			a = vs.members.node(n.ID).ability
+			a = vs.nodes.node(n.ID).ability
 		}
 		if a.Speaks < kv.VersionNewest {
 			behind = append(behind, n.ID)
 		}
-		speaks, marked = min(speaks, max(a.Speaks, now)), min(marked, max(a.Marked, now))
+		supported, marked = min(supported, max(a.Speaks, now)), min(marked, max(a.Marked, now))
 		return true
 	})
-	return speaks, marked, behind
+	return supported, marked, behind
 }
 
 // upgradeStatus returns a sentence that explains what the next version upgrade is waiting for, or

@@ -183,7 +183,7 @@ func TestNewClustersBeginWithTheNewestVersion(t *testing.T) {
 	u.m.lead.versions.founding = true // as it is for the leader that has seen the cluster begin
 	for n := range u.nodes {
 		u.programs[n] = kv.VersionNewest
-		u.m.lead.members.node(n).reportsWithoutAbility = 0
+		u.m.lead.nodes.node(n).reportsWithoutAbility = 0
 	}
 	u.live(Options{}.withDefaults().SuspectAfter)
 	u.want(3, kv.VersionNewest, "soon after the beginning")

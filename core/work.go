@@ -61,7 +61,7 @@ func (w *averageWork) halve(now kv.Instant) averageWork {
 
 // followReplica moves the leadership to a new replica that was placed to take over a leader's work.
 func (ops *operators) followReplica(o *operator) {
-	if o.cause == placement.ForLoad && o.add != 0 && !ops.members.draining(o.add) {
+	if o.cause == placement.ForLoad && o.add != 0 && !ops.nodes.draining(o.add) {
 		ops.start(&operator{partition: o.partition, moveTo: o.add, cause: o.cause, coolsDown: true, planned: true, reason: o.reason})
 	}
 }

@@ -136,9 +136,9 @@ func (c *recreateKeyspace) decodeBody(d *kv.Decoder) {
 
 func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
 
-// dateIfReused adds a timestamp to the creation of a keyspace whose name may have been used before.
+// stampIfReused adds a timestamp to the creation of a keyspace whose name may have been used before.
 // A revisioned keyspace needs none, because it is not read at timestamps.
-func (ar *adminRequests) dateIfReused(c *createKeyspace) (command, *kv.Error) {
+func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	_, reused := ar.state.formerNamed(c.Name)
 	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.
 	unknown := len(ar.state.former) >= formerMax && !(kv.Keyspace{Name: c.Name, Scheme: c.Scheme}).Own()
@@ -146,7 +146,7 @@ func (ar *adminRequests) dateIfReused(c *createKeyspace) (command, *kv.Error) {
 		return c, nil
 	}
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.
-	at, ok := ar.oracle.draw(1, min(ar.oracle.now(), ar.oracle.limit-2))
+	at, ok := ar.oracle.allocate(1, min(ar.oracle.now(), ar.oracle.limit-2))
 	if !ok {
 		return nil, kv.Errorf(kv.Unavailable, "the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
 	}

@@ -8,22 +8,22 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// members tracks the liveness and load of the nodes. It also decides how many voters the core
+// nodeTable tracks the liveness and load of the nodes. It also decides how many voters the core
 // needs, and when a departed node is removed from the registry.
-type members struct {
+type nodeTable struct {
 	env        *leaderEnv
 	state      *state
 	partitions *partitionTable
 	events     *eventLog
 	operators  *operators
 
-	nodes     map[kv.NodeID]*nodeState
+	byID      map[kv.NodeID]*nodeState
 	workMoves []workMove
 	growAt    kv.Instant // earliest time of the next setVoters proposal
 }
 
 // nodeState is the leader's view of one node, based on the last report from each of the node's
-// event loops (reported.go).
+// event loops (nodes_loops.go).
 type nodeState struct {
 	leads map[kv.PartitionID]struct{}
 	loops []loopState // one per event loop of the node; never empty
@@ -43,56 +43,56 @@ type nodeState struct {
 	forgetAt          kv.Instant   // replaced nodes: earliest time to propose forgetNode
 }
 
-func (m *members) node(n kv.NodeID) *nodeState {
-	ns := m.nodes[n]
+func (nt *nodeTable) node(n kv.NodeID) *nodeState {
+	ns := nt.byID[n]
 	if ns == nil {
 		// The liveness timeout starts now, because the node has just joined or this leader has just
 		// started.
-		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, m.env.listened)}
-		m.nodes[n] = ns
+		ns = &nodeState{leads: map[kv.PartitionID]struct{}{}, loops: newLoops(1, nt.env.listened)}
+		nt.byID[n] = ns
 	}
 	return ns
 }
 
 // liveness classifies a node by the time since its last report. Unregistered and replaced nodes are
 // dead, and so is an unresponsive node that is displaced, or is an etcd member being removed.
-func (m *members) liveness(n kv.NodeID) kv.Liveness {
-	info, ok := m.state.node(n)
+func (nt *nodeTable) liveness(n kv.NodeID) kv.Liveness {
+	info, ok := nt.state.node(n)
 	if !ok || info.Replaced {
 		return kv.NodeDead
 	}
-	switch silent := m.silence(n); {
-	case silent >= m.env.opts.DeadAfter, silent >= m.env.opts.SuspectAfter && m.state.roster[n].stage == stageRemoving:
+	switch silent := nt.silence(n); {
+	case silent >= nt.env.opts.DeadAfter, silent >= nt.env.opts.SuspectAfter && nt.state.roster[n].stage == stageRemoving:
 		return kv.NodeDead
-	case m.state.displaced[n] && (silent >= m.env.opts.SuspectAfter || !m.node(n).known()):
+	case nt.state.displaced[n] && (silent >= nt.env.opts.SuspectAfter || !nt.node(n).fullyReported()):
 		return kv.NodeDead
-	case silent >= m.env.opts.SuspectAfter:
+	case silent >= nt.env.opts.SuspectAfter:
 		return kv.NodeSuspected
 	}
 	return kv.NodeLive
 }
 
-func (m *members) silence(n kv.NodeID) time.Duration {
-	return time.Duration(m.env.listened - m.node(n).lastReportAt())
+func (nt *nodeTable) silence(n kv.NodeID) time.Duration {
+	return time.Duration(nt.env.listened - nt.node(n).lastReportAt())
 }
 
 // candidates returns the nodes that may take replicas of a new keyspace, with their loads, and the
 // number of them that are live. Unresponsive and draining nodes are included as a last resort: a
 // partition with one temporarily unavailable replica is better than a partition created with fewer
 // replicas.
-func (m *members) candidates() (all []placement.Candidate, live int) {
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		if !m.state.counts(n) {
+func (nt *nodeTable) candidates() (all []placement.Candidate, live int) {
+	nt.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		if !nt.state.mayVote(n) {
 			return true
 		}
-		ns := m.node(n.ID)
-		isLive := m.liveness(n.ID) == kv.NodeLive
+		ns := nt.node(n.ID)
+		isLive := nt.liveness(n.ID) == kv.NodeLive
 		if isLive {
 			live++
 		}
 		all = append(all, placement.Candidate{
-			Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: m.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
-			Avoid: !isLive || m.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
+			Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: nt.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
+			Avoid: !isLive || nt.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
 		})
 		return true
 	})
@@ -101,33 +101,33 @@ func (m *members) candidates() (all []placement.Candidate, live int) {
 
 // setLeader records a partition's leader, and keeps nodeState.leads consistent with
 // partitionState.leader.
-func (m *members) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
+func (nt *nodeTable) setLeader(p kv.PartitionID, ps *partitionState, n kv.NodeID) {
 	if ps.leader == n {
 		return
 	}
 	if ps.leader != 0 {
-		delete(m.node(ps.leader).leads, p)
+		delete(nt.node(ps.leader).leads, p)
 	}
 	ps.leader = n
 	if n != 0 {
-		m.node(n).leads[p] = struct{}{}
+		nt.node(n).leads[p] = struct{}{}
 	}
 }
 
 // logLivenessChanges adds an event for each node that has become unresponsive, dead, or live again.
-func (m *members) logLivenessChanges() {
-	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
-		switch ns, liveness := m.node(n.ID), m.liveness(n.ID); {
-		case n.Replaced || m.state.displaced[n.ID]:
+func (nt *nodeTable) logLivenessChanges() {
+	nt.state.nodes.Ascend(func(n kv.NodeInfo) bool {
+		switch ns, liveness := nt.node(n.ID), nt.liveness(n.ID); {
+		case n.Replaced || nt.state.displaced[n.ID]:
 			ns.logged = 0
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable", n.ID, m.env.opts.SuspectAfter)})
+			nt.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable", n.ID, nt.env.opts.SuspectAfter)})
 		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
 			ns.logged = liveness
-			m.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: its replicas will be replaced", n.ID, m.env.opts.DeadAfter)})
-		case ns.logged != 0 && liveness == kv.NodeLive && ns.known():
-			m.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
+			nt.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: its replicas will be replaced", n.ID, nt.env.opts.DeadAfter)})
+		case ns.logged != 0 && liveness == kv.NodeLive && ns.fullyReported():
+			nt.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
 			ns.logged = 0
 		}
 		return true

@@ -30,9 +30,9 @@ func (ro *roster) countAwaited(all []kv.Member) {
 	})
 	for i, m := range all {
 		switch n, _ := ro.state.node(m.ID); {
-		case ro.state.learnsAll(n):
+		case ro.state.getsAllPartitions(n):
 			all[i].Awaited = partitions - held[n.ID]
-		case ro.state.counts(n) && ro.state.duties[n.ID] == kv.DutyActive:
+		case ro.state.mayVote(n) && ro.state.duties[n.ID] == kv.DutyActive:
 			all[i].Awaited = growing + vacant - heldVacant[n.ID]
 		}
 	}
@@ -40,26 +40,26 @@ func (ro *roster) countAwaited(all []kv.Member) {
 
 // census holds the facts about nodes that countAwaited needs for every partition.
 type census struct {
-	roster   *roster
-	liveness map[kv.NodeID]kv.Liveness
-	staying  map[kv.NodeID]bool // the nodes that count and are not leaving
-	takers   int                // how many of them can receive replicas now
-	targets  voterTargets
+	roster    *roster
+	liveness  map[kv.NodeID]kv.Liveness
+	staying   map[kv.NodeID]bool // the nodes that count and are not leaving
+	receivers int                // how many of them can receive replicas now
+	targets   voterTargets
 }
 
 func (ro *roster) census() *census {
 	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: ro.state.voterTargets()}
 	for _, n := range ro.state.nodeList() {
-		v := ro.members.view(n)
-		if c.liveness[n.ID] = v.Liveness; ro.state.counts(n) && !v.Leaving {
+		v := ro.nodes.view(n)
+		if c.liveness[n.ID] = v.Liveness; ro.state.mayVote(n) && !v.Leaving {
 			c.staying[n.ID] = true
 		}
 		if v.Liveness == kv.NodeLive && !v.Draining && !v.Full && !placement.NearlyFull(v.Disk) {
-			c.takers++
+			c.receivers++
 		}
 	}
 	// resizeCore raises the core's target only once the new nodes are steady.
-	c.targets.system = max(c.targets.system, placement.Voters(coreVotersKept, c.takers))
+	c.targets.system = max(c.targets.system, placement.Voters(coreVotersKept, c.receivers))
 	return c
 }
 
@@ -86,5 +86,5 @@ func (c *census) shortage(d *kv.Descriptor) (grows, vacancy bool) {
 		return false, want >= len(c.staying)
 	}
 	// A silent voter may return. It leaves a vacancy only if one more failure would end the quorum.
-	return present < min(want, c.takers), present < want || silent > 0 && live == quorum
+	return present < min(want, c.receivers), present < want || silent > 0 && live == quorum
 }

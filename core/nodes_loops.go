@@ -8,16 +8,16 @@ import (
 
 // loopState holds the last report from one event loop of a node.
 type loopState struct {
-	lastReportAt kv.Instant // on the clock leaderEnv.listened
-	replicas     int
-	bytes        int64
-	damaged      []ReplicaRef
-	draining     bool
-	full         bool // the node's disk is full
-	slow         bool // the node's disk is slow
-	resting      bool
-	known        bool       // a complete report has been received
-	load         LoadReport // last load report, without its Partitions
+	lastReportAt  kv.Instant // on the clock leaderEnv.listened
+	replicas      int
+	bytes         int64
+	damaged       []ReplicaRef
+	draining      bool
+	full          bool // the node's disk is full
+	slow          bool // the node's disk is slow
+	resting       bool
+	fullyReported bool       // a complete report has been received
+	load          LoadReport // last load report, without its Partitions
 }
 
 func newLoops(n int, lastReportAt kv.Instant) []loopState {
@@ -36,7 +36,7 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 		ns.loops = newLoops(n, now)
 	}
 	l := &ns.loops[r.Loop]
-	*l = loopState{lastReportAt: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, known: l.known || r.Complete, load: l.load}
+	*l = loopState{lastReportAt: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, fullyReported: l.fullyReported || r.Complete, load: l.load}
 }
 
 // lastReportAt returns the oldest of the loops' last report times, so that one hung event loop
@@ -84,9 +84,9 @@ func (ns *nodeState) resting() bool {
 	return slices.ContainsFunc(ns.loops, func(l loopState) bool { return l.resting })
 }
 
-// known reports whether every event loop has sent a complete report.
-func (ns *nodeState) known() bool {
-	return !slices.ContainsFunc(ns.loops, func(l loopState) bool { return !l.known })
+// fullyReported reports whether every event loop has sent a complete report.
+func (ns *nodeState) fullyReported() bool {
+	return !slices.ContainsFunc(ns.loops, func(l loopState) bool { return !l.fullyReported })
 }
 
 // disk returns the node's disk space, which all event loops share.

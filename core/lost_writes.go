@@ -109,10 +109,10 @@ func (m *Machine) lostWrites(after uint64) *kv.TransactionsAnswer {
 	return a
 }
 
-// harmless reports whether a lost write can be discarded without being saved. That is the case if
+// discardable reports whether a lost write can be discarded without being saved. That is the case if
 // its keyspace is dropped as well, or if it is the expiry index entry of a key in a deleted
 // keyspace.
-func (s *state) harmless(w *kv.LostWrite) bool {
+func (s *state) discardable(w *kv.LostWrite) bool {
 	k, ok := s.keyspace(w.Key.Keyspace())
 	if !ok || k.dropped() {
 		return true
