@@ -73,7 +73,9 @@ func (c *join) apply(s *state) result {
 			"node %d was replaced by another node at its address and cannot rejoin; delete its data directory to join as a new node", same.ID)}
 	case same != nil:
 		changed := *same
-		changed.Address, changed.Locality, changed.Nonce = c.Address, c.Locality, c.Nonce
+		changed.Address = c.Address
+		changed.Locality = c.Locality
+		changed.Nonce = c.Nonce
 		if changed != *same {
 			s.putNode(changed)
 		}
@@ -258,7 +260,8 @@ func spans(k kv.Keyspace, splitAt [][]byte) []kv.Span {
 		if k.Scheme == kv.SchemeRange {
 			boundary = kv.MakeKey(k.ID, splitAt[i-1])
 		}
-		all[i-1].End, all[i].Start = boundary, boundary
+		all[i-1].End = boundary
+		all[i].Start = boundary
 	}
 	return all
 }

@@ -35,7 +35,9 @@ func (c *recordBackup) appendBody(b []byte) []byte {
 }
 
 func (c *recordBackup) decodeBody(d *kv.Decoder) {
-	c.Destination, c.Restorable, c.Continuous = d.String(kv.BackupDestinationBytesMax), kv.Timestamp(d.Uvarint(maxUint64)), d.Uvarint(1) == 1
+	c.Destination = d.String(kv.BackupDestinationBytesMax)
+	c.Restorable = kv.Timestamp(d.Uvarint(maxUint64))
+	c.Continuous = d.Uvarint(1) == 1
 }
 
 func (c *recordBackup) apply(s *state) result {
@@ -69,7 +71,8 @@ func (c *recordBackup) updateContinuous(s *state) {
 	switch i := slices.IndexFunc(all, c.sameDestination); {
 	case !c.Continuous:
 	case c.Restorable == 0:
-		if all = slices.DeleteFunc(all, c.sameDestination); s.backup.Continuous && c.sameDestination(s.backup) {
+		all = slices.DeleteFunc(all, c.sameDestination)
+		if s.backup.Continuous && c.sameDestination(s.backup) {
 			s.putBackup(recordBackup{Destination: c.Destination, Restorable: s.backup.Restorable})
 		}
 	case i >= 0:

@@ -70,7 +70,8 @@ const (
 
 // Granted records that this node received timestamp t at the given time of its monotonic clock.
 func (m *Machine) Granted(at kv.Instant, t kv.Timestamp) {
-	m.clock.granted, m.clock.hasGranted = t.UnixMillis()-millis(at), true
+	m.clock.granted = t.UnixMillis() - millis(at)
+	m.clock.hasGranted = true
 }
 
 // clusterMillis returns cluster time in ms since the Unix epoch. Cluster time must be established,
@@ -107,11 +108,13 @@ func (m *Machine) keepTime() {
 		c.cluster.trust = min(c.cluster.trust, timeUnverified)
 	}
 	m.correct(walls, voters)
-	o.clock, o.clockAt = min(max(m.clusterMillis(), 1), wallMax), c.now
+	o.clock = min(max(m.clusterMillis(), 1), wallMax)
+	o.clockAt = c.now
 	if !o.running {
 		o.start(c.cluster.trust == timeVerified && m.state.version >= kv.VersionClocks)
 		if m.opts.NoEarlierClients {
-			m.lead.holds.since, m.opts.NoEarlierClients = 0, false
+			m.lead.holds.since = 0
+			m.opts.NoEarlierClients = false
 		} else if !m.lead.time.founder { // a new cluster has no open snapshots to protect from GC
 			m.lead.holds.restart(o.now())
 		}
@@ -176,13 +179,15 @@ func (m *Machine) guess(walls []int64) int64 {
 func (m *Machine) correct(walls []int64, voters int) {
 	c, k := m.clock, &m.clock.cluster
 	elapsed := millis(c.now) - millis(k.updatedAt)
-	k.term, k.updatedAt = m.lead.env.term, c.now
+	k.term = m.lead.env.term
+	k.updatedAt = c.now
 	now, tolerance := m.clusterMillis(), driftMax+elapsed/monotonicError
 	at, agreed := majorityTime(walls, voters)
 	ahead := at - now
 	if agreed && ahead >= -tolerance && ahead <= max(tolerance, m.opts.ClockJumpMax.Milliseconds()) {
 		m.setClusterMillis(at)
-		k.trust, k.jump = timeVerified, 0
+		k.trust = timeVerified
+		k.jump = 0
 		return
 	}
 	if !agreed {
@@ -195,7 +200,8 @@ func (m *Machine) correct(walls []int64, voters int) {
 	case k.jump == 0 || abs(ahead-k.jump) > tolerance+elapsed/slowdown:
 		k.jumpAt = c.now
 	}
-	k.trust, k.jump = timeUnverified, ahead
+	k.trust = timeUnverified
+	k.jump = ahead
 	switch {
 	case c.now < k.jumpAt.Add(jumpWait):
 	case ahead > 0:

@@ -86,7 +86,10 @@ func (r *readings) tick(now kv.Instant, wallMillis int64) {
 	if !r.ticked || abs(own-r.own) > driftMax {
 		r.queryAt = now // this clock is new or has jumped, so read the others now
 	}
-	r.now, r.ticked, r.own, r.previous = now, true, own, offset
+	r.now = now
+	r.ticked = true
+	r.own = own
+	r.previous = offset
 }
 
 // measured returns the offset of a remote clock that was read at an unknown moment during a round
@@ -163,7 +166,8 @@ func (m *Machine) queryClocks() {
 	if _, member := d.ReplicaOn(m.opts.Self); !member && m.lead == nil {
 		return
 	}
-	if c.queryAt = c.now.Add(queryEvery); c.cluster.term == 0 && m.state.version >= kv.VersionClocks {
+	c.queryAt = c.now.Add(queryEvery)
+	if c.cluster.term == 0 && m.state.version >= kv.VersionClocks {
 		c.queryAt = c.now.Add(queryAgainAfter)
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
@@ -187,8 +191,12 @@ func (m *Machine) ClockQuery(now kv.Instant, from kv.NodeID, q ClockQuery) {
 	}
 	r := ClockReply{Query: q, Wall: millis(now) + c.own}
 	if k := &c.cluster; k.term != 0 {
-		r.Term, r.Age, r.Steady = k.term, time.Duration(now-k.updatedAt), millis(now)+k.offset
-		r.Trust, r.Jump, r.JumpAge = uint8(k.trust), k.jump, time.Duration(now-k.jumpAt)
+		r.Term = k.term
+		r.Age = time.Duration(now - k.updatedAt)
+		r.Steady = millis(now) + k.offset
+		r.Trust = uint8(k.trust)
+		r.Jump = k.jump
+		r.JumpAge = time.Duration(now - k.jumpAt)
 	}
 	c.sink.ReplyClock(from, r)
 }

@@ -36,7 +36,8 @@ func (r *timeRecord) open() *kv.TimeRange {
 
 func (r *timeRecord) addStep(s kv.TimeStep) {
 	r.stepped += s.By.Milliseconds()
-	if r.steps = append(r.steps, s); len(r.steps) > timeRecordsMax {
+	r.steps = append(r.steps, s)
+	if len(r.steps) > timeRecordsMax {
 		r.steps[1].By += r.steps[0].By
 		r.steps = slices.Delete(r.steps, 0, 1)
 	}
@@ -46,12 +47,15 @@ func (r *timeRecord) addStep(s kv.TimeStep) {
 // one that has not ended.
 func (r *timeRecord) addUnverified(p kv.TimeRange) {
 	if open := r.open(); open != nil {
-		open.From, open.To = min(open.From, p.From), p.To
+		open.From = min(open.From, p.From)
+		open.To = p.To
 		return
 	}
-	if r.unverified = append(r.unverified, p); len(r.unverified) > timeRecordsMax {
+	r.unverified = append(r.unverified, p)
+	if len(r.unverified) > timeRecordsMax {
 		a, b := r.unverified[0], &r.unverified[1]
-		b.From, b.To = min(a.From, b.From), max(a.To, b.To)
+		b.From = min(a.From, b.From)
+		b.To = max(a.To, b.To)
 		r.unverified = slices.Delete(r.unverified, 0, 1)
 	}
 }
@@ -107,7 +111,8 @@ func (c *recordTime) appendBody(b []byte) []byte {
 }
 
 func (c *recordTime) decodeBody(d *kv.Decoder) {
-	c.Step, c.Unverified = int64(d.Uvarint(wallMax)), decodeTimeRange(d)
+	c.Step = int64(d.Uvarint(wallMax))
+	c.Unverified = decodeTimeRange(d)
 }
 
 func (c *recordTime) apply(s *state) result {
@@ -198,7 +203,8 @@ func (m *Machine) recordTrust() {
 		return
 	}
 	if k.unverifiedSince != 0 {
-		p.From, k.unverifiedSince = min(p.From, k.unverifiedSince), 0
+		p.From = min(p.From, k.unverifiedSince)
+		k.unverifiedSince = 0
 	}
 	if verified && p.From != 0 {
 		p.To = max(o.now(), o.last) + 1

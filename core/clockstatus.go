@@ -14,7 +14,8 @@ func (m *Machine) clusterTime() *kv.ClusterTime {
 	if !o.running {
 		return t
 	}
-	t.Now, t.Verified = o.now(), m.timeVerified() && r.exists && m.lead.time.unverifiedSince == 0
+	t.Now = o.now()
+	t.Verified = m.timeVerified() && r.exists && m.lead.time.unverifiedSince == 0
 	if at, agreed := majorityTime(m.voterClocks(nil)); agreed {
 		t.Offset = duration(max(o.clock, o.last.UnixMillis()) - at)
 	}

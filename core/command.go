@@ -258,7 +258,9 @@ func (c *join) appendBody(b []byte) []byte {
 }
 
 func (c *join) decodeBody(d *kv.Decoder) {
-	c.Address, c.Locality, c.Nonce = d.String(kv.AddressBytesMax), d.String(kv.LocalityBytesMax), d.Uint64()
+	c.Address = d.String(kv.AddressBytesMax)
+	c.Locality = d.String(kv.LocalityBytesMax)
+	c.Nonce = d.Uint64()
 }
 
 // createKeyspace creates a keyspace, with its partitions on the nodes that the proposing leader
@@ -293,7 +295,8 @@ func (c *createKeyspace) appendBody(b []byte) []byte {
 }
 
 func (c *createKeyspace) decodeBody(d *kv.Decoder) {
-	c.Name, c.Scheme = d.String(kv.KeyspaceNameBytesMax), kv.Scheme(d.Byte())
+	c.Name = d.String(kv.KeyspaceNameBytesMax)
+	c.Scheme = kv.Scheme(d.Byte())
 	for range d.Count(kv.HashPartitionsMax, 1) {
 		c.SplitAt = append(c.SplitAt, d.Bytes(kv.KeyBytesMax))
 	}

@@ -18,7 +18,8 @@ func (c *setCompaction) appendBody(b []byte) []byte {
 }
 
 func (c *setCompaction) decodeBody(d *kv.Decoder) {
-	c.Keyspace, c.Keep = kv.KeyspaceID(d.Uvarint(1<<32-1)), d.AutoCompaction()
+	c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1))
+	c.Keep = d.AutoCompaction()
 }
 
 func (c *setCompaction) apply(s *state) result {

@@ -119,7 +119,8 @@ func (cs *comparisons) tick() {
 			continue
 		}
 		copy(cs.queue[1:], cs.queue[:i])
-		if cs.queue = cs.queue[1:]; ok && cs.due(d) {
+		cs.queue = cs.queue[1:]
+		if ok && cs.due(d) {
 			cs.start(d)
 			return
 		}
@@ -138,7 +139,8 @@ func (cs *comparisons) scan() {
 		case agreedAt[p] == 0:
 			never = append(never, p)
 		default:
-			if cs.queue = append(cs.queue, p); agreedAt[p] < agreedAt[cs.queue[oldest]] {
+			cs.queue = append(cs.queue, p)
+			if agreedAt[p] < agreedAt[cs.queue[oldest]] {
 				oldest = len(cs.queue) - 1
 			}
 		}
@@ -241,7 +243,8 @@ func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
 			c.index = sum.Index
 			clear(c.sums)
 		}
-		if c.respondedAt = cs.env.listened; sum.Index == c.index && !sum.Pending {
+		c.respondedAt = cs.env.listened
+		if sum.Index == c.index && !sum.Pending {
 			c.sums[sum.Replica] = sum.Hash
 		}
 	}
@@ -279,7 +282,8 @@ func (cs *comparisons) pin() {
 		if _, ok := cs.state.partition(p); ok {
 			ps := cs.partitions.edit(p)
 			until := cs.env.now.Add(cs.env.opts.OperatorPause)
-			ps.pinnedUntil, ps.place.cooldownUntil = max(ps.pinnedUntil, until), max(ps.place.cooldownUntil, until)
+			ps.pinnedUntil = max(ps.pinnedUntil, until)
+			ps.place.cooldownUntil = max(ps.place.cooldownUntil, until)
 		}
 	}
 }

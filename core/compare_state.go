@@ -93,8 +93,10 @@ func (c *recordComparison) appendBody(b []byte) []byte {
 }
 
 func (c *recordComparison) decodeBody(d *kv.Decoder) {
-	c.Partition, c.Generation = kv.PartitionID(d.Uvarint(maxUint64)), kv.Generation(d.Uvarint(maxUint64))
-	c.At, c.Alarm = kv.Timestamp(d.Uvarint(maxUint64)), decodeAlarm(d)
+	c.Partition = kv.PartitionID(d.Uvarint(maxUint64))
+	c.Generation = kv.Generation(d.Uvarint(maxUint64))
+	c.At = kv.Timestamp(d.Uvarint(maxUint64))
+	c.Alarm = decodeAlarm(d)
 }
 
 // apply ignores a result if the partition's replicas or span have changed since. It writes the event
@@ -110,10 +112,15 @@ func (c *recordComparison) apply(s *state) result {
 	if c.Alarm.text == "" {
 		records.agreedAt[p] = c.At
 		s.put(idKey(prefixAgreed, p), appendNumber(nil, uint64(c.At)))
-		event.Kind, event.Text = eventMatch, fmt.Sprintf("all replicas of partition %d are identical again", p)
-	} else if s.putAlarm(p, c.Alarm); !alarmed {
-		records.raised, records.raisedAt = records.raised+1, c.At
-		s.put(keyAlarms, binary.AppendUvarint(appendNumber(nil, records.raised), uint64(c.At)))
+		event.Kind = eventMatch
+		event.Text = fmt.Sprintf("all replicas of partition %d are identical again", p)
+	} else {
+		s.putAlarm(p, c.Alarm)
+		if !alarmed {
+			records.raised++
+			records.raisedAt = c.At
+			s.put(keyAlarms, binary.AppendUvarint(appendNumber(nil, records.raised), uint64(c.At)))
+		}
 	}
 	if old.text == c.Alarm.text {
 		return result{}
@@ -162,7 +169,8 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 		if !ok {
 			continue
 		}
-		if nodes[sum] = append(nodes[sum], r.Node); len(nodes[sum]) == 1 {
+		nodes[sum] = append(nodes[sum], r.Node)
+		if len(nodes[sum]) == 1 {
 			distinct = append(distinct, sum)
 		}
 		if r.Role == kv.RoleVoter && r.ID < a.copiesFrom {
@@ -176,7 +184,8 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 	if i := slices.IndexFunc(distinct, func(sum uint64) bool { return votes[sum] > voters(d)/2 }); i >= 0 {
 		for _, r := range d.Replicas {
 			if sum, ok := sums[r.ID]; ok && sum != distinct[i] {
-				a.outvoted, parts = append(a.outvoted, r.ID), append(parts, fmt.Sprintf("replica %d on node %d", r.ID, r.Node))
+				a.outvoted = append(a.outvoted, r.ID)
+				parts = append(parts, fmt.Sprintf("replica %d on node %d", r.ID, r.Node))
 			}
 		}
 		a.text = strings.Join(parts, " and ") + " diverged from the majority, and will be stopped and rebuilt"

@@ -23,7 +23,8 @@ func (c *recordContradiction) appendBody(b []byte) []byte {
 }
 
 func (c *recordContradiction) decodeBody(d *kv.Decoder) {
-	c.Node, c.Why = kv.NodeID(d.Uvarint(maxUint64)), d.String(eventTextBytesMax)
+	c.Node = kv.NodeID(d.Uvarint(maxUint64))
+	c.Why = d.String(eventTextBytesMax)
 }
 
 func (c *recordContradiction) apply(s *state) result {

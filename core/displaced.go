@@ -56,14 +56,16 @@ type settleDisplaced struct {
 func (*settleDisplaced) kind() kind { return kindSettleDisplaced }
 
 func (c *settleDisplaced) appendBody(b []byte) []byte {
-	if b = binary.AppendUvarint(b, uint64(c.Node)); c.Returned {
+	b = binary.AppendUvarint(b, uint64(c.Node))
+	if c.Returned {
 		return append(b, 1)
 	}
 	return append(b, 0)
 }
 
 func (c *settleDisplaced) decodeBody(d *kv.Decoder) {
-	c.Node, c.Returned = kv.NodeID(d.Uvarint(maxUint64)), d.Uvarint(1) == 1
+	c.Node = kv.NodeID(d.Uvarint(maxUint64))
+	c.Returned = d.Uvarint(1) == 1
 }
 
 func (c *settleDisplaced) apply(s *state) result {

@@ -47,7 +47,8 @@ func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	if s.restrictions[restrictionKey("", id)].Protected {
 		return result{err: kv.Errorf(kv.Invalid, "keyspace %q is protected from a drop; to drop it anyway, first run kvcli keyspace set %s --protect=false", k.Name, k.Name)}
 	}
-	if k.Sealing = seal; !seal {
+	k.Sealing = seal
+	if !seal {
 		k.Phase = phaseDropping
 	}
 	s.putKeyspace(k)
@@ -70,14 +71,16 @@ type endSealing struct {
 func (*endSealing) kind() kind { return kindEndSealing }
 
 func (c *endSealing) appendBody(b []byte) []byte {
-	if b = kv.AppendKeyspaceIDs(b, c.Keyspaces); c.Drained {
+	b = kv.AppendKeyspaceIDs(b, c.Keyspaces)
+	if c.Drained {
 		return append(b, 1)
 	}
 	return append(b, 0)
 }
 
 func (c *endSealing) decodeBody(d *kv.Decoder) {
-	c.Keyspaces, c.Drained = d.KeyspaceIDs(), d.Uvarint(1) == 1
+	c.Keyspaces = d.KeyspaceIDs()
+	c.Drained = d.Uvarint(1) == 1
 }
 
 func (c *endSealing) apply(s *state) (res result) {
@@ -86,7 +89,8 @@ func (c *endSealing) apply(s *state) (res result) {
 		if !k.Sealing {
 			continue
 		}
-		k.Sealing, k.Phase = false, phaseDropping
+		k.Sealing = false
+		k.Phase = phaseDropping
 		s.putKeyspace(k)
 		res.touched = append(res.touched, s.idsOf(k.Keyspace)...)
 		if r := &s.drops; c.Drained {
@@ -114,7 +118,8 @@ func (s *state) putDrops() { s.put(keyDrops, appendDrops(nil, &s.drops)) }
 
 func (s *state) loadDrops(d *kv.Decoder) {
 	d.Format(valueFormat)
-	s.drops.lastLost, s.drops.drained = d.Uvarint(math.MaxUint64), d.KeyspaceIDs()
+	s.drops.lastLost = d.Uvarint(math.MaxUint64)
+	s.drops.drained = d.KeyspaceIDs()
 }
 
 // drops waits for the partitions of dropped keyspaces to drain, and settles the transactions that
@@ -191,7 +196,8 @@ func (dr *drops) driveSealing(k keyspaceRecord) {
 	if len(x.unsent) > 0 {
 		return
 	}
-	if x.unsent = dr.undrained(k, x); len(x.unsent) == 0 && dr.env.listened-x.since >= sealingMin {
+	x.unsent = dr.undrained(k, x)
+	if len(x.unsent) == 0 && dr.env.listened-x.since >= sealingMin {
 		dr.env.propose(&endSealing{Keyspaces: []kv.KeyspaceID{k.ID}, Drained: true})
 	}
 }
@@ -217,8 +223,10 @@ func (dr *drops) sendSeals() {
 			delete(dr.sealing, id)
 			continue
 		}
-		for x := dr.sealing[id]; len(x.unsent) > 0 && dr.orders.sendLeft > 0; x.unsent = x.unsent[1:] {
+		x := dr.sealing[id]
+		for len(x.unsent) > 0 && dr.orders.sendLeft > 0 {
 			p, _ := dr.state.partition(x.unsent[0])
+			x.unsent = x.unsent[1:]
 			if leader := dr.partitions.peek(p.Partition).leader; leader != 0 {
 				dr.env.sink.Order(leader, Order{Seal: &SealOrder{Partition: p.Partition, Generation: p.Generation}})
 				dr.orders.sendLeft--

@@ -26,7 +26,8 @@ func (c *setDuty) appendBody(b []byte) []byte {
 }
 
 func (c *setDuty) decodeBody(d *kv.Decoder) {
-	c.Node, c.Duty = kv.NodeID(d.Uvarint(maxUint64)), decodeDuty(d)
+	c.Node = kv.NodeID(d.Uvarint(maxUint64))
+	c.Duty = decodeDuty(d)
 }
 
 func decodeDuty(d *kv.Decoder) kv.Duty {

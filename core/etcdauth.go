@@ -43,7 +43,8 @@ func (c *changeEtcdAuth) apply(s *state) result {
 		return result{err: err}
 	}
 	next := old
-	next.Auth.Users, next.Auth.Roles = slices.Clone(old.Auth.Users), slices.Clone(old.Auth.Roles)
+	next.Auth.Users = slices.Clone(old.Auth.Users)
+	next.Auth.Roles = slices.Clone(old.Auth.Roles)
 	err := c.edit(&next)
 	if err != nil || next.Auth.Revision == old.Auth.Revision && next.Auth.Enabled == old.Auth.Enabled && c.Action != kv.EtcdReplace {
 		return result{err: err}
@@ -75,7 +76,8 @@ func (c *changeEtcdAuth) edit(k *kv.KeyspaceEtcdAuth) *kv.Error {
 		if a.Revision > 1 { // a JWT is valid until the revision increases
 			revision = max(revision, a.Revision+1)
 		}
-		*a, k.TokenKey = c.Auth, c.TokenKey
+		*a = c.Auth
+		k.TokenKey = c.TokenKey
 		a.Revision = revision
 	case kv.EtcdAuthEnable:
 		switch _, exists := a.FindUser(kv.EtcdRoot); {
@@ -84,7 +86,8 @@ func (c *changeEtcdAuth) edit(k *kv.KeyspaceEtcdAuth) *kv.Error {
 		case !a.HasRole(kv.EtcdRoot, kv.EtcdRoot):
 			return etcdError(kv.Invalid, "root user does not have root role")
 		case !a.Enabled:
-			a.Enabled, k.TokenKey = true, c.TokenKey
+			a.Enabled = true
+			k.TokenKey = c.TokenKey
 		}
 	case kv.EtcdAuthDisable:
 		if a.Enabled {

@@ -104,7 +104,8 @@ type eventLog struct {
 // add stamps an event with the current time and queues it for the next proposal.
 func (el *eventLog) add(e kv.Event) {
 	if el.state.version >= kv.VersionSplits && len(el.pending) < eventsKept {
-		e.At, e.Text = kv.MakeTimestamp(el.oracle.clock, 0), shorten(e.Text, eventTextBytesMax)
+		e.At = kv.MakeTimestamp(el.oracle.clock, 0)
+		e.Text = shorten(e.Text, eventTextBytesMax)
 		el.pending = append(el.pending, e)
 	}
 }
@@ -168,7 +169,8 @@ func shorten(s string, bytesMax int) string {
 func (el *eventLog) flush() {
 	if len(el.pending) > 0 && el.env.now >= el.due {
 		el.env.propose(&addEvents{Events: el.pending})
-		el.pending, el.due = nil, el.env.now+eventsEvery
+		el.pending = nil
+		el.due = el.env.now + eventsEvery
 	}
 }
 

@@ -108,7 +108,8 @@ func (r *policyRecords) formerNamed(name string) (formerKeyspace, bool) {
 func (s *state) formerPolicy(name string) *kv.AdminResponse {
 	a := &kv.PolicyAnswer{Policy: &kv.Policy{Serial: uint64(s.revision)}}
 	if f, ok := s.formerNamed(name); ok {
-		a.Policy.Keyspaces, a.Policy.Users = []kv.Keyspace{f.Keyspace}, f.users
+		a.Policy.Keyspaces = []kv.Keyspace{f.Keyspace}
+		a.Policy.Users = f.users
 		a.Policy.Etcd = []kv.KeyspaceEtcdAuth{{Keyspace: f.ID, Auth: f.etcd}}
 		if f.quota != 0 {
 			a.Quotas = []kv.Quota{{Keyspace: f.ID, BytesMax: f.quota}}

@@ -65,7 +65,8 @@ func (nt *nodeTable) resizeCore() {
 		case nt.liveness(n.ID) != kv.NodeLive || !votes || !nt.state.mayVote(n) || ns.draining() || ns.full():
 			ns.steady = false
 		case !ns.steady:
-			ns.steady, ns.steadySince = true, nt.env.listened
+			ns.steady = true
+			ns.steadySince = nt.env.listened
 		case nt.steady(ns):
 			steady++
 		}

@@ -108,7 +108,8 @@ func (h *holds) add(from, at kv.Timestamp, owner string) {
 // is zero if there is none.
 func (h *holds) oldest(limit kv.Timestamp) (first hold) {
 	expired := func(x hold) bool { return addDuration(x.from, holdTTL) < limit }
-	if h.open = slices.DeleteFunc(h.open, expired); len(h.open) > 0 {
+	h.open = slices.DeleteFunc(h.open, expired)
+	if len(h.open) > 0 {
 		first = h.open[0]
 	}
 	for id, x := range h.named { // iteration order does not matter
@@ -180,8 +181,11 @@ func (h *holds) record(r *kv.Hold, refused bool) {
 	switch {
 	case known && r.Sequence < x.sequence:
 	case known || r.Holder != 0 && len(h.named) < holdersMax:
-		if x.from, x.sequence = from, r.Sequence; !refused {
-			x.at, x.owner = r.Timestamp, r.Owner
+		x.from = from
+		x.sequence = r.Sequence
+		if !refused {
+			x.at = r.Timestamp
+			x.owner = r.Owner
 		}
 		h.named[r.Holder] = x
 	case refused:

@@ -149,7 +149,8 @@ func (s *state) load(key string, value []byte) error {
 		s.timelines = decodeTimelines(d)
 	case keyAlarms:
 		d.Format(valueFormat)
-		s.compared.raised, s.compared.raisedAt = d.Uvarint(maxUint64), kv.Timestamp(d.Uvarint(maxUint64))
+		s.compared.raised = d.Uvarint(maxUint64)
+		s.compared.raisedAt = kv.Timestamp(d.Uvarint(maxUint64))
 	case keyMarker:
 		d.Format(valueFormat)
 		s.compared.marker = d.Uvarint(maxUint64)
@@ -226,7 +227,8 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		s.contradictions[kv.NodeID(id)] = d.String(eventTextBytesMax)
 	case prefixSplit:
 		next := kv.PartitionID(d.Uvarint(maxUint64))
-		s.splits.next[kv.PartitionID(id)], s.splits.reserved[next] = next, true
+		s.splits.next[kv.PartitionID(id)] = next
+		s.splits.reserved[next] = true
 	case prefixNewborn:
 		s.splits.newborn[kv.PartitionID(id)] = kv.ReplicaID(d.Uvarint(maxUint64))
 	case prefixMerge:
@@ -243,7 +245,8 @@ func (s *state) loadAuxRecord(prefix string, id uint64, d *kv.Decoder) {
 		s.compactions[kv.KeyspaceID(id)] = d.AutoCompaction()
 	case prefixEtcdAuth:
 		k := d.KeyspaceEtcdAuth()
-		if s.etcdAuth[k.Keyspace] = k; uint64(k.Keyspace) != id {
+		s.etcdAuth[k.Keyspace] = k
+		if uint64(k.Keyspace) != id {
 			d.Fail("the record belongs to keyspace %d", k.Keyspace)
 		}
 	case prefixFormer:

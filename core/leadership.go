@@ -150,10 +150,12 @@ func (m *Machine) advance(now kv.Instant) {
 	} else {
 		m.lead.nextRoundAt = now.Add(m.opts.SuspectAfter) // give all nodes time to report first
 		for _, o := range m.lead.operators.running {
-			o.progressAt, o.startedAt = now, now
+			o.progressAt = now
+			o.startedAt = now
 		}
 	}
-	m.lead.env.now, m.lead.env.ticked = now, true
+	m.lead.env.now = now
+	m.lead.env.ticked = true
 }
 
 // stateChanged updates the leader's parts after a command has changed the applied state.

@@ -93,7 +93,8 @@ func (f *frequency) record(now kv.Instant, timestampRequests int) {
 	if now-f.last > demandTTL {
 		f.since = now
 	}
-	if f.last = now; now-f.since >= timestampSteadyMin {
+	f.last = now
+	if now-f.since >= timestampSteadyMin {
 		f.until = now + recentTimestampWindow
 	}
 }
@@ -206,7 +207,8 @@ func (m *Machine) LeaderMoved(x LeaderMoved) {
 func (ns *nodeState) load() (l placement.NodeLoad) {
 	for i := range ns.loops {
 		x := &ns.loops[i].load
-		l.CPU, l.Capacity = max(l.CPU, x.CPU), max(l.Capacity, min(x.Capacity, loopCapacity*len(ns.loops)))
+		l.CPU = max(l.CPU, x.CPU)
+		l.Capacity = max(l.Capacity, min(x.Capacity, loopCapacity*len(ns.loops)))
 		if x.Draw != 0 && (l.Draw == 0 || x.Draw < l.Draw) {
 			l.Draw = x.Draw
 		}
@@ -227,7 +229,10 @@ func (nt *nodeTable) updateOverload() {
 		case o.since == 0:
 			o.since = max(now, 1)
 		}
-		if o.active = o.active && cpu >= cpuLow || o.since != 0 && now-o.since >= cpuHighFor; o.active {
+		continues := o.active && cpu >= cpuLow
+		begins := o.since != 0 && now-o.since >= cpuHighFor
+		o.active = continues || begins
+		if o.active {
 			if !o.recent(now) {
 				o.began = now
 			}
@@ -240,7 +245,8 @@ func (nt *nodeTable) updateOverload() {
 // estimatedLoad returns a node's reported load, adjusted for recent leader moves.
 func (nt *nodeTable) estimatedLoad(n kv.NodeID, ns *nodeState) placement.NodeLoad {
 	l, o := ns.load(), ns.overload
-	l.Lasting, l.Strained = o.active && o.last-o.began >= overloadLasting, o.recent(nt.env.listened)
+	l.Lasting = o.active && o.last-o.began >= overloadLasting
+	l.Strained = o.recent(nt.env.listened)
 	for _, x := range nt.workMoves {
 		switch n {
 		case x.from:
@@ -267,11 +273,13 @@ func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Frequent: now < p.frequent.until, Rests: now < p.cooldownUntil}
 	load.Rising = !load.Frequent && p.currentDemand(now).timestampRequests >= frequentTimestampRate
 	work := p.work.current(now)
-	load.LeaderWork, load.ReplicaWork = work.leader, work.replica
+	load.LeaderWork = work.leader
+	load.ReplicaWork = work.replica
 	if p.requestsTimestamps(now) {
 		load.Draws = p.currentDemand(now).timestampRequests
 	}
-	if load.Drew = p.lastTimestampAt != 0 && now-p.lastTimestampAt < recentTimestampWindow; load.Drew {
+	load.Drew = p.lastTimestampAt != 0 && now-p.lastTimestampAt < recentTimestampWindow
+	if load.Drew {
 		load.Writers = p.writers
 	}
 	return load

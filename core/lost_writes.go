@@ -26,7 +26,9 @@ func lostWriteIDOf(w *kv.LostWrite) lostWriteID { return lostWriteID{w.ID, strin
 func (r *dropRecords) full() bool { return r.lostBytes >= LostBytesMax }
 
 func (r *dropRecords) addLost(w kv.LostWrite) {
-	r.lost, r.lostBytes, r.isLost[lostWriteIDOf(&w)] = append(r.lost, w), r.lostBytes+w.Bytes(), true
+	r.lost = append(r.lost, w)
+	r.lostBytes += w.Bytes()
+	r.isLost[lostWriteIDOf(&w)] = true
 }
 
 // after returns the index of the first lost write whose Seq is greater than seq.
@@ -104,7 +106,8 @@ func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 func (m *Machine) lostWrites(after uint64) *kv.TransactionsAnswer {
 	r, a := &m.state.drops, &kv.TransactionsAnswer{Partition: kv.SystemPartition, Node: m.opts.Self}
 	for i, bytes := r.after(after), 0; i < len(r.lost) && bytes < kv.LostWritesPageBytes; i++ {
-		a.Lost, bytes = append(a.Lost, r.lost[i]), bytes+r.lost[i].Bytes()
+		a.Lost = append(a.Lost, r.lost[i])
+		bytes += r.lost[i].Bytes()
 	}
 	return a
 }

@@ -85,8 +85,10 @@ type mergeHistory struct {
 func (mg *merges) start(lower, upper *kv.Descriptor, reason string, w *pendingRequest) {
 	x := &merge{phase: mergeAligning, reason: reason, waiter: w, startedAt: mg.env.now}
 	a, b := mg.partitions.edit(lower.Partition), mg.partitions.edit(upper.Partition)
-	x.sides[0].partition, x.sides[1].partition = a.id, b.id
-	a.merge.running, b.merge.running = true, true
+	x.sides[0].partition = a.id
+	x.sides[1].partition = b.id
+	a.merge.running = true
+	b.merge.running = true
 	if b.size.stored <= a.size.stored {
 		x.moved = 1
 	}
@@ -262,7 +264,8 @@ func (mg *merges) orderFailed(done OrderDone) {
 
 func (mg *merges) abort(x *merge, why string) {
 	if x.phase == mergeFreezing {
-		x.phase, x.failure = mergeDeciding, why
+		x.phase = mergeDeciding
+		x.failure = why
 		mg.env.propose(&decideMerge{Merged: x.id})
 	}
 }
@@ -287,7 +290,10 @@ func (mg *merges) commandApplied(c command, res result) {
 }
 
 func (mg *merges) reserved(x *merge) {
-	x.id, x.phase, x.frozenAt, x.limit = mg.state.ids.Partition-1, mergeFreezing, mg.env.now, freezeMax
+	x.id = mg.state.ids.Partition - 1
+	x.phase = mergeFreezing
+	x.frozenAt = mg.env.now
+	x.limit = freezeMax
 	if d := mg.state.merges[x.id].merged; mg.slowDisks(d) > len(d.Replicas)/2 {
 		x.limit = freezeSlowMax
 	}
@@ -319,7 +325,8 @@ func (mg *merges) fail(x *merge, why string) {
 	for _, s := range x.sides {
 		if mg.state.byID[s.partition] != nil {
 			h := &mg.partitions.edit(s.partition).merge
-			h.running, h.retryAt = false, mg.env.now.Add(mg.env.opts.OperatorPause<<min(h.failures, doublingsMax))
+			h.running = false
+			h.retryAt = mg.env.now.Add(mg.env.opts.OperatorPause << min(h.failures, doublingsMax))
 			h.failures++
 		}
 		if x.id != 0 {

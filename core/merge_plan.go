@@ -49,7 +49,9 @@ func (mg *merges) plan() {
 		if lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit && mg.idle(lower, d, t) && mg.idle(d, lower, t) {
 			mg.start(lower, d, fmt.Sprintf("both were idle for %v, and together hold %d bytes, less than %d", mg.env.opts.MergeAfter, mg.liveBytes(lower, d), limit), nil)
 		}
-		if lower, left = d, left-1; left == 0 || len(mg.running) >= mergesMax {
+		lower = d
+		left--
+		if left == 0 || len(mg.running) >= mergesMax {
 			mg.cursor = d.Span.Start
 		}
 		return mg.cursor == nil

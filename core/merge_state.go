@@ -114,7 +114,8 @@ func (c *reserveMerge) appendBody(b []byte) []byte {
 }
 
 func (c *reserveMerge) decodeBody(d *kv.Decoder) {
-	c.Lower, c.Upper = decodePartitionID(d), decodePartitionID(d)
+	c.Lower = decodePartitionID(d)
+	c.Upper = decodePartitionID(d)
 }
 
 func (c *reserveMerge) apply(s *state) result {
@@ -123,7 +124,8 @@ func (c *reserveMerge) apply(s *state) result {
 		return result{}
 	}
 	ids, d := s.ids, lower.Clone()
-	d.Partition, d.Span.End = ids.Partition, slices.Clone(upper.Span.End)
+	d.Partition = ids.Partition
+	d.Span.End = slices.Clone(upper.Span.End)
 	d.Generation = max(lower.Generation, upper.Generation) + 2 // the freezes take one generation
 	ids.Partition++
 	s.putIDs(ids)
@@ -141,14 +143,17 @@ type decideMerge struct {
 func (*decideMerge) kind() kind { return kindDecideMerge }
 
 func (c *decideMerge) appendBody(b []byte) []byte {
-	if b = appendNumbers(b, uint64(c.Merged), uint64(c.Term)); c.Requested {
+	b = appendNumbers(b, uint64(c.Merged), uint64(c.Term))
+	if c.Requested {
 		return append(b, 1)
 	}
 	return append(b, 0)
 }
 
 func (c *decideMerge) decodeBody(d *kv.Decoder) {
-	c.Merged, c.Term, c.Requested = decodePartitionID(d), kv.Term(d.Uvarint(maxUint64)), d.Uvarint(1) == 1
+	c.Merged = decodePartitionID(d)
+	c.Term = kv.Term(d.Uvarint(maxUint64))
+	c.Requested = d.Uvarint(1) == 1
 }
 
 func (c *decideMerge) apply(s *state) result {

@@ -116,7 +116,9 @@ const (
 
 func (ops *operators) start(o *operator) {
 	d, _ := ops.state.partition(o.partition)
-	o.generation, o.progressAt, o.startedAt = d.Generation, ops.env.now, ops.env.now
+	o.generation = d.Generation
+	o.progressAt = ops.env.now
+	o.startedAt = ops.env.now
 	ops.partitions.edit(o.partition).operator = o
 	ops.running = append(ops.running, o)
 	ops.drive(o)
@@ -150,7 +152,9 @@ func (ops *operators) drive(o *operator) {
 		return
 	}
 	if d.Generation != o.generation {
-		o.generation, o.progressAt, o.sent.to = d.Generation, ops.env.now, 0
+		o.generation = d.Generation
+		o.progressAt = ops.env.now
+		o.sent.to = 0
 	}
 	added, _ := d.ReplicaOn(o.add)
 	switch {
@@ -222,7 +226,9 @@ func (ops *operators) orderFailed(o *operator, why string) {
 func (ops *operators) fail(o *operator, why string) {
 	now, ps := ops.env.now, ops.partitions.edit(o.partition)
 	f := &ps.failure
-	f.why, f.at, f.quiet = fmt.Sprintf("%v; abandoned: %s", o, why), now, o.optional()
+	f.why = fmt.Sprintf("%v; abandoned: %s", o, why)
+	f.at = now
+	f.quiet = o.optional()
 	if o.moveTo != 0 {
 		ps.place.refuse(o.moveTo, now, ops.env.opts.OperatorPause)
 	} else {
@@ -231,7 +237,8 @@ func (ops *operators) fail(o *operator, why string) {
 			doublings = doublingsMax
 		}
 		f.until = now.Add(ops.env.opts.OperatorPause << min(f.count, doublings))
-		f.count, f.optional = f.count+1, o.optional()
+		f.count++
+		f.optional = o.optional()
 	}
 	ops.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
 	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was abandoned: %s", o.partition, why))
@@ -280,7 +287,8 @@ func (ops *operators) list() *kv.OperatorsAnswer {
 			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: ops.describeStep(o), Age: time.Duration(ops.env.now - o.startedAt),
 		}
 		if o.moveTo != 0 {
-			s.From, s.To = o.sent.to, o.moveTo
+			s.From = o.sent.to
+			s.To = o.moveTo
 		}
 		a.Operators = append(a.Operators, s)
 	}

@@ -125,7 +125,9 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	o.DeadAfter = max(o.DeadAfter, o.SuspectAfter)
-	o.RepairsMax, o.LoadMovesMax = max(o.RepairsMax, 0), max(o.LoadMovesMax, 0) // 0 selects a default in plans.limits
+	// For these two, 0 selects a default in plans.limits.
+	o.RepairsMax = max(o.RepairsMax, 0)
+	o.LoadMovesMax = max(o.LoadMovesMax, 0)
 	if o.DrainMovesMax <= 0 {
 		o.DrainMovesMax = 32
 	}

@@ -82,7 +82,8 @@ func (o *oracle) lead() int64 { return o.last.UnixMillis() - o.clock }
 // start is called when cluster time is first set. The oracle waits for the clock to catch up with
 // an inherited bound only if the clock is verified; otherwise waiting would gain nothing.
 func (o *oracle) start(verified bool) {
-	o.running, o.waitsForClock = true, verified && o.lead() <= windowUsualMax
+	o.running = true
+	o.waitsForClock = verified && o.lead() <= windowUsualMax
 	for i := range o.waiting {
 		o.waiting[i].floor = o.now()
 	}
@@ -103,8 +104,10 @@ func (o *oracle) extension() (kv.Timestamp, bool) {
 	case bound < addDuration(o.proposed, extendEvery*time.Millisecond):
 		return 0, false
 	}
-	if o.proposed = bound; o.timed == 0 {
-		o.timed, o.timedAt = bound, o.clockAt
+	o.proposed = bound
+	if o.timed == 0 {
+		o.timed = bound
+		o.timedAt = o.clockAt
 	}
 	return bound, true
 }

@@ -51,7 +51,8 @@ func (t *partitionTable) edit(p kv.PartitionID) *partitionState {
 		return ps
 	}
 	ps := *t.peek(p)
-	ps.id, t.byID[p] = p, &ps
+	ps.id = p
+	t.byID[p] = &ps
 	t.sorted.ReplaceOrInsert(&ps)
 	if t.copied != nil {
 		t.copied[p] = true
@@ -103,15 +104,23 @@ type failure struct {
 }
 
 // note records an error that did not come from an operator.
-func (f *failure) note(why string, now kv.Instant) { f.why, f.at, f.quiet = why, now, false }
+func (f *failure) note(why string, now kv.Instant) {
+	f.why = why
+	f.at = now
+	f.quiet = false
+}
 
 // info combines a descriptor with the last report of its leader. t may be nil.
 func (t *partitionTable) info(d *kv.Descriptor) kv.PartitionInfo {
 	info := kv.PartitionInfo{Descriptor: d}
 	if t != nil {
 		ps := t.peek(d.Partition)
-		info.Leader, info.Term, info.Applied = ps.leader, ps.term, ps.applied
-		info.Keys, info.Bytes, info.Garbage = ps.size.keys, ps.size.bytes, ps.size.garbage
+		info.Leader = ps.leader
+		info.Term = ps.term
+		info.Applied = ps.applied
+		info.Keys = ps.size.keys
+		info.Bytes = ps.size.bytes
+		info.Garbage = ps.size.garbage
 	}
 	return info
 }

@@ -71,7 +71,8 @@ func (pl *plans) take() *PlanTask {
 		view: pl.limits(), now: pl.env.now, version: pl.state.version, voterTargets: pl.state.voterTargets(),
 		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
 	}
-	t.view.Round, t.view.Nodes = pl.rounds, make([]placement.Node, 0, pl.state.nodes.Len())
+	t.view.Round = pl.rounds
+	t.view.Nodes = make([]placement.Node, 0, pl.state.nodes.Len())
 	pl.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		view := pl.nodes.view(n)
 		t.view.Nodes = append(t.view.Nodes, view)
@@ -85,7 +86,8 @@ func (pl *plans) take() *PlanTask {
 		t.view.Running = append(t.view.Running, o.view())
 	}
 	pl.shrink.observe(t.voterTargets, pl.env.listened)
-	pl.due, pl.task = false, t
+	pl.due = false
+	pl.task = t
 	pl.rounds++
 	return t
 }
@@ -127,7 +129,8 @@ func (o *operator) view() placement.Operator {
 	case o.split != nil:
 		x.Kind = placement.Split
 	case o.moveTo != 0:
-		x.Kind, x.Node = placement.MoveLeader, o.moveTo
+		x.Kind = placement.MoveLeader
+		x.Node = o.moveTo
 	}
 	return x
 }
@@ -267,12 +270,14 @@ func (pl *plans) startStep(x *placement.Operator) {
 	}
 	switch x.Kind {
 	case placement.AddReplica, placement.ReplaceReplica:
-		o.add, o.remove = x.Node, x.Old
+		o.add = x.Node
+		o.remove = x.Old
 		o.learner = pl.state.roster[x.Node].stage == stageLearner && pl.state.version >= kv.VersionMemberCopies
 	case placement.RemoveReplica:
 		o.remove = x.Node
 	case placement.MoveLeader:
-		o.moveTo, o.coolsDown = x.Node, x.Work > 0 && x.Cause != placement.ForDrain
+		o.moveTo = x.Node
+		o.coolsDown = x.Work > 0 && x.Cause != placement.ForDrain
 		pl.nodes.addWorkMove(x)
 	case placement.Split:
 		o.split = &splitStep{}

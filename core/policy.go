@@ -79,7 +79,7 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		ar.env.sink.Reply(id, ar.policies.response(r.Known), nil)
 		return
 	}
-	if err = cmp.Or(err, ar.versions.require("users and quotas", kv.VersionUsers)); err != nil {
+	if err := cmp.Or(err, ar.versions.require("users and quotas", kv.VersionUsers)); err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}

@@ -22,7 +22,8 @@ func (c *setQuota) appendBody(b []byte) []byte {
 }
 
 func (c *setQuota) decodeBody(d *kv.Decoder) {
-	c.Keyspace, c.BytesMax = kv.KeyspaceID(d.Uvarint(1<<32-1)), int64(d.Uvarint(math.MaxInt64))
+	c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1))
+	c.BytesMax = int64(d.Uvarint(math.MaxInt64))
 }
 
 func (c *setQuota) apply(s *state) result {
@@ -73,7 +74,8 @@ func (pol *policies) quotas() []kv.Quota {
 	if pol.env.now < c.quotasUntil {
 		return c.quotas
 	}
-	c.quotas, c.quotasUntil = nil, pol.env.now+sumEvery
+	c.quotas = nil
+	c.quotasUntil = pol.env.now + sumEvery
 	charged := pol.expiryBytes()
 	for _, id := range sortedKeys(pol.state.quotas) {
 		q := kv.Quota{Keyspace: id, BytesMax: pol.state.quotas[id], Bytes: charged[id]}

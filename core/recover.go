@@ -62,7 +62,8 @@ func (m *Machine) Records() *Records {
 	for _, name := range sortedKeys(s.users) {
 		r.Users = append(r.Users, s.users[name])
 	}
-	r.EtcdAuth, r.Restrictions = s.etcdAuthList(), s.restrictionList()
+	r.EtcdAuth = s.etcdAuthList()
+	r.Restrictions = s.restrictionList()
 	r.Automatic = slices.Sorted(maps.Keys(s.automatic))
 	if len(s.compactions) > 0 {
 		r.Compactions = maps.Clone(s.compactions)

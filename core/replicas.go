@@ -34,7 +34,8 @@ func (s *state) voterTargets() voterTargets {
 		return true
 	})
 	if len(t.keyspaces) > 0 {
-		t.system, t.internal = max(t.system, five), t.raised
+		t.system = max(t.system, five)
+		t.internal = t.raised
 		t.keyspaces = append(t.keyspaces, internal...)
 		slices.Sort(t.keyspaces)
 	}
@@ -84,7 +85,8 @@ type shrinkGuard struct {
 
 func (g *shrinkGuard) observe(t voterTargets, listened kv.Instant) {
 	if !slices.Equal(g.raised, t.keyspaces) {
-		g.raised, g.changedAt = t.keyspaces, listened
+		g.raised = t.keyspaces
+		g.changedAt = listened
 	}
 }
 
@@ -115,7 +117,8 @@ func (c *setReplicas) appendBody(b []byte) []byte {
 }
 
 func (c *setReplicas) decodeBody(d *kv.Decoder) {
-	c.Keyspace, c.Replicas = kv.KeyspaceID(d.Uvarint(1<<32-1)), int(d.Uvarint(kv.ReplicasMax))
+	c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1))
+	c.Replicas = int(d.Uvarint(kv.ReplicasMax))
 }
 
 func (c *setReplicas) apply(s *state) result {
@@ -126,7 +129,8 @@ func (c *setReplicas) apply(s *state) result {
 	if err := kv.CheckReplicas(c.Replicas); err != nil || c.Replicas == cmp.Or(k.Replicas, kv.ReplicasDefault) {
 		return result{err: err}
 	}
-	if k.Replicas = c.Replicas; k.Replicas == kv.ReplicasDefault {
+	k.Replicas = c.Replicas
+	if k.Replicas == kv.ReplicasDefault {
 		k.Replicas = 0
 	}
 	s.putKeyspace(k)

@@ -82,7 +82,8 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 	if r.Term < ps.term {
 		return // the sender is a deposed leader
 	}
-	ps.term, ps.applied = r.Term, r.Applied
+	ps.term = r.Term
+	ps.applied = r.Applied
 	if r.Descriptor == nil || sameSpan(d, r.Descriptor) { // accept the size only if it is for the recorded span
 		ps.measured(size{r.Keys, r.Bytes, r.Garbage, r.Stored, r.History, ps.size.charges}, rp.env.now)
 	}
@@ -104,7 +105,8 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 		return
 	}
 	rp.detectManualMove(ps, d, n)
-	ps.pendingDescriptor.generation, ps.pendingDescriptor.at = n.Generation, rp.env.now
+	ps.pendingDescriptor.generation = n.Generation
+	ps.pendingDescriptor.at = rp.env.now
 	rp.env.propose(&putDescriptor{Descriptor: n})
 }
 
@@ -136,7 +138,8 @@ func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 				rp.orders.markExists(rp.partitions.edit(h.Partition), h.Replica)
 			}
 		case replicaOrphan:
-			if drops++; drops <= ordersPerTickMax {
+			drops++
+			if drops <= ordersPerTickMax {
 				rp.env.sink.Order(from, Order{Drop: &DropOrder{Partition: h.Partition, Replica: h.Replica}})
 			}
 		}

@@ -33,7 +33,8 @@ func (c *restrict) appendBody(b []byte) []byte {
 }
 
 func (c *restrict) decodeBody(d *kv.Decoder) {
-	c.Fields, c.Restriction = d.Byte(), decodeRestriction(d)
+	c.Fields = d.Byte()
+	c.Restriction = decodeRestriction(d)
 }
 
 func (c *restrict) apply(s *state) result {
@@ -44,7 +45,8 @@ func (c *restrict) apply(s *state) result {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
 	}
 	r := s.restrictions[restrictionKey(c.User, c.Keyspace)]
-	r.User, r.Keyspace = c.User, c.Keyspace
+	r.User = c.User
+	r.Keyspace = c.Keyspace
 	if c.Fields&restrictRequests != 0 {
 		r.Requests = c.Requests
 	}
@@ -92,7 +94,8 @@ func (s *state) putRestriction(r kv.Restriction) {
 func (s *state) loadRestriction(key string, d *kv.Decoder) {
 	d.Format(valueFormat)
 	r := decodeRestriction(d)
-	if s.restrictions[key] = r; key != restrictionKey(r.User, r.Keyspace) {
+	s.restrictions[key] = r
+	if key != restrictionKey(r.User, r.Keyspace) {
 		d.Fail("the record belongs to user %q and keyspace %d", r.User, r.Keyspace)
 	}
 }
@@ -128,16 +131,20 @@ func (ar *adminRequests) planRestriction(r *kv.RestrictionChange) (*restrict, *k
 	k, exists := ar.state.keyspaceNamed(r.Keyspace)
 	c := &restrict{Restriction: kv.Restriction{User: r.User, Keyspace: k.ID}}
 	if r.Requests != nil {
-		c.Requests, c.Fields = *r.Requests, c.Fields|restrictRequests
+		c.Requests = *r.Requests
+		c.Fields |= restrictRequests
 	}
 	if r.Bytes != nil {
-		c.Bytes, c.Fields = *r.Bytes, c.Fields|restrictBytes
+		c.Bytes = *r.Bytes
+		c.Fields |= restrictBytes
 	}
 	if r.Connections != nil {
-		c.Connections, c.Fields = *r.Connections, c.Fields|restrictConnections
+		c.Connections = *r.Connections
+		c.Fields |= restrictConnections
 	}
 	if r.Protected != nil {
-		c.Protected, c.Fields = *r.Protected, c.Fields|restrictProtected
+		c.Protected = *r.Protected
+		c.Fields |= restrictProtected
 	}
 	var err *kv.Error
 	switch highest := max(c.Requests, c.Bytes, c.Connections); {

@@ -21,7 +21,8 @@ func (c *setKeyspace) appendBody(b []byte) []byte {
 }
 
 func (c *setKeyspace) decodeBody(d *kv.Decoder) {
-	c.Keyspace, c.Retention = kv.KeyspaceID(d.Uvarint(1<<32-1)), d.Retention()
+	c.Keyspace = kv.KeyspaceID(d.Uvarint(1<<32 - 1))
+	c.Retention = d.Retention()
 }
 
 func (c *setKeyspace) apply(s *state) result {
@@ -101,7 +102,8 @@ func (h *holds) retain(loop int) Retain {
 	if _, ok := h.state.partition(kv.SystemPartition); !ok || h.state.version < kv.VersionUpkeep {
 		return k
 	}
-	k.Quotas, k.Compactions = len(h.state.quotas) > 0, h.state.compactionList()
+	k.Quotas = len(h.state.quotas) > 0
+	k.Compactions = h.state.compactionList()
 	k.CoreVoters = h.state.coreVoters()
 	if index, ok := h.state.keyspaceNamed(kv.KeyspaceExpiry); ok && index.Own() {
 		k.Expiry = index.ID

@@ -68,7 +68,8 @@ func (ro *roster) live(n kv.NodeID) bool { return ro.nodes.liveness(n) == kv.Nod
 
 func (ro *roster) response(outcome kv.MemberOutcome, added kv.NodeID) *kv.AdminResponse {
 	a := ro.list()
-	a.Outcome, a.Added = outcome, added
+	a.Outcome = outcome
+	a.Added = added
 	return &kv.AdminResponse{Members: a}
 }
 

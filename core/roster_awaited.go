@@ -22,7 +22,8 @@ func (ro *roster) countAwaited(all []kv.Member) {
 			vacant++
 		}
 		for _, r := range d.Replicas {
-			if held[r.Node]++; !grows && vacancy && r.Role == kv.RoleVoter {
+			held[r.Node]++
+			if !grows && vacancy && r.Role == kv.RoleVoter {
 				heldVacant[r.Node]++
 			}
 		}
@@ -51,7 +52,8 @@ func (ro *roster) census() *census {
 	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: ro.state.voterTargets()}
 	for _, n := range ro.state.nodeList() {
 		v := ro.nodes.view(n)
-		if c.liveness[n.ID] = v.Liveness; ro.state.mayVote(n) && !v.Leaving {
+		c.liveness[n.ID] = v.Liveness
+		if ro.state.mayVote(n) && !v.Leaving {
 			c.staying[n.ID] = true
 		}
 		if v.Liveness == kv.NodeLive && !v.Draining && !v.Full && !placement.NearlyFull(v.Disk) {
@@ -77,7 +79,8 @@ func (c *census) shortage(d *kv.Descriptor) (grows, vacancy bool) {
 			live++
 		}
 		if c.staying[r.Node] && liveness != kv.NodeDead {
-			if present++; liveness != kv.NodeLive {
+			present++
+			if liveness != kv.NodeLive {
 				silent++
 			}
 		}

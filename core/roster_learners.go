@@ -45,10 +45,14 @@ func (l *learnerPlan) extract(all []placement.Partition, stepsMax int) {
 			switch r, has := p.Descriptor.ReplicaOn(m.node); {
 			case p.Busy || p.Leader == 0 || len(l.steps) >= stepsMax:
 			case !has && m.takes && !p.Paused:
-				step.Kind, step.Cause, step.Reason = placement.AddReplica, placement.ForBalance, "the node is an etcd learner"
+				step.Kind = placement.AddReplica
+				step.Cause = placement.ForBalance
+				step.Reason = "the node is an etcd learner"
 				l.steps = append(l.steps, step)
 			case r.Role == kv.RoleLearner && (!m.keeps || slices.Contains(p.Damaged, r.ID)):
-				step.Kind, step.Cause, step.Reason = placement.RemoveReplica, placement.ForSurplus, "the replica has no vote, and is damaged or no longer needed"
+				step.Kind = placement.RemoveReplica
+				step.Cause = placement.ForSurplus
+				step.Reason = "the replica has no vote, and is damaged or no longer needed"
 				l.steps = append(l.steps, step)
 			}
 			hideLearner(p, m.node)

@@ -120,7 +120,8 @@ func (s *state) fitVoters(shrink bool) {
 		s.put(keyVotersMin, appendNumber(nil, uint64(least)))
 	}
 	cluster := *s.cluster
-	if cluster.Voters = fit(cluster.Voters, s.memberVoters()); cluster != *s.cluster {
+	cluster.Voters = fit(cluster.Voters, s.memberVoters())
+	if cluster != *s.cluster {
 		s.putCluster(&cluster)
 	}
 }
@@ -142,10 +143,13 @@ func (c *changeMember) appendBody(b []byte) []byte {
 }
 
 func (c *changeMember) decodeBody(d *kv.Decoder) {
-	if c.action = kv.MemberAction(d.Byte()); c.action > kv.MemberRemove {
+	c.action = kv.MemberAction(d.Byte())
+	if c.action > kv.MemberRemove {
 		d.Newer("unknown action %d on a member", c.action)
 	}
-	c.node, c.learnersMax, c.record = kv.NodeID(d.Uvarint(maxUint64)), int(d.Uvarint(NodesMax)), decodeMemberRecord(d)
+	c.node = kv.NodeID(d.Uvarint(maxUint64))
+	c.learnersMax = int(d.Uvarint(NodesMax))
+	c.record = decodeMemberRecord(d)
 }
 
 func (c *changeMember) apply(s *state) result {
@@ -212,7 +216,8 @@ func (c *changeMember) describe(s *state, n kv.NodeInfo) result {
 		return result{member: kv.MemberURLTaken}
 	}
 	r := s.roster[n.ID]
-	r.name, r.peerURLs = cmp.Or(c.record.name, r.name), c.record.peerURLs
+	r.name = cmp.Or(c.record.name, r.name)
+	r.peerURLs = c.record.peerURLs
 	s.putMember(n.ID, r)
 	if address := addressOf(r.peerURLs[0]); n.Nonce == 0 && n.Address != address {
 		n.Address = address

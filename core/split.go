@@ -216,7 +216,8 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 	upper.place = leaderPlacement{lastTimestampAt: lower.place.lastTimestampAt, timestampsSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
 	reason := "the split was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
-		reason, lower.failure = o.reason, failure{}
+		reason = o.reason
+		lower.failure = failure{}
 		if !o.planned && sp.state.automatic[upperID] { // the administrator may have stopped waiting
 			sp.env.propose(&keepBoundary{mergeTarget{upperID}})
 		}
@@ -243,7 +244,8 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 // measured stores a reported size, unless the size appears to predate the last split.
 func (ps *partitionState) measured(s size, now kv.Instant) {
 	if h := &ps.split; h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {
-		ps.size, h.bytesBefore = s, 0
+		ps.size = s
+		h.bytesBefore = 0
 	}
 }
 
@@ -268,7 +270,8 @@ func (sp *splits) finish() {
 func (sp *splits) sample(p kv.PartitionID) {
 	d, _ := sp.state.partition(p)
 	ps := sp.partitions.edit(p)
-	ps.split.sampleEnd, ps.split.sampleAt = sp.env.now+sampleTimeout, sp.env.now+splitPause
+	ps.split.sampleEnd = sp.env.now + sampleTimeout
+	ps.split.sampleAt = sp.env.now + splitPause
 	sp.env.sink.Order(ps.leader, Order{Split: &SplitOrder{Partition: p, Generation: d.Generation, ByLoad: true}})
 }
 
@@ -291,7 +294,8 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 	if o := ps.operator; o != nil && o.split != nil && o.planned && !sampled {
 		switch {
 		case o.cause == placement.ForLoad:
-			h.loadAfter, h.sampleAt = now+splitPause, now+splitPause
+			h.loadAfter = now + splitPause
+			h.sampleAt = now + splitPause
 		case x.Skew == kv.SkewNone: // the reported size was out of date, so wait for a new one
 			h.sizeAfter = now + sizeSettleTime
 		default:
@@ -302,5 +306,7 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
 		sp.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, sp.state.quoteKey(x.Key))})
 	}
-	h.skew, h.skewKey, h.skewUntil = x.Skew, slices.Clone(x.Key), now+skewTTL
+	h.skew = x.Skew
+	h.skewKey = slices.Clone(x.Key)
+	h.skewUntil = now + skewTTL
 }

@@ -50,7 +50,8 @@ func (c *reserveSplit) apply(s *state) result {
 	id := ids.Partition
 	ids.Partition++
 	s.putIDs(ids)
-	s.splits.next[c.Partition], s.splits.reserved[id] = id, true
+	s.splits.next[c.Partition] = id
+	s.splits.reserved[id] = true
 	s.put(idKey(prefixSplit, c.Partition), appendNumber(nil, uint64(id)))
 	return result{touched: []kv.PartitionID{c.Partition}}
 }

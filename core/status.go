@@ -77,7 +77,8 @@ func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 
 func (m *Machine) status() *kv.Status {
 	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.lead.versions.upgradeStatus()}
-	s.Held, s.HeldUntil = m.lead.holds.lowest(m.lead.oracle.limit), m.lead.holds.until(m.lead.oracle.limit)
+	s.Held = m.lead.holds.lowest(m.lead.oracle.limit)
+	s.HeldUntil = m.lead.holds.until(m.lead.oracle.limit)
 	s.HeldBy = m.lead.holds.oldest(m.lead.oracle.limit).owner
 	m.backupStatus(s)
 	problems := &problemList{status: s}
@@ -120,7 +121,9 @@ func (m *Machine) status() *kv.Status {
 func (nt *nodeTable) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
 	ns := nt.node(n.ID)
 	r := kv.NodeReport{Info: n, Liveness: nt.liveness(n.ID), LastHeard: nt.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
-	r.Duty, r.Disk, r.CPU = nt.state.duties[n.ID], ns.disk(), ns.load().CPU
+	r.Duty = nt.state.duties[n.ID]
+	r.Disk = ns.disk()
+	r.CPU = ns.load().CPU
 	if r.Duty == kv.DutyRemoved { // a removed node's last report is obsolete
 		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: nt.state.replicas[n.ID]}
 	} else if n.Replaced {
@@ -187,7 +190,8 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 	rate := ps.place.currentDemand(now)
 	x := &kv.PartitionDetail{Requests: rate.requests, Written: rate.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
 	if now < ps.split.skewUntil && ps.split.skew != kv.SkewNone {
-		x.Skew, x.SkewKey = ps.split.skew, ps.split.skewKey
+		x.Skew = ps.split.skew
+		x.SkewKey = ps.split.skewKey
 	}
 	switch {
 	case ps.operator != nil:
@@ -208,9 +212,11 @@ func (c *problemList) add(sort, sentence string) {
 	s := c.status
 	i := slices.IndexFunc(s.Problems, func(p kv.ProblemCount) bool { return p.Sort == sort })
 	if i < 0 {
-		i, s.Problems = len(s.Problems), append(s.Problems, kv.ProblemCount{Sort: sort})
+		i = len(s.Problems)
+		s.Problems = append(s.Problems, kv.ProblemCount{Sort: sort})
 	}
-	if s.Problems[i].Count++; s.Problems[i].Count <= unhealthyNamesMax {
+	s.Problems[i].Count++
+	if s.Problems[i].Count <= unhealthyNamesMax {
 		s.Unhealthy = append(s.Unhealthy, sentence)
 	}
 }

@@ -44,7 +44,9 @@ func (m *Machine) survey() *survey {
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
 		n := m.lead.nodes.view(info)
-		s.views[info.ID], s.all, nodes = &n, append(s.all, &n), append(nodes, n)
+		s.views[info.ID] = &n
+		s.all = append(s.all, &n)
+		nodes = append(nodes, n)
 		s.alive = append(s.alive, make([]bool, int(info.ID)+1-len(s.alive))...)
 		s.alive[info.ID] = n.Liveness == kv.NodeLive
 		return true

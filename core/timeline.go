@@ -59,7 +59,8 @@ func (m *Machine) proposeBound(bound kv.Timestamp) {
 func (s *state) timelineList() []kv.Timeline {
 	all, end := slices.Clone(s.timelines), s.bound
 	for i := range slices.Backward(all) {
-		all[i].To, end = end, all[i].From
+		all[i].To = end
+		end = all[i].From
 	}
 	return all
 }

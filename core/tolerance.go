@@ -40,14 +40,16 @@ func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 func (s *survey) tolerance(k kv.Keyspace) kv.Tolerance {
 	t := kv.Tolerance{Keyspace: k.Name, Replicas: s.targets.ofKeyspace(k.ID), Failures: s.spare[k.ID]}
 	if core := s.spare[0]; core < t.Failures {
-		t.Failures, t.LimitedBy = core, "core"
+		t.Failures = core
+		t.LimitedBy = "core"
 	}
 	if k.Own() || k.Scheme == kv.SchemeRevisioned { // a revisioned keyspace stores its own leases
 		return t
 	}
 	for _, name := range []string{kv.KeyspaceExpiry, kv.KeyspaceLeases, kv.KeyspaceRequests} {
 		if id, ok := s.state.names[name]; ok && s.spare[id] < t.Failures {
-			t.Failures, t.LimitedBy = s.spare[id], name
+			t.Failures = s.spare[id]
+			t.LimitedBy = name
 		}
 	}
 	return t

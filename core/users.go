@@ -29,10 +29,14 @@ func (c *changeUser) appendBody(b []byte) []byte {
 }
 
 func (c *changeUser) decodeBody(d *kv.Decoder) {
-	if c.Action = kv.UserAction(d.Byte()); c.Action > kv.UserRevokeToken {
+	c.Action = kv.UserAction(d.Byte())
+	if c.Action > kv.UserRevokeToken {
 		d.Newer("unknown action %d", c.Action)
 	}
-	c.Name, c.Grant, c.Token, c.TokenID = d.String(kv.UserNameBytesMax), decodeGrant(d), decodeToken(d), d.String(tokenIDBytes)
+	c.Name = d.String(kv.UserNameBytesMax)
+	c.Grant = decodeGrant(d)
+	c.Token = decodeToken(d)
+	c.TokenID = d.String(tokenIDBytes)
 }
 
 func (c *changeUser) apply(s *state) result {

@@ -103,7 +103,8 @@ func (vs *versions) setAbility(from kv.NodeID, a Ability) {
 		return
 	}
 	ns := vs.nodes.node(from)
-	ns.ability, ns.reportsWithoutAbility = a, 0
+	ns.ability = a
+	ns.reportsWithoutAbility = 0
 	vs.env.sink.Advance(from, Advance{Mark: vs.markVersion(), Reached: vs.state.version})
 }
 
@@ -113,8 +114,10 @@ func (vs *versions) countReport(ns *nodeState, loop int) {
 	if loop != 0 {
 		return
 	}
-	if ns.reportsWithoutAbility++; ns.reportsWithoutAbility > abilityReports {
-		ns.ability, vs.founding = Ability{}, false
+	ns.reportsWithoutAbility++
+	if ns.reportsWithoutAbility > abilityReports {
+		ns.ability = Ability{}
+		vs.founding = false
 	}
 }
 

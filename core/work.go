@@ -34,10 +34,13 @@ type averageWork struct {
 }
 
 func (w *averageWork) record(now kv.Instant, from kv.NodeID, x PartitionLoad) {
-	if *w = w.current(now); w.from != 0 && w.from != from {
+	*w = w.current(now)
+	if w.from != 0 && w.from != from {
 		w.heldUntil = now + rateSettleTime
 	}
-	if w.from, w.at = from, now; now < w.heldUntil {
+	w.from = from
+	w.at = now
+	if now < w.heldUntil {
 		return
 	}
 	written := min(x.Written, writtenMax)
@@ -55,7 +58,9 @@ func (w *averageWork) current(now kv.Instant) averageWork {
 
 // halve adjusts the average to a split, and returns that of the new partition.
 func (w *averageWork) halve(now kv.Instant) averageWork {
-	w.leader, w.replica, w.heldUntil = w.leader/2, w.replica/2, now+rateSettleTime
+	w.leader /= 2
+	w.replica /= 2
+	w.heldUntil = now + rateSettleTime
 	return *w
 }
 
