@@ -106,13 +106,15 @@ func (m *Machine) Admin(id RequestID, req *kv.AdminRequest) {
 	case req.Events != nil:
 		m.sink.Reply(id, &kv.AdminResponse{Events: m.Events(req.Events)}, nil)
 	default:
-		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "the core does not handle this request; send it to the node or to the partition's leader"))
+		m.sink.Reply(id, nil, kv.Errorf(kv.Invalid,
+			"the core does not handle this request; send it to the node or to the partition's leader"))
 	}
 }
 
 func (ar *adminRequests) admit(id RequestID) *kv.Error {
 	if len(ar.waiting) >= AdminWaitingMax {
-		return kv.Errorf(kv.Unavailable, "the limit of %d pending admin requests is reached; try again", AdminWaitingMax)
+		return kv.Errorf(kv.Unavailable, "the limit of %d pending admin requests is reached; try again",
+			AdminWaitingMax)
 	}
 	if ar.waiting[id] != nil {
 		return kv.Errorf(kv.Internal, "admin request %d is already pending", id)
@@ -154,7 +156,8 @@ func (ar *adminRequests) cancel(id RequestID) {
 	case w.number == 0 && w.dropped != "":
 		why = "it is committed, but not all of its partitions have stopped serving yet"
 	case w.number == 0 && w.keyspace != "" && w.leaders == nil:
-		ar.reply(w, nil, kv.Errorf(kv.Timeout, "%s: the dropped keyspace of that name has not stopped serving yet; try again", w.label))
+		ar.reply(w, nil, kv.Errorf(kv.Timeout,
+			"%s: the dropped keyspace of that name has not stopped serving yet; try again", w.label))
 		return
 	case w.number == 0:
 		why = fmt.Sprintf("it is committed, but %d of its partitions have no leader yet", len(w.leaders))
@@ -182,6 +185,9 @@ func (ar *adminRequests) await(w *pendingRequest) *pendingRequest {
 	return w
 }
 
+// isWaiting reports whether a request still has no reply.
+func (ar *adminRequests) isWaiting(w *pendingRequest) bool { return ar.waiting[w.id] == w }
+
 func (ar *adminRequests) createKeyspace(id RequestID, r *kv.CreateKeyspace) {
 	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("create keyspace %q", r.Name), keyspace: r.Name})
 	ar.closings.await(w, r.Name, func() {
@@ -208,7 +214,8 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 		count = max(count, 1)
 	}
 	if count < 1 || count > kv.HashPartitionsMax {
-		return nil, kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(count), fmt.Sprintf("choose 1 to %d", kv.HashPartitionsMax))
+		return nil, kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(count),
+			fmt.Sprintf("choose 1 to %d", kv.HashPartitionsMax))
 	}
 	if err := checkName(r.Name, r.Scheme); err != nil {
 		return nil, err
@@ -222,9 +229,17 @@ func (ar *adminRequests) planKeyspace(r *kv.CreateKeyspace) (*createKeyspace, *k
 	nodes, live := ar.nodes.candidates()
 	voters := min(ar.state.voterTargets().ofNew(r), len(nodes))
 	if live < voters/2+1 {
-		return nil, kv.Errorf(kv.Unavailable, "only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes", live, len(nodes), r.Name)
+		return nil, kv.Errorf(kv.Unavailable,
+			"only %d of %d nodes are live, so the partitions of keyspace %q would have no quorum; start more nodes",
+			live, len(nodes), r.Name)
 	}
-	c := &createKeyspace{Name: r.Name, Scheme: r.Scheme, SplitAt: r.SplitAt, Placement: placement.Place(nodes, count, voters), Retention: r.Retention}
+	c := &createKeyspace{
+		Name:      r.Name,
+		Scheme:    r.Scheme,
+		SplitAt:   r.SplitAt,
+		Placement: placement.Place(nodes, count, voters),
+		Retention: r.Retention,
+	}
 	if err := c.check(); err != nil {
 		return nil, err
 	}
@@ -265,7 +280,11 @@ func (ar *adminRequests) commandApplied(number uint64, res result) {
 		a.Topology = &kv.Topology{Nodes: ar.state.nodeList()} // the nodes to notify of the new policy
 		ar.reply(w, a, nil)
 	case res.node != 0:
-		ar.reply(w, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: ar.state.cluster.ID, Node: res.node, Nodes: ar.state.nodeList()}}, nil)
+		ar.reply(w, &kv.AdminResponse{Join: &kv.JoinAnswer{
+			ClusterID: ar.state.cluster.ID,
+			Node:      res.node,
+			Nodes:     ar.state.nodeList(),
+		}}, nil)
 	default:
 		ar.reply(w, &kv.AdminResponse{}, nil)
 	}
@@ -292,7 +311,14 @@ func (ar *adminRequests) changeReplicas(id RequestID, r *kv.ChangeReplicas) {
 		return
 	}
 	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("change the replicas of partition %d", r.Partition)})
-	w.operator = &operator{partition: r.Partition, add: r.Add, remove: r.Remove, cause: placement.ForBalance, reason: reasonAdministrator, waiter: w}
+	w.operator = &operator{
+		partition: r.Partition,
+		add:       r.Add,
+		remove:    r.Remove,
+		cause:     placement.ForBalance,
+		reason:    reasonAdministrator,
+		waiter:    w,
+	}
 	ar.operators.start(w.operator)
 }
 
@@ -311,13 +337,15 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 		return kv.Errorf(kv.Unavailable, "node %d cannot take a replica: it is not registered or not live", r.Add)
 	}
 	if duty := ar.state.duties[r.Add]; duty != kv.DutyActive {
-		return kv.Errorf(kv.Invalid, "node %d is %v and accepts no replicas; make it active first, or choose another node", r.Add, duty)
+		return kv.Errorf(kv.Invalid,
+			"node %d is %v and accepts no replicas; make it active first, or choose another node", r.Add, duty)
 	}
 	if _, has := d.ReplicaOn(r.Remove); r.Remove != 0 && !has {
 		return kv.Errorf(kv.NotFound, "partition %d has no replica on node %d", r.Partition, r.Remove)
 	}
 	if r.Add == 0 && len(d.Replicas) == 1 {
-		return kv.Errorf(kv.Invalid, "partition %d has its only replica on node %d; add another replica first", r.Partition, r.Remove)
+		return kv.Errorf(kv.Invalid, "partition %d has its only replica on node %d; add another replica first",
+			r.Partition, r.Remove)
 	}
 	return nil
 }
@@ -326,7 +354,8 @@ func (ar *adminRequests) checkChange(r *kv.ChangeReplicas) *kv.Error {
 // meantime.
 func (ar *adminRequests) partitionDropped(p kv.PartitionID) {
 	if w := ar.awaitingLeader[p]; w != nil {
-		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped before its partitions had leaders", w.label))
+		ar.reply(w, nil, kv.Errorf(kv.NotFound, "%s: the keyspace was dropped before its partitions had leaders",
+			w.label))
 	}
 }
 

@@ -40,7 +40,8 @@ func (c *initCluster) check() *kv.Error {
 		return kv.AsError(err)
 	}
 	if c.System.Partition != kv.SystemPartition {
-		return kv.Errorf(kv.Invalid, "the system partition must have ID %d, got %d", kv.SystemPartition, c.System.Partition)
+		return kv.Errorf(kv.Invalid, "the system partition must have ID %d, got %d",
+			kv.SystemPartition, c.System.Partition)
 	}
 	return c.Default.check()
 }
@@ -67,10 +68,12 @@ func (c *join) apply(s *state) result {
 	switch {
 	case same != nil && s.duties[same.ID] == kv.DutyRemoved:
 		return result{err: kv.Errorf(kv.Denied,
-			"node %d was removed from the cluster and cannot rejoin; delete its data directory to join as a new node", same.ID)}
+			"node %d was removed from the cluster and cannot rejoin; delete its data directory to join as a new node",
+			same.ID)}
 	case same != nil && same.Replaced:
 		return result{err: kv.Errorf(kv.Denied,
-			"node %d was replaced by another node at its address and cannot rejoin; delete its data directory to join as a new node", same.ID)}
+			"node %d was replaced by another node at its address and cannot rejoin; delete its data directory to join as a new node",
+			same.ID)}
 	case same != nil:
 		changed := *same
 		changed.Address = c.Address
@@ -91,7 +94,8 @@ func (c *join) apply(s *state) result {
 // displaced. Earlier cluster versions replace it at once.
 func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 	if s.nodes.Len() >= NodesMax {
-		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1, "no more nodes can join this cluster")}
+		return result{err: kv.LimitError("the number of nodes ever registered", NodesMax, int64(s.nodes.Len())+1,
+			"no more nodes can join this cluster")}
 	}
 	ids := s.ids
 	id := ids.Node
@@ -111,7 +115,8 @@ func (c *join) register(s *state, sameAddress *kv.NodeInfo) result {
 }
 
 func noKeyspace(name string) *kv.Error {
-	return kv.Errorf(kv.NotFound, "keyspace %q does not exist; create it first, or list the keyspaces with kvcli keyspace list", name)
+	return kv.Errorf(kv.NotFound,
+		"keyspace %q does not exist; create it first, or list the keyspaces with kvcli keyspace list", name)
 }
 
 func notInitialized() *kv.Error {
@@ -132,7 +137,14 @@ func (c *createKeyspace) create(s *state, recreated kv.Timestamp) result {
 	}
 	ids := s.ids
 	k := keyspaceRecord{Phase: phaseCreating}
-	k.Keyspace = kv.Keyspace{ID: ids.Keyspace.For(c.Scheme), Name: c.Name, Scheme: c.Scheme, Partitions: len(c.Placement), Retention: c.Retention, Recreated: recreated}
+	k.Keyspace = kv.Keyspace{
+		ID:         ids.Keyspace.For(c.Scheme),
+		Name:       c.Name,
+		Scheme:     c.Scheme,
+		Partitions: len(c.Placement),
+		Retention:  c.Retention,
+		Recreated:  recreated,
+	}
 	first := ids.Partition
 	ids.Keyspace++
 	ids.Partition += kv.PartitionID(len(c.Placement))
@@ -161,7 +173,8 @@ func (s *state) checkCreatable(name string, partitions int) *kv.Error {
 		return kv.LimitError("the number of keyspaces", KeyspacesMax, int64(s.keyspaces.Len())+1, "drop one first")
 	}
 	if n := s.partitionCount() + partitions; n > PartitionsMax {
-		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n), "create the keyspace with fewer partitions")
+		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n),
+			"create the keyspace with fewer partitions")
 	}
 	return nil
 }
@@ -176,13 +189,16 @@ func (c *createKeyspace) check() *kv.Error {
 	case n == 0:
 		return kv.Errorf(kv.Invalid, "keyspace %q needs at least one partition", c.Name)
 	case n > kv.HashPartitionsMax:
-		return kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(n), "create the keyspace with fewer partitions")
+		return kv.LimitError("the number of partitions of a keyspace", kv.HashPartitionsMax, int64(n),
+			"create the keyspace with fewer partitions")
 	case c.Scheme == kv.SchemeHash && len(c.SplitAt) != 0:
 		return kv.Errorf(kv.Invalid, "keyspace %q uses the hash scheme, which does not accept split keys", c.Name)
 	case c.Scheme == kv.SchemeRange && len(c.SplitAt) != n-1:
-		return kv.Errorf(kv.Invalid, "keyspace %q has %d split keys, so it needs %d partitions, not %d", c.Name, len(c.SplitAt), len(c.SplitAt)+1, n)
+		return kv.Errorf(kv.Invalid, "keyspace %q has %d split keys, so it needs %d partitions, not %d",
+			c.Name, len(c.SplitAt), len(c.SplitAt)+1, n)
 	case c.Scheme == kv.SchemeRevisioned && (n != 1 || len(c.SplitAt) != 0):
-		return kv.Errorf(kv.Invalid, "keyspace %q uses the revisioned scheme, which allows only one partition and no split keys", c.Name)
+		return kv.Errorf(kv.Invalid,
+			"keyspace %q uses the revisioned scheme, which allows only one partition and no split keys", c.Name)
 	case c.Scheme < kv.SchemeRange || c.Scheme > kv.SchemeRevisioned:
 		return kv.Errorf(kv.Invalid, "keyspace %q has unknown scheme %d", c.Name, c.Scheme)
 	}
@@ -211,16 +227,19 @@ func checkSplitAt(keys [][]byte) *kv.Error {
 	for i, k := range keys {
 		switch {
 		case len(k) == 0:
-			return kv.Errorf(kv.Invalid, "split key %d is empty; omit it, because the first partition already starts at the empty key", i)
+			return kv.Errorf(kv.Invalid,
+				"split key %d is empty; omit it, because the first partition already starts at the empty key", i)
 		case len(k) > kv.KeyBytesMax:
 			return kv.LimitError("the length of a split key", kv.KeyBytesMax, int64(len(k)), "split at a shorter key")
 		case i > 0 && bytes.Compare(keys[i-1], k) >= 0:
-			return kv.Errorf(kv.Invalid, "split keys must be in strictly ascending order, but %q follows %q", k, keys[i-1])
+			return kv.Errorf(kv.Invalid, "split keys must be in strictly ascending order, but %q follows %q",
+				k, keys[i-1])
 		}
 		total += len(k)
 	}
 	if total > SplitAtBytesMax {
-		return kv.LimitError("the total length of the split keys", SplitAtBytesMax, int64(total), "use shorter or fewer keys")
+		return kv.LimitError("the total length of the split keys", SplitAtBytesMax, int64(total),
+			"use shorter or fewer keys")
 	}
 	return nil
 }
@@ -232,13 +251,16 @@ func checkName(name string, scheme kv.Scheme) *kv.Error {
 		return nil
 	}
 	if len(name) > kv.KeyspaceNameBytesMax {
-		return kv.LimitError("the length of a keyspace name", kv.KeyspaceNameBytesMax, int64(len(name)), "choose a shorter name")
+		return kv.LimitError("the length of a keyspace name", kv.KeyspaceNameBytesMax, int64(len(name)),
+			"choose a shorter name")
 	}
 	for i := range len(name) {
 		c := name[i]
 		alnum := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9'
 		if !alnum && (i == 0 || c != '.' && c != '_' && c != '-') {
-			return kv.Errorf(kv.Invalid, "invalid keyspace name %q: use only letters, digits, '.', '_' and '-', and start with a letter or a digit", name)
+			return kv.Errorf(kv.Invalid,
+				"invalid keyspace name %q: use only letters, digits, '.', '_' and '-', and start with a letter or a digit",
+				name)
 		}
 	}
 	if name == "" || name == SystemName {

@@ -12,8 +12,8 @@ import (
 // still noticed after a leader change or a restart.
 const keyBackup = "meta/backup"
 
-// keyContinuous holds the newest point of each continuous backup, so that no other backup hides that
-// one has stopped.
+// keyContinuous holds the newest point of each continuous backup, so that no other backup hides
+// that one has stopped.
 const keyContinuous = "meta/followers"
 
 // continuousMax limits the destinations in keyContinuous. Beyond it, the second oldest is dropped,
@@ -120,11 +120,14 @@ func (ar *adminRequests) reportBackup(id RequestID, r *kv.BackupReport) {
 	err := ar.versions.require("backup reports", kv.VersionBackupReports)
 	switch {
 	case len(r.Destination) > kv.BackupDestinationBytesMax:
-		err = kv.LimitError("the length of a backup's destination", kv.BackupDestinationBytesMax, int64(len(r.Destination)), "use a shorter path")
+		err = kv.LimitError("the length of a backup's destination",
+			kv.BackupDestinationBytesMax, int64(len(r.Destination)), "use a shorter path")
 	case r.Restorable == 0 && r.Continuous:
 		err = ar.versions.require("requests to forget a continuous backup", kv.VersionFollowers)
 	case r.Restorable == 0 || r.Restorable > ar.state.bound: // a point in the future would hide all later failures
-		err = kv.Errorf(kv.Invalid, "this cluster has not allocated the timestamp %d, so it cannot be a restorable point; report a backup of this cluster", r.Restorable)
+		err = kv.Errorf(kv.Invalid,
+			"this cluster has not allocated the timestamp %d, so it cannot be a restorable point; report a backup of this cluster",
+			r.Restorable)
 	}
 	if err != nil {
 		ar.env.sink.Reply(id, nil, err)
@@ -136,7 +139,10 @@ func (ar *adminRequests) reportBackup(id RequestID, r *kv.BackupReport) {
 // backupStatus adds the reported backups to a status.
 func (m *Machine) backupStatus(s *kv.Status) {
 	withAge := func(b recordBackup) kv.BackupStatus {
-		return kv.BackupStatus{BackupReport: kv.BackupReport(b), Age: duration(max(m.clusterMillis()-b.Restorable.UnixMillis(), 0))}
+		return kv.BackupStatus{
+			BackupReport: kv.BackupReport(b),
+			Age:          duration(max(m.clusterMillis()-b.Restorable.UnixMillis(), 0)),
+		}
 	}
 	if m.state.backup.Restorable != 0 {
 		s.Backup = new(withAge(m.state.backup))

@@ -160,7 +160,10 @@ func (m *Machine) timeRecorded(c *recordTime) {
 	m.lead.time.proposed = false
 	if c.Step != 0 {
 		m.lead.holds.restart(kv.MakeTimestamp(m.clusterMillis(), 0))
-		m.lead.events.add(kv.Event{Kind: "time-step", Text: "cluster time stepped forward to match the wall clocks, which were ahead by " + roughly(c.Step).String()})
+		m.lead.events.add(kv.Event{
+			Kind: "time-step",
+			Text: "cluster time stepped forward to match the wall clocks, which were ahead by " + roughly(c.Step).String(),
+		})
 	}
 }
 

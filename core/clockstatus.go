@@ -1,7 +1,6 @@
 package core
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/kvd-db/kvd/kv"
@@ -38,20 +37,24 @@ func (m *Machine) timeStatus(problems *problemList) {
 	switch left := millis(k.jumpAt.Add(jumpWait)) - millis(c.now); {
 	case k.trust == timeVerified:
 	case agreed && left > 0:
-		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and will start to follow them in %v; if they are wrong, correct them before then",
-			aheadOrBehind(-k.jump), roughly(left)))
+		problems.addf(kv.ProblemClusterTime,
+			"cluster time is %s most wall clocks, and will start to follow them in %v; if they are wrong, correct them before then",
+			aheadOrBehind(-k.jump), roughly(left))
 	case agreed && k.jump < 0:
-		problems.add(kv.ProblemClusterTime, fmt.Sprintf("cluster time is %s most wall clocks, and runs a tenth slower until it matches them; keys expire late until then",
-			aheadOrBehind(-k.jump)))
+		problems.addf(kv.ProblemClusterTime,
+			"cluster time is %s most wall clocks, and runs a tenth slower until it matches them; keys expire late until then",
+			aheadOrBehind(-k.jump))
 	case m.state.version < kv.VersionClocks:
 	case agreed:
 		problems.add(kv.ProblemClusterTime, "cluster time is not verified yet, and is about to follow most wall clocks")
 	default:
-		problems.add(kv.ProblemClusterTime, "cluster time is not verified, because no majority of the core's voters agrees on the time: synchronize their clocks")
+		problems.add(kv.ProblemClusterTime,
+			"cluster time is not verified, because no majority of the core's voters agrees on the time: synchronize their clocks")
 	}
 	m.state.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if wall, ok := m.wallOf(n.ID); ok && !n.Replaced && abs(wall-right) > driftMax {
-			problems.add(kv.ProblemClusterTime, fmt.Sprintf("the wall clock of node %d at %s is %s %s: check its time service", n.ID, n.Address, aheadOrBehind(wall-right), reference))
+			problems.addf(kv.ProblemClusterTime, "the wall clock of node %d at %s is %s %s: check its time service",
+				n.ID, n.Address, aheadOrBehind(wall-right), reference)
 		}
 		return true
 	})

@@ -7,12 +7,14 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// closeWaitMax is how long a request waits for a dropped keyspace to stop serving. It covers several
-// elections. A partition without a quorum cannot be sealed, and must not keep its name in use.
+// closeWaitMax is how long a request waits for a dropped keyspace to stop serving. It covers
+// several elections. A partition without a quorum cannot be sealed, and must not keep its name in
+// use.
 const closeWaitMax = kv.Instant(3 * time.Second)
 
-// closings delays the response to a drop, and the creation of a keyspace, until the dropped keyspaces
-// of that name have stopped serving (rule Q10). Clients with an old map would still use them.
+// closings delays the response to a drop, and the creation of a keyspace, until the dropped
+// keyspaces of that name have stopped serving (rule Q10). Clients with an old map would still use
+// them.
 type closings struct {
 	env   *leaderEnv
 	state *state
@@ -40,7 +42,7 @@ func (cl *closings) tick() { cl.waiting = slices.DeleteFunc(cl.waiting, cl.poll)
 
 // poll resumes a request if it can, and reports whether its wait is over.
 func (cl *closings) poll(c closing) (over bool) {
-	if cl.admin.waiting[c.request.id] != c.request {
+	if !cl.admin.isWaiting(c.request) {
 		return true
 	}
 	over = true
@@ -73,5 +75,7 @@ func (dr *drops) close(k keyspaceRecord) bool {
 
 // hasLiveReplica reports whether a live node has yet to delete its replica of a dropped partition.
 func (dr *drops) hasLiveReplica(p kv.PartitionID) bool {
-	return slices.ContainsFunc(dr.partitions.peek(p).orders, func(o *order) bool { return dr.nodes.liveness(o.to) == kv.NodeLive })
+	return slices.ContainsFunc(dr.partitions.peek(p).orders, func(o *order) bool {
+		return dr.nodes.liveness(o.to) == kv.NodeLive
+	})
 }

@@ -61,9 +61,12 @@ func (ar *adminRequests) planCompaction(r *kv.SetAutoCompaction) (*setCompaction
 	case !ok:
 		return nil, noKeyspace(r.Keyspace)
 	case k.Scheme != kv.SchemeRevisioned:
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q is not revisioned and cannot be compacted; its retention limits its history", k.Name)
+		return nil, kv.Errorf(kv.Invalid,
+			"keyspace %q is not revisioned and cannot be compacted; its retention limits its history", k.Name)
 	case k.Own():
-		return nil, kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd and its compaction cannot be configured; it is compacted by the clients that use it", k.Name)
+		return nil, kv.Errorf(kv.Invalid,
+			"keyspace %q is internal to kvd and its compaction cannot be configured; it is compacted by the clients that use it",
+			k.Name)
 	}
 	if err := r.Keep.Check(); err != nil {
 		return nil, err

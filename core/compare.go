@@ -36,8 +36,8 @@ func IsComparison(id uint64) bool { return id&comparisonBits == comparisonBits }
 
 const (
 	// compareDelayMax is how long a new leader waits before it compares replicas, so that restarted
-	// nodes can catch up first. It is also the time for which an alarm stays at least, and the first
-	// backoff. A short interval shortens it.
+	// nodes can catch up first. It is also the time for which an alarm stays at least, and the
+	// first backoff. A short interval shortens it.
 	compareDelayMax = 20 * time.Second
 	// alarmRecheck is the longest time between two comparisons of a partition that has an alarm.
 	alarmRecheck = time.Hour
@@ -107,7 +107,8 @@ func (cs *comparisons) tick() {
 		prioritized := 0
 		for _, p := range sortedKeys(cs.state.compared.alarms) {
 			cs.enforce(p)
-			if d, ok := cs.state.partition(p); ok && prioritized < compareLookahead && time.Duration(now) >= cs.delay() && cs.due(d) {
+			d, ok := cs.state.partition(p)
+			if ok && prioritized < compareLookahead && time.Duration(now) >= cs.delay() && cs.due(d) {
 				cs.prioritize(p)
 				prioritized++
 			}
@@ -181,7 +182,8 @@ func (cs *comparisons) due(d *kv.Descriptor) bool {
 		return false
 	}
 	_, alarmed := cs.state.compared.alarms[p]
-	if ps := cs.partitions.peek(p); len(d.Replicas) == 1 && !alarmed || ps.leader == 0 || ps.operator != nil || cs.state.dropped(d) {
+	ps := cs.partitions.peek(p)
+	if len(d.Replicas) == 1 && !alarmed || ps.leader == 0 || ps.operator != nil || cs.state.dropped(d) {
 		return false
 	}
 	last, tried := cs.unsettled[p]
@@ -213,12 +215,19 @@ func (cs *comparisons) busy(d *kv.Descriptor) bool {
 func (cs *comparisons) start(d *kv.Descriptor) {
 	cs.started++
 	id := comparisonBits | uint64(cs.env.term)<<24 | cs.started&(1<<24-1)
-	cs.running = append(cs.running, &comparison{id: id, desc: d, expected: cs.reachable(d), sums: map[kv.ReplicaID]uint64{}, respondedAt: cs.env.listened})
+	cs.running = append(cs.running, &comparison{
+		id:          id,
+		desc:        d,
+		expected:    cs.reachable(d),
+		sums:        map[kv.ReplicaID]uint64{},
+		respondedAt: cs.env.listened,
+	})
 	if d.Partition == kv.SystemPartition {
 		cs.env.propose(&markComparison{ID: id})
 		return
 	}
-	cs.env.sink.Order(cs.partitions.peek(d.Partition).leader, Order{Compare: &CompareOrder{Partition: d.Partition, ID: id}})
+	leader := cs.partitions.peek(d.Partition).leader
+	cs.env.sink.Order(leader, Order{Compare: &CompareOrder{Partition: d.Partition, ID: id}})
 }
 
 // Checksum handles a replica's checksum.
@@ -235,7 +244,8 @@ func (cs *comparisons) receive(from kv.NodeID, sum *Checksum) {
 		cs.prioritize(sum.Partition)
 	}
 	for _, c := range cs.running {
-		if c.id != sum.ID || c.desc.Partition != sum.Partition || c.desc.Generation != sum.Generation || c.desc.NodeOf(sum.Replica) != from {
+		sameDescriptor := c.desc.Partition == sum.Partition && c.desc.Generation == sum.Generation
+		if c.id != sum.ID || !sameDescriptor || c.desc.NodeOf(sum.Replica) != from {
 			continue
 		}
 		// An order that arrives twice puts the same ID at two indexes (rule Y3).
@@ -270,7 +280,12 @@ func (cs *comparisons) finish(c *comparison) bool {
 	if a.text == "" && len(c.sums) < len(c.desc.Replicas) {
 		return true // the missing replica may be the one that differs (rule Y4)
 	}
-	cs.env.propose(&recordComparison{Partition: p, Generation: c.desc.Generation, At: kv.MakeTimestamp(cs.oracle.clock, 0), Alarm: a})
+	cs.env.propose(&recordComparison{
+		Partition:  p,
+		Generation: c.desc.Generation,
+		At:         kv.MakeTimestamp(cs.oracle.clock, 0),
+		Alarm:      a,
+	})
 	return true
 }
 

@@ -28,8 +28,8 @@ type comparisonRecords struct {
 
 // alarm records that the replicas of a partition differ.
 type alarm struct {
-	// copiesFrom is the lowest ID of the replicas that were created after the alarm was raised. Such
-	// a replica repeats its source, so it is no evidence that the source is right (rule Y6).
+	// copiesFrom is the lowest ID of the replicas that were created after the alarm was raised.
+	// Such a replica repeats its source, so it is no evidence that the source is right (rule Y6).
 	copiesFrom kv.ReplicaID
 	outvoted   []kv.ReplicaID // replicas that differ from a majority of the voters
 	text       string
@@ -72,7 +72,11 @@ func (s *state) deleteComparisonResult(p kv.PartitionID) {
 // inheritAlarm extends an alarm to the upper half of a split, which may hold the difference.
 func (s *state) inheritAlarm(lower, upper kv.PartitionID) {
 	if a, ok := s.compared.alarms[lower]; ok {
-		s.putAlarm(upper, alarm{copiesFrom: a.copiesFrom, text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet", upper, lower)})
+		s.putAlarm(upper, alarm{
+			copiesFrom: a.copiesFrom,
+			text: fmt.Sprintf("partition %d was split from partition %d, whose replicas differed, and has not been compared yet",
+				upper, lower),
+		})
 	}
 }
 
@@ -99,8 +103,8 @@ func (c *recordComparison) decodeBody(d *kv.Decoder) {
 	c.Alarm = decodeAlarm(d)
 }
 
-// apply ignores a result if the partition's replicas or span have changed since. It writes the event
-// itself, because a queued event would be lost with the leader.
+// apply ignores a result if the partition's replicas or span have changed since. It writes the
+// event itself, because a queued event would be lost with the leader.
 func (c *recordComparison) apply(s *state) result {
 	p, records := c.Partition, &s.compared
 	if d, ok := s.partition(p); !ok || d.Generation != c.Generation {
@@ -193,9 +197,11 @@ func (cr *comparisonRecords) judge(d *kv.Descriptor, sums map[kv.ReplicaID]uint6
 		for _, sum := range distinct {
 			parts = append(parts, fmt.Sprint(nodes[sum]))
 		}
-		a.text = fmt.Sprintf("nodes %s have diverged, and no majority of the %d voters agrees, so nothing is deleted; start any node that is down, or see docs/consistency.md", strings.Join(parts, " and "), voters(d))
+		a.text = fmt.Sprintf("nodes %s have diverged, and no majority of the %d voters agrees, so nothing is deleted; start any node that is down, or see docs/consistency.md",
+			strings.Join(parts, " and "), voters(d))
 	}
-	a.text = shorten(fmt.Sprintf("checksum mismatch: the replicas of partition %d differ: %s", d.Partition, a.text), eventTextBytesMax)
+	a.text = fmt.Sprintf("checksum mismatch: the replicas of partition %d differ: %s", d.Partition, a.text)
+	a.text = shorten(a.text, eventTextBytesMax)
 	return a
 }
 
@@ -224,7 +230,11 @@ func (m *Machine) ComparisonStats() *ComparisonStats {
 		return nil
 	}
 	cs, records := &m.lead.comparisons, &m.state.compared
-	stats := &ComparisonStats{Alarms: len(records.alarms), Mismatches: records.raised, MismatchAge: cs.age(records.raisedAt)}
+	stats := &ComparisonStats{
+		Alarms:      len(records.alarms),
+		Mismatches:  records.raised,
+		MismatchAge: cs.age(records.raisedAt),
+	}
 	m.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		if at, ok := records.agreedAt[d.Partition]; len(d.Replicas) > 1 && (!ok || cs.age(at)/2 > m.opts.CompareEvery) {
 			stats.Unverified++

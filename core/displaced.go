@@ -82,9 +82,18 @@ func (c *settleDisplaced) apply(s *state) result {
 
 func (c *settleDisplaced) event() kv.Event {
 	if c.Returned {
-		return kv.Event{Kind: eventNodeBack, Node: c.Node, Text: fmt.Sprintf("node %d has returned with its data, after another node had taken its address", c.Node)}
+		return kv.Event{
+			Kind: eventNodeBack,
+			Node: c.Node,
+			Text: fmt.Sprintf("node %d has returned with its data, after another node had taken its address", c.Node),
+		}
 	}
-	return kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was replaced for good, after another node had taken its address and all its replicas were rebuilt", c.Node)}
+	return kv.Event{
+		Kind: eventNodeRemoved,
+		Node: c.Node,
+		Text: fmt.Sprintf("node %d was replaced for good, after another node had taken its address and all its replicas were rebuilt",
+			c.Node),
+	}
 }
 
 // settleDisplacements proposes to reinstate the displaced nodes that report again, and to replace
@@ -92,7 +101,8 @@ func (c *settleDisplaced) event() kv.Event {
 func (nt *nodeTable) settleDisplacements() {
 	live := func(n kv.NodeInfo) bool { return nt.liveness(n.ID) == kv.NodeLive }
 	for _, id := range sortedKeys(nt.state.displaced) {
-		// If two nodes are live at one address, one has just stopped or is about to register another.
+		// If two nodes are live at one address, one has just stopped or is about to register
+		// another.
 		if n, _ := nt.state.node(id); live(n) && !slices.ContainsFunc(nt.state.sharingAddress(n), live) {
 			nt.env.propose(&settleDisplaced{Node: id, Returned: true})
 		} else if !live(n) && nt.state.replicas[id] == 0 {
@@ -101,8 +111,8 @@ func (nt *nodeTable) settleDisplacements() {
 	}
 }
 
-// hasDisplacedAddress reports whether n has the address of a displaced node. It may then run on a directory
-// that is about to be discarded, so it receives replicas only for repairs.
+// hasDisplacedAddress reports whether n has the address of a displaced node. It may then run on a
+// directory that is about to be discarded, so it receives replicas only for repairs.
 func (nt *nodeTable) hasDisplacedAddress(n kv.NodeInfo) bool {
 	return slices.ContainsFunc(sortedKeys(nt.state.displaced), func(id kv.NodeID) bool {
 		o, _ := nt.state.node(id)

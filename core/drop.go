@@ -37,15 +37,17 @@ func (*sealKeyspace) kind() kind { return kindSealKeyspace }
 
 func (c *sealKeyspace) apply(s *state) result { return s.drop(c.Keyspace, true) }
 
-// drop hides a keyspace from users, and removes its grants, etcd users, quota, limits and compaction
-// setting. With seal, the deletion of its replicas waits for an endSealing command.
+// drop hides a keyspace from users, and removes its grants, etcd users, quota, limits and
+// compaction setting. With seal, the deletion of its replicas waits for an endSealing command.
 func (s *state) drop(id kv.KeyspaceID, seal bool) result {
 	k, ok := s.keyspace(id)
 	if !ok || k.dropped() {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", id)}
 	}
 	if s.restrictions[restrictionKey("", id)].Protected {
-		return result{err: kv.Errorf(kv.Invalid, "keyspace %q is protected from a drop; to drop it anyway, first run kvcli keyspace set %s --protect=false", k.Name, k.Name)}
+		return result{err: kv.Errorf(kv.Invalid,
+			"keyspace %q is protected from a drop; to drop it anyway, first run kvcli keyspace set %s --protect=false",
+			k.Name, k.Name)}
 	}
 	k.Sealing = seal
 	if !seal {
@@ -153,7 +155,8 @@ func (ar *adminRequests) dropKeyspace(id RequestID, r *kv.DropKeyspace) {
 	case kv.DropKeyspace{DismissThrough: r.DismissThrough}:
 		ar.dismissLost(id, r.DismissThrough)
 	default:
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid, "a request must do only one of these: drop a keyspace, force a drop, or dismiss lost writes"))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Invalid,
+			"a request must do only one of these: drop a keyspace, force a drop, or dismiss lost writes"))
 	}
 }
 
@@ -182,7 +185,9 @@ func (ar *adminRequests) forceDrop(id RequestID, name string) {
 		return true
 	})
 	if len(c.Keyspaces) == 0 {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "no drop of keyspace %q is in progress: it has already finished, or was not started with kvcli keyspace drop", name))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound,
+			"no drop of keyspace %q is in progress: it has already finished, or was not started with kvcli keyspace drop",
+			name))
 		return
 	}
 	ar.proposeFor(ar.await(&pendingRequest{id: id, label: fmt.Sprintf("force the drop of keyspace %q", name)}), c)
@@ -202,12 +207,17 @@ func (dr *drops) driveSealing(k keyspaceRecord) {
 	}
 }
 
-// sealingMin lets a script force a drop right after starting it, which fails once the drop has ended.
+// sealingMin lets a script force a drop right after starting it, which fails once the drop has
+// ended.
 const sealingMin = kv.Instant(time.Second)
 
 func (dr *drops) sealingOf(id kv.KeyspaceID) *sealing {
 	if dr.sealing[id] == nil {
-		dr.sealing[id] = &sealing{since: dr.env.listened, sealed: map[kv.PartitionID]bool{}, drained: map[kv.PartitionID]bool{}}
+		dr.sealing[id] = &sealing{
+			since:   dr.env.listened,
+			sealed:  map[kv.PartitionID]bool{},
+			drained: map[kv.PartitionID]bool{},
+		}
 	}
 	return dr.sealing[id]
 }

@@ -43,9 +43,12 @@ func (c *setDuty) apply(s *state) result {
 	out := c.Duty == kv.DutyLeaving || c.Duty == kv.DutyRemoved
 	switch {
 	case !ok:
-		return result{err: kv.Errorf(kv.NotFound, "node %d is not in the cluster; list the nodes with kvcli nodes", c.Node)}
+		return result{err: kv.Errorf(kv.NotFound, "node %d is not in the cluster; list the nodes with kvcli nodes",
+			c.Node)}
 	case n.Replaced && !out:
-		return result{err: kv.Errorf(kv.Invalid, "node %d has left the cluster permanently; start it with an empty data directory to join as a new node", n.ID)}
+		return result{err: kv.Errorf(kv.Invalid,
+			"node %d has left the cluster permanently; start it with an empty data directory to join as a new node",
+			n.ID)}
 	case n.Replaced:
 		s.putDuty(n.ID, kv.DutyRemoved)
 		if c.Duty == kv.DutyRemoved {
@@ -116,12 +119,15 @@ func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.Re
 		}
 		left := 0
 		for _, r := range d.Replicas {
-			if o, ok := s.node(r.Node); ok && r.Role == kv.RoleVoter && o.ID != n && !o.Replaced && !s.displaced[o.ID] && !slices.Contains(damaged(d.Partition), r.ID) {
+			o, ok := s.node(r.Node)
+			remains := ok && o.ID != n && !o.Replaced && !s.displaced[o.ID]
+			if remains && r.Role == kv.RoleVoter && !slices.Contains(damaged(d.Partition), r.ID) {
 				left++
 			}
 		}
 		if left <= voters(d)/2 {
-			err = kv.Errorf(kv.Invalid, "without node %d, partition %d would have %d of %d voters and could never regain a quorum; start the node, or see kvd recover if its data is permanently lost",
+			err = kv.Errorf(kv.Invalid,
+				"without node %d, partition %d would have %d of %d voters and could never regain a quorum; start the node, or see kvd recover if its data is permanently lost",
 				n, d.Partition, left, voters(d))
 		}
 		return err == nil
@@ -173,7 +179,8 @@ func (s *state) remainingNodes() int {
 	return n
 }
 
-// dataVoters returns the target number of voters for a data partition, unless voterTargets raises it.
+// dataVoters returns the target number of voters for a data partition, unless voterTargets raises
+// it.
 func (s *state) dataVoters() int { return max(s.baseVoters(), s.memberCopies()) }
 
 // systemVoters returns the target number of voters for the core, unless voterTargets raises it.
@@ -204,7 +211,9 @@ func (s *state) wantedVoters(d *kv.Descriptor) int { return s.voterTargets().of(
 func (s *state) verifyDuties() error {
 	for _, id := range sortedKeys(s.duties) {
 		if n, ok := s.node(id); !ok || n.Replaced != (s.duties[id] == kv.DutyRemoved) {
-			return kv.Errorf(kv.Corruption, "node %d has the duty %v, but its registry entry is missing or disagrees about whether it was removed", id, s.duties[id])
+			return kv.Errorf(kv.Corruption,
+				"node %d has the duty %v, but its registry entry is missing or disagrees about whether it was removed",
+				id, s.duties[id])
 		}
 	}
 	return nil
@@ -232,14 +241,18 @@ func (ar *adminRequests) checkDuty(r *kv.SetDuty) *kv.Error {
 	case !ok || n.Replaced || r.Duty == kv.DutyLeaving:
 		return nil
 	case r.Duty != kv.DutyRemoved && !ar.state.isMember(n): // its machine may be gone already (rule O3)
-		return kv.Errorf(kv.Invalid, "the removal of etcd member %d has completed and cannot be undone; add the member again", n.ID)
+		return kv.Errorf(kv.Invalid,
+			"the removal of etcd member %d has completed and cannot be undone; add the member again", n.ID)
 	case r.Duty != kv.DutyRemoved:
 		return nil
 	}
 	if ar.nodes.liveness(r.Node) == kv.NodeLive {
-		return kv.Errorf(kv.Unavailable, "node %d is live and cannot be declared lost; decommission it while it is running, or stop it and try again after %v", r.Node, ar.env.opts.SuspectAfter)
+		return kv.Errorf(kv.Unavailable,
+			"node %d is live and cannot be declared lost; decommission it while it is running, or stop it and try again after %v",
+			r.Node, ar.env.opts.SuspectAfter)
 	}
-	return ar.state.checkRemovable(r.Node, func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged })
+	damaged := func(p kv.PartitionID) []kv.ReplicaID { return ar.partitions.peek(p).damaged }
+	return ar.state.checkRemovable(r.Node, damaged)
 }
 
 // draining reports whether a node should lead no partitions and receive no replicas, because of its

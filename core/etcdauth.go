@@ -46,7 +46,8 @@ func (c *changeEtcdAuth) apply(s *state) result {
 	next.Auth.Users = slices.Clone(old.Auth.Users)
 	next.Auth.Roles = slices.Clone(old.Auth.Roles)
 	err := c.edit(&next)
-	if err != nil || next.Auth.Revision == old.Auth.Revision && next.Auth.Enabled == old.Auth.Enabled && c.Action != kv.EtcdReplace {
+	unchanged := next.Auth.Revision == old.Auth.Revision && next.Auth.Enabled == old.Auth.Enabled
+	if err != nil || unchanged && c.Action != kv.EtcdReplace {
 		return result{err: err}
 	}
 	if err := cmp.Or(next.Auth.Check(), s.checkEtcdAuthTotal(&next)); err != nil {
@@ -111,7 +112,11 @@ func (c *changeEtcdAuth) editUser(a *kv.EtcdAuth) *kv.Error {
 	case c.Action == kv.EtcdUserAdd && exists:
 		return etcdError(kv.Exists, "user name already exists")
 	case c.Action == kv.EtcdUserAdd:
-		a.Users = slices.Insert(a.Users, i, kv.EtcdUser{Name: c.User, PasswordHash: c.PasswordHash, NoPassword: c.NoPassword})
+		a.Users = slices.Insert(a.Users, i, kv.EtcdUser{
+			Name:         c.User,
+			PasswordHash: c.PasswordHash,
+			NoPassword:   c.NoPassword,
+		})
 	case !exists:
 		return etcdError(kv.NotFound, "user name not found")
 	case protected && (c.Action == kv.EtcdUserDelete || c.Action == kv.EtcdUserRevokeRole && c.Role == kv.EtcdRoot):
@@ -155,7 +160,8 @@ func (c *changeEtcdAuth) editRole(a *kv.EtcdAuth) *kv.Error {
 		return etcdError(kv.Exists, "role name already exists")
 	case c.Action == kv.EtcdRoleAdd:
 		a.Roles = slices.Insert(a.Roles, i, kv.EtcdRole{Name: c.Role})
-	case c.Action == kv.EtcdRoleDelete && a.Enabled && c.Role == kv.EtcdRoot, c.Action == kv.EtcdRoleGrantPermission && !hasKeys(p):
+	case c.Action == kv.EtcdRoleDelete && a.Enabled && c.Role == kv.EtcdRoot,
+		c.Action == kv.EtcdRoleGrantPermission && !hasKeys(p):
 		return invalidManagement()
 	case !exists:
 		return noEtcdRole()
@@ -191,7 +197,8 @@ func (s *state) checkEtcdAuthTotal(next *kv.KeyspaceEtcdAuth) *kv.Error {
 		}
 	}
 	if len(all) > kv.EtcdAuthTotalBytesMax {
-		return kv.LimitError("the size of the etcd users and roles of all keyspaces", kv.EtcdAuthTotalBytesMax, int64(len(all)), "delete unused users, roles or permissions")
+		return kv.LimitError("the size of the etcd users and roles of all keyspaces",
+			kv.EtcdAuthTotalBytesMax, int64(len(all)), "delete unused users, roles or permissions")
 	}
 	return nil
 }
@@ -218,16 +225,19 @@ func (s *state) etcdAuthList() (all []kv.KeyspaceEtcdAuth) {
 // planEtcdAuth validates a request and converts it to a command.
 func (ar *adminRequests) planEtcdAuth(r *kv.EtcdAuthChange) (*changeEtcdAuth, *kv.Error) {
 	var err *kv.Error
-	fields := len(r.Actor) + len(r.User) + len(r.Role) + len(r.PasswordHash) + len(r.Permission.Key) + len(r.Permission.End)
+	fields := len(r.Actor) + len(r.User) + len(r.Role) + len(r.PasswordHash) +
+		len(r.Permission.Key) + len(r.Permission.End)
 	switch k, ok := ar.state.keyspace(r.Keyspace); {
 	case ok && (k.Scheme != kv.SchemeRevisioned || k.Own()):
-		err = kv.Errorf(kv.Invalid, "keyspace %q cannot have etcd users: choose a revisioned keyspace that is not internal to kvd", k.Name)
+		err = kv.Errorf(kv.Invalid,
+			"keyspace %q cannot have etcd users: choose a revisioned keyspace that is not internal to kvd", k.Name)
 	case r.Action < kv.EtcdReplace || r.Action > kv.EtcdRoleRevokePermission:
 		err = kv.Errorf(kv.Invalid, "unknown action %d on etcd users", r.Action)
 	case r.Action <= kv.EtcdAuthEnable && r.TokenKey == kv.EtcdTokenKey{}:
 		err = kv.Errorf(kv.Invalid, "enabling or replacing etcd authentication requires a random token key")
 	case fields > kv.EtcdAuthBytesMax:
-		err = kv.LimitError("the size of a change to etcd users", kv.EtcdAuthBytesMax, int64(fields), "use shorter names and keys")
+		err = kv.LimitError("the size of a change to etcd users", kv.EtcdAuthBytesMax, int64(fields),
+			"use shorter names and keys")
 	default:
 		err = r.Auth.Check()
 	}
@@ -238,8 +248,9 @@ func (ar *adminRequests) planEtcdAuth(r *kv.EtcdAuthChange) (*changeEtcdAuth, *k
 func (c *changeEtcdAuth) describe(s *state) string {
 	k, _ := s.keyspace(c.Keyspace)
 	user, role := fmt.Sprintf("user %.64q", c.User), fmt.Sprintf("role %.64q", c.Role)
+	replaced := fmt.Sprintf("users and roles are replaced (authentication enabled: %t)", c.Auth.Enabled)
 	return fmt.Sprintf("in keyspace %q, etcd %s", k.Name, map[kv.EtcdAuthAction]string{
-		kv.EtcdReplace:              fmt.Sprintf("users and roles are replaced (authentication enabled: %t)", c.Auth.Enabled),
+		kv.EtcdReplace:              replaced,
 		kv.EtcdAuthEnable:           "authentication is enabled",
 		kv.EtcdAuthDisable:          "authentication is disabled",
 		kv.EtcdUserAdd:              user + " is added",

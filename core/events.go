@@ -78,8 +78,12 @@ func appendEvent(b []byte, e kv.Event) []byte {
 
 func decodeEvent(d *kv.Decoder, seq uint64) kv.Event {
 	return kv.Event{
-		Seq: seq, At: kv.Timestamp(d.Uvarint(maxUint64)), Partition: kv.PartitionID(d.Uvarint(maxUint64)), Node: kv.NodeID(d.Uvarint(maxUint64)),
-		Kind: d.String(eventKindBytesMax), Text: d.String(eventTextBytesMax),
+		Seq:       seq,
+		At:        kv.Timestamp(d.Uvarint(maxUint64)),
+		Partition: kv.PartitionID(d.Uvarint(maxUint64)),
+		Node:      kv.NodeID(d.Uvarint(maxUint64)),
+		Kind:      d.String(eventKindBytesMax),
+		Text:      d.String(eventTextBytesMax),
 	}
 }
 
@@ -121,7 +125,8 @@ func (el *eventLog) addDecision(p kv.PartitionID, kind string, n kv.NodeID, text
 // each partition and the last logged liveness of each node.
 func (el *eventLog) restore() {
 	for _, e := range el.state.events {
-		if _, ok := el.state.partition(e.Partition); ok && !slices.Contains([]string{eventSkew, eventGivenUp, eventMismatch, eventMatch}, e.Kind) {
+		isDecision := !slices.Contains([]string{eventSkew, eventGivenUp, eventMismatch, eventMatch}, e.Kind)
+		if _, ok := el.state.partition(e.Partition); ok && isDecision {
 			el.partitions.edit(e.Partition).reason = e.Text
 		}
 		switch ns := el.nodes.byID[e.Node]; {
@@ -140,7 +145,11 @@ func (el *eventLog) restore() {
 func (el *eventLog) addNodeChange(c command, res result) {
 	switch c := c.(type) {
 	case *join:
-		el.add(kv.Event{Kind: "node-joined", Node: res.node, Text: fmt.Sprintf("node %d joined at %s", res.node, c.Address)})
+		el.add(kv.Event{
+			Kind: "node-joined",
+			Node: res.node,
+			Text: fmt.Sprintf("node %d joined at %s", res.node, c.Address),
+		})
 	case *changeMember:
 		el.add(c.event(res))
 	case *settleDisplaced:
@@ -148,13 +157,21 @@ func (el *eventLog) addNodeChange(c command, res result) {
 	case *recordContradiction:
 		el.add(kv.Event{Kind: eventContradiction, Node: c.Node, Text: c.text()})
 	case *retireNode:
-		el.add(kv.Event{Kind: eventNodeRemoved, Node: c.Node, Text: fmt.Sprintf("node %d was removed after all its replicas had moved", c.Node)})
+		el.add(kv.Event{
+			Kind: eventNodeRemoved,
+			Node: c.Node,
+			Text: fmt.Sprintf("node %d was removed after all its replicas had moved", c.Node),
+		})
 	case *setDuty:
 		kind, duty := "node-duty", el.state.duties[c.Node]
 		if duty == kv.DutyRemoved {
 			kind = eventNodeRemoved
 		}
-		el.add(kv.Event{Kind: kind, Node: c.Node, Text: fmt.Sprintf("node %d is %v: %s", c.Node, duty, reasonAdministrator)})
+		el.add(kv.Event{
+			Kind: kind,
+			Node: c.Node,
+			Text: fmt.Sprintf("node %d is %v: %s", c.Node, duty, reasonAdministrator),
+		})
 	}
 }
 

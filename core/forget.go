@@ -34,7 +34,8 @@ func (nt *nodeTable) forgetReplaced() {
 			ns := nt.node(n.ID)
 			since := max(nt.state.replaced[n.ID], ns.boundAtLastReport)
 			age := nt.state.bound.UnixMillis() - since.UnixMillis()
-			if age >= nt.env.opts.ReplacedKeep.Milliseconds() && nt.silence(n.ID) >= nt.env.opts.DeadAfter && nt.env.now >= ns.forgetAt {
+			expired := age >= nt.env.opts.ReplacedKeep.Milliseconds()
+			if expired && nt.silence(n.ID) >= nt.env.opts.DeadAfter && nt.env.now >= ns.forgetAt {
 				old = append(old, n.ID)
 			}
 		}

@@ -50,7 +50,8 @@ func (s *state) rememberKeyspace(k kv.Keyspace) {
 	}
 	f := formerKeyspace{Keyspace: k, quota: s.quotas[k.ID], etcd: s.etcdAuth[k.ID].Auth}
 	for _, name := range sortedKeys(s.users) {
-		if grants := without(s.users[name].Grants, func(g kv.Grant) bool { return g.Keyspace != k.ID }); len(grants) > 0 {
+		grants := without(s.users[name].Grants, func(g kv.Grant) bool { return g.Keyspace != k.ID })
+		if len(grants) > 0 {
 			f.users = append(f.users, kv.User{Name: name, Grants: grants})
 		}
 	}
@@ -86,7 +87,8 @@ func (s *state) revokeFormer(c *changeUser) {
 			f.users = slices.Concat(f.users[:i], f.users[i+1:])
 		case i >= 0 && c.Action == kv.UserRevoke && f.Name == live.Name:
 			f.users = slices.Clone(f.users)
-			f.users[i].Grants = without(f.users[i].Grants, sameGrant(kv.Grant{Verb: c.Grant.Verb, Keyspace: f.ID, Prefix: c.Grant.Prefix}))
+			revoked := kv.Grant{Verb: c.Grant.Verb, Keyspace: f.ID, Prefix: c.Grant.Prefix}
+			f.users[i].Grants = without(f.users[i].Grants, sameGrant(revoked))
 		default:
 			continue
 		}
@@ -137,8 +139,8 @@ func (c *recreateKeyspace) decodeBody(d *kv.Decoder) {
 
 func (c *recreateKeyspace) apply(s *state) result { return c.create(s, c.At) }
 
-// stampIfReused adds a timestamp to the creation of a keyspace whose name may have been used before.
-// A revisioned keyspace needs none, because it is not read at timestamps.
+// stampIfReused adds a timestamp to the creation of a keyspace whose name may have been used
+// before. A revisioned keyspace needs none, because it is not read at timestamps.
 func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	_, reused := ar.state.formerNamed(c.Name)
 	// kvd creates its own keyspaces at their first use, and readers rely on their empty past.
@@ -149,7 +151,8 @@ func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 	// With a slow disk, the clock can stay ahead of the limit for timestamps.
 	at, ok := ar.oracle.allocate(1, min(ar.oracle.now(), ar.oracle.limit-2))
 	if !ok {
-		return nil, kv.Errorf(kv.Unavailable, "the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
+		return nil, kv.Errorf(kv.Unavailable,
+			"the core's leader cannot allocate a timestamp for keyspace %q yet; try again", c.Name)
 	}
 	if !reused {
 		at = ar.forgottenBefore(at)
@@ -158,8 +161,8 @@ func (ar *adminRequests) stampIfReused(c *createKeyspace) (command, *kv.Error) {
 }
 
 // forgottenBefore returns a timestamp, at most now, that follows the drop of every keyspace whose
-// record was removed. An early one rejects fewer reads, so it is the time at which this leader first
-// saw the oldest remaining record.
+// record was removed. An early one rejects fewer reads, so it is the time at which this leader
+// first saw the oldest remaining record.
 func (ar *adminRequests) forgottenBefore(now kv.Timestamp) kv.Timestamp {
 	kept := sortedKeys(ar.state.former)
 	seen := make(map[uint64]kv.Timestamp, len(kept))

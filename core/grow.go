@@ -23,7 +23,8 @@ func (c *setVoters) apply(s *state) result {
 	case s.cluster == nil:
 		return result{err: notInitialized()}
 	case c.Voters%2 == 0 || c.Voters > CoreVotersMax:
-		return result{err: kv.Errorf(kv.Invalid, "the core needs an odd number of voters up to %d, got %d", CoreVotersMax, c.Voters)}
+		return result{err: kv.Errorf(kv.Invalid, "the core needs an odd number of voters up to %d, got %d",
+			CoreVotersMax, c.Voters)}
 	case c.Voters == s.cluster.Voters:
 		return result{}
 	case c.Voters < s.cluster.Voters && (c.Voters < coreVotersKept || s.version < kv.VersionDomains):
@@ -93,7 +94,9 @@ func (nt *nodeTable) coreTooLarge() bool {
 	}
 	present := func(n kv.NodeID) bool { return nt.liveness(n) != kv.NodeDead }
 	live := func(n kv.NodeID) bool { return nt.liveness(n) == kv.NodeLive }
-	nodes := slices.DeleteFunc(nt.state.registeredNodes(), func(n placement.Node) bool { return n.Leaving || !present(n.Node) })
+	nodes := slices.DeleteFunc(nt.state.registeredNodes(), func(n placement.Node) bool {
+		return n.Leaving || !present(n.Node)
+	})
 	return len(nodes) >= has && nt.safeCoreVoters(present) < has && nt.safeCoreVoters(live) == coreVotersKept
 }
 

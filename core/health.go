@@ -59,7 +59,7 @@ func (nt *nodeTable) findingsStatus(n kv.NodeInfo, problems *problemList) {
 		return
 	}
 	for _, p := range nt.node(n.ID).findings.Problems {
-		problems.add(p.Sort, fmt.Sprintf("node %d at %s: %s", n.ID, n.Address, p.Text))
+		problems.addf(p.Sort, "node %d at %s: %s", n.ID, n.Address, p.Text)
 	}
 }
 
@@ -77,12 +77,15 @@ const (
 func (m *Machine) historyStatus(sizes map[kv.KeyspaceID]size, problems *problemList) {
 	for _, id := range sortedKeys(sizes) {
 		k, _ := m.state.keyspace(id)
-		least, remedy := int64(historyOrdinaryBytesMin), "shorten its retention with kvcli keyspace set --retention, and check for a long-lived snapshot (the held field of kvcli status)"
+		least := int64(historyOrdinaryBytesMin)
+		remedy := "shorten its retention with kvcli keyspace set --retention, and check for a long-lived snapshot (the held field of kvcli status)"
 		if k.Scheme == kv.SchemeRevisioned {
-			least, remedy = historyRevisionedBytesMin, "compact it, for example with etcdctl compact, or enable automatic compaction with kvcli keyspace set --auto-compact"
+			least = historyRevisionedBytesMin
+			remedy = "compact it, for example with etcdctl compact, or enable automatic compaction with kvcli keyspace set --auto-compact"
 		}
 		if s := sizes[id]; s.history >= least && s.history/historyFactor >= s.bytes {
-			problems.add(kv.ProblemHistory, fmt.Sprintf("keyspace %q keeps %d MiB of old versions for %d MiB of live data: %s", k.Name, s.history>>20, s.bytes>>20, remedy))
+			problems.addf(kv.ProblemHistory, "keyspace %q keeps %d MiB of old versions for %d MiB of live data: %s",
+				k.Name, s.history>>20, s.bytes>>20, remedy)
 		}
 	}
 }
@@ -104,5 +107,7 @@ func (s *survey) domainStatus(d *kv.Descriptor, ps *partitionState, problems *pr
 	case d.Partition == kv.SystemPartition && s.state.version < kv.VersionDomains:
 		remedy = fmt.Sprintf("the core can reduce its voters only from cluster version %d on", kv.VersionDomains)
 	}
-	problems.add(kv.ProblemDomains, fmt.Sprintf("partition %d has a majority of its voters in %s, although the nodes allow a safer placement: %s", d.Partition, domain, remedy))
+	problems.addf(kv.ProblemDomains,
+		"partition %d has a majority of its voters in %s, although the nodes allow a safer placement: %s",
+		d.Partition, domain, remedy)
 }

@@ -45,8 +45,14 @@ type hold struct {
 	owner string
 }
 
-// namedHold is the latest request of a holder. A release is kept with the timestamp 0, so that a delayed
-// renewal cannot undo it.
+// before orders holds by timestamp. Among equal ones, the hold that expires last comes first, and
+// the owner breaks the remaining ties.
+func (x hold) before(y hold) bool {
+	return cmp.Or(cmp.Compare(x.at, y.at), cmp.Compare(y.from, x.from), cmp.Compare(x.owner, y.owner)) < 0
+}
+
+// namedHold is the latest request of a holder. A release is kept with the timestamp 0, so that a
+// delayed renewal cannot undo it.
 type namedHold struct {
 	hold
 	sequence uint64
@@ -70,8 +76,8 @@ const (
 	holdSlack = kv.RetentionMin
 	// holdersMax limits the holds that can be released. Further ones last for holdTTL.
 	holdersMax = 4096
-	// refusalPause covers a few renewals. A client without a holder may keep asking for timestamps that
-	// cannot be held, in place of its younger snapshots.
+	// refusalPause covers a few renewals. A client without a holder may keep asking for timestamps
+	// that cannot be held, in place of its younger snapshots.
 	refusalPause = holdTTL / 10
 )
 
@@ -104,8 +110,8 @@ func (h *holds) add(from, at kv.Timestamp, owner string) {
 	h.open = append(h.open[:n], hold{from, at, owner})
 }
 
-// oldest discards the holds that have expired at limit, and returns the one with the lowest timestamp. It
-// is zero if there is none.
+// oldest discards the holds that have expired at limit, and returns the one with the lowest
+// timestamp. It is zero if there is none.
 func (h *holds) oldest(limit kv.Timestamp) (first hold) {
 	expired := func(x hold) bool { return addDuration(x.from, holdTTL) < limit }
 	h.open = slices.DeleteFunc(h.open, expired)
@@ -117,7 +123,7 @@ func (h *holds) oldest(limit kv.Timestamp) (first hold) {
 		case expired(x.hold):
 			delete(h.named, id)
 		case x.at == 0:
-		case first.at == 0 || cmp.Or(cmp.Compare(x.at, first.at), cmp.Compare(first.from, x.from), cmp.Compare(x.owner, first.owner)) < 0:
+		case first.at == 0 || x.before(first):
 			first = x.hold
 		}
 	}
@@ -161,8 +167,8 @@ func (h *holds) ago(d time.Duration, at kv.Timestamp) kv.Timestamp {
 	return addDuration(addDuration(max(h.oracle.limit, h.since), -stepped), -d)
 }
 
-// tooLate reports whether a request asks for history that some keyspace may no longer retain, and that no
-// hold has protected so far. A new leader cannot tell that from its ceiling.
+// tooLate reports whether a request asks for history that some keyspace may no longer retain, and
+// that no hold has protected so far. A new leader cannot tell that from its ceiling.
 func (h *holds) tooLate(r *kv.Hold) bool {
 	if r.Timestamp < h.ceiling {
 		return true
@@ -215,11 +221,13 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 		h.env.sink.Reply(id, &kv.AdminResponse{Hold: &kv.HoldAnswer{Oldest: max(h.ceiling, h.ended+1)}}, nil)
 		return
 	case r.Timestamp > h.state.bound:
-		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future, "cannot hold timestamp %v: it was never granted by the timestamp oracle; use a timestamp that the cluster has issued", r.Timestamp))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.Future,
+			"cannot hold timestamp %v: it was never granted by the timestamp oracle; use a timestamp that the cluster has issued",
+			r.Timestamp))
 		return
 	}
 	if len(h.waiting) >= AdminWaitingMax { // only canceled requests can make the list this long
-		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return h.admin.waiting[x.request.id] != x.request })
+		h.waiting = slices.DeleteFunc(h.waiting, func(x waitingHold) bool { return !h.admin.isWaiting(x.request) })
 	}
 	w := h.admin.await(&pendingRequest{id: id, label: "hold of " + r.Timestamp.String(), holds: true})
 	waiting := waitingHold{request: w, above: max(o.limit, o.proposed)}
@@ -234,7 +242,8 @@ func (h *holds) request(id RequestID, r *kv.Hold) {
 // snapshots of their clients, which report those after the refusal.
 func (h *holds) end(id RequestID, at kv.Timestamp) {
 	if at == 0 || at != h.ended && at != h.lowest(h.oracle.limit) {
-		h.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "timestamp %v is not the oldest that is held; kvcli status shows that as held", at))
+		h.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound,
+			"timestamp %v is not the oldest that is held; kvcli status shows that as held", at))
 		return
 	}
 	h.ended = at
@@ -248,7 +257,7 @@ func (h *holds) replyConfirmed() {
 	kept := h.waiting[:0]
 	for _, w := range h.waiting {
 		switch {
-		case h.admin.waiting[w.request.id] != w.request: // the request was canceled
+		case !h.admin.isWaiting(w.request): // the request was canceled
 		case limit <= w.above:
 			kept = append(kept, w)
 		default:

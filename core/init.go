@@ -28,7 +28,11 @@ func SystemDescriptor(founders []kv.NodeInfo) *kv.Descriptor {
 	d := &kv.Descriptor{Partition: kv.SystemPartition, Generation: 1, Span: kv.SystemSpan()}
 	for _, n := range sortedNodes(founders) {
 		if n.Core {
-			d.Replicas = append(d.Replicas, kv.Replica{ID: kv.ReplicaID(len(d.Replicas) + 1), Node: n.ID, Role: kv.RoleVoter})
+			d.Replicas = append(d.Replicas, kv.Replica{
+				ID:   kv.ReplicaID(len(d.Replicas) + 1),
+				Node: n.ID,
+				Role: kv.RoleVoter,
+			})
 		}
 	}
 	d.NextReplica = kv.ReplicaID(len(d.Replicas) + 1)
@@ -37,7 +41,8 @@ func SystemDescriptor(founders []kv.NodeInfo) *kv.Descriptor {
 
 func newInitCluster(clusterID uint64, founders []kv.NodeInfo, replicas int) (*initCluster, error) {
 	if replicas < 1 || replicas%2 == 0 || replicas > kv.ReplicasMax {
-		return nil, kv.Errorf(kv.Invalid, "a partition needs an odd number of replicas from 1 to %d, got %d", kv.ReplicasMax-1, replicas)
+		return nil, kv.Errorf(kv.Invalid, "a partition needs an odd number of replicas from 1 to %d, got %d",
+			kv.ReplicasMax-1, replicas)
 	}
 	nodes := sortedNodes(founders)
 	c := &initCluster{ClusterID: clusterID, Replicas: replicas, Founders: nodes, System: SystemDescriptor(nodes)}

@@ -30,7 +30,11 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 		ar.proposeFor(w, &recordContradiction{Node: r.Node, Why: shorten(r.Contradiction, eventTextBytesMax)})
 		return
 	case known.ID != 0 && !known.Replaced && known.Address == r.Address && known.Locality == r.Locality:
-		ar.env.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{ClusterID: ar.state.cluster.ID, Node: known.ID, Nodes: ar.state.nodeList()}}, nil)
+		ar.env.sink.Reply(id, &kv.AdminResponse{Join: &kv.JoinAnswer{
+			ClusterID: ar.state.cluster.ID,
+			Node:      known.ID,
+			Nodes:     ar.state.nodeList(),
+		}}, nil)
 		return
 	case known.ID == 0 && occupant.ID != 0:
 		ar.env.sink.Reply(id, nil, kv.Errorf(kv.Unavailable,
@@ -43,19 +47,25 @@ func (ar *adminRequests) join(id RequestID, r *kv.JoinCluster) {
 }
 
 // checkIdentity refuses a node that belongs to another cluster, or that the registry has forgotten.
-// Before kv.VersionIdentities, it also refuses a new node that would replace one whose data is needed.
+// Before kv.VersionIdentities, it also refuses a new node that would replace one whose data is
+// needed.
 func (ar *adminRequests) checkIdentity(r *kv.JoinCluster) *kv.Error {
 	s := ar.state
+	sameNonce := func(n kv.NodeInfo) bool { return n.Nonce == r.Nonce }
 	switch n, ok := s.node(r.Node); {
 	case r.Cluster != 0 && s.cluster != nil && r.Cluster != s.cluster.ID:
-		return kv.Errorf(kv.Denied, "the node at %s expects cluster %016x, but this is cluster %016x; correct its --join", r.Address, r.Cluster, s.cluster.ID)
+		return kv.Errorf(kv.Denied,
+			"the node at %s expects cluster %016x, but this is cluster %016x; correct its --join",
+			r.Address, r.Cluster, s.cluster.ID)
 	case r.Node != 0 && s.cluster != nil && (!ok || n.Nonce != r.Nonce && n.Nonce != 0):
-		return kv.Errorf(kv.Denied, "node %d is no longer in the cluster and cannot rejoin; start it with an empty data directory to join as a new node", r.Node)
+		return kv.Errorf(kv.Denied,
+			"node %d is no longer in the cluster and cannot rejoin; start it with an empty data directory to join as a new node",
+			r.Node)
 	case r.Contradiction != "" && !ok:
 		return kv.Errorf(kv.Invalid, "only a registered node can raise an alarm")
 	case r.Contradiction != "":
 		return ar.versions.require("alarms about lost writes", kv.VersionIdentities)
-	case s.version >= kv.VersionIdentities || slices.ContainsFunc(s.nodeList(), func(n kv.NodeInfo) bool { return n.Nonce == r.Nonce }):
+	case s.version >= kv.VersionIdentities || slices.ContainsFunc(s.nodeList(), sameNonce):
 		return nil
 	}
 	for _, old := range s.sharingAddress(kv.NodeInfo{Address: r.Address}) {
@@ -73,9 +83,11 @@ func checkJoin(r *kv.JoinCluster) *kv.Error {
 	case r.Nonce == 0:
 		return kv.Errorf(kv.Invalid, "a join request must include the nonzero nonce of the node's store")
 	case len(r.Address) > kv.AddressBytesMax:
-		return kv.LimitError("the length of a node's address", kv.AddressBytesMax, int64(len(r.Address)), "use a shorter name")
+		return kv.LimitError("the length of a node's address", kv.AddressBytesMax, int64(len(r.Address)),
+			"use a shorter name")
 	case len(r.Locality) > kv.LocalityBytesMax:
-		return kv.LimitError("the length of a node's locality", kv.LocalityBytesMax, int64(len(r.Locality)), "use fewer or shorter tiers")
+		return kv.LimitError("the length of a node's locality", kv.LocalityBytesMax, int64(len(r.Locality)),
+			"use fewer or shorter tiers")
 	}
 	return nil
 }

@@ -51,7 +51,12 @@ const (
 )
 
 // prefixes lists the prefixes of the keys that end in an ID.
-var prefixes = []string{prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn, prefixMerge, prefixAutomatic, prefixEvent, prefixDuty, prefixMember, prefixQuota, prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm, prefixDisplaced, prefixContradiction}
+var prefixes = []string{
+	prefixNode, prefixReplaced, prefixKeyspace, prefixPartition, prefixSplit, prefixNewborn,
+	prefixMerge, prefixAutomatic, prefixEvent, prefixDuty, prefixMember, prefixQuota,
+	prefixCompaction, prefixEtcdAuth, prefixFormer, prefixLost, prefixAgreed, prefixAlarm,
+	prefixDisplaced, prefixContradiction,
+}
 
 func idKey[ID ~uint32 | ~uint64](prefix string, id ID) string {
 	return fmt.Sprintf("%s%0*d", prefix, idDigits, uint64(id))
@@ -119,7 +124,11 @@ func (s *state) load(key string, value []byte) error {
 	switch key {
 	case keyCluster:
 		d.Format(valueFormat)
-		s.cluster = &clusterRecord{ID: d.Uint64(), Replicas: int(d.Uvarint(kv.ReplicasMax)), Voters: int(d.Uvarint(kv.ReplicasMax))}
+		s.cluster = &clusterRecord{
+			ID:       d.Uint64(),
+			Replicas: int(d.Uvarint(kv.ReplicasMax)),
+			Voters:   int(d.Uvarint(kv.ReplicasMax)),
+		}
 	case keyIDs:
 		d.Format(valueFormat)
 		s.ids = idsRecord{
@@ -284,7 +293,9 @@ func (s *state) verify() error {
 		if k.ID >= s.ids.Keyspace.For(k.Scheme) {
 			err = kv.Errorf(kv.Corruption, "keyspace %d exists, but the next ID is %d", k.ID, s.ids.Keyspace)
 		} else if k.ID.Revisioned() != (k.Scheme == kv.SchemeRevisioned) {
-			err = kv.Errorf(kv.Corruption, "keyspace %d has scheme %s, which does not match its ID: revisioned keyspaces, and no others, have IDs in a separate range", k.ID, k.Scheme)
+			err = kv.Errorf(kv.Corruption,
+				"keyspace %d has scheme %s, which does not match its ID: revisioned keyspaces, and no others, have IDs in a separate range",
+				k.ID, k.Scheme)
 		}
 		return err == nil
 	})

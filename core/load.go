@@ -37,14 +37,16 @@ type LeaderMoved struct{ Partition kv.PartitionID }
 const (
 	// leaderCooldown is how long a moved leader stays on its node, unless the node is draining.
 	leaderCooldown = kv.Instant(time.Minute)
-	// recentTimestampWindow is how long after its last timestamp request a partition's leader is not
-	// moved away from the oracle merely to balance leader counts.
+	// recentTimestampWindow is how long after its last timestamp request a partition's leader is
+	// not moved away from the oracle merely to balance leader counts.
 	recentTimestampWindow = kv.Instant(5 * time.Minute)
-	demandTTL             = kv.Instant(1500 * time.Millisecond) // reported request rates expire after three report intervals
-	timestampGapMax       = kv.Instant(3 * time.Second)
-	timestampSteadyMin    = kv.Instant(2 * time.Second)
-	// frequentTimestampRate is the number of timestamp requests per second from which a leader moves to the
-	// oracle's node even on a fast network. Below it, the gain is not worth concentrating leaders.
+	// demandTTL is how long reported request rates stay valid. It spans three report intervals.
+	demandTTL          = kv.Instant(1500 * time.Millisecond)
+	timestampGapMax    = kv.Instant(3 * time.Second)
+	timestampSteadyMin = kv.Instant(2 * time.Second)
+	// frequentTimestampRate is the number of timestamp requests per second from which a leader
+	// moves to the oracle's node even on a fast network. Below it, the gain is not worth
+	// concentrating leaders.
 	frequentTimestampRate = 100
 	// workMoveTTL is how long it takes for load reports to reflect a leader move.
 	workMoveTTL = kv.Instant(5 * time.Second)
@@ -80,7 +82,8 @@ type leaderPlacement struct {
 	cooldownUntil   kv.Instant
 }
 
-// frequency tracks whether a partition has recently sustained frequentTimestampRate for timestampSteadyMin.
+// frequency tracks whether a partition has recently sustained frequentTimestampRate for
+// timestampSteadyMin.
 type frequency struct {
 	since, last kv.Instant // first and last of the consecutive reports with that rate
 	until       kv.Instant
@@ -142,7 +145,12 @@ func (nt *nodeTable) loadReport(from kv.NodeID, r *LoadReport) {
 		}
 		nt.partitions.edit(x.Partition).size.stored = x.Stored
 		p := &nt.partitions.edit(x.Partition).place
-		p.demand = demand{requests: x.Requests, timestampRequests: x.Draws, written: x.Written, until: nt.env.now + demandTTL}
+		p.demand = demand{
+			requests:          x.Requests,
+			timestampRequests: x.Draws,
+			written:           x.Written,
+			until:             nt.env.now + demandTTL,
+		}
 		if x.Draws > 0 {
 			p.recordTimestampRequest(max(nt.env.now, 1))
 			p.writers = x.Writers
@@ -186,10 +194,12 @@ func (p *leaderPlacement) recordTimestampRequest(now kv.Instant) {
 	p.lastTimestampAt = now
 }
 
-// requestsTimestamps reports whether a partition has been requesting timestamps for at least timestampSteadyMin. A
-// shorter burst is not worth a leader move, and its CPU cost does not show in the load reports yet.
+// requestsTimestamps reports whether a partition has been requesting timestamps for at least
+// timestampSteadyMin. A shorter burst is not worth a leader move, and its CPU cost does not show in
+// the load reports yet.
 func (p *leaderPlacement) requestsTimestamps(now kv.Instant) bool {
-	return p.lastTimestampAt != 0 && now-p.lastTimestampAt <= timestampGapMax && now-p.timestampsSince >= timestampSteadyMin
+	return p.lastTimestampAt != 0 && now-p.lastTimestampAt <= timestampGapMax &&
+		now-p.timestampsSince >= timestampSteadyMin
 }
 
 // LeaderMoved records that an administrator has moved a leader, so that the planner leaves it in
@@ -270,7 +280,11 @@ func (p *leaderPlacement) currentDemand(now kv.Instant) demand {
 
 // load returns the partition's load in the form that the planner uses.
 func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
-	load := placement.PartitionLoad{Requests: p.currentDemand(now).requests, Frequent: now < p.frequent.until, Rests: now < p.cooldownUntil}
+	load := placement.PartitionLoad{
+		Requests: p.currentDemand(now).requests,
+		Frequent: now < p.frequent.until,
+		Rests:    now < p.cooldownUntil,
+	}
 	load.Rising = !load.Frequent && p.currentDemand(now).timestampRequests >= frequentTimestampRate
 	work := p.work.current(now)
 	load.LeaderWork = work.leader
@@ -288,7 +302,12 @@ func (p *leaderPlacement) load(now kv.Instant) placement.PartitionLoad {
 // addWorkMove records the CPU load that an operator moves with a leader.
 func (nt *nodeTable) addWorkMove(x *placement.Operator) {
 	if x.Work > 0 {
-		nt.workMoves = append(nt.workMoves, workMove{from: x.Old, to: x.Node, work: x.Work, until: nt.env.now + workMoveTTL})
+		nt.workMoves = append(nt.workMoves, workMove{
+			from:  x.Old,
+			to:    x.Node,
+			work:  x.Work,
+			until: nt.env.now + workMoveTTL,
+		})
 	}
 }
 

@@ -33,7 +33,9 @@ func (r *dropRecords) addLost(w kv.LostWrite) {
 
 // after returns the index of the first lost write whose Seq is greater than seq.
 func (r *dropRecords) after(seq uint64) int {
-	i, found := slices.BinarySearchFunc(r.lost, seq, func(w kv.LostWrite, seq uint64) int { return cmp.Compare(w.Seq, seq) })
+	i, found := slices.BinarySearchFunc(r.lost, seq, func(w kv.LostWrite, seq uint64) int {
+		return cmp.Compare(w.Seq, seq)
+	})
 	if found {
 		return i + 1
 	}
@@ -95,7 +97,8 @@ func (c *dismissLost) apply(s *state) result {
 // check also keeps the command out of clusters at earlier versions.
 func (ar *adminRequests) dismissLost(id RequestID, through uint64) {
 	if through > ar.state.drops.lastLost {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "lost write %d does not exist; list the lost writes with kvcli keyspace lost-writes", through))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound,
+			"lost write %d does not exist; list the lost writes with kvcli keyspace lost-writes", through))
 		return
 	}
 	w := ar.await(&pendingRequest{id: id, label: fmt.Sprintf("dismiss the lost writes through %d", through)})
@@ -112,8 +115,8 @@ func (m *Machine) lostWrites(after uint64) *kv.TransactionsAnswer {
 	return a
 }
 
-// discardable reports whether a lost write can be discarded without being saved. That is the case if
-// its keyspace is dropped as well, or if it is the expiry index entry of a key in a deleted
+// discardable reports whether a lost write can be discarded without being saved. That is the case
+// if its keyspace is dropped as well, or if it is the expiry index entry of a key in a deleted
 // keyspace.
 func (s *state) discardable(w *kv.LostWrite) bool {
 	k, ok := s.keyspace(w.Key.Keyspace())

@@ -106,7 +106,9 @@ func (m *Machine) Unlead() {
 	l := m.lead
 	m.lead = nil
 	for _, id := range sortedKeys(l.admin.waiting) {
-		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous, "%s: the core's leader changed before the request completed; check whether it took effect", l.admin.waiting[id].label))
+		m.sink.Reply(id, nil, kv.Errorf(kv.Ambiguous,
+			"%s: the core's leader changed before the request completed; check whether it took effect",
+			l.admin.waiting[id].label))
 	}
 }
 

@@ -12,16 +12,17 @@ import (
 )
 
 const (
-	// freezeMax is how long a merge may block requests before it is aborted. It allows one second for
-	// the drain, and two for a commit and an engine flush on every replica.
+	// freezeMax is how long a merge may block requests before it is aborted. It allows one second
+	// for the drain, and two for a commit and an engine flush on every replica.
 	freezeMax = kv.Instant(3 * time.Second)
-	// freezeSlowMax replaces freezeMax if most of the replicas have slow disks. The drain, the commit and
-	// the flush take about twenty syncs.
+	// freezeSlowMax replaces freezeMax if most of the replicas have slow disks. The drain, the
+	// commit and the flush take about twenty syncs.
 	freezeSlowMax = kv.Instant(20 * time.Second)
-	// freezeRetry is short, because one partition may already be frozen while the other's order is lost.
+	// freezeRetry is short, because one partition may already be frozen while the other's order is
+	// lost.
 	freezeRetry = kv.Instant(250 * time.Millisecond)
-	// thawPause is how long a partition counts as frozen after the last sign of an abandoned merge. It
-	// allows for the report of its new generation.
+	// thawPause is how long a partition counts as frozen after the last sign of an abandoned merge.
+	// It allows for the report of its new generation.
 	thawPause = kv.Instant(time.Second)
 )
 
@@ -109,7 +110,7 @@ func (mg *merges) tick() {
 	for _, id := range sortedKeys(mg.state.merges) {
 		mg.finish(id)
 	}
-	mg.requests = slices.DeleteFunc(mg.requests, func(w *pendingRequest) bool { return mg.admin.waiting[w.id] != w })
+	mg.requests = slices.DeleteFunc(mg.requests, func(w *pendingRequest) bool { return !mg.admin.isWaiting(w) })
 	for _, w := range mg.requests {
 		mg.driveRequest(w)
 	}
@@ -138,7 +139,8 @@ func (mg *merges) finish(id kv.PartitionID) {
 }
 
 // awaitThaw delays the next merge of a partition that may be frozen for an abandoned one. The thaw
-// raises its generation, so its leader would ignore the next freeze order while the other half waits.
+// raises its generation, so its leader would ignore the next freeze order while the other half
+// waits.
 func (mg *merges) awaitThaw(p kv.PartitionID) {
 	if mg.state.byID[p] != nil {
 		mg.partitions.edit(p).merge.thawedAt = mg.env.now + thawPause
@@ -163,10 +165,16 @@ func (mg *merges) align(x *merge) {
 	case !t.complete(moved) || !t.complete(fixed):
 		mg.fail(x, "the replicas were changed meanwhile")
 	case len(add) > 0:
-		o := &operator{partition: moved.Partition, cause: placement.ForBalance, planned: true, reason: fmt.Sprintf("it is about to merge with partition %d", fixed.Partition)}
+		o := &operator{
+			partition: moved.Partition,
+			cause:     placement.ForBalance,
+			planned:   true,
+			reason:    fmt.Sprintf("it is about to merge with partition %d", fixed.Partition),
+		}
 		o.add, o.remove = mg.nearest(add, remove)
 		// The factor leaves room for the engine to compact the copy.
-		if disk := mg.nodes.node(o.add).usableDisk(); disk.Total > 0 && disk.Free <= 2*mg.partitions.peek(o.partition).size.stored {
+		disk := mg.nodes.node(o.add).usableDisk()
+		if disk.Total > 0 && disk.Free <= 2*mg.partitions.peek(o.partition).size.stored {
 			mg.fail(x, fmt.Sprintf("node %d has no disk space for a replica of partition %d", o.add, o.partition))
 			return
 		}
@@ -177,8 +185,9 @@ func (mg *merges) align(x *merge) {
 	}
 }
 
-// nearest returns the pair of nodes whose localities agree furthest. Replicas thus move within their
-// failure domains first, and no domain ever holds more of them than before or after the alignment.
+// nearest returns the pair of nodes whose localities agree furthest. Replicas thus move within
+// their failure domains first, and no domain ever holds more of them than before or after the
+// alignment.
 func (mg *merges) nearest(add, remove []kv.NodeID) (to, from kv.NodeID) {
 	best := -1
 	for _, a := range add {
@@ -207,9 +216,14 @@ func (mg *merges) freeze(x *merge) {
 		switch leader := mg.partitions.peek(s.partition).leader; {
 		case len(s.awaited) == 0:
 		case mg.env.now >= x.frozenAt+x.limit:
-			mg.abort(x, fmt.Sprintf("the replicas of partition %d on nodes %v were not ready within %v", s.partition, s.awaited, time.Duration(x.limit)))
+			mg.abort(x, fmt.Sprintf("the replicas of partition %d on nodes %v were not ready within %v",
+				s.partition, s.awaited, time.Duration(x.limit)))
 		case leader != 0:
-			mg.env.sink.Order(leader, Order{Freeze: &FreezeOrder{Partition: s.partition, Generation: s.generation, Into: x.id}})
+			mg.env.sink.Order(leader, Order{Freeze: &FreezeOrder{
+				Partition:  s.partition,
+				Generation: s.generation,
+				Into:       x.id,
+			}})
 		}
 	}
 }
@@ -236,7 +250,8 @@ func (mg *merges) confirm(from kv.NodeID, r FreezeReport) {
 	if x == nil || x.id != r.Into || x.phase != mergeFreezing {
 		return
 	}
-	// The merged partition would have the damaged replicas of both halves, and could lack a majority.
+	// The merged partition would have the damaged replicas of both halves, and could lack a
+	// majority.
 	for _, s := range x.sides {
 		if len(mg.partitions.peek(s.partition).damaged) > 0 {
 			mg.abort(x, fmt.Sprintf("partition %d has a replica that is damaged", s.partition))
@@ -308,14 +323,23 @@ func (mg *merges) reserved(x *merge) {
 	mg.freeze(x)
 }
 
-// committed passes the sizes and the idle time on, so that the merged partition can merge again at once.
+// committed passes the sizes and the idle time on, so that the merged partition can merge again at
+// once.
 func (mg *merges) committed(x *merge) {
-	lower, upper, ps := mg.partitions.peek(x.sides[0].partition), mg.partitions.peek(x.sides[1].partition), mg.partitions.edit(x.id)
+	lower, upper := mg.partitions.peek(x.sides[0].partition), mg.partitions.peek(x.sides[1].partition)
+	ps := mg.partitions.edit(x.id)
 	a, b := lower.size, upper.size
-	ps.size = size{keys: a.keys + b.keys, bytes: a.bytes + b.bytes, garbage: a.garbage + b.garbage, stored: a.stored + b.stored, history: a.history + b.history}
+	ps.size = size{
+		keys:    a.keys + b.keys,
+		bytes:   a.bytes + b.bytes,
+		garbage: a.garbage + b.garbage,
+		stored:  a.stored + b.stored,
+		history: a.history + b.history,
+	}
 	ps.merge.busyAt = max(lower.merge.busyAt, upper.merge.busyAt)
 	ps.pinnedUntil = max(lower.pinnedUntil, upper.pinnedUntil)
-	mg.events.addDecision(x.id, "merge", 0, fmt.Sprintf("partitions %d and %d were merged into partition %d: %s", lower.id, upper.id, x.id, x.reason))
+	text := fmt.Sprintf("partitions %d and %d were merged into partition %d: %s", lower.id, upper.id, x.id, x.reason)
+	mg.events.addDecision(x.id, "merge", 0, text)
 	mg.running = slices.DeleteFunc(mg.running, func(y *merge) bool { return y == x })
 }
 
@@ -333,9 +357,10 @@ func (mg *merges) fail(x *merge, why string) {
 			mg.awaitThaw(s.partition)
 		}
 	}
-	text := fmt.Sprintf("partitions %d and %d are merged: %s; abandoned: %s", x.sides[0].partition, x.sides[1].partition, x.reason, why)
+	text := fmt.Sprintf("partitions %d and %d are merged: %s; abandoned: %s",
+		x.sides[0].partition, x.sides[1].partition, x.reason, why)
 	mg.events.add(kv.Event{Kind: eventGivenUp, Partition: x.sides[0].partition, Text: text})
-	if w := x.waiter; w != nil && mg.admin.waiting[w.id] == w {
+	if w := x.waiter; w != nil && mg.admin.isWaiting(w) {
 		mg.refuse(w, why)
 	}
 }
@@ -343,8 +368,11 @@ func (mg *merges) fail(x *merge, why string) {
 func (mg *merges) list() (all []kv.OperatorStatus) {
 	for _, x := range mg.running {
 		all = append(all, kv.OperatorStatus{
-			Partition: x.sides[0].partition, Kind: "merge", Step: string(x.phase), Age: time.Duration(mg.env.now - x.startedAt),
-			Reason: fmt.Sprintf("with partition %d: %s", x.sides[1].partition, x.reason),
+			Partition: x.sides[0].partition,
+			Kind:      "merge",
+			Step:      string(x.phase),
+			Age:       time.Duration(mg.env.now - x.startedAt),
+			Reason:    fmt.Sprintf("with partition %d: %s", x.sides[1].partition, x.reason),
 		})
 	}
 	return all

@@ -13,11 +13,13 @@ import (
 const (
 	// mergesMax limits the concurrent automatic merges, each of which may be copying a replica.
 	mergesMax = 8
-	// mergeSearchMax is how many partitions one round examines, because it runs in the oracle's loop.
+	// mergeSearchMax is how many partitions one round examines, because it runs in the oracle's
+	// loop.
 	mergeSearchMax = 2048
 	// idleRequests is the number of requests per second up to which a partition counts as idle.
 	idleRequests = 10
-	// mergeShare keeps a merged partition far from the size at which it splits, and below either half.
+	// mergeShare keeps a merged partition far from the size at which it splits, and below either
+	// half.
 	mergeShare = 4
 )
 
@@ -46,8 +48,11 @@ func (mg *merges) plan() {
 	mg.cursor = nil
 	t := mg.state.voterTargets() // once, because it visits all keyspaces and nodes
 	mg.state.bySpan.AscendGreaterOrEqual(from, func(d *kv.Descriptor) bool {
-		if lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit && mg.idle(lower, d, t) && mg.idle(d, lower, t) {
-			mg.start(lower, d, fmt.Sprintf("both were idle for %v, and together hold %d bytes, less than %d", mg.env.opts.MergeAfter, mg.liveBytes(lower, d), limit), nil)
+		small := lower != nil && mg.state.automatic[d.Partition] && mg.liveBytes(lower, d) < limit
+		if small && mg.idle(lower, d, t) && mg.idle(d, lower, t) {
+			reason := fmt.Sprintf("both were idle for %v, and together hold %d bytes, less than %d",
+				mg.env.opts.MergeAfter, mg.liveBytes(lower, d), limit)
+			mg.start(lower, d, reason, nil)
 		}
 		lower = d
 		left--
@@ -70,7 +75,8 @@ func (mg *merges) idle(d, neighbor *kv.Descriptor, t voterTargets) bool {
 		return false
 	}
 	// Copies burden an overloaded node, and use up the moves that would relieve it (rule Z12).
-	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return mg.nodes.node(r.Node).overload.active })
+	overloaded := func(r kv.Replica) bool { return mg.nodes.node(r.Node).overload.active }
+	paced := len(mg.running) > 0 && slices.ContainsFunc(d.Replicas, overloaded)
 	stays := (paced || mg.env.now < ps.pinnedUntil) && len(onlyIn(d, neighbor)) > 0
 	return !stays && mg.ready(d, t) && mg.unhealthy(d) == "" && mg.slowDisks(d) == 0
 }
@@ -114,7 +120,8 @@ func (mg *merges) unhealthy(d *kv.Descriptor) string {
 // changing reports whether a partition's leader or descriptor is about to change.
 func (mg *merges) changing(d *kv.Descriptor) bool {
 	ps := mg.partitions.peek(d.Partition)
-	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation || mg.env.now < ps.merge.thawedAt
+	return ps.leader == 0 || ps.operator != nil || ps.pendingDescriptor.generation > d.Generation ||
+		mg.env.now < ps.merge.thawedAt
 }
 
 // complete reports whether a partition has exactly the replicas that it should have.
@@ -146,7 +153,11 @@ func (mg *merges) request(id RequestID, r *kv.Split) {
 		return
 	}
 	at := k.FullKey(r.MergeAt) // the user key is not empty, so this is not the start of a hash bucket
-	w := mg.admin.await(&pendingRequest{id: id, label: fmt.Sprintf("merge keyspace %q at %s", k.Name, mg.state.quoteKey(at)), splitAt: at})
+	w := mg.admin.await(&pendingRequest{
+		id:      id,
+		label:   fmt.Sprintf("merge keyspace %q at %s", k.Name, mg.state.quoteKey(at)),
+		splitAt: at,
+	})
 	mg.requests = append(mg.requests, w)
 	mg.driveRequest(w)
 }
@@ -162,7 +173,12 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 	if !bytes.Equal(d.Span.Start, w.splitAt) {
 		w.delay = "the merge is complete, but the partition has no leader yet"
 		if info := mg.partitions.info(d); info.Leader != 0 {
-			t := &kv.Topology{ClusterID: mg.state.clusterID(), Nodes: mg.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{info}}
+			t := &kv.Topology{
+				ClusterID:  mg.state.clusterID(),
+				Nodes:      mg.state.nodeList(),
+				Keyspaces:  []kv.Keyspace{k.Keyspace},
+				Partitions: []kv.PartitionInfo{info},
+			}
 			mg.admin.reply(w, &kv.AdminResponse{Topology: t}, nil)
 		}
 		return
@@ -174,7 +190,8 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 	case why != "":
 		mg.refuse(w, why)
 	case limit > 0 && mg.liveBytes(lower, d) > limit:
-		mg.admin.reply(w, nil, kv.LimitError("the size of the merged partition in bytes", limit, mg.liveBytes(lower, d), "it would split again at once; delete keys first, or raise --partition-size"))
+		mg.admin.reply(w, nil, kv.LimitError("the size of the merged partition in bytes", limit, mg.liveBytes(lower, d),
+			"it would split again at once; delete keys first, or raise --partition-size"))
 	case !mg.env.ticked || !mg.ready(lower, mg.state.voterTargets()) || !mg.ready(d, mg.state.voterTargets()):
 		w.delay = "the merge has not started, because a partition has no leader or is being changed; see kvcli operators, and try again"
 	default:
@@ -183,7 +200,8 @@ func (mg *merges) driveRequest(w *pendingRequest) {
 	}
 }
 
-// refuse fails a request with a kind that clients do not retry, because each attempt may block requests.
+// refuse fails a request with a kind that clients do not retry, because each attempt may block
+// requests.
 func (mg *merges) refuse(w *pendingRequest, why string) {
 	mg.admin.reply(w, nil, kv.Errorf(kv.Aborted, "cannot %s now: %s (see kvcli status)", w.label, why))
 }

@@ -27,7 +27,12 @@ func (s *state) putMerge(r *mergeRecord) {
 }
 
 func decodeMergeRecord(d *kv.Decoder) *mergeRecord {
-	return &mergeRecord{lower: decodePartitionID(d), upper: decodePartitionID(d), term: kv.Term(d.Uvarint(maxUint64)), merged: d.Descriptor()}
+	return &mergeRecord{
+		lower:  decodePartitionID(d),
+		upper:  decodePartitionID(d),
+		term:   kv.Term(d.Uvarint(maxUint64)),
+		merged: d.Descriptor(),
+	}
 }
 
 func appendNumbers(b []byte, all ...uint64) []byte {
@@ -44,15 +49,17 @@ func (s *state) putAutomatic(p kv.PartitionID) {
 	s.put(idKey(prefixAutomatic, p), []byte{valueFormat})
 }
 
-// converts reports whether a replica of the merged partition is made from two frozen ones. r may be nil.
+// converts reports whether a replica of the merged partition is made from two frozen ones. r may be
+// nil.
 func (r *mergeRecord) converts(x kv.Replica) bool { return r != nil && x.ID < r.merged.NextReplica }
 
 func (r *mergeRecord) order() *ConvertOrder {
 	return &ConvertOrder{Partition: r.lower, Lower: r.lower, Upper: r.upper, Merged: r.merged, Term: r.term}
 }
 
-// awaitsConversion reports whether a node may still need its replica of a merged partition (rule X17).
-// A node that has crashed after its conversion does not, and cannot truncate its log until the drop.
+// awaitsConversion reports whether a node may still need its replica of a merged partition (rule
+// X17). A node that has crashed after its conversion does not, and cannot truncate its log until
+// the drop.
 func (s *state) awaitsConversion(reported *partitionTable, p kv.PartitionID, n kv.NodeID) bool {
 	for id, r := range s.merges { // at most one committed merge names p, so the order has no effect
 		if d, committed := s.partition(id); committed && (r.lower == p || r.upper == p) {
@@ -80,13 +87,14 @@ func onlyIn(a, b *kv.Descriptor) (nodes []kv.NodeID) {
 	return nodes
 }
 
-// mergeable reports whether two partitions are neighbors in a live keyspace, with voters on the same
-// nodes and without an alarm. Either may be nil.
+// mergeable reports whether two partitions are neighbors in a live keyspace, with voters on the
+// same nodes and without an alarm. Either may be nil.
 func (s *state) mergeable(lower, upper *kv.Descriptor) bool {
 	unfit := func(d *kv.Descriptor) bool {
 		return d == nil || s.dropped(d) || hasLearner(d) || s.compared.alarms[d.Partition].text != ""
 	}
-	return !unfit(lower) && !unfit(upper) && lower.Keyspace == upper.Keyspace && bytes.Equal(lower.Span.End, upper.Span.Start) &&
+	return !unfit(lower) && !unfit(upper) &&
+		lower.Keyspace == upper.Keyspace && bytes.Equal(lower.Span.End, upper.Span.Start) &&
 		len(lower.Replicas) == len(upper.Replicas) && len(onlyIn(lower, upper)) == 0
 }
 

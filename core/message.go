@@ -138,7 +138,8 @@ type ReplicaChange struct {
 	Add        kv.NodeID
 	Remove     kv.NodeID
 	Reason     string
-	// Learner leaves the added replica without a vote. It is set only from kv.VersionMemberCopies on.
+	// Learner leaves the added replica without a vote. It is set only from kv.VersionMemberCopies
+	// on.
 	Learner bool
 }
 

@@ -62,7 +62,9 @@ func (nt *nodeTable) liveness(n kv.NodeID) kv.Liveness {
 		return kv.NodeDead
 	}
 	switch silent := nt.silence(n); {
-	case silent >= nt.env.opts.DeadAfter, silent >= nt.env.opts.SuspectAfter && nt.state.roster[n].stage == stageRemoving:
+	case silent >= nt.env.opts.DeadAfter:
+		return kv.NodeDead
+	case silent >= nt.env.opts.SuspectAfter && nt.state.roster[n].stage == stageRemoving:
 		return kv.NodeDead
 	case nt.state.displaced[n] && (silent >= nt.env.opts.SuspectAfter || !nt.node(n).fullyReported()):
 		return kv.NodeDead
@@ -91,8 +93,13 @@ func (nt *nodeTable) candidates() (all []placement.Candidate, live int) {
 			live++
 		}
 		all = append(all, placement.Candidate{
-			Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: nt.state.replicas[n.ID], Leaders: len(ns.leads), Bytes: ns.bytes(),
-			Avoid: !isLive || nt.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
+			Node:     n.ID,
+			Locality: n.Locality,
+			Core:     n.Core,
+			Replicas: nt.state.replicas[n.ID],
+			Leaders:  len(ns.leads),
+			Bytes:    ns.bytes(),
+			Avoid:    !isLive || nt.draining(n.ID) || ns.full() || placement.NearlyFull(ns.disk()),
 		})
 		return true
 	})
@@ -122,12 +129,26 @@ func (nt *nodeTable) logLivenessChanges() {
 			ns.logged = 0
 		case ns.logged == 0 && liveness == kv.NodeSuspected:
 			ns.logged = liveness
-			nt.events.add(kv.Event{Kind: eventNodeSilent, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable", n.ID, nt.env.opts.SuspectAfter)})
+			nt.events.add(kv.Event{
+				Kind: eventNodeSilent,
+				Node: n.ID,
+				Text: fmt.Sprintf("node %d has not responded for %v: it is stopped, frozen or unreachable",
+					n.ID, nt.env.opts.SuspectAfter),
+			})
 		case ns.logged != kv.NodeDead && liveness == kv.NodeDead:
 			ns.logged = liveness
-			nt.events.add(kv.Event{Kind: eventNodeDead, Node: n.ID, Text: fmt.Sprintf("node %d has not responded for %v: its replicas will be replaced", n.ID, nt.env.opts.DeadAfter)})
+			nt.events.add(kv.Event{
+				Kind: eventNodeDead,
+				Node: n.ID,
+				Text: fmt.Sprintf("node %d has not responded for %v: its replicas will be replaced",
+					n.ID, nt.env.opts.DeadAfter),
+			})
 		case ns.logged != 0 && liveness == kv.NodeLive && ns.fullyReported():
-			nt.events.add(kv.Event{Kind: eventNodeBack, Node: n.ID, Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged)})
+			nt.events.add(kv.Event{
+				Kind: eventNodeBack,
+				Node: n.ID,
+				Text: fmt.Sprintf("node %d, which was %v, is live again", n.ID, ns.logged),
+			})
 			ns.logged = 0
 		}
 		return true

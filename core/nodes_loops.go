@@ -36,7 +36,18 @@ func (ns *nodeState) report(now kv.Instant, r *Report) {
 		ns.loops = newLoops(n, now)
 	}
 	l := &ns.loops[r.Loop]
-	*l = loopState{lastReportAt: now, replicas: r.Replicas, bytes: r.Bytes, damaged: slices.Clone(r.Damaged), draining: r.Draining, full: r.DiskFull, slow: r.DiskSlow, resting: r.Resting, fullyReported: l.fullyReported || r.Complete, load: l.load}
+	*l = loopState{
+		lastReportAt:  now,
+		replicas:      r.Replicas,
+		bytes:         r.Bytes,
+		damaged:       slices.Clone(r.Damaged),
+		draining:      r.Draining,
+		full:          r.DiskFull,
+		slow:          r.DiskSlow,
+		resting:       r.Resting,
+		fullyReported: l.fullyReported || r.Complete,
+		load:          l.load,
+	}
 }
 
 // lastReportAt returns the oldest of the loops' last report times, so that one hung event loop

@@ -159,7 +159,8 @@ func (ops *operators) drive(o *operator) {
 	added, _ := d.ReplicaOn(o.add)
 	switch {
 	case o.moveTo != 0 && ops.nodes.liveness(o.moveTo) != kv.NodeLive:
-		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, is not responding", o.moveTo, o.partition))
+		ops.end(o, kv.Errorf(kv.Unavailable, "node %d, which should lead partition %d, is not responding",
+			o.moveTo, o.partition))
 	case ops.env.now-o.progressAt >= ops.timeout(o):
 		ops.fail(o, "timed out without progress")
 	case o.moveTo != 0 && o.sent.to == ps.leader && o.sent.term < ps.term:
@@ -192,7 +193,10 @@ func (ops *operators) timeout(o *operator) kv.Instant {
 // configurations.
 func (ops *operators) obsolete(o *operator, d *kv.Descriptor) bool {
 	r, there := d.ReplicaOn(o.remove)
-	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter || ops.nodes.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
+	if !o.planned || o.add != 0 || !there || r.Role != kv.RoleVoter {
+		return false
+	}
+	if ops.nodes.liveness(o.remove) != kv.NodeLive || slices.Contains(ops.partitions.edit(d.Partition).damaged, r.ID) {
 		return false
 	}
 	return voters(d) <= ops.state.wantedVoters(d)
@@ -202,11 +206,24 @@ func (ops *operators) orderOf(o *operator) Order {
 	p, reason := o.partition, shorten(o.reason, kv.LocalityBytesMax)
 	switch {
 	case o.split != nil:
-		return Order{Split: &SplitOrder{Partition: p, Generation: o.generation, New: ops.state.splits.next[p], At: o.split.at, ByLoad: o.cause == placement.ForLoad}}
+		return Order{Split: &SplitOrder{
+			Partition:  p,
+			Generation: o.generation,
+			New:        ops.state.splits.next[p],
+			At:         o.split.at,
+			ByLoad:     o.cause == placement.ForLoad,
+		}}
 	case o.moveTo != 0:
 		return Order{MoveLeader: &LeaderMove{Partition: p, To: o.moveTo, Reason: reason}}
 	}
-	return Order{ChangeReplicas: &ReplicaChange{Partition: p, Generation: o.generation, Add: o.add, Remove: o.remove, Reason: reason, Learner: o.learner}}
+	return Order{ChangeReplicas: &ReplicaChange{
+		Partition:  p,
+		Generation: o.generation,
+		Add:        o.add,
+		Remove:     o.remove,
+		Reason:     reason,
+		Learner:    o.learner,
+	}}
 }
 
 // orderFailed handles an error from the leader that received the order. A leader aborts its replica
@@ -240,7 +257,12 @@ func (ops *operators) fail(o *operator, why string) {
 		f.count++
 		f.optional = o.optional()
 	}
-	ops.events.add(kv.Event{Kind: eventGivenUp, Partition: o.partition, Node: cmp.Or(o.moveTo, o.add, o.remove), Text: f.why})
+	ops.events.add(kv.Event{
+		Kind:      eventGivenUp,
+		Partition: o.partition,
+		Node:      cmp.Or(o.moveTo, o.add, o.remove),
+		Text:      f.why,
+	})
 	ops.end(o, kv.Errorf(kv.Unavailable, "partition %d: the change was abandoned: %s", o.partition, why))
 }
 
@@ -284,7 +306,13 @@ func (ops *operators) list() *kv.OperatorsAnswer {
 	a := &kv.OperatorsAnswer{Operators: ops.merges.list()}
 	for _, o := range ops.running {
 		s := kv.OperatorStatus{
-			Partition: o.partition, Kind: o.kind(), From: o.remove, To: o.add, Reason: o.reason, Step: ops.describeStep(o), Age: time.Duration(ops.env.now - o.startedAt),
+			Partition: o.partition,
+			Kind:      o.kind(),
+			From:      o.remove,
+			To:        o.add,
+			Reason:    o.reason,
+			Step:      ops.describeStep(o),
+			Age:       time.Duration(ops.env.now - o.startedAt),
 		}
 		if o.moveTo != 0 {
 			s.From = o.sent.to

@@ -70,8 +70,8 @@ type Options struct {
 	// default is the same as for RepairsMax, but rises to as much as 32 in a cluster with many
 	// partitions. A negative value disables leader balancing.
 	LeaderMovesMax int
-	// Spread balances leaders by count, instead of gathering them on nodes with low timestamp latency.
-	// Overloaded nodes still shed leaders.
+	// Spread balances leaders by count, instead of gathering them on nodes with low timestamp
+	// latency. Overloaded nodes still shed leaders.
 	Spread bool
 	// LoadMovesMax limits the leader moves for load, both concurrently and per PlanEvery. The
 	// default is the same as for RepairsMax.
@@ -90,17 +90,17 @@ type Options struct {
 	// PartitionBytes is the size above which a partition is split. The default is
 	// PartitionBytesDefault. A negative value disables automatic splits, both by size and by load.
 	PartitionBytes int64
-	// MergeAfter is how long small neighbors must be idle before they merge. The default is 10 min. A
-	// negative value disables automatic merges.
+	// MergeAfter is how long small neighbors must be idle before they merge. The default is 10 min.
+	// A negative value disables automatic merges.
 	MergeAfter time.Duration
 	// ReplicaMovesMax limits the number of concurrent replica moves for balance. The default is two
 	// per node. A negative value disables these moves.
 	ReplicaMovesMax int
-	// CompareEvery is the interval at which the replicas of each partition are compared. The default
-	// is 24 h. A negative value disables the comparisons.
+	// CompareEvery is the interval at which the replicas of each partition are compared. The
+	// default is 24 h. A negative value disables the comparisons.
 	CompareEvery time.Duration
-	// NoEarlierClients declares that all clients end with this process. Its first leadership then need not
-	// wait for them to renew their holds.
+	// NoEarlierClients declares that all clients end with this process. Its first leadership then
+	// need not wait for them to renew their holds.
 	NoEarlierClients bool
 }
 

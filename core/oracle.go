@@ -57,8 +57,8 @@ const (
 	// extendEvery is the interval, in milliseconds, at which the oracle logs a higher limit for its
 	// timestamps. Each entry must commit before the timestamps reach the previous limit.
 	extendEvery = 500
-	// latencyTolerated is the commit latency up to which the bound is kept only windowMin ahead of the
-	// clock.
+	// latencyTolerated is the commit latency up to which the bound is kept only windowMin ahead of
+	// the clock.
 	latencyTolerated = 150
 	// windowUsualMax is the longest time that a new leader waits for the clock to reach its
 	// predecessor's bound. It is also how far releases before kv.VersionClocks keep the bound ahead

@@ -68,8 +68,13 @@ func (pl *plans) take() *PlanTask {
 		return nil
 	}
 	t := &PlanTask{
-		view: pl.limits(), now: pl.env.now, version: pl.state.version, voterTargets: pl.state.voterTargets(),
-		keyspaces: pl.state.keyspaces.Clone(), descriptors: pl.state.partitions.Clone(), parts: pl.partitions.snapshot(),
+		view:         pl.limits(),
+		now:          pl.env.now,
+		version:      pl.state.version,
+		voterTargets: pl.state.voterTargets(),
+		keyspaces:    pl.state.keyspaces.Clone(),
+		descriptors:  pl.state.partitions.Clone(),
+		parts:        pl.partitions.snapshot(),
 	}
 	t.view.Round = pl.rounds
 	t.view.Nodes = make([]placement.Node, 0, pl.state.nodes.Len())
@@ -99,10 +104,14 @@ func (pl *plans) limits() placement.View {
 	// splits.
 	leaders := min(pl.state.partitions.Len()/32, splitsMax)
 	v := placement.View{
-		RepairsMax: cmp.Or(o.RepairsMax, max(4, nodes)), DrainMovesMax: o.DrainMovesMax,
-		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)), LoadMovesMax: cmp.Or(o.LoadMovesMax, max(4, nodes)),
-		Gather: !o.Spread && o.LeaderMovesMax >= 0, SplitsMax: splitsMax, PartitionBytes: o.PartitionBytes,
-		Settled: pl.env.now >= pl.settlesAt,
+		RepairsMax:     cmp.Or(o.RepairsMax, max(4, nodes)),
+		DrainMovesMax:  o.DrainMovesMax,
+		LeaderMovesMax: cmp.Or(o.LeaderMovesMax, max(4, nodes, leaders)),
+		LoadMovesMax:   cmp.Or(o.LoadMovesMax, max(4, nodes)),
+		Gather:         !o.Spread && o.LeaderMovesMax >= 0,
+		SplitsMax:      splitsMax,
+		PartitionBytes: o.PartitionBytes,
+		Settled:        pl.env.now >= pl.settlesAt,
 	}
 	if o.LeaderMovesMax < 0 {
 		v.LoadMovesMax = 0
@@ -117,14 +126,32 @@ func (pl *plans) limits() placement.View {
 func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
 	ns, duty := nt.node(n.ID), nt.state.duties[n.ID]
 	return placement.Node{
-		Candidate: placement.Candidate{Node: n.ID, Locality: n.Locality, Core: n.Core, Replicas: nt.state.replicas[n.ID]}, Liveness: nt.liveness(n.ID), Replaced: n.Replaced,
-		Draining: nt.draining(n.ID), Leaving: duty == kv.DutyLeaving || duty == kv.DutyRemoved, Unsteady: !nt.steady(ns) || nt.hasDisplacedAddress(n),
-		Full: ns.full(), Resting: ns.resting(), Disk: ns.usableDisk(), Load: nt.estimatedLoad(n.ID, ns),
+		Candidate: placement.Candidate{
+			Node:     n.ID,
+			Locality: n.Locality,
+			Core:     n.Core,
+			Replicas: nt.state.replicas[n.ID],
+		},
+		Liveness: nt.liveness(n.ID),
+		Replaced: n.Replaced,
+		Draining: nt.draining(n.ID),
+		Leaving:  duty == kv.DutyLeaving || duty == kv.DutyRemoved,
+		Unsteady: !nt.steady(ns) || nt.hasDisplacedAddress(n),
+		Full:     ns.full(),
+		Resting:  ns.resting(),
+		Disk:     ns.usableDisk(),
+		Load:     nt.estimatedLoad(n.ID, ns),
 	}
 }
 
 func (o *operator) view() placement.Operator {
-	x := placement.Operator{Kind: placement.ReplaceReplica, Partition: o.partition, Cause: o.cause, Node: o.add, Old: o.remove}
+	x := placement.Operator{
+		Kind:      placement.ReplaceReplica,
+		Partition: o.partition,
+		Cause:     o.cause,
+		Node:      o.add,
+		Old:       o.remove,
+	}
 	switch {
 	case o.split != nil:
 		x.Kind = placement.Split
@@ -177,20 +204,32 @@ func (t *PlanTask) wholeView() *placement.View {
 
 func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partitionState, led bool) placement.Partition {
 	p := placement.Partition{
-		Descriptor: d, Want: t.voterTargets.of(d), Bytes: ps.size.bytes, Damaged: ps.damaged, Unready: ps.place.refusedBy(t.now), Load: ps.place.load(t.now),
-		Busy: ps.busy(d, t.now), Paused: t.now < ps.failure.until, Pinned: t.now < ps.pinnedUntil,
+		Descriptor: d,
+		Want:       t.voterTargets.of(d),
+		Bytes:      ps.size.bytes,
+		Damaged:    ps.damaged,
+		Unready:    ps.place.refusedBy(t.now),
+		Load:       ps.place.load(t.now),
+		Busy:       ps.busy(d, t.now),
+		Paused:     t.now < ps.failure.until,
+		Pinned:     t.now < ps.pinnedUntil,
 	}
 	if led {
 		p.Leader = ps.leader
 	}
 	if h := &ps.split; t.version >= kv.VersionSplits && k.splittable(t.version) {
-		p.Split = placement.SplitRights{BySize: h.bytesBefore == 0 && t.now >= h.sizeAfter, ByLoad: t.now >= max(h.loadAfter, h.sampleEnd), Sample: t.now >= h.sampleAt}
+		p.Split = placement.SplitRights{
+			BySize: h.bytesBefore == 0 && t.now >= h.sizeAfter,
+			ByLoad: t.now >= max(h.loadAfter, h.sampleEnd),
+			Sample: t.now >= h.sampleAt,
+		}
 	}
 	return p
 }
 
 func (ps *partitionState) busy(d *kv.Descriptor, now kv.Instant) bool {
-	return ps.operator != nil || ps.merge.running || now < ps.failure.until && !ps.failure.optional || ps.pendingDescriptor.generation > d.Generation
+	backingOff := now < ps.failure.until && !ps.failure.optional
+	return ps.operator != nil || ps.merge.running || backingOff || ps.pendingDescriptor.generation > d.Generation
 }
 
 // Planned starts the steps of a completed plan. It skips steps whose preconditions have changed
@@ -222,8 +261,10 @@ func (pl *plans) finish(t *PlanTask) {
 	}
 	for i := range t.steps {
 		x := &t.steps[i]
-		balances := x.Cause == placement.ForBalance || x.Cause == placement.ForLoad && x.Kind == placement.ReplaceReplica
-		if handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair || balances && pl.nodes.silence(x.Node) > reportsMissed {
+		balances := x.Cause == placement.ForBalance ||
+			x.Cause == placement.ForLoad && x.Kind == placement.ReplaceReplica
+		leftToNext := handsOver && x.Kind != placement.MoveLeader && x.Cause != placement.ForRepair
+		if leftToNext || balances && pl.nodes.silence(x.Node) > reportsMissed {
 			continue
 		}
 		if x.Partition == kv.SystemPartition && x.Kind == placement.ReplaceReplica && pl.nodes.coreTooLarge() {
@@ -243,8 +284,8 @@ func (pl *plans) changedNodes(t *PlanTask) map[kv.NodeID]bool {
 		was := &t.view.Nodes[i]
 		if info, ok := pl.state.node(was.Node); ok { // skip a deleted node, which had no replicas
 			is := pl.nodes.view(info)
-			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining || is.Leaving != was.Leaving || is.Full != was.Full ||
-				is.Resting && !was.Resting
+			changed[was.Node] = is.Liveness != was.Liveness || is.Draining != was.Draining ||
+				is.Leaving != was.Leaving || is.Full != was.Full || is.Resting && !was.Resting
 		}
 	}
 	return changed
@@ -260,7 +301,8 @@ func (pl *plans) unchanged(t *PlanTask, p kv.PartitionID, changed map[kv.NodeID]
 	was, _ := t.parts.Get(is) // the entry exists, because the partition had a leader
 	old, _ := t.descriptors.Get(d)
 	return d == old && !is.busy(d, pl.env.now) && is.leader == was.leader && slices.Equal(is.damaged, was.damaged) &&
-		is.place.cooldownUntil == was.place.cooldownUntil && !slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
+		is.place.cooldownUntil == was.place.cooldownUntil &&
+		!slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return changed[r.Node] })
 }
 
 func (pl *plans) startStep(x *placement.Operator) {

@@ -19,8 +19,12 @@ type policyRecords struct {
 
 func newPolicyRecords() policyRecords {
 	return policyRecords{
-		users: map[string]kv.User{}, quotas: map[kv.KeyspaceID]int64{}, compactions: map[kv.KeyspaceID]kv.AutoCompaction{},
-		etcdAuth: map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{}, former: map[uint64]formerKeyspace{}, restrictions: map[string]kv.Restriction{},
+		users:        map[string]kv.User{},
+		quotas:       map[kv.KeyspaceID]int64{},
+		compactions:  map[kv.KeyspaceID]kv.AutoCompaction{},
+		etcdAuth:     map[kv.KeyspaceID]kv.KeyspaceEtcdAuth{},
+		former:       map[uint64]formerKeyspace{},
+		restrictions: map[string]kv.Restriction{},
 	}
 }
 
@@ -83,7 +87,8 @@ func (ar *adminRequests) policy(id RequestID, r *kv.PolicyRequest) {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
-	ar.proposeFor(ar.await(&pendingRequest{id: id, label: "change a user, a quota or a compaction setting", policy: true}), c)
+	w := ar.await(&pendingRequest{id: id, label: "change a user, a quota or a compaction setting", policy: true})
+	ar.proposeFor(w, c)
 }
 
 // response builds a policy response. It includes the policy only if its serial is higher than

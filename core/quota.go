@@ -111,7 +111,9 @@ func (pol *policies) expiryBytes() map[kv.KeyspaceID]int64 {
 func (pol *policies) quotaStatus(problems *problemList) {
 	for _, q := range pol.quotas() {
 		if k, _ := pol.state.keyspace(q.Keyspace); q.Full() {
-			problems.add(kv.ProblemQuotas, fmt.Sprintf("keyspace %q has reached its quota of %s and accepts only deletions; raise the quota with kvcli keyspace set --quota", k.Name, kv.FormatBytes(q.BytesMax)))
+			problems.addf(kv.ProblemQuotas,
+				"keyspace %q has reached its quota of %s and accepts only deletions; raise the quota with kvcli keyspace set --quota",
+				k.Name, kv.FormatBytes(q.BytesMax))
 		}
 	}
 }

@@ -48,8 +48,17 @@ func (m *Machine) Records() *Records {
 		return nil
 	}
 	r := &Records{
-		Cluster: s.cluster.ID, Version: s.version, Revision: s.revision, Bound: s.bound, Replicas: s.cluster.Replicas, Voters: s.cluster.Voters,
-		NextNode: s.ids.Node, NextKeyspace: s.ids.Keyspace, NextPartition: s.ids.Partition, Nodes: m.state.nodeList(), VotersMin: s.baseVoters(),
+		Cluster:       s.cluster.ID,
+		Version:       s.version,
+		Revision:      s.revision,
+		Bound:         s.bound,
+		Replicas:      s.cluster.Replicas,
+		Voters:        s.cluster.Voters,
+		NextNode:      s.ids.Node,
+		NextKeyspace:  s.ids.Keyspace,
+		NextPartition: s.ids.Partition,
+		Nodes:         m.state.nodeList(),
+		VotersMin:     s.baseVoters(),
 	}
 	r.TimeSteps = slices.Clone(s.time.steps)
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {

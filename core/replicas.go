@@ -19,8 +19,8 @@ type voterTargets struct {
 	keyspaces    []kv.KeyspaceID // the keyspaces whose target is raised, sorted
 }
 
-// voterTargets computes the targets. If any keyspace asks for five replicas, the core and the internal
-// keyspaces get as many (rule Z5).
+// voterTargets computes the targets. If any keyspace asks for five replicas, the core and the
+// internal keyspaces get as many (rule Z5).
 func (s *state) voterTargets() voterTargets {
 	data, five := s.dataVoters(), min(kv.ReplicasRaised, s.registered())
 	t := voterTargets{data: data, system: s.systemVoters(), internal: data, raised: max(data, five)}
@@ -66,17 +66,19 @@ func (t voterTargets) ofNew(r *kv.CreateKeyspace) int {
 	return t.data
 }
 
-// isRaised reports whether a partition needs its voters because some keyspace asks for five replicas.
+// isRaised reports whether a partition needs its voters because some keyspace asks for five
+// replicas.
 func (t voterTargets) isRaised(d *kv.Descriptor) bool {
 	return len(t.keyspaces) > 0 && t.of(d) > t.data
 }
 
 func (t voterTargets) equal(o voterTargets) bool {
-	return t.data == o.data && t.system == o.system && t.internal == o.internal && slices.Equal(t.keyspaces, o.keyspaces)
+	return t.data == o.data && t.system == o.system && t.internal == o.internal &&
+		slices.Equal(t.keyspaces, o.keyspaces)
 }
 
-// shrinkGuard delays the removal of surplus voters after a keyspace has returned to three replicas. A
-// node that has just failed still counts as live, so the planner could keep two failed voters and
+// shrinkGuard delays the removal of surplus voters after a keyspace has returned to three replicas.
+// A node that has just failed still counts as live, so the planner could keep two failed voters and
 // remove a working one, which would end the quorum (rule Z7).
 type shrinkGuard struct {
 	raised    []kv.KeyspaceID // voterTargets.keyspaces of the latest plan
@@ -169,7 +171,11 @@ func withReplicas(c command, replicas int) command {
 }
 
 func (ar *adminRequests) setReplicas(id RequestID, k kv.Keyspace, replicas int) {
-	if err := cmp.Or(ar.checkReplicas(k, replicas), ar.versions.require("changes of the number of replicas", kv.VersionReplicas)); err != nil {
+	err := cmp.Or(
+		ar.checkReplicas(k, replicas),
+		ar.versions.require("changes of the number of replicas", kv.VersionReplicas),
+	)
+	if err != nil {
 		ar.env.sink.Reply(id, nil, err)
 		return
 	}
@@ -187,15 +193,21 @@ func (ar *adminRequests) checkReplicas(k kv.Keyspace, replicas int) *kv.Error {
 	case err != nil:
 		return err
 	case k.Own():
-		return kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd, and has five replicas whenever another keyspace has: change that keyspace instead", k.Name)
+		return kv.Errorf(kv.Invalid,
+			"keyspace %q is internal to kvd, and has five replicas whenever another keyspace has: change that keyspace instead",
+			k.Name)
 	case s.cluster.Replicas > kv.ReplicasDefault:
-		return kv.Errorf(kv.Invalid, "kvd etcd founded this cluster, so every keyspace has a replica on each member, up to five: add or remove members instead")
+		return kv.Errorf(kv.Invalid,
+			"kvd etcd founded this cluster, so every keyspace has a replica on each member, up to five: add or remove members instead")
 	case replicas == kv.ReplicasDefault || replicas == k.Replicas:
 		return nil
 	case s.remainingNodes() < replicas:
-		return kv.Errorf(kv.Invalid, "five replicas need five nodes, but the cluster has %d, not counting those that are leaving: add nodes first", s.remainingNodes())
+		return kv.Errorf(kv.Invalid,
+			"five replicas need five nodes, but the cluster has %d, not counting those that are leaving: add nodes first",
+			s.remainingNodes())
 	case placement.SafeVoters(s.registeredNodes(), kv.ReplicasDefault, replicas) < replicas:
-		return kv.Errorf(kv.Invalid, "five replicas would put a majority in a zone or region whose loss the cluster survives now: add nodes to the smaller ones first; kvcli nodes lists the localities")
+		return kv.Errorf(kv.Invalid,
+			"five replicas would put a majority in a zone or region whose loss the cluster survives now: add nodes to the smaller ones first; kvcli nodes lists the localities")
 	}
 	return ar.versions.require("five replicas", kv.VersionReplicas)
 }

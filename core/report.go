@@ -115,7 +115,8 @@ func (rp *reports) handleLeader(from kv.NodeID, r *LeaderReport) {
 // leader. The backoff keeps the planner from immediately removing the new learner as surplus.
 func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	r := d.Replicas[len(d.Replicas)-1]
-	if r.ID < old.NextReplica || ps.operator != nil && ps.operator.add == r.Node || ps.pendingDescriptor.generation > old.Generation {
+	ordered := ps.operator != nil && ps.operator.add == r.Node
+	if r.ID < old.NextReplica || ordered || ps.pendingDescriptor.generation > old.Generation {
 		return
 	}
 	if time.Duration(rp.env.listened) < rp.env.opts.SuspectAfter {
@@ -123,7 +124,8 @@ func (rp *reports) detectManualMove(ps *partitionState, old, d *kv.Descriptor) {
 	}
 	ps.pinnedUntil = rp.env.now + manualMovePin
 	ps.failure = failure{optional: true, until: rp.env.now.Add(rp.env.opts.OperatorPause)}
-	rp.events.addDecision(d.Partition, "add-replica", r.Node, fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator))
+	text := fmt.Sprintf("a replica is added on node %d: %s", r.Node, reasonAdministrator)
+	rp.events.addDecision(d.Partition, "add-replica", r.Node, text)
 }
 
 // handleHeld records which replicas exist on the node, and orders it to drop orphaned replicas.
@@ -132,8 +134,10 @@ func (rp *reports) handleHeld(from kv.NodeID, r *Report) {
 	for _, h := range r.Held {
 		switch rp.classifyReplica(from, h) {
 		case replicaMember:
-			// The predecessors of a damaged replica may still hold the only copy of its data (rule X17).
-			unconverted := rp.state.merges[h.Partition].converts(kv.Replica{ID: h.Replica}) && slices.Contains(r.Damaged, h)
+			// The predecessors of a damaged replica may still hold the only copy of its data (rule
+			// X17).
+			unconverted := rp.state.merges[h.Partition].converts(kv.Replica{ID: h.Replica}) &&
+				slices.Contains(r.Damaged, h)
 			if !unconverted && !slices.Contains(rp.partitions.peek(h.Partition).exist, h.Replica) {
 				rp.orders.markExists(rp.partitions.edit(h.Partition), h.Replica)
 			}

@@ -11,8 +11,8 @@ import (
 // limitMax keeps sums of limits from overflowing.
 const limitMax = 1 << 50
 
-// restrict changes some fields of the restriction of a user or a keyspace. The nodes enforce the limits,
-// and the core enforces the protection.
+// restrict changes some fields of the restriction of a user or a keyspace. The nodes enforce the
+// limits, and the core enforces the protection.
 type restrict struct {
 	kv.Restriction
 	Fields byte // the fields that change
@@ -39,7 +39,8 @@ func (c *restrict) decodeBody(d *kv.Decoder) {
 
 func (c *restrict) apply(s *state) result {
 	if _, ok := s.user(c.User); c.User != "" && !ok {
-		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; list the users with kvcli user list", c.User)}
+		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; list the users with kvcli user list",
+			c.User)}
 	}
 	if k, ok := s.keyspace(c.Keyspace); c.User == "" && (!ok || k.dropped()) {
 		return result{err: kv.Errorf(kv.NotFound, "keyspace %d does not exist", c.Keyspace)}
@@ -69,7 +70,8 @@ func (c *restrict) describe(s *state) string {
 	if k, _ := s.keyspace(c.Keyspace); c.User == "" {
 		who = fmt.Sprintf("keyspace %q (protected: %t)", k.Name, r.Protected)
 	}
-	return fmt.Sprintf("%s is limited to %d requests/s, %d bytes/s and %d connections, where 0 means no limit", who, r.Requests, r.Bytes, r.Connections)
+	return fmt.Sprintf("%s is limited to %d requests/s, %d bytes/s and %d connections, where 0 means no limit",
+		who, r.Requests, r.Bytes, r.Connections)
 }
 
 func restrictionKey(user string, keyspace kv.KeyspaceID) string {
@@ -120,9 +122,12 @@ func appendRestriction(b []byte, r kv.Restriction) []byte {
 
 func decodeRestriction(d *kv.Decoder) kv.Restriction {
 	return kv.Restriction{
-		User: d.String(kv.UserNameBytesMax), Keyspace: kv.KeyspaceID(d.Uvarint(math.MaxUint32)),
-		Requests: int64(d.Uvarint(limitMax)), Bytes: int64(d.Uvarint(limitMax)), Connections: int64(d.Uvarint(limitMax)),
-		Protected: d.Uvarint(1) == 1,
+		User:        d.String(kv.UserNameBytesMax),
+		Keyspace:    kv.KeyspaceID(d.Uvarint(math.MaxUint32)),
+		Requests:    int64(d.Uvarint(limitMax)),
+		Bytes:       int64(d.Uvarint(limitMax)),
+		Connections: int64(d.Uvarint(limitMax)),
+		Protected:   d.Uvarint(1) == 1,
 	}
 }
 
@@ -153,7 +158,8 @@ func (ar *adminRequests) planRestriction(r *kv.RestrictionChange) (*restrict, *k
 	case min(c.Requests, c.Bytes, c.Connections) < 0 || highest > limitMax:
 		err = kv.Errorf(kv.Invalid, "a limit must be between 1 and %d, or 0 for none", int64(limitMax))
 	case r.User == kv.UserAdmin:
-		err = kv.Errorf(kv.Invalid, "user %q is built in and cannot be limited; give the application a user of its own", r.User)
+		err = kv.Errorf(kv.Invalid, "user %q is built in and cannot be limited; give the application a user of its own",
+			r.User)
 	case r.User != "" && c.Protected:
 		err = kv.Errorf(kv.Invalid, "only a keyspace can be protected")
 	case r.User != "":
@@ -161,7 +167,8 @@ func (ar *adminRequests) planRestriction(r *kv.RestrictionChange) (*restrict, *k
 	case !exists:
 		err = noKeyspace(r.Keyspace)
 	case highest > 0 && (k.Scheme != kv.SchemeRevisioned || k.Own()):
-		err = kv.Errorf(kv.Invalid, "keyspace %q has no etcd clients to limit; limit its users with kvcli user limit", k.Name)
+		err = kv.Errorf(kv.Invalid, "keyspace %q has no etcd clients to limit; limit its users with kvcli user limit",
+			k.Name)
 	}
 	if err != nil {
 		return nil, err

@@ -44,7 +44,8 @@ func (c *setKeyspace) apply(s *state) result {
 // scheme.
 func checkRetention(scheme kv.Scheme, d time.Duration) *kv.Error {
 	if scheme == kv.SchemeRevisioned && d != 0 {
-		return kv.Errorf(kv.Invalid, "a revisioned keyspace cannot have a retention: its old revisions are kept until it is compacted")
+		return kv.Errorf(kv.Invalid,
+			"a revisioned keyspace cannot have a retention: its old revisions are kept until it is compacted")
 	}
 	return kv.CheckRetention(d)
 }
@@ -52,7 +53,8 @@ func checkRetention(scheme kv.Scheme, d time.Duration) *kv.Error {
 func (ar *adminRequests) setKeyspace(id RequestID, r *kv.SetKeyspace) {
 	k, ok := ar.state.keyspaceNamed(r.Name)
 	if !ok {
-		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list", r.Name))
+		ar.env.sink.Reply(id, nil, kv.Errorf(kv.NotFound,
+			"keyspace %q does not exist; list the keyspaces with kvcli keyspace list", r.Name))
 		return
 	}
 	if r.Replicas != 0 {

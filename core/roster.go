@@ -19,8 +19,8 @@ type roster struct {
 	plans      *plans
 	admin      *adminRequests
 
-	// removalRequestedAt is when the removal of a node was requested, on the clock leaderEnv.listened, while
-	// the removal waits for reports from the other nodes.
+	// removalRequestedAt is when the removal of a node was requested, on the clock
+	// leaderEnv.listened, while the removal waits for reports from the other nodes.
 	removalRequestedAt map[kv.NodeID]kv.Instant
 }
 
@@ -38,7 +38,12 @@ func (s *state) memberList() *kv.MembersAnswer {
 	s.nodes.Ascend(func(n kv.NodeInfo) bool {
 		if r, recorded := s.roster[n.ID]; s.isMember(n) {
 			a.Members = append(a.Members, kv.Member{
-				ID: n.ID, Address: n.Address, Name: r.name, PeerURLs: r.peerURLs, Learner: r.learner(), Joined: n.Nonce != 0 || !recorded,
+				ID:       n.ID,
+				Address:  n.Address,
+				Name:     r.name,
+				PeerURLs: r.peerURLs,
+				Learner:  r.learner(),
+				Joined:   n.Nonce != 0 || !recorded,
 			})
 		}
 		return true
@@ -83,7 +88,12 @@ func (ro *roster) change(id RequestID, r *kv.MemberChange) {
 		ro.env.sink.Reply(id, nil, err)
 		return
 	}
-	c := &changeMember{action: r.Action, node: r.Node, learnersMax: min(max(r.LearnersMax, 0), NodesMax), record: memberRecord{name: r.Name, peerURLs: r.PeerURLs}}
+	c := &changeMember{
+		action:      r.Action,
+		node:        r.Node,
+		learnersMax: min(max(r.LearnersMax, 0), NodesMax),
+		record:      memberRecord{name: r.Name, peerURLs: r.PeerURLs},
+	}
 	outcome, propose := kv.MemberDone, true
 	switch n, ok := ro.state.node(r.Node); {
 	case r.Action == kv.MemberAdd:
@@ -120,13 +130,17 @@ func checkMemberChange(r *kv.MemberChange) *kv.Error {
 	case len(r.PeerURLs) == 0 && r.Action <= kv.MemberDescribe:
 		return kv.Errorf(kv.Invalid, "a member needs at least one peer URL")
 	case len(r.PeerURLs) > kv.MemberURLsMax:
-		return kv.LimitError("the number of a member's peer URLs", kv.MemberURLsMax, int64(len(r.PeerURLs)), "advertise fewer URLs")
+		return kv.LimitError("the number of a member's peer URLs", kv.MemberURLsMax, int64(len(r.PeerURLs)),
+			"advertise fewer URLs")
 	case len(r.Name) > kv.MemberTextBytesMax:
-		return kv.LimitError("the length of a member's name", kv.MemberTextBytesMax, int64(len(r.Name)), "use a shorter name")
+		return kv.LimitError("the length of a member's name", kv.MemberTextBytesMax, int64(len(r.Name)),
+			"use a shorter name")
 	}
 	for _, u := range r.PeerURLs {
 		if a := addressOf(u); a == "" || len(a) > kv.AddressBytesMax || len(u) > kv.MemberTextBytesMax {
-			return kv.Errorf(kv.Invalid, "invalid peer URL %.128q: use scheme://host:port, with an address of at most %d bytes", u, kv.AddressBytesMax)
+			return kv.Errorf(kv.Invalid,
+				"invalid peer URL %.128q: use scheme://host:port, with an address of at most %d bytes",
+				u, kv.AddressBytesMax)
 		}
 	}
 	return nil
@@ -153,7 +167,9 @@ func (ro *roster) promote(n kv.NodeInfo, c *changeMember) (_ kv.MemberOutcome, p
 // remaining nodes allow (rule O2).
 func (ro *roster) replicated() bool {
 	enough, least, copies, data := true, ro.state.memberVoters(), ro.state.memberCopies(), ro.state.dataVoters()
-	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool { return !ro.state.mayVote(n) || ro.nodes.liveness(n.ID) != kv.NodeDead })
+	dead := slices.DeleteFunc(ro.state.nodeList(), func(n kv.NodeInfo) bool {
+		return !ro.state.mayVote(n) || ro.nodes.liveness(n.ID) != kv.NodeDead
+	})
 	nodes := ro.state.remainingNodes()
 	ro.state.partitions.Ascend(func(d *kv.Descriptor) bool {
 		possible := nodes
@@ -167,7 +183,8 @@ func (ro *roster) replicated() bool {
 			missing = min(missing, data)
 		}
 		for _, r := range d.Replicas {
-			if n, ok := ro.state.node(r.Node); ok && ro.state.mayVote(n) && r.Role == kv.RoleVoter && !ro.damaged(d, r) {
+			n, ok := ro.state.node(r.Node)
+			if ok && ro.state.mayVote(n) && r.Role == kv.RoleVoter && !ro.damaged(d, r) {
 				missing--
 			}
 		}
@@ -231,7 +248,8 @@ func (ro *roster) dispensable(n kv.NodeID) bool {
 // removed reports whether a node has no replica and is not about to receive one (rule O3).
 func (ro *roster) removed(n kv.NodeID) bool {
 	info, _ := ro.state.node(n)
-	return !ro.state.isMember(info) && !slices.ContainsFunc(ro.operators.running, func(o *operator) bool { return o.add == n })
+	return !ro.state.isMember(info) &&
+		!slices.ContainsFunc(ro.operators.running, func(o *operator) bool { return o.add == n })
 }
 
 // planEarly requests a plan ahead of its interval, because etcd's tools allow a change only a few
@@ -258,7 +276,8 @@ func (t *PlanTask) growLargeFirst(all []placement.Partition) {
 		ps, ok := t.parts.Get(&partitionState{id: p.Descriptor.Partition})
 		return ok && ps.id != kv.SystemPartition && ps.size.bytes+ps.size.history >= quickCopyBytes
 	}
-	if !slices.ContainsFunc(all, func(p placement.Partition) bool { return voters(p.Descriptor) < p.Want && large(p) }) {
+	lacksVoter := func(p placement.Partition) bool { return voters(p.Descriptor) < p.Want && large(p) }
+	if !slices.ContainsFunc(all, lacksVoter) {
 		return
 	}
 	for i, p := range all {

@@ -49,7 +49,12 @@ type census struct {
 }
 
 func (ro *roster) census() *census {
-	c := &census{roster: ro, liveness: map[kv.NodeID]kv.Liveness{}, staying: map[kv.NodeID]bool{}, targets: ro.state.voterTargets()}
+	c := &census{
+		roster:   ro,
+		liveness: map[kv.NodeID]kv.Liveness{},
+		staying:  map[kv.NodeID]bool{},
+		targets:  ro.state.voterTargets(),
+	}
 	for _, n := range ro.state.nodeList() {
 		v := ro.nodes.view(n)
 		c.liveness[n.ID] = v.Liveness

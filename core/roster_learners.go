@@ -21,16 +21,18 @@ type learnerMember struct {
 	takes bool // it can receive replicas now
 }
 
-// getsAllPartitions reports whether a node is a learner that gets a replica of every partition. That is so
-// if its promotion would add a voter to each.
+// getsAllPartitions reports whether a node is a learner that gets a replica of every partition.
+// That is so if its promotion would add a voter to each.
 func (s *state) getsAllPartitions(n kv.NodeInfo) bool {
-	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && n.Nonce != 0 && !n.Replaced && !s.displaced[n.ID] &&
-		s.duties[n.ID] == kv.DutyActive && s.remainingNodes() < min(s.cluster.Replicas, CoreVotersMax)
+	active := n.Nonce != 0 && !n.Replaced && !s.displaced[n.ID] && s.duties[n.ID] == kv.DutyActive
+	return s.version >= kv.VersionMemberCopies && s.roster[n.ID].stage == stageLearner && active &&
+		s.remainingNodes() < min(s.cluster.Replicas, CoreVotersMax)
 }
 
 // note adds a node to the plan if it must not get votes.
 func (l *learnerPlan) note(s *state, n kv.NodeInfo, view placement.Node) {
-	if stage := s.roster[n.ID].stage; s.version >= kv.VersionMemberCopies && (stage == stageLearner || stage == stageRemoving) {
+	stage := s.roster[n.ID].stage
+	if s.version >= kv.VersionMemberCopies && (stage == stageLearner || stage == stageRemoving) {
 		keeps := s.getsAllPartitions(n) && view.Liveness != kv.NodeDead
 		l.members = append(l.members, learnerMember{n.ID, keeps, keeps && view.Liveness == kv.NodeLive && !view.Full})
 	}

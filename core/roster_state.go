@@ -52,7 +52,8 @@ func decodeMemberRecord(d *kv.Decoder) memberRecord {
 }
 
 func (s *state) putMember(n kv.NodeID, r memberRecord) {
-	if old, ok := s.roster[n]; !ok || old.stage != r.stage || old.name != r.name || !slices.Equal(old.peerURLs, r.peerURLs) {
+	old, ok := s.roster[n]
+	if !ok || old.stage != r.stage || old.name != r.name || !slices.Equal(old.peerURLs, r.peerURLs) {
 		s.roster[n] = r
 		s.put(idKey(prefixMember, n), appendMemberRecord([]byte{valueFormat}, r))
 	}
@@ -68,11 +69,13 @@ func (s *state) putStage(n kv.NodeID, to stage) {
 // excludes learners, members that are being removed, and added members that have not joined yet.
 func (s *state) mayVote(n kv.NodeInfo) bool {
 	r, recorded := s.roster[n.ID]
-	return !n.Replaced && !s.displaced[n.ID] && (!recorded || n.Nonce != 0 && r.stage != stageLearner && r.stage != stageRemoving)
+	votingStage := r.stage != stageLearner && r.stage != stageRemoving
+	return !n.Replaced && !s.displaced[n.ID] && (!recorded || n.Nonce != 0 && votingStage)
 }
 
-// isMember reports whether etcd's API lists a node. A member that is being removed stays one for as long
-// as it has replicas, because tools shut a node down as soon as it is no longer listed (rule O3).
+// isMember reports whether etcd's API lists a node. A member that is being removed stays one for as
+// long as it has replicas, because tools shut a node down as soon as it is no longer listed (rule
+// O3).
 func (s *state) isMember(n kv.NodeInfo) bool {
 	return !n.Replaced && (s.roster[n.ID].stage != stageRemoving || s.replicas[n.ID] > 0)
 }
@@ -85,7 +88,8 @@ func addressOf(url string) string {
 
 // reachedAt reports whether an address is a node's registered one or is in one of its peer URLs.
 func (s *state) reachedAt(n kv.NodeInfo, address string) bool {
-	return n.Address == address || slices.ContainsFunc(s.roster[n.ID].peerURLs, func(u string) bool { return addressOf(u) == address })
+	return n.Address == address ||
+		slices.ContainsFunc(s.roster[n.ID].peerURLs, func(u string) bool { return addressOf(u) == address })
 }
 
 // memberVoters returns the number of voters that the member API gives the core: one on each
@@ -180,7 +184,8 @@ func (c *changeMember) apply(s *state) result {
 // occupants returns the other nodes that use one of the command's peer URLs.
 func (c *changeMember) occupants(s *state) []kv.NodeInfo {
 	return slices.DeleteFunc(s.nodeList(), func(n kv.NodeInfo) bool {
-		return n.ID == c.node || n.Replaced || !slices.ContainsFunc(c.record.peerURLs, func(u string) bool { return s.reachedAt(n, addressOf(u)) })
+		return n.ID == c.node || n.Replaced ||
+			!slices.ContainsFunc(c.record.peerURLs, func(u string) bool { return s.reachedAt(n, addressOf(u)) })
 	})
 }
 
@@ -192,7 +197,9 @@ func (c *changeMember) add(s *state) result {
 	}
 	r := memberRecord{peerURLs: c.record.peerURLs}
 	if c.learnersMax > 0 {
-		learners := slices.DeleteFunc(s.nodeList(), func(n kv.NodeInfo) bool { return n.Replaced || s.displaced[n.ID] || !s.roster[n.ID].learner() })
+		learners := slices.DeleteFunc(s.nodeList(), func(n kv.NodeInfo) bool {
+			return n.Replaced || s.displaced[n.ID] || !s.roster[n.ID].learner()
+		})
 		if len(learners) >= c.learnersMax {
 			return result{member: kv.MemberTooManyLearners}
 		}

@@ -79,9 +79,12 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 	var err *kv.Error
 	switch {
 	case !ok:
-		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list", r.Keyspace)
+		err = kv.Errorf(kv.NotFound, "keyspace %q does not exist; list the keyspaces with kvcli keyspace list",
+			r.Keyspace)
 	case k.Scheme == kv.SchemeRevisioned:
-		err = kv.Errorf(kv.Invalid, "keyspace %q is revisioned and always has one partition; only range and hash keyspaces can be split", k.Name)
+		err = kv.Errorf(kv.Invalid,
+			"keyspace %q is revisioned and always has one partition; only range and hash keyspaces can be split",
+			k.Name)
 	case k.Own():
 		err = kv.Errorf(kv.Invalid, "keyspace %q is internal to kvd and cannot be split", k.Name)
 	case len(r.Key) == 0:
@@ -94,7 +97,11 @@ func (sp *splits) request(id RequestID, r *kv.Split) {
 		return
 	}
 	at := k.FullKey(r.Key)
-	w := sp.admin.await(&pendingRequest{id: id, label: fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)), splitAt: at})
+	w := sp.admin.await(&pendingRequest{
+		id:      id,
+		label:   fmt.Sprintf("split keyspace %q at %s", k.Name, sp.state.quoteKey(at)),
+		splitAt: at,
+	})
 	sp.requests = append(sp.requests, w)
 	sp.driveRequest(w)
 }
@@ -111,7 +118,7 @@ func (s *state) quoteKey(key kv.Key) string {
 }
 
 func (sp *splits) tick() {
-	sp.requests = slices.DeleteFunc(sp.requests, func(w *pendingRequest) bool { return sp.admin.waiting[w.id] != w })
+	sp.requests = slices.DeleteFunc(sp.requests, func(w *pendingRequest) bool { return !sp.admin.isWaiting(w) })
 	for _, w := range sp.requests {
 		sp.driveRequest(w)
 	}
@@ -134,7 +141,12 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 	case bytes.Equal(d.Span.Start, w.splitAt):
 		w.delay = "the split is complete, but one half has no leader yet"
 		if lower, upper := sp.partitions.info(before), sp.partitions.info(d); lower.Leader != 0 && upper.Leader != 0 {
-			t := &kv.Topology{ClusterID: sp.state.clusterID(), Nodes: sp.state.nodeList(), Keyspaces: []kv.Keyspace{k.Keyspace}, Partitions: []kv.PartitionInfo{lower, upper}}
+			t := &kv.Topology{
+				ClusterID:  sp.state.clusterID(),
+				Nodes:      sp.state.nodeList(),
+				Keyspaces:  []kv.Keyspace{k.Keyspace},
+				Partitions: []kv.PartitionInfo{lower, upper},
+			}
 			sp.admin.reply(w, &kv.AdminResponse{Topology: t}, nil)
 		}
 	case !k.established(sp.state.version):
@@ -143,7 +155,12 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 		w.delay = "the split has not started, because the partition is being changed; try again when kvcli operators no longer lists the change"
 	default:
 		w.delay = "the split has started; check whether it has completed"
-		w.operator = &operator{partition: d.Partition, split: &splitStep{at: w.splitAt}, reason: reasonAdministrator, waiter: w}
+		w.operator = &operator{
+			partition: d.Partition,
+			split:     &splitStep{at: w.splitAt},
+			reason:    reasonAdministrator,
+			waiter:    w,
+		}
 		sp.operators.start(w.operator)
 	}
 }
@@ -151,7 +168,8 @@ func (sp *splits) driveRequest(w *pendingRequest) {
 // around returns the partition that contains key, and the preceding partition, if any. The key must
 // belong to an existing keyspace.
 func (s *state) around(key kv.Key) (before, at *kv.Descriptor) {
-	s.bySpan.DescendLessOrEqual(&kv.Descriptor{Partition: maxUint64, Span: kv.Span{Start: key}}, func(d *kv.Descriptor) bool {
+	from := &kv.Descriptor{Partition: maxUint64, Span: kv.Span{Start: key}}
+	s.bySpan.DescendLessOrEqual(from, func(d *kv.Descriptor) bool {
 		if at == nil {
 			at = d
 		} else {
@@ -201,19 +219,35 @@ func (sp *splits) active() (n int) {
 	return n
 }
 
-// applied is called after a command has written the records of both halves of a split. upperID is the
-// new upper half.
+// applied is called after a command has written the records of both halves of a split. upperID is
+// the new upper half.
 func (sp *splits) applied(p, upperID kv.PartitionID) {
 	now, lower, upper := sp.env.now, sp.partitions.edit(p), sp.partitions.edit(upperID)
-	lower.split = splitHistory{lastSplitAt: max(now, 1), bytesBefore: lower.size.bytes, loadAfter: now + splitPause, sampleAt: lower.split.sampleAt}
+	lower.split = splitHistory{
+		lastSplitAt: max(now, 1),
+		bytesBefore: lower.size.bytes,
+		loadAfter:   now + splitPause,
+		sampleAt:    lower.split.sampleAt,
+	}
 	lower.merge = mergeHistory{busyAt: sp.env.listened}
-	lower.size = size{lower.size.keys / 2, lower.size.bytes / 2, lower.size.garbage / 2, lower.size.stored / 2, lower.size.history / 2, nil}
+	lower.size = size{
+		keys:    lower.size.keys / 2,
+		bytes:   lower.size.bytes / 2,
+		garbage: lower.size.garbage / 2,
+		stored:  lower.size.stored / 2,
+		history: lower.size.history / 2,
+	}
 	upper.split = lower.split
 	upper.merge = lower.merge
 	upper.size = lower.size
 	upper.pinnedUntil = lower.pinnedUntil
 	// The new half has the same leader, so it inherits the placement inputs.
-	upper.place = leaderPlacement{lastTimestampAt: lower.place.lastTimestampAt, timestampsSince: now, writers: lower.place.writers, work: lower.place.work.halve(now)}
+	upper.place = leaderPlacement{
+		lastTimestampAt: lower.place.lastTimestampAt,
+		timestampsSince: now,
+		writers:         lower.place.writers,
+		work:            lower.place.work.halve(now),
+	}
 	reason := "the split was ordered earlier"
 	if o := lower.operator; o != nil && o.split != nil {
 		reason = o.reason
@@ -224,7 +258,9 @@ func (sp *splits) applied(p, upperID kv.PartitionID) {
 		sp.operators.end(o, nil)
 	}
 	d, _ := sp.state.partition(upperID)
-	sp.events.addDecision(p, "split", 0, fmt.Sprintf("partition %d was split off partition %d at %s: %s", upperID, p, sp.state.quoteKey(d.Span.Start), reason))
+	text := fmt.Sprintf("partition %d was split off partition %d at %s: %s",
+		upperID, p, sp.state.quoteKey(d.Span.Start), reason)
+	sp.events.addDecision(p, "split", 0, text)
 	upper.reason = lower.reason
 	if e, ok := sp.early[upperID]; ok {
 		delete(sp.early, upperID)
@@ -243,7 +279,8 @@ func (sp *splits) keepEarly(from kv.NodeID, r LeaderReport) {
 
 // measured stores a reported size, unless the size appears to predate the last split.
 func (ps *partitionState) measured(s size, now kv.Instant) {
-	if h := &ps.split; h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {
+	h := &ps.split
+	if h.bytesBefore == 0 || now >= h.lastSplitAt+sizeSettleTime || s.bytes != 0 && s.bytes != h.bytesBefore {
 		ps.size = s
 		h.bytesBefore = 0
 	}
@@ -304,7 +341,12 @@ func (sp *splits) declined(from kv.NodeID, x SplitDeclined) {
 		sp.operators.end(o, nil)
 	}
 	if x.Skew != kv.SkewNone && (x.Skew != h.skew || now >= h.skewUntil) {
-		sp.events.add(kv.Event{Kind: eventSkew, Partition: x.Partition, Node: from, Text: fmt.Sprintf("a split would not help: %v at %s", x.Skew, sp.state.quoteKey(x.Key))})
+		sp.events.add(kv.Event{
+			Kind:      eventSkew,
+			Partition: x.Partition,
+			Node:      from,
+			Text:      fmt.Sprintf("a split would not help: %v at %s", x.Skew, sp.state.quoteKey(x.Key)),
+		})
 	}
 	h.skew = x.Skew
 	h.skewKey = slices.Clone(x.Key)

@@ -24,7 +24,11 @@ type splitRecords struct {
 }
 
 func newSplitRecords() splitRecords {
-	return splitRecords{next: map[kv.PartitionID]kv.PartitionID{}, reserved: map[kv.PartitionID]bool{}, newborn: map[kv.PartitionID]kv.ReplicaID{}}
+	return splitRecords{
+		next:     map[kv.PartitionID]kv.PartitionID{},
+		reserved: map[kv.PartitionID]bool{},
+		newborn:  map[kv.PartitionID]kv.ReplicaID{},
+	}
 }
 
 // reserveSplit allocates the ID of the partition that the next split of Partition will create.
@@ -73,7 +77,8 @@ func (s *state) partitionCount() int { return s.partitions.Len() + len(s.splits.
 
 func (s *state) checkSplitLimit(p kv.PartitionID) *kv.Error {
 	if n := s.partitionCount(); n >= PartitionsMax && s.splits.next[p] == 0 {
-		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n)+1, "drop a keyspace first")
+		return kv.LimitError("the number of partitions in the cluster", PartitionsMax, int64(n)+1,
+			"drop a keyspace first")
 	}
 	return nil
 }
@@ -84,10 +89,15 @@ func sameSpan(a, b *kv.Descriptor) bool {
 
 // checkSpan rejects a descriptor that would leave a gap or an overlap in the partition map.
 func (s *state) checkSpan(old, d *kv.Descriptor) *kv.Error {
-	if sameSpan(old, d) || s.splits.next[d.Partition] != 0 && bytes.Equal(old.Span.Start, d.Span.Start) && old.Span.Contains(d.Span.End) {
+	if sameSpan(old, d) {
 		return nil
 	}
-	return kv.Errorf(kv.Invalid, "the span of partition %d differs between generations %d and %d, but no such split was ordered", d.Partition, d.Generation, old.Generation)
+	if s.splits.next[d.Partition] != 0 && bytes.Equal(old.Span.Start, d.Span.Start) && old.Span.Contains(d.Span.End) {
+		return nil
+	}
+	return kv.Errorf(kv.Invalid,
+		"the span of partition %d differs between generations %d and %d, but no such split was ordered",
+		d.Partition, d.Generation, old.Generation)
 }
 
 // putUpperHalf writes the record of the partition that a split has created, and returns its ID. A
@@ -145,7 +155,9 @@ func (s *state) verifySplits() error {
 		id := s.splits.next[p]
 		_, known := s.partition(p)
 		if _, taken := s.partition(id); !known || taken || id == 0 || id >= s.ids.Partition {
-			return kv.Errorf(kv.Corruption, "partition %d has reserved ID %d for a split, but the partition does not exist, or the ID is in use or was never allocated", p, id)
+			return kv.Errorf(kv.Corruption,
+				"partition %d has reserved ID %d for a split, but the partition does not exist, or the ID is in use or was never allocated",
+				p, id)
 		}
 	}
 	for _, p := range sortedKeys(s.splits.newborn) {

@@ -55,7 +55,11 @@ func (s *state) addPartitions(t *kv.Topology, k kv.Keyspace, reported *partition
 
 func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 	if q.Time && m.lead != nil {
-		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{ClusterID: m.state.clusterID(), Time: m.clusterTime(), Timelines: m.state.timelineList()}}, nil)
+		m.sink.Reply(id, &kv.AdminResponse{Topology: &kv.Topology{
+			ClusterID: m.state.clusterID(),
+			Time:      m.clusterTime(),
+			Timelines: m.state.timelineList(),
+		}}, nil)
 		return
 	}
 	t := m.Topology(q.Keyspace)
@@ -76,7 +80,12 @@ func (m *Machine) replyTopology(id RequestID, q *kv.TopologyQuery) {
 }
 
 func (m *Machine) status() *kv.Status {
-	s := &kv.Status{ClusterID: m.state.clusterID(), CoreLeader: m.opts.Self, Version: m.state.version, Upgrade: m.lead.versions.upgradeStatus()}
+	s := &kv.Status{
+		ClusterID:  m.state.clusterID(),
+		CoreLeader: m.opts.Self,
+		Version:    m.state.version,
+		Upgrade:    m.lead.versions.upgradeStatus(),
+	}
 	s.Held = m.lead.holds.lowest(m.lead.oracle.limit)
 	s.HeldUntil = m.lead.holds.until(m.lead.oracle.limit)
 	s.HeldBy = m.lead.holds.oldest(m.lead.oracle.limit).owner
@@ -111,7 +120,7 @@ func (m *Machine) status() *kv.Status {
 	m.lead.drops.transactionStatus(problems)
 	for _, o := range m.lead.operators.running {
 		if o.moveTo == 0 && !o.optional() {
-			problems.add(kv.ProblemRepairs, fmt.Sprintf("partition %d: %v", o.partition, o))
+			problems.addf(kv.ProblemRepairs, "partition %d: %v", o.partition, o)
 		}
 	}
 	problems.end()
@@ -120,12 +129,25 @@ func (m *Machine) status() *kv.Status {
 
 func (nt *nodeTable) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemList) {
 	ns := nt.node(n.ID)
-	r := kv.NodeReport{Info: n, Liveness: nt.liveness(n.ID), LastHeard: nt.silence(n.ID), Leaders: len(ns.leads), Replicas: ns.replicas(), Bytes: ns.bytes()}
+	r := kv.NodeReport{
+		Info:      n,
+		Liveness:  nt.liveness(n.ID),
+		LastHeard: nt.silence(n.ID),
+		Leaders:   len(ns.leads),
+		Replicas:  ns.replicas(),
+		Bytes:     ns.bytes(),
+	}
 	r.Duty = nt.state.duties[n.ID]
 	r.Disk = ns.disk()
 	r.CPU = ns.load().CPU
 	if r.Duty == kv.DutyRemoved { // a removed node's last report is obsolete
-		r = kv.NodeReport{Info: n, Liveness: kv.NodeRemoved, LastHeard: r.LastHeard, Duty: r.Duty, Replicas: nt.state.replicas[n.ID]}
+		r = kv.NodeReport{
+			Info:      n,
+			Liveness:  kv.NodeRemoved,
+			LastHeard: r.LastHeard,
+			Duty:      r.Duty,
+			Replicas:  nt.state.replicas[n.ID],
+		}
 	} else if n.Replaced {
 		r.Liveness = kv.NodeReplaced
 	}
@@ -133,18 +155,25 @@ func (nt *nodeTable) nodeStatus(s *kv.Status, n kv.NodeInfo, problems *problemLi
 	switch {
 	case n.Replaced:
 	case r.Liveness != kv.NodeLive && nt.state.displaced[n.ID]:
-		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d is dead, and a node with another data directory has its address %s; until its %d replicas are rebuilt, it can return with its own directory at any address",
-			n.ID, n.Address, nt.state.replicas[n.ID]))
+		problems.addf(kv.ProblemNodes,
+			"node %d is dead, and a node with another data directory has its address %s; until its %d replicas are rebuilt, it can return with its own directory at any address",
+			n.ID, n.Address, nt.state.replicas[n.ID])
 	case r.Liveness != kv.NodeLive:
-		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is %v: no response for %v", n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond)))
+		problems.addf(kv.ProblemNodes, "node %d at %s is %v: no response for %v",
+			n.ID, n.Address, r.Liveness, r.LastHeard.Round(100*time.Millisecond))
 	case ns.full():
-		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is full: free some space there", n.ID, n.Address))
+		problems.addf(kv.ProblemNodes, "the disk of node %d at %s is full: free some space there", n.ID, n.Address)
 	case placement.NearlyFull(r.Disk):
-		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is nearly full (%d MiB free): free some space there, or start another node", n.ID, n.Address, r.Disk.Free>>20))
+		problems.addf(kv.ProblemNodes,
+			"the disk of node %d at %s is nearly full (%d MiB free): free some space there, or start another node",
+			n.ID, n.Address, r.Disk.Free>>20)
 	case ns.slow():
-		problems.add(kv.ProblemNodes, fmt.Sprintf("the disk of node %d at %s is slow or stalled: check the device and other processes that use it", n.ID, n.Address))
+		problems.addf(kv.ProblemNodes,
+			"the disk of node %d at %s is slow or stalled: check the device and other processes that use it",
+			n.ID, n.Address)
 	case ns.draining():
-		problems.add(kv.ProblemNodes, fmt.Sprintf("node %d at %s is draining; partitions that it still leads: %d", n.ID, n.Address, len(ns.leads)))
+		problems.addf(kv.ProblemNodes, "node %d at %s is draining; partitions that it still leads: %d",
+			n.ID, n.Address, len(ns.leads))
 	}
 }
 
@@ -153,7 +182,8 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 	counts.Total++
 	// The first election after a split is part of the split, so the partition does not count as
 	// leaderless.
-	led := s.live(ps.leader) || ps.term == 0 && ps.split.lastSplitAt != 0 && now < ps.split.lastSplitAt.Add(s.env.opts.SuspectAfter)
+	justSplit := ps.split.lastSplitAt != 0 && now < ps.split.lastSplitAt.Add(s.env.opts.SuspectAfter)
+	led := s.live(ps.leader) || ps.term == 0 && justSplit
 	healthy := 0
 	for _, r := range d.Replicas {
 		if s.healthy(ps, r) {
@@ -166,17 +196,19 @@ func (s *survey) partitionStatus(d *kv.Descriptor, ps *partitionState, problems 
 		counts.Unknown++
 	case !led:
 		counts.Unavailable++
-		problems.add(kv.ProblemUnavailable, fmt.Sprintf("partition %d has no leader", d.Partition))
+		problems.addf(kv.ProblemUnavailable, "partition %d has no leader", d.Partition)
 	case healthy < s.targets.of(d):
 		counts.UnderReplicated++
-		problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("partition %d has %d healthy voters, but needs %d", d.Partition, healthy, s.targets.of(d)))
+		problems.addf(kv.ProblemUnderReplicated, "partition %d has %d healthy voters, but needs %d",
+			d.Partition, healthy, s.targets.of(d))
 	}
 	s.domainStatus(d, ps, problems)
 	for _, r := range ps.damaged {
-		problems.add(kv.ProblemDamaged, fmt.Sprintf("replica %d of partition %d on node %d is damaged", r, d.Partition, d.NodeOf(r)))
+		problems.addf(kv.ProblemDamaged, "replica %d of partition %d on node %d is damaged",
+			r, d.Partition, d.NodeOf(r))
 	}
 	if ps.failure.why != "" && !ps.failure.quiet && now < ps.failure.at.Add(s.env.opts.OperatorPause) {
-		problems.add(kv.ProblemTroubles, fmt.Sprintf("partition %d: %s", d.Partition, ps.failure.why))
+		problems.addf(kv.ProblemTroubles, "partition %d: %s", d.Partition, ps.failure.why)
 	}
 }
 
@@ -188,7 +220,12 @@ func (s *survey) detail(d *kv.Descriptor) *kv.PartitionDetail {
 		own.Unhealthy = append(own.Unhealthy, a.text)
 	}
 	rate := ps.place.currentDemand(now)
-	x := &kv.PartitionDetail{Requests: rate.requests, Written: rate.written, Trouble: strings.Join(own.Unhealthy, "; "), Reason: ps.reason}
+	x := &kv.PartitionDetail{
+		Requests: rate.requests,
+		Written:  rate.written,
+		Trouble:  strings.Join(own.Unhealthy, "; "),
+		Reason:   ps.reason,
+	}
 	if now < ps.split.skewUntil && ps.split.skew != kv.SkewNone {
 		x.Skew = ps.split.skew
 		x.SkewKey = ps.split.skewKey
@@ -221,10 +258,15 @@ func (c *problemList) add(sort, sentence string) {
 	}
 }
 
+func (c *problemList) addf(sort, format string, args ...any) {
+	c.add(sort, fmt.Sprintf(format, args...))
+}
+
 func (c *problemList) end() {
 	for _, p := range c.status.Problems {
 		if p.Count > unhealthyNamesMax {
-			c.status.Unhealthy = append(c.status.Unhealthy, fmt.Sprintf("and %d more %s", p.Count-unhealthyNamesMax, p.Sort))
+			more := fmt.Sprintf("and %d more %s", p.Count-unhealthyNamesMax, p.Sort)
+			c.status.Unhealthy = append(c.status.Unhealthy, more)
 		}
 	}
 }

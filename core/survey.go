@@ -38,8 +38,14 @@ type blocker struct {
 
 func (m *Machine) survey() *survey {
 	s := &survey{
-		env: &m.lead.env, state: m.state, partitions: &m.lead.partitions, nodes: &m.lead.nodes,
-		views: map[kv.NodeID]*placement.Node{}, targets: m.state.voterTargets(), spare: map[kv.KeyspaceID]int{}, left: map[kv.NodeID][]blocker{},
+		env:        &m.lead.env,
+		state:      m.state,
+		partitions: &m.lead.partitions,
+		nodes:      &m.lead.nodes,
+		views:      map[kv.NodeID]*placement.Node{},
+		targets:    m.state.voterTargets(),
+		spare:      map[kv.KeyspaceID]int{},
+		left:       map[kv.NodeID][]blocker{},
 	}
 	nodes := make([]placement.Node, 0, m.state.nodes.Len())
 	m.state.nodes.Ascend(func(info kv.NodeInfo) bool {
@@ -52,7 +58,9 @@ func (m *Machine) survey() *survey {
 		return true
 	})
 	s.exposure = placement.NewExposure(nodes, s.targets.data)
-	s.repairing = slices.ContainsFunc(m.lead.operators.running, func(o *operator) bool { return o.moveTo == 0 && !o.optional() })
+	s.repairing = slices.ContainsFunc(m.lead.operators.running, func(o *operator) bool {
+		return o.moveTo == 0 && !o.optional()
+	})
 	return s
 }
 
@@ -100,6 +108,8 @@ func (s *survey) leaderBlocker(d *kv.Descriptor, ps *partitionState) string {
 
 func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeID) string {
 	part := &placement.Partition{Descriptor: d, Bytes: ps.size.bytes}
+	takes := func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }
+	unhealthyVoter := func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.healthy(ps, r) }
 	lost := s.views[n].Liveness == kv.NodeDead
 	switch {
 	case s.state.phase(d) == phaseDropping:
@@ -108,7 +118,7 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 		return "it has no leader: start its other nodes, or see kvd recover if they are permanently lost"
 	case ps.operator != nil && ps.operator.remove == n:
 		return "its replica is moving"
-	case len(d.Replicas) <= s.targets.of(d) && !slices.ContainsFunc(s.all, func(x *placement.Node) bool { return x.Takes(part, placement.ForLeaving) }):
+	case len(d.Replicas) <= s.targets.of(d) && !slices.ContainsFunc(s.all, takes):
 		if s.targets.isRaised(d) {
 			return "no other node can take it: start one, or return every keyspace to three replicas with kvcli keyspace set --replicas 3"
 		}
@@ -118,7 +128,7 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	case lost:
 	case !s.live(n):
 		return "this node is not responding: start it, or declare it lost"
-	case slices.ContainsFunc(d.Replicas, func(r kv.Replica) bool { return r.Role == kv.RoleVoter && !s.healthy(ps, r) }):
+	case slices.ContainsFunc(d.Replicas, unhealthyVoter):
 		return "one of its replicas is unreachable or damaged, and must recover or be replaced first"
 	case s.repairing:
 		return "it is waiting for repairs, which have priority"

@@ -7,9 +7,9 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// Each leader begins a timeline before it grants a timestamp. A cluster that starts from older disks
-// therefore assigns the timestamps that it has lost to a new timeline, which backups detect (rule
-// N10).
+// Each leader begins a timeline before it grants a timestamp. A cluster that starts from older
+// disks therefore assigns the timestamps that it has lost to a new timeline, which backups detect
+// (rule N10).
 
 const keyTimelines = "oracle/timelines"
 
@@ -46,7 +46,8 @@ func decodeTimelines(d *kv.Decoder) (all []kv.Timeline) {
 }
 
 // proposeBound proposes a higher bound, preceded by this leader's timeline if it has none yet. The
-// core has no randomness, so the ID combines cluster time with the nanoseconds of the monotonic clock.
+// core has no randomness, so the ID combines cluster time with the nanoseconds of the monotonic
+// clock.
 func (m *Machine) proposeBound(bound kv.Timestamp) {
 	if o := m.lead.oracle; !o.hasTimeline && m.state.version >= kv.VersionTimelines {
 		o.hasTimeline = true

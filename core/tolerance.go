@@ -1,8 +1,6 @@
 package core
 
 import (
-	"fmt"
-
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -14,8 +12,9 @@ func (s *survey) addSpare(d *kv.Descriptor, healthy int) {
 	}
 }
 
-// tolerances returns the failures that each keyspace survives, if known, and adds a problem for each that
-// lacks the nodes for its replicas. partitionStatus must have been called for all partitions.
+// tolerances returns the failures that each keyspace survives, if known, and adds a problem for
+// each that lacks the nodes for its replicas. partitionStatus must have been called for all
+// partitions.
 func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 	s.state.keyspaces.Ascend(func(k keyspaceRecord) bool {
 		if k.dropped() {
@@ -23,7 +22,9 @@ func (s *survey) tolerances(problems *problemList) (all []kv.Tolerance) {
 		}
 		t := s.tolerance(k.Keyspace)
 		if t.Replicas < k.Replicas {
-			problems.add(kv.ProblemUnderReplicated, fmt.Sprintf("keyspace %q has too few nodes for its five replicas: add nodes, or run kvcli keyspace set %s --replicas 3", k.Name, k.Name))
+			problems.addf(kv.ProblemUnderReplicated,
+				"keyspace %q has too few nodes for its five replicas: add nodes, or run kvcli keyspace set %s --replicas 3",
+				k.Name, k.Name)
 		}
 		all = append(all, t)
 		return true

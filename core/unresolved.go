@@ -101,14 +101,16 @@ func (dr *drops) transactionStatus(problems *problemList) {
 		problems.add(kv.ProblemUnresolved, text)
 	}
 	for _, id := range sortedKeys(dr.sealing) {
-		if k, _ := dr.state.keyspace(id); k.Sealing && time.Duration(dr.env.listened-dr.sealing[id].since) >= unresolvedMax {
+		k, _ := dr.state.keyspace(id)
+		if k.Sealing && time.Duration(dr.env.listened-dr.sealing[id].since) >= unresolvedMax {
 			dr.sealingStatus(k, problems)
 		}
 	}
 	for _, p := range sortedKeys(dr.unresolved) {
 		if u := dr.unresolved[p]; u.age >= unresolvedMax {
-			problems.add(kv.ProblemUnresolved, fmt.Sprintf("partition %d has had unresolved transactions for %v, %d at present: kvcli txs shows which partitions they wait for",
-				p, u.age.Round(time.Second), u.count))
+			problems.addf(kv.ProblemUnresolved,
+				"partition %d has had unresolved transactions for %v, %d at present: kvcli txs shows which partitions they wait for",
+				p, u.age.Round(time.Second), u.count)
 		}
 	}
 }
@@ -122,6 +124,6 @@ func (dr *drops) sealingStatus(k keyspaceRecord, problems *problemList) {
 	if dr.nodes.liveness(dr.partitions.peek(left[0]).leader) != kv.NodeLive {
 		why = "has no leader"
 	}
-	problems.add(kv.ProblemUnresolved, fmt.Sprintf("the drop of keyspace %q is waiting for %d of its partitions, and partition %d %s: "+
-		"start the nodes that are down, or discard the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name))
+	problems.addf(kv.ProblemUnresolved, "the drop of keyspace %q is waiting for %d of its partitions, and partition %d %s: "+
+		"start the nodes that are down, or discard the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name)
 }

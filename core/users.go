@@ -49,7 +49,8 @@ func (c *changeUser) apply(s *state) result {
 	case c.Action == kv.UserAdd && len(s.users) >= kv.UsersMax:
 		return result{err: kv.LimitError("the number of users", kv.UsersMax, int64(len(s.users))+1, "drop one first")}
 	case c.Action != kv.UserAdd && !exists:
-		return result{err: kv.Errorf(kv.NotFound, "user %q does not exist; add it first, or list the users with kvcli user list", c.Name)}
+		return result{err: kv.Errorf(kv.NotFound,
+			"user %q does not exist; add it first, or list the users with kvcli user list", c.Name)}
 	}
 	var err *kv.Error
 	switch c.Action {
@@ -102,7 +103,8 @@ func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
 		all += len(other.Grants)
 	}
 	if all > kv.GrantsMax {
-		return kv.LimitError("the total number of grants", kv.GrantsMax, int64(all), "replace several grants with one for a shorter prefix")
+		return kv.LimitError("the total number of grants", kv.GrantsMax, int64(all),
+			"replace several grants with one for a shorter prefix")
 	}
 	u.Grants = append(slices.Clip(u.Grants), g)
 	s.putUser(u)
@@ -113,7 +115,8 @@ func (s *state) grant(u kv.User, g kv.Grant) *kv.Error {
 // who mistypes it does not believe that it was revoked.
 func (s *state) revoke(u kv.User, g kv.Grant) *kv.Error {
 	if !slices.ContainsFunc(u.Grants, sameGrant(g)) {
-		return kv.Errorf(kv.NotFound, "user %q has no grant %s; specify the grant exactly as kvcli user list shows it", u.Name, s.describeGrant(g))
+		return kv.Errorf(kv.NotFound, "user %q has no grant %s; specify the grant exactly as kvcli user list shows it",
+			u.Name, s.describeGrant(g))
 	}
 	u.Grants = without(u.Grants, sameGrant(g))
 	s.putUser(u)
@@ -200,7 +203,11 @@ func appendGrant(b []byte, g kv.Grant) []byte {
 }
 
 func decodeGrant(d *kv.Decoder) kv.Grant {
-	g := kv.Grant{Verb: kv.Verb(d.Byte()), Keyspace: kv.KeyspaceID(d.Uvarint(1<<32 - 1)), Prefix: d.Bytes(kv.GrantPrefixBytesMax)}
+	g := kv.Grant{
+		Verb:     kv.Verb(d.Byte()),
+		Keyspace: kv.KeyspaceID(d.Uvarint(1<<32 - 1)),
+		Prefix:   d.Bytes(kv.GrantPrefixBytesMax),
+	}
 	if g.Verb > kv.VerbAdmin {
 		d.Newer("unknown verb %d", g.Verb)
 	}
@@ -223,12 +230,14 @@ func (s *state) planUserChange(r *kv.UserChange) (*changeUser, *kv.Error) {
 	case r.Action < kv.UserAdd || r.Action > kv.UserRevokeToken:
 		err = kv.Errorf(kv.Invalid, "unknown user action %d", r.Action)
 	case r.Name == kv.UserAdmin && (r.Action == kv.UserDrop || r.Action == kv.UserGrant || r.Action == kv.UserRevoke):
-		err = kv.Errorf(kv.Invalid, "user %q is built in and has all permissions; only its tokens can be changed", r.Name)
+		err = kv.Errorf(kv.Invalid, "user %q is built in and has all permissions; only its tokens can be changed",
+			r.Name)
 	case r.Action == kv.UserAddToken && r.Token == kv.TokenHash{}:
 		err = kv.Errorf(kv.Invalid, "adding a token requires its SHA-256 hash of %d bytes", len(r.Token))
 	case r.TokenID != "" && len(r.TokenID) != tokenIDBytes:
 		// The value may be the secret token itself, so the error does not quote it.
-		err = kv.Errorf(kv.Invalid, "a token ID must have %d characters; list the token IDs with kvcli user list", tokenIDBytes)
+		err = kv.Errorf(kv.Invalid, "a token ID must have %d characters; list the token IDs with kvcli user list",
+			tokenIDBytes)
 	case r.Action == kv.UserGrant || r.Action == kv.UserRevoke:
 		c.Grant, err = s.planGrant(r)
 	}
@@ -242,13 +251,16 @@ func (s *state) planGrant(r *kv.UserChange) (kv.Grant, *kv.Error) {
 	case r.Verb < kv.VerbRead || r.Verb > kv.VerbAdmin:
 		err = kv.Errorf(kv.Invalid, "unknown verb %d: a grant must be read, write or admin", r.Verb)
 	case r.Verb == kv.VerbAdmin && (r.Keyspace != "" || len(r.Prefix) > 0):
-		err = kv.Errorf(kv.Invalid, "an admin grant applies to the whole cluster; omit the keyspace and prefix, or grant write instead")
+		err = kv.Errorf(kv.Invalid,
+			"an admin grant applies to the whole cluster; omit the keyspace and prefix, or grant write instead")
 	case r.Keyspace == kv.KeyspaceExpiry:
-		err = kv.Errorf(kv.Invalid, "keyspace %q needs no grants: any user who can write a key can also set its TTL", r.Keyspace)
+		err = kv.Errorf(kv.Invalid, "keyspace %q needs no grants: any user who can write a key can also set its TTL",
+			r.Keyspace)
 	case r.Verb != kv.VerbAdmin && !exists:
 		err = noKeyspace(r.Keyspace)
 	case len(r.Prefix) > kv.GrantPrefixBytesMax:
-		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)), "use a shorter prefix")
+		err = kv.LimitError("the length of a grant's prefix", kv.GrantPrefixBytesMax, int64(len(r.Prefix)),
+			"use a shorter prefix")
 	}
 	return kv.Grant{Verb: r.Verb, Keyspace: k.ID, Prefix: r.Prefix}, err
 }

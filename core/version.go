@@ -183,10 +183,12 @@ func (vs *versions) upgradeStatus() string {
 		return ""
 	}
 	if len(behind) == 0 {
-		return fmt.Sprintf("the upgrade to version %d completes in a few seconds; after that, no node can roll back to an older release", kv.VersionNewest)
+		return fmt.Sprintf("the upgrade to version %d completes in a few seconds; after that, no node can roll back to an older release",
+			kv.VersionNewest)
 	}
 	slices.Sort(behind)
-	return fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s; until then, the other nodes can roll back", kv.VersionNewest,
+	return fmt.Sprintf("the upgrade to version %d is waiting for these nodes to run a release that supports it: %s; until then, the other nodes can roll back",
+		kv.VersionNewest,
 		strings.Trim(fmt.Sprint(behind), "[]"))
 }
 
@@ -201,5 +203,6 @@ func (vs *versions) require(what string, since kv.Version) *kv.Error {
 	if why == "" {
 		why = "upgrade all nodes to a release that supports it"
 	}
-	return kv.Errorf(kv.Unavailable, "%s require cluster version %d, but the cluster is at version %d: %s", what, since, vs.state.version, why)
+	return kv.Errorf(kv.Unavailable, "%s require cluster version %d, but the cluster is at version %d: %s",
+		what, since, vs.state.version, why)
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// The estimated costs are rough, because the planner uses only their proportions, and scales them to
-// the measured CPU time. Their unit is the cost of replicating one byte.
+// The estimated costs are rough, because the planner uses only their proportions, and scales them
+// to the measured CPU time. Their unit is the cost of replicating one byte.
 const (
 	requestWork = 1024 // a request, for the leader
 	writeWork   = 1024 // a write, for each replica
@@ -67,6 +67,13 @@ func (w *averageWork) halve(now kv.Instant) averageWork {
 // followReplica moves the leadership to a new replica that was placed to take over a leader's work.
 func (ops *operators) followReplica(o *operator) {
 	if o.cause == placement.ForLoad && o.add != 0 && !ops.nodes.draining(o.add) {
-		ops.start(&operator{partition: o.partition, moveTo: o.add, cause: o.cause, coolsDown: true, planned: true, reason: o.reason})
+		ops.start(&operator{
+			partition: o.partition,
+			moveTo:    o.add,
+			cause:     o.cause,
+			coolsDown: true,
+			planned:   true,
+			reason:    o.reason,
+		})
 	}
 }
