@@ -3,6 +3,7 @@ package core
 import (
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -13,19 +14,27 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestStories runs the scripts in testdata/stories: each is one situation, and prints what the
-// machine asked of its surroundings.
+// TestStories runs the scripts in testdata/stories. Each begins with a comment that says which
+// behavior it protects. The output of a command lists the machine's proposals, orders, grants and
+// replies. The commands are:
 //
-//	found nodes=N replicas=N [zones=N] [dead=DUR]   a new cluster, its core led in term 1, nothing committed
-//	run ms=N [quiet]       time passes: nodes report, orders are done, proposals are committed
-//	tick ms=N [wall=MS]    time passes and nothing else; wall: how far the wall clock moves, default ms
-//	commit                 what is proposed is applied
-//	elect                  another term begins; what is not committed is lost
+//	found nodes=N replicas=N [zones=N] [dead=S]   propose a new cluster, whose core is in term 1
+//	run ms=N [quiet]       advance time, while nodes report and obey orders, and proposals commit
+//	tick ms=N [wall=MS]    advance only the clocks; the wall clock moves by wall, or else by ms
+//	commit                 apply all proposals
+//	elect                  begin a new term, which discards the uncommitted proposals
 //	kill / revive / drain node=N; damage node=N p=N; join address=A nonce=N [zone=Z]
 //	create name=S [buckets=N | split=(a,b)]; drop name=S; change p=N [add=N] [remove=N]; cancel id=N
 //	draw from=N seq=N count=N; status; topology [name=S]; keys; reload
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata/stories", func(t *testing.T, path string) {
+		script, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.HasPrefix(string(script), "# ") {
+			t.Errorf("%s must begin with a comment that says which behavior it protects", path)
+		}
 		s := &story{}
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string { return s.do(t, d) })
 	})
@@ -36,7 +45,7 @@ type story struct{ f *fakeCluster }
 func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 	if d.Cmd == "found" {
 		s.found(t, d)
-		return s.said()
+		return s.output()
 	}
 	f := s.f
 	f.t = t
@@ -75,7 +84,7 @@ func (s *story) do(t *testing.T, d *datadriven.TestData) string {
 	default:
 		return s.admin(t, d)
 	}
-	return s.said()
+	return s.output()
 }
 
 func (s *story) found(t *testing.T, d *datadriven.TestData) {
@@ -119,7 +128,7 @@ func (s *story) admin(t *testing.T, d *datadriven.TestData) string {
 	case "topology":
 		req.Topology = &kv.TopologyQuery{Keyspace: textArg(t, d, "name"), Local: d.HasArg("local")}
 	default:
-		t.Fatalf("%s: what is %q?", d.Pos, d.Cmd)
+		t.Fatalf("%s: unknown command %q", d.Pos, d.Cmd)
 	}
 	id := s.f.admin(req)
 	if d.Cmd == "join" {
@@ -128,10 +137,10 @@ func (s *story) admin(t *testing.T, d *datadriven.TestData) string {
 			s.f.addNode(r.resp.Join.Node)
 		}
 	}
-	return s.said()
+	return s.output()
 }
 
-func (s *story) said() string {
+func (s *story) output() string {
 	if len(s.f.trace) == 0 {
 		return "ok"
 	}
@@ -148,7 +157,7 @@ func (s *story) keys() string {
 	return b.String()
 }
 
-// reload replaces the machine by one that is loaded from the system keys, not leading.
+// reload replaces the machine by one that is loaded from the system keys and does not lead.
 func (s *story) reload(t *testing.T) string {
 	s.f.m = loaded(t, s.f.opts, s.f, s.f.keys)
 	return fmt.Sprintf("revision %d", s.f.m.Revision())
