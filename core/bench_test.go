@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// nobody takes a machine's decisions and forgets them, but for the last command.
+// nobody is a Sink that discards everything except the last command.
 type nobody struct{ command []byte }
 
 func (n *nobody) Propose(cmd []byte)                            { n.command = cmd }
@@ -22,8 +22,8 @@ func (n *nobody) Retain(kv.NodeID, Retain)                      {}
 func (n *nobody) Advance(kv.NodeID, Advance)                    {}
 func (n *nobody) Reply(RequestID, *kv.AdminResponse, *kv.Error) {}
 
-// BenchmarkCreateKeyspace is what the largest keyspace costs the loop of the core's leader: to be
-// placed, and to be applied.
+// BenchmarkCreateKeyspace measures how long the loop of the core's leader takes to place and to
+// apply the largest possible keyspace.
 func BenchmarkCreateKeyspace(b *testing.B) {
 	for _, nodes := range []int{3, 100} {
 		b.Run(fmt.Sprintf("nodes=%d", nodes), func(b *testing.B) {
@@ -64,8 +64,8 @@ func BenchmarkCreateKeyspace(b *testing.B) {
 	}
 }
 
-// largeCluster is the core's leader of an even cluster in three zones, and what each node reports: a complete report, and a load on
-// all that it leads.
+// largeCluster holds the core's leader of a balanced cluster in three zones, and each node's
+// complete report and load report.
 type largeCluster struct {
 	m       *Machine
 	reports []Report // of node i+1
@@ -121,7 +121,8 @@ func (c *largeCluster) reportLoads() {
 	}
 }
 
-// second is all that the loop does in one, but for complete reports and loads: ticks, short reports, and its part of a plan.
+// second does one second of the loop's work, except for complete reports and load reports: the
+// ticks, the incremental reports, and its part of a plan.
 func (c *largeCluster) second() {
 	for tick := range 20 {
 		c.now += kv.Instant(50 * time.Millisecond)
@@ -144,7 +145,8 @@ func cpuTime(b *testing.B) int64 {
 	return r.Utime.Nano() + r.Stime.Nano()
 }
 
-// BenchmarkScale has the costs of docs/scale.md, at 100,000 partitions. All but the plan are on the loop that grants timestamps.
+// BenchmarkScale measures the costs in docs/scale.md, at 100,000 partitions. All of them except the
+// plan are paid by the loop that grants timestamps.
 func BenchmarkScale(b *testing.B) {
 	for _, nodes := range []int{100, 1000} {
 		var before, after runtime.MemStats

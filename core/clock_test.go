@@ -26,7 +26,7 @@ func TestMajorityTime(t *testing.T) {
 		{[]int64{1000, 1000, 5000, 5010, 5020}, 5, 5010},
 	} {
 		if got, ok := majorityTime(c.walls, c.voters); got != c.want || ok != (c.want != 0) {
-			t.Errorf("%+v: got %d, %v", c, got, ok)
+			t.Errorf("majorityTime for %+v returned %d, %v", c, got, ok)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (w *clockWorld) setClocks(off ...time.Duration) {
 	}
 }
 
-// restart is an outage: only the stored keys survive it.
+// restart simulates an outage, which only the stored keys survive.
 func (w *clockWorld) restart(down time.Duration) {
 	w.now, w.queue, w.m = w.now.Add(down), nil, New(Options{Self: 1}, w)
 	if err := w.m.Load(func(yield func(string, []byte) bool) {
@@ -106,7 +106,7 @@ func (w *clockWorld) run(d time.Duration) {
 	}
 }
 
-// wantedVoters draws a timestamp, and checks how far it is ahead of true time and what the status says.
+// want requests a timestamp, and checks its distance from true time and the cluster's status.
 func (w *clockWorld) want(ahead time.Duration, verified bool, report string) kv.Timestamp {
 	w.t.Helper()
 	w.grants = nil
@@ -152,7 +152,8 @@ func TestStepForward(t *testing.T) {
 	}
 }
 
-// TestClocksWrongAtStartup: cluster time cannot go back, but it keeps running, and meets the clocks.
+// TestClocksWrongAtStartup checks that cluster time never goes back, but keeps running and
+// eventually matches the wall clocks.
 func TestClocksWrongAtStartup(t *testing.T) {
 	w := newClockWorld(t)
 	w.setClocks(time.Minute, time.Minute, time.Minute)
@@ -185,7 +186,8 @@ func TestGuess(t *testing.T) {
 	}
 }
 
-// TestHoldOver: one clock is wrong and another node is down. The third still confirms cluster time.
+// TestHoldOver checks that one correct clock still confirms cluster time while the second is wrong
+// and the third node is down.
 func TestHoldOver(t *testing.T) {
 	w := newClockWorld(t)
 	w.setClocks(time.Hour, 0)

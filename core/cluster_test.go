@@ -12,12 +12,12 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// mayhem does random things to a cluster: kills, wipes, joins, damage, drains, keyspaces,
-// elections of the core, lost orders.
+// mayhem applies random events to a cluster: kills, wiped disks, joins, damage, drains, keyspace
+// changes, elections of the core, and lost orders.
 type mayhem struct {
 	*fakeCluster
 	rng      *rand.Rand
-	down     []kv.NodeID // killed, will return
+	down     []kv.NodeID // killed nodes that will return
 	created  int
 	joined   map[RequestID]bool
 	maxNodes int
@@ -74,7 +74,7 @@ func (c *mayhem) event() {
 	c.collectJoins()
 }
 
-// placementEvent splits, or changes the duty of a node.
+// placementEvent splits a partition, or changes the duty of a node.
 func (c *mayhem) placementEvent(n kv.NodeID) {
 	switch c.rng.IntN(6) {
 	case 0, 1:
@@ -97,7 +97,7 @@ func (c *mayhem) join(address string, nonce uint64) {
 	c.joined[id] = true
 }
 
-// collectJoins brings nodes to life that were answered.
+// collectJoins starts the nodes whose join requests have succeeded.
 func (c *mayhem) collectJoins() {
 	for _, id := range sortedKeys(c.joined) {
 		r, answered := c.replies[id]
@@ -122,7 +122,7 @@ func (c *mayhem) retire() {
 	}
 }
 
-// wipe kills a node for ever; it joins again under a new nonce once it is suspected.
+// wipe kills a node permanently. It joins again with a new nonce once it is suspected.
 func (c *mayhem) wipe(n kv.NodeID, alive int) {
 	info, ok := c.m.Node(n)
 	if !ok || len(c.down) > 0 || alive <= 4 || !c.redundant() {
@@ -138,7 +138,7 @@ func (c *mayhem) wipe(n kv.NodeID, alive int) {
 	}
 }
 
-// damage ruins one replica, if its partition can bear it.
+// damage damages one replica, if its partition can tolerate that.
 func (c *mayhem) damage(n kv.NodeID) {
 	for _, pid := range slices.Sorted(maps.Keys(c.parts)) {
 		r, ok := c.parts[pid].desc.ReplicaOn(n)
@@ -149,7 +149,7 @@ func (c *mayhem) damage(n kv.NodeID) {
 	}
 }
 
-// redundant reports whether every partition has all its voters sound, so that one may be lost.
+// redundant reports whether all voters of every partition are healthy, so that one may be lost.
 func (c *mayhem) redundant() bool {
 	for _, pid := range slices.Sorted(maps.Keys(c.parts)) {
 		d, known := c.m.Descriptor(pid)
@@ -169,9 +169,9 @@ func (c *mayhem) redundant() bool {
 	return true
 }
 
-// After any mayhem a cluster that is left alone becomes whole: every partition has the wanted
-// number of sound voters in different domains as far as there are any, nothing is left of what was dropped, and
-// leaders are spread evenly.
+// A cluster recovers from any sequence of random events. Every partition gets its target number of
+// healthy voters, in different failure domains if possible. Nothing remains of dropped keyspaces,
+// and leaders are spread evenly.
 func TestClusterHeals(t *testing.T) {
 	seeds := 80
 	if testing.Short() {
@@ -262,17 +262,17 @@ func (c *mayhem) checkWhole(t *testing.T) {
 		t.Errorf("left to do: %v", ops)
 	}
 	if s := m.status(); len(s.Unhealthy) != 0 || s.Partitions.UnderReplicated+s.Partitions.Unavailable+s.Partitions.Unknown != 0 {
-		t.Errorf("status: %s", statusString(s))
+		t.Errorf("the cluster has not become healthy: %s", statusString(s))
 	}
 	if len(m.state.splits.newborn) != 0 || m.state.remainingNodes() != m.state.registered() {
-		t.Errorf("newborn %v, duties %v", m.state.splits.newborn, m.state.duties)
+		t.Errorf("splits or departures are unfinished: newborn partitions %v, duties %v", m.state.splits.newborn, m.state.duties)
 	}
 	checkCovered(t, m.state)
 	c.checkVolatile(t)
 	c.checkReplay(t)
 }
 
-// checkVolatile: what the leader remembers is about what exists.
+// checkVolatile checks that the leader's volatile state refers only to things that exist.
 func (c *mayhem) checkVolatile(t *testing.T) {
 	led := map[kv.NodeID]int{}
 	for _, p := range sortedKeys(c.m.lead.partitions.byID) {
@@ -291,7 +291,7 @@ func (c *mayhem) checkVolatile(t *testing.T) {
 	}
 }
 
-// checkReplay applies the whole log elsewhere and loads the keys: all the same.
+// checkReplay checks that replaying the log and loading the system keys both yield the same state.
 func (c *mayhem) checkReplay(t *testing.T) {
 	other := New(c.opts, nil)
 	keys := map[string]string{}

@@ -35,7 +35,8 @@ func (f *fakeCluster) joinAt(locality string) {
 	f.addNode(f.must(id).Join.Node)
 }
 
-// majorities are the failure domains that have at least half of some localities, the coarsest first.
+// majorities returns the failure domains that contain at least half of the given localities,
+// coarsest first.
 func majorities(localities []string) (domains []string) {
 	held := map[string]int{}
 	for _, l := range localities {
@@ -53,7 +54,8 @@ func majorities(localities []string) (domains []string) {
 	return domains
 }
 
-// weakness has the domains whose loss stops some partition, and the fewest voters of a partition of data.
+// weakness returns the domains whose loss stops some partition, and the fewest voters of any data
+// partition.
 func (f *fakeCluster) weakness() (fatal []string, fewest int) {
 	fewest = kv.ReplicasMax
 	for id, p := range f.parts {
@@ -154,7 +156,7 @@ func TestCoreLeavesAZoneAfterAnUpgrade(t *testing.T) {
 	f.run(20 * time.Second)
 	f.wantCore(5, "any node, zone=b, zone=c", "zone=a")
 	if s := f.m.status(); !slices.Equal(s.Problems, []kv.ProblemCount{{Sort: kv.ProblemDomains, Count: 1}}) {
-		t.Errorf("problems: %q", s.Unhealthy)
+		t.Errorf("the problems are %q, want only one about failure domains", s.Unhealthy)
 	}
 	f.m.lead.env.propose(&raiseVersion{Version: kv.VersionDomains})
 	f.run(10 * time.Second)

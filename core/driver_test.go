@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// founded is a cluster of three nodes whose default keyspace, partition 2, is ready.
+// founded returns a cluster of three nodes whose default keyspace, partition 2, is ready.
 func founded(t *testing.T) *fakeCluster {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second})
 	f.found(3, 3, func(int) string { return "" })
@@ -23,7 +23,7 @@ func (f *fakeCluster) said(sub string) bool {
 	return slices.ContainsFunc(f.trace, func(l string) bool { return strings.Contains(l, sub) })
 }
 
-// A leader that does not know yet that it was deposed goes on reporting; that changes nothing.
+// The reports of a partition's deposed leader are ignored.
 func TestStaleLeaderIsIgnored(t *testing.T) {
 	f := founded(t)
 	for _, r := range []struct {
@@ -36,30 +36,30 @@ func TestStaleLeaderIsIgnored(t *testing.T) {
 			t.Errorf("after the report of node %d in term %d the leader is node %d, want %d", r.from, r.term, got.Leader, r.want)
 		}
 	}
-	// A complete report that does not name the partition any more ends it.
+	// A complete report that omits the partition ends the leadership.
 	f.m.Report(3, &Report{Complete: true})
 	if got := f.m.Topology(DefaultKeyspace).Partitions[0]; got.Leader != 0 {
 		t.Errorf("the leader is node %d still", got.Leader)
 	}
 }
 
-// Replicas that are newer than what the core heard of, or that can only be reported by
-// mistake, are left alone; older ones, and those of unknown partitions, go.
+// A reported replica is kept if it is newer than the core's record, or is recorded on another node.
+// It is dropped if it is older, or if its partition no longer exists.
 func TestHeldReplicas(t *testing.T) {
 	f := founded(t)
 	cases := []struct {
 		ref  ReplicaRef
 		drop bool
 	}{
-		{ReplicaRef{2, 1}, false}, // on node 1, reported by node 2: a mistake
-		{ReplicaRef{2, 4}, false}, // from a generation that the core did not hear of
-		{ReplicaRef{9, 1}, false}, // an id that was not given yet
+		{ReplicaRef{2, 1}, false}, // recorded on node 1, but reported by node 2
+		{ReplicaRef{2, 4}, false}, // from a generation that the core has not recorded
+		{ReplicaRef{9, 1}, false}, // a partition ID that is not allocated yet
 	}
 	for _, c := range cases {
 		f.trace = nil
 		f.m.Report(2, &Report{Held: []ReplicaRef{c.ref}})
 		if f.said("drop") {
-			t.Errorf("%+v: %v", c.ref, f.trace)
+			t.Errorf("replica %+v was dropped, but must be kept: %v", c.ref, f.trace)
 		}
 	}
 	d, _ := f.m.Descriptor(2)
@@ -71,15 +71,15 @@ func TestHeldReplicas(t *testing.T) {
 	f.trace = nil
 	f.m.Report(2, &Report{Held: []ReplicaRef{{2, 2}, {2, 7}, {2, 8}}})
 	if !f.said("drop p2 replica 2") || f.said("replica 7") {
-		t.Errorf("got %v", f.trace)
+		t.Errorf("want replica 2 dropped and replica 7 kept, got %v", f.trace)
 	}
-	if !f.said("drop p2 replica 8") { // made and removed between generations 1 and 5
-		t.Errorf("got %v", f.trace)
+	if !f.said("drop p2 replica 8") { // created and removed between generations 1 and 5
+		t.Errorf("want replica 8 dropped, got %v", f.trace)
 	}
 }
 
-// A first replica that was not made before its partition changed starts empty: the first
-// configuration is history.
+// An initial replica that was not created before its partition changed starts empty, because the
+// initial configuration is obsolete.
 func TestLateFirstReplicaJoins(t *testing.T) {
 	f := founded(t)
 	f.nodes[3].alive = false
@@ -95,7 +95,7 @@ func TestLateFirstReplicaJoins(t *testing.T) {
 	f.m.Report(leader, &Report{Leaders: []LeaderReport{{Partition: 3, Term: 50, Descriptor: news}}})
 	f.commit()
 	if !f.said("order to 3: join as") || f.said("create p3") {
-		t.Errorf("got %v", f.trace)
+		t.Errorf("want a join order for node 3 and no create order, got %v", f.trace)
 	}
 	if k, _ := f.m.state.keyspace(2); k.Phase != phaseCreating {
 		t.Error("the keyspace is ready, but one of its replicas does not exist")
@@ -107,7 +107,7 @@ func TestLateFirstReplicaJoins(t *testing.T) {
 	}
 }
 
-// Answers of nodes that do not have the replica count for nothing.
+// A response to an order is ignored if its sender does not have the replica.
 func TestOrderDoneOfAnother(t *testing.T) {
 	f := founded(t)
 	f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "a", Scheme: kv.SchemeRange}})
@@ -137,7 +137,7 @@ func TestOrderDoneOfAnother(t *testing.T) {
 	}
 }
 
-// A descriptor of the same generation changes nothing, whatever it says.
+// A descriptor of the same generation changes nothing, whatever its contents.
 func TestDescriptorNeedsHigherGeneration(t *testing.T) {
 	f := founded(t)
 	d, _ := f.m.Descriptor(2)
@@ -154,8 +154,8 @@ func TestDescriptorNeedsHigherGeneration(t *testing.T) {
 	}
 }
 
-// What an older term proposed answers nobody and moves no limit, even if its number is that of a
-// proposal of this term.
+// A command from an older term completes no request and does not raise the oracle's limit, even if
+// its number equals that of a proposal of this term.
 func TestOldTermAnswersNobody(t *testing.T) {
 	f := founded(t)
 	f.elect()
@@ -168,7 +168,7 @@ func TestOldTermAnswersNobody(t *testing.T) {
 	}))
 	f.term++
 	if r, ok := f.replies[id]; ok {
-		t.Errorf("answered %v", r)
+		t.Errorf("a command of an older term completed the request with %v", r)
 	}
 	if f.m.lead.oracle.limit != limit {
 		t.Errorf("the limit went from %v to %v", limit, f.m.lead.oracle.limit)
@@ -179,8 +179,8 @@ func TestOldTermAnswersNobody(t *testing.T) {
 	}
 }
 
-// An operator that fails, or stands still, is given up; the waiting administrator is told,
-// and the partition is left alone for a while.
+// An operator that fails or makes no progress is abandoned. The waiting administrator gets an
+// error, and the partition enters a backoff period.
 func TestOperatorGivenUp(t *testing.T) {
 	f := founded(t)
 	leader := f.parts[2].leader
@@ -203,20 +203,21 @@ func TestOperatorGivenUp(t *testing.T) {
 	}
 	f.m.OrderDone(leader, OrderDone{Partition: 2, Err: "no room"})
 	if r := f.replies[failed]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "no room") {
-		t.Errorf("answered %v", r)
+		t.Errorf("the response is %v, want the leader's error", r)
 	}
 	if until := f.m.lead.partitions.edit(2).failure.until; until <= f.m.lead.env.now {
 		t.Error("the partition is not left alone")
 	}
 	dead := change()
-	f.run(11 * time.Second) // node 4 says nothing more
+	f.run(11 * time.Second) // node 4 no longer reports
 	if r := f.replies[dead]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "dead") {
-		t.Errorf("answered %v", r)
+		t.Errorf("the response is %v, want an error about the dead node", r)
 	}
 }
 
-// A leader that cannot hand over to a node is not asked to again for a while, whether it says so or has tried in vain.
-// Another node gets the leadership, and the partition is repaired meanwhile.
+// A failed leader move to a node is not retried for a while, whether the leader reported an error
+// or the transfer had no effect. Meanwhile another node can become the leader, and the partition
+// can be repaired.
 func TestLeaderMoveGivenUp(t *testing.T) {
 	for how, why := range map[string]string{"refused": "it needs a copy first", "tried": "did not take over"} {
 		f := founded(t)
@@ -257,7 +258,7 @@ func TestLeaderMoveGivenUp(t *testing.T) {
 	}
 }
 
-// An operator whose orders are never obeyed is given up after OperatorMax.
+// An operator whose orders are never carried out is abandoned after OperatorMax.
 func TestOperatorStandsStill(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, OperatorMax: 20 * time.Second})
 	f.found(4, 3, func(int) string { return "" })
@@ -270,7 +271,7 @@ func TestOperatorStandsStill(t *testing.T) {
 	}
 	f.run(10 * time.Second)
 	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable || !strings.Contains(r.err.Message, "without progress") {
-		t.Errorf("answered %v", r.err)
+		t.Errorf("the error is %v, want a timeout without progress", r.err)
 	}
 }
 
@@ -288,14 +289,14 @@ func TestDamagedLearnerIsRemoved(t *testing.T) {
 	f.lossy = 0
 	f.run(5 * time.Second)
 	if r := f.replies[id]; r.err == nil || !strings.Contains(r.err.Message, "is damaged") {
-		t.Errorf("answered %v", r.err)
+		t.Errorf("the error is %v, want one about the damaged replica", r.err)
 	}
 	if f.run(30 * time.Second); p.desc.NodeOf(learner.ID) != 0 {
 		t.Errorf("the damaged learner is still a member: %v", p.desc)
 	}
 }
 
-// An operator whose leader says that a copy goes on has more time, however long the copy takes.
+// An operator does not time out while its leader reports progress on the copy.
 func TestOperatorCopies(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, OperatorMax: 20 * time.Second})
 	f.found(4, 3, func(int) string { return "" })
@@ -320,8 +321,8 @@ func TestOperatorCopies(t *testing.T) {
 	}
 }
 
-// Orders go out at a bounded rate, and all of them in the end; the request is answered once
-// every partition is led.
+// Orders are sent at a bounded rate, but all are sent eventually. The request completes once every
+// partition has a leader.
 func TestManyPartitions(t *testing.T) {
 	f := founded(t)
 	id := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: "big", Scheme: kv.SchemeHash, Partitions: kv.HashPartitionsMax}})
@@ -340,7 +341,7 @@ func TestManyPartitions(t *testing.T) {
 		}
 		if r, ok := f.replies[id]; ok {
 			if r.err != nil || len(r.resp.Topology.Partitions) != kv.HashPartitionsMax {
-				t.Fatalf("answered %v", r.err)
+				t.Fatalf("the response lacks partitions, or has the error %v", r.err)
 			}
 			return
 		}
@@ -348,14 +349,14 @@ func TestManyPartitions(t *testing.T) {
 	t.Fatal("not answered in 20 s")
 }
 
-// Every admin request is answered exactly once, whatever happens to the leader (the fake
-// cluster fails the test at a second answer), and there is a limit to those that wait.
+// Every admin request gets exactly one response, whatever happens to the leader; the fake cluster
+// fails the test at a second one. The number of pending requests is limited.
 func TestAdminLimit(t *testing.T) {
 	f := founded(t)
 	for i := range AdminWaitingMax + 5 {
 		id := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: fmt.Sprintf("k%d", i), Scheme: kv.SchemeRange}})
 		if r, answered := f.replies[id]; answered != (i >= AdminWaitingMax) || answered && kv.KindOf(r.err) != kv.Unavailable {
-			t.Fatalf("request %d: answered %v: %v", i, answered, r.err)
+			t.Fatalf("request %d: has a response: %v, error: %v; only requests beyond the limit must fail", i, answered, r.err)
 		}
 	}
 	f.elect()
@@ -366,7 +367,8 @@ func TestAdminLimit(t *testing.T) {
 	}
 }
 
-// A voter that seemed to be one too many is not removed once it is none; an administrator may remove it all the same.
+// A planned removal is abandoned once the voter is no longer surplus, but a removal that an
+// administrator has requested continues.
 func TestNeedlessRemoval(t *testing.T) {
 	f := founded(t)
 	f.m.Tick(f.now, f.wall)
@@ -374,7 +376,7 @@ func TestNeedlessRemoval(t *testing.T) {
 		o := &operator{partition: 2, remove: f.parts[2].leader%3 + 1, planned: planned}
 		f.m.lead.operators.start(o)
 		if dropped := f.m.lead.partitions.edit(2).operator != o; dropped != planned {
-			t.Errorf("planned %v: dropped %v", planned, dropped)
+			t.Errorf("planned: %v, abandoned: %v; only a planned removal must be abandoned", planned, dropped)
 		}
 	}
 }

@@ -19,7 +19,8 @@ func (f *fakeCluster) dropHeldUp(name string) (kv.Keyspace, *fakePart) {
 	return k, held
 }
 
-// wantReported fails unless the status has exactly one problem, with the given text, or none for "".
+// wantReported fails unless the status has exactly one problem, with the given text, or none for
+// "".
 func (f *fakeCluster) wantReported(text string) {
 	f.t.Helper()
 	got := f.m.status().Unhealthy

@@ -36,7 +36,7 @@ func (f *fakeCluster) wantLeft(n kv.NodeID, want ...string) {
 	}
 }
 
-// eventsOf are the kinds of the events that begin with a prefix.
+// eventsOf returns the kinds of the events whose kind begins with a prefix.
 func (f *fakeCluster) eventsOf(prefix string) string {
 	var kinds []string
 	for _, e := range f.must(f.admin(&kv.AdminRequest{Events: &kv.EventsQuery{}})).Events.Events {
@@ -57,7 +57,7 @@ func TestDrainedNodeLeadsNothing(t *testing.T) {
 	f.wantLeft(2, "has not heard yet")
 	f.run(20 * time.Second)
 	if r := f.nodeReport(2); r.Duty != kv.DutyDrained || r.Leaders != 0 || r.Replicas != 11 || r.Left != nil {
-		t.Errorf("%+v", r)
+		t.Errorf("node 2 is %+v, want it drained, with 11 replicas and no leaders", r)
 	}
 	f.wantHealthy()
 	f.setDuty(1, kv.DutyDrained)
@@ -67,7 +67,8 @@ func TestDrainedNodeLeadsNothing(t *testing.T) {
 	f.until(5*time.Second, "node 2 leads all", func() bool { return f.nodeReport(2).Leaders == 11 })
 }
 
-// Five nodes become three, and so do the core's voters. The next one has to wait for a successor.
+// When five nodes shrink to three, so do the core's voters. A further node can leave only after a
+// replacement has joined.
 func TestNodesLeave(t *testing.T) {
 	f := newest(t, 5, Options{DeadAfter: 10 * time.Second, ReplacedKeep: 2 * time.Minute})
 	f.create("k", 20)
@@ -96,7 +97,7 @@ func TestNodesLeave(t *testing.T) {
 	removed(5)
 	f.until(3*time.Minute, "they are forgotten", func() bool { return len(f.m.Nodes()) == 3 && len(f.m.state.duties) == 0 })
 	if got := f.eventsOf("node-"); got != "node-duty node-removed node-duty node-removed node-duty node-joined node-removed" {
-		t.Errorf("events: %s", got)
+		t.Errorf("unexpected sequence of node events: %s", got)
 	}
 }
 
@@ -134,7 +135,7 @@ func TestNodeIsDeclaredLost(t *testing.T) {
 	f.wantHealthy()
 }
 
-// A death is told once, whoever leads the core.
+// The death of a node is logged once, even if the core's leader changes.
 func TestEventsOfDeath(t *testing.T) {
 	f := newest(t, 3, Options{DeadAfter: 5 * time.Second})
 	f.nodes[3].alive = false
@@ -145,7 +146,7 @@ func TestEventsOfDeath(t *testing.T) {
 	f.nodes[3].alive = true
 	f.run(10 * time.Second)
 	if got := f.eventsOf("node-"); got != "node-silent node-dead node-back" {
-		t.Errorf("events: %s", got)
+		t.Errorf("unexpected sequence of node events: %s", got)
 	}
 	old := founded(t)
 	old.nodes[3].alive = false
@@ -189,6 +190,6 @@ func TestCoreHandsOverBeforeReplicasMove(t *testing.T) {
 	f.setDuty(f.parts[kv.SystemPartition].leader, kv.DutyLeaving)
 	f.until(2*time.Second, "the core's leader moves", func() bool { return f.said("move leader of p1 ") })
 	if f.said("is leaving") {
-		t.Errorf("%q", f.trace)
+		t.Errorf("replicas moved before the core's leader did: %q", f.trace)
 	}
 }

@@ -115,7 +115,7 @@ func TestEtcdUsersLastAsLongAsTheirKeyspace(t *testing.T) {
 
 	f.must(f.admin(&kv.AdminRequest{DropKeyspace: &kv.DropKeyspace{Name: "etcd"}}))
 	if left := f.policy(0).Policy.Etcd; len(left) > 0 {
-		t.Errorf("a drop leaves %+v", left)
+		t.Errorf("etcd users remain after the drop: %+v", left)
 	}
 }
 

@@ -7,8 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// lonely is the smallest possible surrounding of a machine: what it proposes is committed at
-// once, by itself.
+// lonely is the simplest possible Sink. Its proposals are committed at once, without replication.
 type lonely struct {
 	queue [][]byte
 	said  []string
@@ -27,7 +26,7 @@ func (l *lonely) Reply(_ core.RequestID, r *kv.AdminResponse, err *kv.Error) {
 	l.said = append(l.said, fmt.Sprint("node ", r.Join.Node))
 }
 
-// A new cluster of one node, which takes a second one in.
+// This example creates a cluster of one node, which a second node then joins.
 func Example() {
 	l := &lonely{}
 	m := core.New(core.Options{Self: 1}, l)

@@ -12,9 +12,8 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// fakeCluster plays everything around a machine: its log, the nodes that do its orders, and
-// the leaders of partitions. Its nodes are obedient, so that what is tested is what the
-// core asks of them.
+// fakeCluster simulates the environment of a machine: its log, the nodes, and the leaders of the
+// partitions. The nodes carry out their orders, so that the tests check only the core's decisions.
 type fakeCluster struct {
 	t     testing.TB
 	m     *Machine
@@ -28,7 +27,7 @@ type fakeCluster struct {
 	fakeClient
 }
 
-// fakeLog is the log of the system partition and what was applied of it.
+// fakeLog holds the log of the system partition and the keys that it has written.
 type fakeLog struct {
 	term    kv.Term
 	queue   [][]byte // proposed, not committed
@@ -38,17 +37,17 @@ type fakeLog struct {
 
 // fakeNet carries orders to nodes.
 type fakeNet struct {
-	orders []fakeOrder // under way
+	orders []fakeOrder // in flight
 	sent   int
 
 	retained map[kv.NodeID]Retain  // newest, by node
 	advanced map[kv.NodeID]Advance // newest, by node
 
-	lossy int                             // every so many orders one is lost; 0 = none
-	fails func(*fakePart, kv.NodeID) bool // whether a leader does not get rid of its leadership; nil: all do
+	lossy int                             // one in this many orders is lost; 0 means none
+	fails func(*fakePart, kv.NodeID) bool // whether a leader move fails; nil means never
 }
 
-// fakeClient hears the machine's answers.
+// fakeClient records the machine's responses.
 type fakeClient struct {
 	trace   []string
 	replies map[RequestID]fakeReply
@@ -186,7 +185,7 @@ func loaded(t testing.TB, opts Options, sink Sink, keys map[string]string) *Mach
 	return m
 }
 
-// elect makes the machine lead a new term; what was proposed and not committed is lost.
+// elect makes the machine lead a new term. Uncommitted proposals are lost.
 func (f *fakeCluster) elect() {
 	f.m.Unlead()
 	f.queue, f.orders = nil, nil
@@ -194,7 +193,7 @@ func (f *fakeCluster) elect() {
 	f.m.Lead(f.term)
 }
 
-// found makes a cluster of n nodes.
+// found creates a cluster of n nodes.
 func (f *fakeCluster) found(n, replicas int, locality func(i int) string) {
 	var nodes []kv.NodeInfo
 	for i := 1; i <= n; i++ {
@@ -219,7 +218,7 @@ func (f *fakeCluster) addNode(n kv.NodeID) {
 	f.nodes[n] = &fakeNode{alive: true, held: map[ReplicaRef]bool{}, damaged: map[ReplicaRef]bool{}, dropped: map[ReplicaRef]bool{}}
 }
 
-// step is 50 ms in the life of the cluster; nodes report every 500 ms.
+// step advances the cluster by 50 ms. Nodes report every 500 ms.
 func (f *fakeCluster) step() {
 	f.now += kv.Instant(50 * time.Millisecond)
 	f.wall += 50
@@ -253,7 +252,7 @@ func (f *fakeCluster) plan() {
 	}
 }
 
-// view is what a plan would see now.
+// view returns the planner's current view of the cluster.
 func (m *Machine) view() *placement.View {
 	m.lead.plans.due = true
 	t := m.TakePlan()
@@ -267,7 +266,7 @@ func (f *fakeCluster) run(d time.Duration) {
 	}
 }
 
-// obey does an order as a node does.
+// obey carries out an order as a node does.
 func (f *fakeCluster) obey(id kv.NodeID, n *fakeNode, o Order) {
 	switch {
 	case o.Create != nil:
@@ -323,8 +322,8 @@ func (f *fakeCluster) make(id kv.NodeID, n *fakeNode, ref ReplicaRef) {
 	f.m.OrderDone(id, OrderDone{Partition: ref.Partition, Replica: ref.Replica})
 }
 
-// checkDrop is the rule that matters most: a member of a partition that is not dropped is
-// never dropped, nor is one that the partition does not know of yet.
+// checkDrop checks the most important rule: the core never drops a member of an existing partition,
+// nor a replica that the partition does not know of yet.
 func (f *fakeCluster) checkDrop(id kv.NodeID, ref ReplicaRef) {
 	d, known := f.m.Descriptor(ref.Partition)
 	if p := f.parts[ref.Partition]; !known && p != nil {
@@ -382,7 +381,8 @@ func (f *fakeCluster) change(id kv.NodeID, c *ReplicaChange) {
 	}
 }
 
-// handOver is what a leader does whose own replica is to go: its change ends with an error.
+// handOver imitates a leader whose own replica is to be removed. It transfers its leadership, and
+// ends the change with an error.
 func (f *fakeCluster) handOver(p *fakePart) bool {
 	for _, r := range p.desc.Replicas {
 		if r.Node != p.leader && r.Role == kv.RoleVoter && f.sound(p.desc.Partition, r) {
@@ -401,7 +401,8 @@ func (f *fakeCluster) sound(p kv.PartitionID, r kv.Replica) bool {
 	return n != nil && n.alive && n.held[ref] && !n.damaged[ref]
 }
 
-// electParts gives each partition with a quorum a leader, the first sound voter from its id on.
+// electParts gives each partition with a quorum a leader: its first healthy voter, starting at a
+// position derived from the partition's ID.
 func (f *fakeCluster) electParts() {
 	for _, id := range slices.Sorted(maps.Keys(f.parts)) {
 		p := f.parts[id]

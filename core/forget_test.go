@@ -8,8 +8,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// A node that was replaced is no dead node. It is forgotten once nothing names it and it was silent
-// for ReplacedKeep, which survives the leaders of the core.
+// A replaced node is not reported as dead. Its registry entry is deleted once no descriptor refers
+// to it and it has not reported for ReplacedKeep, even if the core's leader changes meanwhile.
 func TestReplacedNodeIsForgotten(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second, ReplacedKeep: 60 * time.Second})
 	f.found(3, 3, func(int) string { return "" })
@@ -19,12 +19,12 @@ func TestReplacedNodeIsForgotten(t *testing.T) {
 	id := f.admin(&kv.AdminRequest{Join: &kv.JoinCluster{Address: "n2:1", Nonce: 900}})
 	f.commit()
 	if r := f.replies[id]; r.err != nil || r.resp.Join.Node != 4 {
-		t.Fatalf("joined %+v, %v", r.resp, r.err)
+		t.Fatalf("the join returned %+v, %v; want node 4", r.resp, r.err)
 	}
-	f.run(30 * time.Second) // node 4 is not there yet: what node 2 has cannot be moved
+	f.run(30 * time.Second) // node 4 has not started, so node 2's replicas cannot move
 	status := f.m.status()
 	if n := status.Nodes[1]; n.Info.ID != 2 || n.Liveness != kv.NodeReplaced {
-		t.Errorf("node 2 is %v", n.Liveness)
+		t.Errorf("node 2 is %v, want it replaced", n.Liveness)
 	}
 	for _, s := range status.Unhealthy {
 		if strings.Contains(s, "node 2") && strings.Contains(s, "no response") {
@@ -53,7 +53,8 @@ func TestReplacedNodeIsForgotten(t *testing.T) {
 	}
 }
 
-// A replaced node that is heard of stays, and so does one whose time is not over, whoever leads.
+// A replaced node stays in the registry while it still reports or ReplacedKeep has not passed, even
+// if the core's leader changes.
 func TestReplacedNodeStays(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second, ReplacedKeep: 60 * time.Second})
 	f.found(3, 3, func(int) string { return "" })
@@ -76,7 +77,7 @@ func TestReplacedNodeStays(t *testing.T) {
 	if _, ok := f.m.Node(2); !ok {
 		t.Fatal("node 2 was forgotten while it is heard of")
 	}
-	f.elect() // a new leader does not know when it was heard, but listens for DeadAfter
+	f.elect() // a new leader has not seen the last report, so it waits for DeadAfter
 	f.run(8 * time.Second)
 	if _, ok := f.m.Node(2); !ok {
 		t.Fatal("node 2 was forgotten by a leader that has not listened")

@@ -7,7 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// coreOf is how many voters the core has, and how many it wants.
+// coreOf returns the core's actual and target numbers of voters.
 func (f *fakeCluster) coreOf() (has, wants int) {
 	return len(f.m.CoreVoters()), f.m.state.cluster.Voters
 }
@@ -16,13 +16,13 @@ func (f *fakeCluster) joinNode(n int) {
 	id := f.admin(&kv.AdminRequest{Join: &kv.JoinCluster{Address: "n" + string(rune('0'+n)) + ":1", Nonce: uint64(100 + n)}})
 	f.commit()
 	if r := f.replies[id]; r.err != nil || r.resp.Join.Node != kv.NodeID(n) {
-		f.t.Fatalf("joined %+v, %v", r.resp, r.err)
+		f.t.Fatalf("the join returned %+v, %v; want node %d", r.resp, r.err, n)
 	}
 	f.addNode(kv.NodeID(n))
 }
 
-// The core of a cluster that was formed of one node follows the nodes that join, once they have
-// been live for a while, and never shrinks.
+// The core of a cluster that was founded by one node grows once the new nodes have been live for a
+// while, and never shrinks.
 func TestCoreGrows(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 20 * time.Second})
 	f.found(1, 3, func(int) string { return "" })
@@ -58,7 +58,7 @@ func TestCoreGrows(t *testing.T) {
 	}
 }
 
-// A node that comes and goes is no place for the core.
+// A node that keeps failing does not become a voter of the core.
 func TestCoreWaitsForSteadyNodes(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 60 * time.Second})
 	f.found(1, 3, func(int) string { return "" })
@@ -80,7 +80,7 @@ func TestCoreWaitsForSteadyNodes(t *testing.T) {
 	}
 }
 
-// A keyspace has as many replicas as there are nodes when it is made, at most 3, and an odd number.
+// A new keyspace gets an odd number of replicas: as many as the nodes allow, up to 3.
 func TestReplicasFollowNodes(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1})
 	f.found(1, 3, func(int) string { return "" })
@@ -94,7 +94,7 @@ func TestReplicasFollowNodes(t *testing.T) {
 		id := f.admin(&kv.AdminRequest{CreateKeyspace: &kv.CreateKeyspace{Name: name, Scheme: kv.SchemeRange}})
 		f.run(2 * time.Second)
 		if r := f.replies[id]; r.err != nil || len(r.resp.Topology.Partitions[0].Descriptor.Replicas) != want {
-			t.Errorf("%d nodes: %+v, %v", n+1, r.resp, r.err)
+			t.Errorf("with %d nodes, the creation returned %+v, %v; want %d replicas", n+1, r.resp, r.err, want)
 		}
 	}
 }

@@ -28,7 +28,7 @@ func TestNoticesAreLoggedOnce(t *testing.T) {
 		f.run(time.Second)
 	}
 	if got := f.eventsOf("node-"); got != NoticeRestarted {
-		t.Errorf("events: %s", got)
+		t.Errorf("the node events are %q, want a single restart", got)
 	}
 }
 
@@ -43,7 +43,8 @@ func TestProblemsOfASilentNodeAreDropped(t *testing.T) {
 	}
 }
 
-// History is judged by keyspace, and by what was measured: a bulk load is stored before it counts as live.
+// History is judged per keyspace and from measured sizes, because a bulk load counts as stored
+// before it counts as live.
 func TestHistoryIsWeighedAgainstLiveData(t *testing.T) {
 	const MiB = 1 << 20
 	f := newest(t, 3, Options{})

@@ -9,13 +9,13 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// holder is a cluster with somebody who holds a timestamp.
+// holder is a cluster with a client that holds a timestamp.
 type holder struct {
 	*fakeCluster
-	at        kv.Timestamp // 0 = nothing is held
-	oldest    kv.Timestamp // as last answered
-	asked     RequestID    // under way; 0 = nothing
-	noCommits bool         // nothing that is proposed is committed
+	at        kv.Timestamp // the held timestamp, or 0
+	oldest    kv.Timestamp // from the last response
+	asked     RequestID    // the request in flight, or 0
+	noCommits bool         // proposals are not committed
 }
 
 func newHolder(t *testing.T, opts Options) *holder {
@@ -25,7 +25,7 @@ func newHolder(t *testing.T, opts Options) *holder {
 	return h
 }
 
-// live lets time pass; what is held is renewed every five seconds, as clients do.
+// live advances time, and renews the hold every five seconds, as clients do.
 func (h *holder) live(d time.Duration) {
 	for i := range int(d / (50 * time.Millisecond)) {
 		if h.noCommits {
@@ -44,7 +44,7 @@ func (h *holder) live(d time.Duration) {
 	}
 }
 
-// age is how far the ceiling that node 1 was told last is behind the bound.
+// age returns how far the last ceiling sent to node 1 is behind the oracle's bound.
 func (h *holder) age() time.Duration {
 	return time.Duration(h.m.Bound().UnixMillis()-h.retained[1].Ceiling.UnixMillis()) * time.Millisecond
 }
@@ -82,7 +82,8 @@ func TestHoldsKeepTheCeilingDown(t *testing.T) {
 	}
 }
 
-// TestHoldsSurviveTheCoresLeader: a new leader lets nothing go before it has heard who holds what.
+// TestHoldsSurviveTheCoresLeader checks that a new leader allows no garbage collection until
+// clients have had time to renew their holds.
 //
 // Shows J4.
 func TestHoldsSurviveTheCoresLeader(t *testing.T) {
@@ -122,13 +123,14 @@ func TestHoldsEndAtTheLimit(t *testing.T) {
 	}
 }
 
-// TestHoldsOfADeposedLeader: a leader that commits nothing any more answers nobody, and lets nothing lapse.
+// TestHoldsOfADeposedLeader checks that a leader that cannot commit sends no responses and expires
+// no holds.
 func TestHoldsOfADeposedLeader(t *testing.T) {
 	h := newHolder(t, Options{})
 	h.at = h.ago(0)
 	h.live(15 * time.Minute)
 	held := h.at
-	h.live(time.Second) // the answer to the newest renewal
+	h.live(time.Second) // receive the response to the last renewal
 	h.noCommits, h.at = true, 0
 	h.live(20 * time.Minute)
 	if c := h.retained[1].Ceiling; c != held {
@@ -141,9 +143,9 @@ func TestHoldsOfADeposedLeader(t *testing.T) {
 	}
 	h.m.Cancel(id)
 	if r := h.replies[id]; kv.KindOf(r.err) != kv.Timeout || !strings.Contains(r.err.Message, "log") {
-		t.Errorf("given up: %+v", r)
+		t.Errorf("the canceled request returned %+v, want a timeout that mentions the log", r)
 	}
-	for range 3 * AdminWaitingMax { // clients that try in vain
+	for range 3 * AdminWaitingMax { // clients keep retrying
 		h.m.Cancel(h.admin(&kv.AdminRequest{Hold: &kv.Hold{Timestamp: held}}))
 	}
 	if n := len(h.m.lead.holds.waiting); n > AdminWaitingMax {
@@ -200,7 +202,7 @@ func TestReadsOfThePastStopNoCollection(t *testing.T) {
 				r.Holder, r.Late = 1+job, true
 			}
 			if oldest := h.ask(r); oldest <= r.Timestamp {
-				t.Errorf("%+v is held", r)
+				t.Errorf("the hold %+v was accepted, but must be refused", r)
 			}
 			h.live(2 * time.Minute)
 		}
@@ -242,7 +244,7 @@ func TestHoldRefuses(t *testing.T) {
 	h := newHolder(t, Options{})
 	for at, kind := range map[kv.Timestamp]kv.Kind{0: kv.Invalid, h.m.Bound() + 1: kv.Future} {
 		if r := h.replies[h.admin(&kv.AdminRequest{Hold: &kv.Hold{Timestamp: at}})]; kv.KindOf(r.err) != kind {
-			t.Errorf("a hold of %v: %+v", at, r)
+			t.Errorf("a hold of %v returned %+v, want %v", at, r, kind)
 		}
 	}
 }
@@ -265,10 +267,10 @@ func TestRetentionOfKeyspaces(t *testing.T) {
 	}
 	for _, bad := range []time.Duration{-time.Hour, time.Nanosecond, kv.RetentionMin - 1, kv.RetentionMax + 1} {
 		if err := create("bad", bad); kv.KindOf(err) != kv.Invalid || !strings.Contains(err.Error(), "retention of "+bad.String()) {
-			t.Errorf("created with %v: %v", bad, err)
+			t.Errorf("a creation with the retention %v returned %v, want it refused", bad, err)
 		}
 		if err := set(DefaultKeyspace, bad); kv.KindOf(err) != kv.Invalid {
-			t.Errorf("set to %v: %v", bad, err)
+			t.Errorf("setting the retention to %v returned %v, want it refused", bad, err)
 		}
 	}
 	if err := set("none", time.Hour); kv.KindOf(err) != kv.NotFound {
@@ -286,7 +288,7 @@ func TestRetentionOfKeyspaces(t *testing.T) {
 		t.Errorf("nodes are told %v", got)
 	}
 	if k, _ := h.m.Keyspace("short"); k.Retention != kv.RetentionMin {
-		t.Errorf("keyspace %+v", k)
+		t.Errorf("the keyspace is %+v, want the minimum retention", k)
 	}
 	if err := set("short", 0); err != nil {
 		t.Fatal(err)

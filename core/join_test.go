@@ -7,7 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// While nodes change places, two may be listed at one address. A new node there replaces neither as long as one of them lives.
+// While nodes exchange addresses, two may be listed at one address. A new node there replaces
+// neither of them as long as one is live.
 func TestNobodyIsReplacedWhereALiveNodeIs(t *testing.T) {
 	f := newFakeCluster(t, Options{Self: 1, DeadAfter: 10 * time.Second})
 	f.found(3, 3, func(int) string { return "" })
@@ -21,7 +22,7 @@ func TestNobodyIsReplacedWhereALiveNodeIs(t *testing.T) {
 	id := f.admin(&kv.AdminRequest{Join: &kv.JoinCluster{Address: three.Address, Nonce: 900}})
 	f.commit()
 	if r := f.replies[id]; kv.KindOf(r.err) != kv.Unavailable {
-		t.Errorf("joined %+v, %v", r.resp, r.err)
+		t.Errorf("the join returned %+v, %v; want it refused as unavailable", r.resp, r.err)
 	}
 	if three, _ = f.m.Node(3); three.Replaced {
 		t.Error("node 3 was replaced, and may come back elsewhere")

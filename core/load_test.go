@@ -12,16 +12,16 @@ import (
 	"github.com/kvd-db/kvd/placement"
 )
 
-// busyCluster is three nodes with eight partitions of a keyspace that are asked for something. Each node's use of its CPUs
-// follows from what it leads.
+// busyCluster is a cluster of three nodes, with eight partitions that receive requests. Each node's
+// CPU use follows from the partitions that it leads.
 type busyCluster struct {
 	*fakeCluster
 	draw     map[kv.NodeID]time.Duration
-	requests map[kv.PartitionID]int // a second
-	draws    map[kv.PartitionID]int // of them
-	cost     int                    // requests a second that take a thousandth of a node
+	requests map[kv.PartitionID]int // per second
+	draws    map[kv.PartitionID]int // timestamp requests per second
+	cost     int                    // requests per second that use a thousandth of a node's CPUs
 	writers  func() []placement.WriteShare
-	silent   bool // nobody reports loads
+	silent   bool // no node sends load reports
 	leaders  map[kv.PartitionID]kv.NodeID
 	movedAt  map[kv.PartitionID]kv.Instant
 	moves    int
@@ -42,13 +42,13 @@ func newBusyCluster(t testing.TB, opts Options) *busyCluster {
 	return b
 }
 
-// oracleOn has draws come quickly on one node.
+// oracleOn gives one node a low latency for timestamp requests.
 func (b *busyCluster) oracleOn(n kv.NodeID) {
 	b.draw = map[kv.NodeID]time.Duration{1: time.Millisecond, 2: time.Millisecond, 3: time.Millisecond}
 	b.draw[n] = 20 * time.Microsecond
 }
 
-// ask has every partition of the keyspace asked for so much a second.
+// ask sets the rates of requests and of timestamp requests of every busy partition.
 func (b *busyCluster) ask(requests, draws int) {
 	for p := range b.parts {
 		if p > kv.SystemPartition+1 {
@@ -67,7 +67,7 @@ func (b *busyCluster) cpu(n kv.NodeID) int {
 	return min(1000, 20+all/b.cost)
 }
 
-// live lets time pass, and fails if a leader moves twice in a minute.
+// live advances time, and fails if a leader moves twice in a minute.
 func (b *busyCluster) live(d time.Duration) {
 	b.t.Helper()
 	for end := b.now.Add(d); b.now < end; {
@@ -101,7 +101,7 @@ func (b *busyCluster) reportLoads() {
 	}
 }
 
-// led is how many of the busy partitions each node leads.
+// led returns how many of the busy partitions each node leads.
 func (b *busyCluster) led() (n [4]int) {
 	for id, p := range b.parts {
 		if id > kv.SystemPartition+1 {
@@ -154,7 +154,7 @@ func TestOnlyFrequentWritersGatherOnAFastNetwork(t *testing.T) {
 	}
 }
 
-// TestOverloadedNodeGivesLeadersAway: the load grows when all leaders are on one node.
+// TestOverloadedNodeGivesLeadersAway raises the load while all leaders are on one node.
 func TestOverloadedNodeGivesLeadersAway(t *testing.T) {
 	b := newBusyCluster(t, Options{})
 	b.ask(200, 200)
@@ -177,7 +177,7 @@ func TestOverloadedNodeGivesLeadersAway(t *testing.T) {
 	}
 }
 
-// TestNodeIsRelievedWhereNobodyHasRoom: the load grows until it is too much for all nodes but one.
+// TestNodeIsRelievedWhereNobodyHasRoom raises the load until it is too high for all nodes but one.
 func TestNodeIsRelievedWhereNobodyHasRoom(t *testing.T) {
 	b := newBusyCluster(t, Options{})
 	b.ask(200, 200)
@@ -194,7 +194,7 @@ func TestNodeIsRelievedWhereNobodyHasRoom(t *testing.T) {
 	}
 }
 
-// TestLeadersGatherWhileThereIsRoom: a load that is too much for one node from the beginning.
+// TestLeadersGatherWhileThereIsRoom starts with a load that is too high for one node.
 func TestLeadersGatherWhileThereIsRoom(t *testing.T) {
 	b := newBusyCluster(t, Options{})
 	b.ask(9800, 9800)
@@ -204,7 +204,8 @@ func TestLeadersGatherWhileThereIsRoom(t *testing.T) {
 	}
 }
 
-// TestLeadersAreSpreadWithoutLoads: as before there were reports of loads, or if an operator wants it.
+// TestLeadersAreSpreadWithoutLoads checks that leaders are balanced by count if no load is
+// reported, or if Options.Spread is set.
 func TestLeadersAreSpreadWithoutLoads(t *testing.T) {
 	for name, opts := range map[string]Options{"nobody reports loads": {}, "leaders are to be spread": {Spread: true}} {
 		t.Run(name, func(t *testing.T) {
@@ -219,7 +220,8 @@ func TestLeadersAreSpreadWithoutLoads(t *testing.T) {
 	}
 }
 
-// TestAdministratorsMoveStays: nobody takes it back at once, neither for the load nor for the numbers.
+// TestAdministratorsMoveStays checks that an administrator's leader move is not undone at once,
+// either for load or for leader counts.
 func TestAdministratorsMoveStays(t *testing.T) {
 	for _, draws := range []int{0, 200} {
 		b := newBusyCluster(t, Options{})
@@ -249,7 +251,8 @@ func TestAdministratorsMoveStays(t *testing.T) {
 	}
 }
 
-// TestLeadersStayBetweenEqualRegions: two regions far from the oracle write alike, now one somewhat more, now the other.
+// TestLeadersStayBetweenEqualRegions checks that leaders do not move back and forth between two
+// distant regions that write at nearly the same rate.
 func TestLeadersStayBetweenEqualRegions(t *testing.T) {
 	b := newBusyCluster(t, Options{})
 	b.draw[2], b.draw[3] = 30*time.Millisecond, 30*time.Millisecond

@@ -39,7 +39,8 @@ func (f *fakeCluster) defaultPartitions() []kv.PartitionInfo {
 	return f.m.Topology("default").Partitions
 }
 
-// swell makes partition 2 split for its size until the keyspace has n partitions, and then empties them.
+// swell makes partition 2 split for its size until the keyspace has n partitions, and then empties
+// them.
 func (f *fakeCluster) swell(n int) {
 	f.parts[2].bytes = int64(n-len(f.defaultPartitions())+1) * PartitionBytesDefault
 	f.until(5*time.Minute, "the splits", func() bool { return len(f.defaultPartitions()) == n })
@@ -48,8 +49,8 @@ func (f *fakeCluster) swell(n int) {
 	}
 }
 
-// TestIdlePartitionsMerge checks that partitions which the balancer has scattered merge within one idle
-// period, keep a voter in each zone, and stop at an explicit boundary.
+// TestIdlePartitionsMerge checks that partitions which the balancer has scattered merge within one
+// idle period, keep a voter in each zone, and stop at an explicit boundary.
 func TestIdlePartitionsMerge(t *testing.T) {
 	const idle = 2 * time.Minute
 	for _, replicas := range []int{3, 5} {
@@ -109,7 +110,7 @@ func TestPartitionsThatStayApart(t *testing.T) {
 			f.run(time.Second)
 		}
 		if merged := f.parts[2] == nil; merged != (name == "nothing") {
-			t.Errorf("%s: merged is %v", name, merged)
+			t.Errorf("with the obstacle %q, the partitions merged: %v", name, merged)
 		}
 	}
 }
@@ -148,7 +149,8 @@ func TestMergesRefused(t *testing.T) {
 	}
 }
 
-// unconverted commits the merge of partitions 2 and 3 into partition 4, which node 3 does not convert.
+// unconverted commits the merge of partitions 2 and 3 into partition 4, which node 3 does not
+// convert.
 func unconverted(t *testing.T) *fakeCluster {
 	f := newest(t, 3, Options{})
 	f.reply(f.split("default", "m"))
@@ -188,8 +190,8 @@ func TestDamagedConversionKeepsItsDataAfterARestart(t *testing.T) {
 	}
 }
 
-// freezing starts the merge of partitions 2 and 3 into partition 4, with slow disks on the given nodes.
-// Node 3 has not confirmed its freezes, and does so only through confirmFreezes.
+// freezing starts the merge of partitions 2 and 3 into partition 4, with slow disks on the given
+// nodes. Node 3 has not confirmed its freezes, and does so only through confirmFreezes.
 func freezing(t *testing.T, slow ...kv.NodeID) (*fakeCluster, RequestID) {
 	f := newest(t, 3, Options{})
 	f.reply(f.split("default", "m"))
@@ -226,8 +228,8 @@ func TestDamageDuringAFreeze(t *testing.T) {
 	f.wantError(id, kv.Aborted, "damaged")
 }
 
-// TestFreezeWaitsForSlowDisks checks that a requested merge waits longer if most disks are slow, but
-// does not let a single slow disk block requests.
+// TestFreezeWaitsForSlowDisks checks that a requested merge waits longer if most disks are slow,
+// but does not let a single slow disk block requests.
 func TestFreezeWaitsForSlowDisks(t *testing.T) {
 	for _, slow := range [][]kv.NodeID{{3}, {1, 2, 3}} {
 		f, _ := freezing(t, slow...)
@@ -240,8 +242,9 @@ func TestFreezeWaitsForSlowDisks(t *testing.T) {
 	}
 }
 
-// TestMergeWaitsForAThaw checks that no merge is reserved while a half is frozen for an abandoned one.
-// The thaw would change its generation, so only the other half would freeze, until the deadline.
+// TestMergeWaitsForAThaw checks that no merge is reserved while a half is frozen for an abandoned
+// one. The thaw would change its generation, so only the other half would freeze, until the
+// deadline.
 func TestMergeWaitsForAThaw(t *testing.T) {
 	f, _ := freezing(t)
 	f.elect()

@@ -7,8 +7,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestReportsOfLoopsAreOneNode: each loop of a node speaks for its own replicas; the node is their sum, and is
-// as silent as its most silent loop.
+// TestReportsOfLoopsAreOneNode checks that a node's state is the sum of the reports of its event
+// loops, and that the node is unresponsive if any loop is.
 func TestReportsOfLoopsAreOneNode(t *testing.T) {
 	f := founded(t)
 	lead := func(p kv.PartitionID) kv.NodeID { return f.m.lead.partitions.edit(p).leader }
@@ -25,7 +25,7 @@ func TestReportsOfLoopsAreOneNode(t *testing.T) {
 	f.m.Report(2, &Report{Loop: 1, Loops: 3, Complete: true, Replicas: 5, Bytes: 50, Draining: true, Damaged: []ReplicaRef{damaged}, Leaders: []LeaderReport{{Partition: 2, Term: 90}}})
 	f.m.Report(2, &Report{Loop: 0, Loops: 3, Complete: true, Replicas: 2, Bytes: 20, Leaders: []LeaderReport{{Partition: 1, Term: 90}}})
 	if n := node(); n.Replicas != 7 || n.Bytes != 70 || n.Leaders != 2 || !f.m.lead.nodes.node(2).draining() {
-		t.Errorf("node 2 is %+v", n)
+		t.Errorf("node 2 is %+v, want it draining, with 7 replicas, 70 bytes and 2 leaders", n)
 	}
 	if lead(1) != 2 || lead(2) != 2 || len(f.m.lead.partitions.edit(2).damaged) != 1 {
 		t.Errorf("the report of loop 0 takes away what loop 1 leads (%d, %d), or heals what is damaged there", lead(1), lead(2))
@@ -41,7 +41,7 @@ func TestReportsOfLoopsAreOneNode(t *testing.T) {
 		t.Errorf("another number of loops is another life: %+v", n)
 	}
 
-	f.nodes[2].alive = false // it reports by hand from here
+	f.nodes[2].alive = false // from here on, the test sends its reports
 	for range 10 {
 		f.m.Report(2, &Report{Loop: 0, Loops: 2})
 		f.run(500 * time.Millisecond)

@@ -30,9 +30,9 @@ func founders(n int) (all []kv.NodeInfo) {
 	return all
 }
 
-// Over changes of leader, with clocks that are wrong by days, stand still, jump and go
-// back, and extensions that are lost or come late, timestamps only ever go up; and they are
-// all below the bound that is in the log.
+// Timestamps always increase and stay below the bound in the log. That holds across leader changes,
+// with clocks that are wrong by days, stop, jump or go back, and with extensions that are lost or
+// late.
 func TestOracleNeverGoesBack(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -57,7 +57,7 @@ type oracleWorld struct {
 	leader   int
 	term     kv.Term
 	now      kv.Instant
-	highest  kv.Timestamp // granted
+	highest  kv.Timestamp // highest granted timestamp
 	granted  uint64       // number of grants
 }
 
@@ -93,15 +93,15 @@ func (w *oracleWorld) event() {
 	default:
 		count := uint32(1 + w.rng.IntN(5))
 		if w.rng.IntN(10) == 0 {
-			count = 1 << 20 // more than is given at once
+			count = 1 << 20 // more than one grant can hold
 		}
 		m.Draw(kv.NodeID(1+w.rng.IntN(3)), Draw{Seq: w.granted, Count: count})
 	}
 	w.check(s)
 }
 
-// commit puts what the leader proposed into the log; applied says whether the leader
-// applies it now.
+// commit appends the leader's proposals to the log. If applied is set, the leader also applies
+// them.
 func (w *oracleWorld) commit(applied bool) {
 	if cmds := w.sinks[w.leader].take(); len(cmds) > 0 {
 		w.log = append(w.log, fakeEntry{index: kv.LogIndex(len(w.log) + 1), term: w.term, data: PackCommands(cmds)})
@@ -120,7 +120,7 @@ func (w *oracleWorld) catchUp(i int) {
 	}
 }
 
-// elect makes another machine lead: first it applies all that is in the log.
+// elect makes another machine the leader, after it has applied the whole log.
 func (w *oracleWorld) elect() {
 	w.machines[w.leader].Unlead()
 	w.sinks[w.leader].take()
@@ -147,7 +147,7 @@ func (w *oracleWorld) check(s *oracleSink) {
 	}
 }
 
-// The queue of draws is bounded; the oldest goes.
+// The queue of timestamp requests is bounded, and drops the oldest request.
 func TestDrawsWaitingMax(t *testing.T) {
 	s := &oracleSink{}
 	m := New(Options{}, s)

@@ -10,7 +10,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// even reports whether nothing runs, and all nodes hold and lead about as many partitions.
+// even reports whether no operator is running, and all nodes hold and lead similar numbers of
+// partitions.
 func (f *fakeCluster) even() bool {
 	var replicas, leaders []int
 	for _, n := range f.m.status().Nodes {
@@ -100,7 +101,7 @@ func TestStaleSizeSplitsNothing(t *testing.T) {
 	}
 }
 
-// heat lets time pass while partition 2 is asked for much.
+// heat advances time while partition 2 receives many requests.
 func (f *fakeCluster) heat(seconds, cpu int) {
 	for range 2 * seconds {
 		f.m.LoadReport(f.parts[2].leader, &LoadReport{CPU: cpu, Partitions: []PartitionLoad{{Partition: 2, Requests: 5000, Written: 9000}}})
@@ -134,11 +135,11 @@ func TestSequentialInsertsAreSplitBySize(t *testing.T) {
 	f.heat(15, 900)
 	f.parts[2].bytes = PartitionBytesDefault + 1
 	if f.heat(3, 900); f.eventsOf("s") != "skew split" {
-		t.Errorf("events: %s", f.eventsOf("s"))
+		t.Errorf("the events are %q, want a skew and then a split", f.eventsOf("s"))
 	}
 }
 
-// Pauses double, and a repair does not wait for that of a split.
+// The backoff doubles with each failure, and a repair does not wait for the backoff of a split.
 func TestPausesDouble(t *testing.T) {
 	f := newest(t, 4, Options{LeaderMovesMax: -1, ReplicaMovesMax: -1, DeadAfter: 5 * time.Second})
 	p := f.parts[2]
@@ -160,11 +161,11 @@ func TestNearlyFullDisk(t *testing.T) {
 	f.m.LoadReport(3, &LoadReport{Disk: disk})
 	f.run(20 * time.Second)
 	if _, on := f.parts[2].desc.ReplicaOn(3); on || f.nodeReport(3).Disk != disk || !strings.Contains(statusString(f.m.status()), "nearly full") {
-		t.Errorf("%s\n%s", descriptorString(f.parts[2].desc), statusString(f.m.status()))
+		t.Errorf("want node 3 nearly full and without a replica of %s\n%s", descriptorString(f.parts[2].desc), statusString(f.m.status()))
 	}
 }
 
-// A plan sees the moment at which it was taken, and its steps are checked against what has happened since.
+// A plan works on a snapshot, and its steps are checked against the changes since that snapshot.
 func TestPlanIsOvertaken(t *testing.T) {
 	for name, meanwhile := range map[string]func(*fakeCluster){
 		"nothing":          func(*fakeCluster) {},
@@ -193,7 +194,7 @@ func TestPlanIsOvertaken(t *testing.T) {
 			t.Errorf("%s: the plan's view has changed", name)
 		}
 		if f.m.Planned(task); f.said("change p2") != (name == "nothing") {
-			t.Errorf("%s: %q", name, f.trace)
+			t.Errorf("after the change %q, want the step to start only if nothing has changed: %q", name, f.trace)
 		}
 	}
 }
@@ -205,6 +206,6 @@ func TestNoLeaderMovesToASilentNode(t *testing.T) {
 	f.run(reportsMissed)
 	f.trace = nil
 	if f.run(5 * time.Second); f.said("to 3: node") {
-		t.Errorf("%q", f.trace)
+		t.Errorf("a leader was moved to the unresponsive node: %q", f.trace)
 	}
 }

@@ -85,7 +85,7 @@ func TestOnlyRemovalsLowerTheTarget(t *testing.T) {
 	f.run(20 * time.Second)
 	f.wantTolerance("k", 4, 1, "")
 	if u := f.m.status().Unhealthy; len(u) != 1 || !strings.Contains(u[0], "too few nodes") {
-		t.Errorf("problems: %q", u)
+		t.Errorf("the problems are %q, want only one about too few nodes", u)
 	}
 	f.joinAt("zone=e")
 	f.run(20 * time.Second)

@@ -10,7 +10,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// newest is a cluster at the newest version whose default keyspace, partition 2, is ready.
+// newest returns a cluster at the newest version whose default keyspace, partition 2, is ready.
 func newest(t testing.TB, nodes int, opts Options) *fakeCluster {
 	opts.Self = 1
 	f := newFakeCluster(t, opts)
@@ -21,7 +21,7 @@ func newest(t testing.TB, nodes int, opts Options) *fakeCluster {
 	return f
 }
 
-// middle is a key in the middle of a span.
+// middle returns a key in the middle of a span.
 func middle(s kv.Span) kv.Key {
 	number := func(k kv.Key) *big.Int {
 		return new(big.Int).SetBytes(append(bytes.Clone(k), make([]byte, 16-len(k))...))
@@ -30,7 +30,8 @@ func middle(s kv.Span) kv.Key {
 	return sum.Rsh(sum, 1).FillBytes(make([]byte, 16))
 }
 
-// cut splits as a leader does. Nodes that are down never see the cut, and the new partition's leader reports first.
+// cut splits a partition as its leader does. Nodes that are down miss the split entry, and the new
+// partition's leader reports first.
 func (f *fakeCluster) cut(id kv.NodeID, o *SplitOrder) {
 	p, at := f.parts[o.Partition], o.At
 	if p == nil || p.leader != id || p.desc.Generation != o.Generation {
@@ -44,7 +45,7 @@ func (f *fakeCluster) cut(id kv.NodeID, o *SplitOrder) {
 		}
 	}
 	if hasLearner(p.desc) || f.parts[o.New] != nil || !p.desc.Span.Contains(at) {
-		f.t.Fatalf("%s was ordered %+v", descriptorString(p.desc), o)
+		f.t.Fatalf("partition %s received the invalid split order %+v", descriptorString(p.desc), o)
 	}
 	p.bytes /= 2
 	born := &fakePart{leader: id, term: 2, bytes: p.bytes}
@@ -63,13 +64,13 @@ func (f *fakeCluster) split(keyspace, key string) RequestID {
 	return f.admin(&kv.AdminRequest{Split: &kv.Split{Keyspace: keyspace, Key: []byte(key)}})
 }
 
-// until lets time pass until something is so, and returns how much.
+// until advances time until a condition holds, and returns the elapsed time.
 func (f *fakeCluster) until(limit time.Duration, what string, so func() bool) time.Duration {
 	f.t.Helper()
 	begun := f.now
 	for !so() {
 		if f.step(); f.now > begun.Add(limit) {
-			f.t.Fatalf("not in %v: %s\n%s\n%+v", limit, what, statusString(f.m.status()), f.m.lead.operators.list())
+			f.t.Fatalf("timed out after %v waiting until %s\n%s\n%+v", limit, what, statusString(f.m.status()), f.m.lead.operators.list())
 		}
 	}
 	return time.Duration(f.now - begun)
@@ -91,11 +92,11 @@ func (f *fakeCluster) wantError(id RequestID, kind kv.Kind, text string) {
 func (f *fakeCluster) wantHealthy() {
 	f.t.Helper()
 	if s := f.m.status(); len(s.Unhealthy) != 0 || s.Partitions != (kv.PartitionCounts{Total: s.Partitions.Total}) {
-		f.t.Fatalf("status:\n%s", statusString(s))
+		f.t.Fatalf("the cluster is not healthy:\n%s", statusString(s))
 	}
 }
 
-// checkCovered: the partitions of each keyspace cover it once.
+// checkCovered checks that the partitions of each keyspace cover it without gaps or overlaps.
 func checkCovered(t testing.TB, s *state) {
 	t.Helper()
 	s.keyspaces.Ascend(func(k keyspaceRecord) bool {
@@ -114,7 +115,8 @@ func checkCovered(t testing.TB, s *state) {
 	})
 }
 
-// Splits wait for their keyspace and for each other, and one that is done already is answered all the same.
+// Splits wait for their keyspace to be created and for each other. A request for an existing
+// boundary succeeds.
 func TestSplitsByHand(t *testing.T) {
 	for _, scheme := range []kv.Scheme{kv.SchemeRange, kv.SchemeHash} {
 		f := newest(t, 3, Options{})
@@ -134,11 +136,11 @@ func TestSplitsByHand(t *testing.T) {
 				t.Errorf("%q is located in %+v", key, d)
 			}
 			if !bytes.Equal(halves[0].Descriptor.Span.End, at) || !bytes.Equal(halves[1].Descriptor.Span.Start, at) || halves[1].Leader == 0 {
-				t.Errorf("%v at %q: %s", scheme, key, responseString(f.replies[id].resp))
+				t.Errorf("the split of a %v keyspace at %q returned the wrong halves: %s", scheme, key, responseString(f.replies[id].resp))
 			}
 		}
 		if n, s := len(f.m.Topology("k").Partitions), f.m.state.splits; n != k.Partitions+3 || len(s.next)+len(s.newborn) != 0 {
-			t.Errorf("%v: %d partitions, %+v", scheme, n, s)
+			t.Errorf("the %v keyspace has %d partitions and the split records %+v, want three more than at first and no records", scheme, n, s)
 		}
 	}
 }
@@ -158,8 +160,9 @@ func TestSplitsRefused(t *testing.T) {
 	f.wantError(f.split("default", "m"), kv.Limit, "number of partitions")
 }
 
-// A split that was given up keeps its id. It may happen all the same, under another leader of the core, which hears of it
-// generations later. A node that was down meanwhile is told to make its replica.
+// An abandoned split keeps its reserved ID. It may still happen, and a later leader of the core may
+// learn of it several generations later. A node that was down meanwhile is ordered to create its
+// replica.
 func TestLateSplit(t *testing.T) {
 	f := newest(t, 3, Options{LeaderMovesMax: -1})
 	p := f.parts[2]

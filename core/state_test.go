@@ -13,7 +13,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// randomCommand is one that may or may not be applicable to the state.
+// randomCommand returns a command that may or may not be valid in the current state.
 func randomCommand(rng *rand.Rand, s *state) command {
 	keyspace := kv.KeyspaceID(rng.IntN(6))
 	partition := kv.PartitionID(1 + rng.IntN(8))
@@ -125,8 +125,8 @@ func randomCommand(rng *rand.Rand, s *state) command {
 	return &extendBound{Bound: kv.Timestamp(rng.IntN(1000))}
 }
 
-// Two replicas, one of which is reloaded from its system keys after every entry, have equal
-// keys; revisions are dense; what changes nothing writes nothing; ids only grow.
+// Two replicas have equal system keys, although one is reloaded from its keys after every entry.
+// Revisions are consecutive, a command that changes nothing writes nothing, and IDs only increase.
 func TestReplicasAgree(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 5))
@@ -185,7 +185,7 @@ func checkEntry(t *testing.T, seed uint64, i int, before kv.Revision, cmds int, 
 	}
 }
 
-// dump is what the state would write if it were written now.
+// dump returns the system keys that represent the state.
 func dump(s *state) map[string]string {
 	keys := map[string]string{}
 	if s.cluster == nil {
@@ -365,10 +365,10 @@ func TestCommandCodec(t *testing.T) {
 		b := encodeCommand(proposed{number: uint64(i * 100), command: c})
 		got, err := decodeCommand(b)
 		if err != nil {
-			t.Fatalf("%T: %v", c, err)
+			t.Fatalf("decoding %T failed: %v", c, err)
 		}
 		if got.number != uint64(i*100) || !reflect.DeepEqual(got.command, c) {
-			t.Errorf("%T: %+v became %+v", c, c, got.command)
+			t.Errorf("%T %+v was decoded as %+v", c, c, got.command)
 		}
 		for n := range len(b) {
 			if _, err := decodeCommand(b[:n]); kv.KindOf(err) != kv.Corruption {
@@ -378,7 +378,7 @@ func TestCommandCodec(t *testing.T) {
 	}
 }
 
-// The bytes are durable: a change of them needs a new format number.
+// The encodings are stored, so any change needs a new format number.
 func TestCommandGolden(t *testing.T) {
 	want := []string{
 		"\x01\x00\x00\x00\x00\x00\x00\x00\x00\x07\x03\x03\x01\x01\x02n1\x00\x00\x00\x00\x00\x00\x00\x00\x01\x01\x01\x02\x02n2\x00\x00\x00\x00\x00\x00\x00\x00\x02\x01\x01\x03\x02n3\x00\x00\x00\x00\x00\x00\x00\x00\x03\x01\x01\x01\x00\x04\x00\x00\x00\x00\x04\x00\x00\x00\x01\x01\x04\x03\x01\x01\x01\x02\x02\x01\x03\x03\x01\adefault\x01\x00\x01\x03\x01\x02\x03\x00",
@@ -412,12 +412,12 @@ func TestCommandGolden(t *testing.T) {
 		}
 	}
 	if got := PackCommands([][]byte{[]byte("ab"), []byte("c")}); string(got) != "\x01\x02ab\x01c" {
-		t.Errorf("entry: %q", got)
+		t.Errorf("the encoding of a log entry has changed to %q", got)
 	}
 }
 
-// Whatever the bytes, Apply either refuses them with Kind Corruption and changes nothing, or
-// they are the one encoding of their commands.
+// Apply either rejects an entry as corrupt and changes nothing, or the entry is the only encoding
+// of its commands.
 func FuzzApply(f *testing.F) {
 	var cmds [][]byte
 	for i, c := range sampleCommands() {

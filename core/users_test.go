@@ -18,7 +18,8 @@ func (f *fakeCluster) policy(known uint64) *kv.PolicyAnswer {
 	return f.must(f.admin(&kv.AdminRequest{Policy: &kv.PolicyRequest{Known: known}})).Policy
 }
 
-// withUser is a cluster whose user app has a token and may write the keyspace shop, which has a quota.
+// withUser is a cluster whose user app has a token and may write the keyspace shop, which has a
+// quota.
 func withUser(t *testing.T) *fakeCluster {
 	f := newest(t, 3, Options{})
 	f.create("shop", 2)
@@ -82,7 +83,7 @@ func TestRecoveryKeepsUsersAndQuotas(t *testing.T) {
 		err = errors.Join(err, s.load(w.Key, w.Value))
 	}
 	if err != nil || !reflect.DeepEqual(s.policyRecords, f.m.state.policyRecords) {
-		t.Errorf("%+v became %+v, %v", f.m.state.policyRecords, s.policyRecords, err)
+		t.Errorf("the records %+v were loaded as %+v, with error %v", f.m.state.policyRecords, s.policyRecords, err)
 	}
 }
 
@@ -121,7 +122,7 @@ func FuzzUserRecord(f *testing.F) {
 			return
 		}
 		if err := second.load(prefixUser+"app", appendUser(nil, first.users["app"])); err != nil || !reflect.DeepEqual(first.users, second.users) {
-			t.Errorf("%+v became %+v, %v", first.users, second.users, err)
+			t.Errorf("the records %+v were loaded as %+v, with error %v", first.users, second.users, err)
 		}
 	})
 }

@@ -8,12 +8,12 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// upgrading is a cluster whose nodes are stopped, and started with other programs.
+// upgrading is a cluster whose nodes are restarted with other releases.
 type upgrading struct {
 	*fakeCluster
 	programs map[kv.NodeID]kv.Version
 	marked   map[kv.NodeID]kv.Version
-	markable bool // nodes do mark their stores
+	markable bool // the nodes mark their stores when told to
 }
 
 func newUpgrading(t *testing.T) *upgrading {
@@ -24,7 +24,8 @@ func newUpgrading(t *testing.T) *upgrading {
 	return u
 }
 
-// live lets time pass. Nodes say after each report what they speak, if that is newer than the cluster.
+// live advances time. After each report, a node sends its Ability if it supports a newer version
+// than the cluster's.
 func (u *upgrading) live(d time.Duration) {
 	for end := u.now.Add(d); u.now < end; {
 		u.run(500 * time.Millisecond)
@@ -72,7 +73,8 @@ func TestVersionRisesOnceAllNodesSpeakIt(t *testing.T) {
 	}
 }
 
-// TestRevisionedKeyspaces: they wait for the cluster's version, and have one partition and no retention.
+// TestRevisionedKeyspaces checks that a revisioned keyspace requires its cluster version, and has
+// one partition and no retention.
 func TestRevisionedKeyspaces(t *testing.T) {
 	u := newUpgrading(t)
 	ask := func(q *kv.AdminRequest) error {
@@ -96,14 +98,14 @@ func TestRevisionedKeyspaces(t *testing.T) {
 	u.live(20 * time.Second)
 	for _, bad := range []kv.CreateKeyspace{{Name: "a", Partitions: 2}, {Name: "a", SplitAt: [][]byte{[]byte("m")}}, {Name: "a", Retention: time.Hour}} {
 		if err := create(bad); kv.KindOf(err) != kv.Invalid {
-			t.Errorf("%+v: %v", bad, err)
+			t.Errorf("creating %+v returned %v, want it refused", bad, err)
 		}
 	}
 	if err := create(kv.CreateKeyspace{Name: "a"}); err != nil {
 		t.Fatal(err)
 	}
 	if k, _ := u.m.Keyspace("a"); k.Scheme != kv.SchemeRevisioned || k.Partitions != 1 {
-		t.Errorf("%+v", k)
+		t.Errorf("the keyspace is %+v, want it revisioned, with one partition", k)
 	}
 	if err := create(kv.CreateKeyspace{Name: kv.KeyspaceLeases}); err != nil {
 		t.Errorf("that of leases: %v", err)
@@ -119,7 +121,8 @@ func TestRevisionedKeyspaces(t *testing.T) {
 	}
 }
 
-// TestOwnKeyspaces: kvd's own keyspaces have names that no other can have, and wait for the cluster's version.
+// TestOwnKeyspaces checks that the internal keyspaces have reserved names, and require their
+// cluster version.
 func TestOwnKeyspaces(t *testing.T) {
 	u := newUpgrading(t)
 	create := func(name string, s kv.Scheme) *kv.Error {
@@ -151,7 +154,7 @@ func TestVersionWaitsForNodesThatMayComeBackOld(t *testing.T) {
 		u.programs[n] = kv.VersionNewest
 	}
 	u.live(time.Second)
-	delete(u.programs, 3) // it goes back before the others could mark their stores
+	delete(u.programs, 3) // node 3 rolls back before the others could mark their stores
 	u.live(10 * time.Second)
 	u.want(0, kv.VersionOldest, "after one node went back")
 	u.nodes[3].alive = false
@@ -168,7 +171,7 @@ func TestUnknownCommandsNeedANewerProgram(t *testing.T) {
 	} {
 		_, err := New(Options{}, &nobody{}).Apply(1, 1, PackCommands([][]byte{cmd}))
 		if kv.KindOf(err) != kv.TooNew || !strings.Contains(err.Error(), "start the newer binary") {
-			t.Errorf("an unknown %s: %v", name, err)
+			t.Errorf("an unknown %s returned %v, want an error that asks for the newer binary", name, err)
 		}
 	}
 	err := New(Options{}, &nobody{}).Load(func(yield func(string, []byte) bool) { yield("watch/1", nil) })
@@ -177,10 +180,11 @@ func TestUnknownCommandsNeedANewerProgram(t *testing.T) {
 	}
 }
 
-// TestNewClustersBeginWithTheNewestVersion: nobody can want to go back with a store that was just made.
+// TestNewClustersBeginWithTheNewestVersion checks that a new cluster does not wait before it raises
+// its version, because a new store needs no rollback.
 func TestNewClustersBeginWithTheNewestVersion(t *testing.T) {
 	u := newUpgrading(t)
-	u.m.lead.versions.founding = true // as it is for the leader that has seen the cluster begin
+	u.m.lead.versions.founding = true // as on the leader that founded the cluster
 	for n := range u.nodes {
 		u.programs[n] = kv.VersionNewest
 		u.m.lead.nodes.node(n).reportsWithoutAbility = 0

@@ -11,8 +11,8 @@ import (
 func TestAverageWorkSurvivesMovesAndSplits(t *testing.T) {
 	var w averageWork
 	now, rate := kv.Instant(time.Hour), 0
-	// report imitates a node, whose smoothed rate approaches the true one. It returns the extremes of
-	// the average, in requests per second.
+	// report imitates a node, whose smoothed rate approaches the true one. It returns the extremes
+	// of the average, in requests per second.
 	report := func(from kv.NodeID, requests int) (low, high int64) {
 		low = w.leader
 		for range 100 {
