@@ -211,14 +211,3 @@ func (w *World) place() {
 		return 0
 	}
 }
-
-// Names returns the names of all scenarios that this build can run.
-func Names() []string {
-	var names []string
-	for _, c := range scenarios() {
-		if interleave.Enabled || !c.Disk.interleaved {
-			names = append(names, c.Name)
-		}
-	}
-	return names
-}

@@ -55,7 +55,7 @@ type Shape struct {
 	Duration time.Duration // default length of the fault phase
 
 	witnesses bool   // nodes witness each other's logs
-	charged   bool   // event loops are charged CPU time (cpu.go); excludes full disks
+	charged   bool   // event loops are charged CPU time (machine_cpu.go); no full disks
 	joined    bool   // all machines join before the keyspaces are created
 	direct    bool   // timestamps are routed as in a small cluster, for comparison
 	seed      uint64 // set by Run

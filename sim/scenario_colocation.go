@@ -6,27 +6,6 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// usage is the simulated CPU utilization of an event loop.
-type usage struct {
-	requests int // since the last measurement
-	at       kv.Instant
-	share    int // in thousandths, smoothed
-}
-
-// measure periodically reports the loop's utilization to the node, as the host does.
-func (l *eventLoop) measure(now kv.Instant) {
-	const every = kv.Instant(500 * time.Millisecond)
-	u, capacity := &l.usage, l.p.w.cfg.Capacity
-	if capacity == 0 || now-u.at < every {
-		return
-	}
-	latest := min(1000, 1000*u.requests*int(time.Second)/(capacity*int(now-u.at)))
-	u.share += (latest - u.share) / 4
-	u.requests, u.at = 0, now
-	l.node.InUse(now, latest)
-	l.node.Capacity(now, l.p.m.cpus())
-}
-
 // gathering tests the colocation of leaders with the oracle, at a round-trip time of 1 ms. At
 // first, one node lacks the capacity to serve all clients. Later its capacity is raised.
 func gathering() *Scenario {

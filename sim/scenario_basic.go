@@ -137,47 +137,6 @@ func trapped(name, about string, t Trap) *Scenario {
 	return c
 }
 
-// scenarios returns new instances of all scenarios.
-func scenarios() []*Scenario {
-	all := []*Scenario{
-		general(), loops(), moving(), movingCore(), unordered(), hot(), quorum(), storage(), rolling(), transactions(),
-		trapped("iso", "the lease depends on one follower, which crashes and restarts immediately", Trap{"iso", 2 * time.Second}),
-		xfer(), drifty(), paused(), slowapply(), slowread(), joint(), spiky(),
-		trapped("marky", "a new leader's Raft messages never reach one follower, whose node still supports it", Trap{"mark", 2500 * time.Millisecond}),
-		trapped("slowacks", "delayed promises reach a leader whose own messages are dropped", Trap{"slowacks", 3 * time.Second}),
-		trapped("epochy", "support expires and resumes while the replica receives no Raft messages", Trap{"epoch", 3 * time.Second}),
-		looptraps(), sticky(), regain(), horizon(), collected(), held(), window(), bitrot(), rollback(), rejoin(), goesBack(), shortened(), older(), forgetful(), ancient(), aheadOfTime(), staleGrants(), overload(), carried(),
-		engineFull(), engineFault(), engineRot(), engineSectors(), followers(), closing(), deaf(), lastWords(), arriving(), upgrading(),
-		unreadable(), oneLost(), copying(), returning(), gathering(), shedding(), shrinking(), zones(), members(), fiveReplicas(),
-		witnessed(), unsuspected(), unmounted(), batched(), throttled(),
-		liveUnheard(), liveBack(), liveDeaf(), liveSilent(), liveRestarted(), liveStopping(), liveIdle(), liveLoop(), liveCore(), liveOutside(), liveRemoved(), liveStranger(), liveDemoted(), liveLarge(), liveBehind(),
-		{Name: "frame", About: "a response of an old term is sent after a new promise was given", Script: Script{Play: playFrame}},
-		{Name: "jointunion", About: "a joint configuration in which only one set of voters supports the leader", Script: Script{Play: playJointUnion}},
-	}
-	all = append(all, splitScenarios()...)
-	all = append(all, mergeScenarios()...)
-	all = append(all, dropScenarios()...)
-	all = append(all, interleavedScenarios()...)
-	all = append(all, comparisonScenarios()...)
-	all = append(all, grayScenarios()...)
-	all = append(all, timeScenarios()...)
-	all = append(all, additionScenarios()...)
-	all = append(all, progressScenarios()...)
-	all = append(all, validationScenarios()...)
-	all = append(all, usersScenario())
-	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)
-}
-
-// Find returns the scenario with the given name, or nil.
-func Find(name string) *Scenario {
-	for _, c := range scenarios() {
-		if c.Name == name {
-			return c
-		}
-	}
-	return nil
-}
-
 func quorum() *Scenario {
 	c := general()
 	c.Name, c.About = "quorum", "general, with --read-mode=quorum, and extreme clock drift"

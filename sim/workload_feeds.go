@@ -1,11 +1,7 @@
 package sim
 
 import (
-	"slices"
-	"time"
-
 	"github.com/kvd-db/kvd/client/session"
-	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/sim/check"
 )
@@ -114,34 +110,4 @@ func (f *feeder) ask(p *session.FeedPlace, upTo kv.Timestamp, over func()) {
 		w.after(w.between(us, 5*ms), f.goOn)
 	}
 	f.c.do(op, k, w.between(s, 6*s))
-}
-
-// feedScenarios returns scenarios that add change feeds to transactional workloads.
-func feedScenarios() []*Scenario {
-	watched := func(c *Scenario) *Scenario {
-		c.Load.Mix = append(slices.Clone(c.Load.Mix), Share{"feed", 8})
-		return c
-	}
-	feeds := watched(twoPhase("crossing"))
-	feeds.Name, feeds.About = "feeds", "all transactional workloads, with change feeds"
-	quorum := watched(twoPhase("crossing"))
-	quorum.Name, quorum.About = "feeds-quorum", "feeds, with --read-mode=quorum"
-	quorum.QuorumReads = true
-	short := watched(collected())
-	short.Name, short.About = "feeds-collected", "feeds, with versions that are garbage collected quickly"
-	short.Duration = 30 * time.Second
-	moved := watched(moving())
-	moved.Name, moved.About = "feeds-moving", "feeds, and replicas that move all the time, on disks that fail"
-	return []*Scenario{feeds, moved, inParallel("feeds-parallel", "feeds, and transactions that commit in parallel", watched(twoPhase("crossing")), heldStages, killer), quorum, short}
-}
-
-func feedMutants() []MutantCase {
-	all := []string{"feeds", "feeds-parallel"}
-	return []MutantCase{
-		{Mutant: invariant.FeedAhead, Scenarios: all, Seeds: 10},
-		{Mutant: invariant.MarkPastLock, Scenarios: all, Seeds: 10},
-		{Mutant: invariant.FeedGap, Scenarios: all, Seeds: 10},
-		{Mutant: invariant.FeedParts, Scenarios: all, Seeds: 10},
-		{Mutant: invariant.FeedMergedEarly, Scenarios: all, Seeds: 10},
-	}
 }

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"time"
+
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -71,4 +73,25 @@ func (c *cpu) charge(now ns, inputs uint64, fx *node.Effects) {
 		}
 	}
 	c.extra, c.used, c.until = 0, c.used+cost, now+cost
+}
+
+// usage is the simulated CPU utilization of an event loop.
+type usage struct {
+	requests int // since the last measurement
+	at       kv.Instant
+	share    int // in thousandths, smoothed
+}
+
+// measure periodically reports the loop's utilization to the node, as the host does.
+func (l *eventLoop) measure(now kv.Instant) {
+	const every = kv.Instant(500 * time.Millisecond)
+	u, capacity := &l.usage, l.p.w.cfg.Capacity
+	if capacity == 0 || now-u.at < every {
+		return
+	}
+	latest := min(1000, 1000*u.requests*int(time.Second)/(capacity*int(now-u.at)))
+	u.share += (latest - u.share) / 4
+	u.requests, u.at = 0, now
+	l.node.InUse(now, latest)
+	l.node.Capacity(now, l.p.m.cpus())
 }
