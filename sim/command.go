@@ -8,6 +8,7 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -41,6 +42,7 @@ type flags struct {
 	mutant      string
 	trace       string
 	list        bool
+	describe    bool
 }
 
 // Command returns the `kvd sim` command. Its standard output depends only on its arguments.
@@ -55,7 +57,12 @@ func Command() *cobra.Command {
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		RunE:          func(cmd *cobra.Command, _ []string) error { return f.run(cmd.OutOrStdout()) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if f.describe && !f.list {
+				return f.describeScenarios(cmd.OutOrStdout(), cmd.Flags().Changed("scenario"))
+			}
+			return f.run(cmd.OutOrStdout())
+		},
 		// This also applies to the subcommand `mutants`.
 		PersistentPreRun: func(*cobra.Command, []string) { spendMemory() },
 	}
@@ -70,6 +77,7 @@ func Command() *cobra.Command {
 	p.StringVar(&f.mutant, "mutant", "", "name of a planted bug to enable (requires bin/kvd-mutants)")
 	p.StringVar(&f.trace, "trace", "", "file to which every simulated event is written")
 	p.BoolVar(&f.list, "list", false, "only print the names of the scenarios")
+	p.BoolVar(&f.describe, "describe", false, "only print the scenarios with their descriptions, or the one given with --scenario")
 	c.AddCommand(mutantsCommand())
 	return c
 }
@@ -128,6 +136,24 @@ func (f *flags) config() (Config, error) {
 }
 
 const nodesMax = 15
+
+// describeScenarios prints the name and description of each scenario that --list prints, or of the
+// chosen scenario only.
+func (f *flags) describeScenarios(out io.Writer, chosen bool) error {
+	all := runnableScenarios()
+	if chosen {
+		c, err := f.config()
+		if err != nil {
+			return err
+		}
+		all = []*Scenario{c.Scenario}
+	}
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	for _, c := range all {
+		fmt.Fprintf(table, "%s\t%s\n", c.Name, c.About)
+	}
+	return table.Flush()
+}
 
 // run runs each seed and prints its report.
 func (f *flags) run(out io.Writer) (err error) {

@@ -43,9 +43,36 @@ func TestCommandListsScenarios(t *testing.T) {
 	}
 }
 
+// TestCommandDescribesScenarios checks that --describe prints a description beside each name of
+// --list, and that --scenario selects one of them, even the default.
+func TestCommandDescribesScenarios(t *testing.T) {
+	out, err := run(t, "--describe")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for line := range strings.Lines(out) {
+		name, about, _ := strings.Cut(line, " ")
+		if strings.TrimSpace(about) == "" {
+			t.Errorf("the line %q has no description", line)
+		}
+		names = append(names, name)
+	}
+	if !slices.Equal(names, Names()) {
+		t.Errorf("--describe prints the scenarios %q, want those of --list", names)
+	}
+	for _, name := range []string{"general", "marky"} {
+		want := name + "  " + Find(name).About + "\n"
+		if out, err := run(t, "--describe", "--scenario", name); err != nil || out != want {
+			t.Errorf("--describe --scenario %s prints %q (%v), want %q", name, out, err, want)
+		}
+	}
+}
+
 func TestCommandRefuses(t *testing.T) {
 	for _, args := range [][]string{
 		{"--scenario", "nonsense"},
+		{"--describe", "--scenario", "nonsense"},
 		{"--workload", "nonsense"},
 		{"--nodes", "99"},
 		{"--duration", "-1s"},

@@ -12,7 +12,7 @@ import (
 // whose field is zero never occurs.
 type Scenario struct {
 	Name  string
-	About string
+	About string // one line, which `kvd sim --describe` prints
 
 	Shape
 	Load    Load

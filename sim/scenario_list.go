@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/internal/interleave"
@@ -47,13 +48,17 @@ func Find(name string) *Scenario {
 	return nil
 }
 
+// runnableScenarios returns the scenarios that this build can run. Interleavings need the build tag
+// invariants.
+func runnableScenarios() []*Scenario {
+	return slices.DeleteFunc(scenarios(), func(c *Scenario) bool { return c.Disk.interleaved && !interleave.Enabled })
+}
+
 // Names returns the names of all scenarios that this build can run.
 func Names() []string {
 	var names []string
-	for _, c := range scenarios() {
-		if interleave.Enabled || !c.Disk.interleaved {
-			names = append(names, c.Name)
-		}
+	for _, c := range runnableScenarios() {
+		names = append(names, c.Name)
 	}
 	return names
 }
