@@ -104,7 +104,7 @@ func (w *World) undrained() (*process, node.Gauge) {
 // overload runs far more clients than a cluster with tiny limits can serve, while leaders are
 // disconnected from the oracle and from each other.
 func overload() *Scenario {
-	c := base("overload", "many times more requests than the limits allow, leaders and the oracle cut off, slow disks")
+	c := base("overload", "far more requests than the limits allow, while disks are slow and leaders and the oracle are cut off")
 	c.Load.Clients, c.Load.Keys, c.Load.Think, c.Load.ValueBytes = 150, 12, 20*ms, 400
 	c.Load.Mix = []Share{{"register", 4}, {"counter", 1}, {"txn", 2}, {"scan", 1}, {"outcome", 2}, {"reader", 2}, {"writer", 2}}
 	c.Load.CopyTimeout, c.Load.TimeoutMin, c.Load.TimeoutMax = 400*ms, 200*ms, 2*s

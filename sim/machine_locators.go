@@ -14,7 +14,7 @@ import (
 // locatingScenario has nodes maintain the locators of the expiry index, and look up keys with them.
 func locatingScenario() *Scenario {
 	c := expiringAlone()
-	c.Name, c.About = "expiring-found", "nodes look up when keys expire, while several of them update the locators of a shard"
+	c.Name, c.About = "expiring-found", "nodes look up the expiry times of keys, while several of them update the index for those lookups"
 	c.Locators, c.Load.Clients, c.Duration = true, 8, 8*time.Second
 	return c
 }

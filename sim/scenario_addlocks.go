@@ -39,7 +39,7 @@ func additionScenarios() []*Scenario {
 	leaders := adding("additions-leaders", "add locks that new leaders restore, and duplicates of their commits")
 	leaders.Process.Transfer, leaders.Clients.Double = 100*time.Millisecond, 0.5
 
-	late := adding("additions-late", "add locks with reordered messages, and duplicate Prepares that arrive after the fold", Trap{"late", 0})
+	late := adding("additions-late", "add locks with reordered messages, and duplicate Prepares that arrive after a lock has become a version", Trap{"late", 0})
 	late.Network.Reorder, late.Network.Double, late.Network.Spike = true, 0.03, 0.05
 
 	// A commit must obtain its timestamp while a response "undecided" travels, and be resolved only later.

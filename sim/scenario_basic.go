@@ -46,7 +46,7 @@ func general() *Scenario {
 
 // throttled has engines report random pressures, so that leaders delay and reorder writes (rule S21).
 func throttled() *Scenario {
-	c := base("throttled", "writes wait for engines that are behind, while leaders change and clients give up")
+	c := base("throttled", "leaders delay writes because the engine is overloaded, while leaders change and clients time out")
 	c.Load.Clients, c.Load.ValueBytes, c.Load.Think, c.Duration = 24, 4000, 5*ms, 5*time.Second
 	c.Process.Transfer, c.Process.Crash = time.Second, 4*time.Second
 	c.Script.Act = func(w *World) {
@@ -85,7 +85,7 @@ func loops() *Scenario {
 // moving has more nodes than replicas, and replicas that move all the time.
 func moving() *Scenario {
 	c := general()
-	c.Name, c.About = "moving", "five nodes, three replicas each, moved all the time"
+	c.Name, c.About = "moving", "the scenario general on five nodes, between which replicas move all the time"
 	c.Nodes, c.HashPartitions = 5, 0
 	c.Process.Move = 900 * time.Millisecond
 	c.Process.CrashAll = 0
@@ -95,7 +95,7 @@ func moving() *Scenario {
 // movingCore has a node outside the core, so that the core's replicas move too.
 func movingCore() *Scenario {
 	c := moving()
-	c.Name, c.About = "moving-core", "four nodes, of which the core has three: its replicas and its leader move with all others"
+	c.Name, c.About = "moving-core", "the scenario moving on four nodes, so that the core's replicas and leader move too"
 	c.Nodes, c.Process.Move, c.Process.Transfer = 4, 400*time.Millisecond, 700*time.Millisecond
 	return c
 }
@@ -139,13 +139,13 @@ func trapped(name, about string, t Trap) *Scenario {
 
 func quorum() *Scenario {
 	c := general()
-	c.Name, c.About = "quorum", "general, with --read-mode=quorum, and extreme clock drift"
+	c.Name, c.About = "quorum", "the scenario general, with --read-mode=quorum and extreme clock drift"
 	c.QuorumReads, c.ClockPPM = true, 300_000
 	return c
 }
 
 func xfer() *Scenario {
-	c := trapped("xfer", "leaders that stop receiving messages once they start a transfer", Trap{"xfer", 0})
+	c := trapped("xfer", "leaders that stop receiving messages once they start to transfer their leadership", Trap{"xfer", 0})
 	c.Process.Transfer = 1500 * time.Millisecond
 	return c
 }
@@ -176,20 +176,20 @@ func paused() *Scenario {
 
 func slowapply() *Scenario {
 	c := hot()
-	c.Name, c.About = "slowapply", "applying takes long, leaders change often"
+	c.Name, c.About = "slowapply", "entries are applied slowly, while leaders change often"
 	c.Disk.ApplyMax, c.Process.Transfer, c.Process.Pause = 20*ms, 700*time.Millisecond, 0
 	return c
 }
 
 func slowread() *Scenario {
-	c := trapped("slowread", "reads take long, leaders change meanwhile", Trap{})
+	c := trapped("slowread", "reads are so slow that the leader changes during them", Trap{})
 	c.Process.Transfer, c.Disk.ReadMax = 250*time.Millisecond, 400*ms
 	return c
 }
 
 func spiky() *Scenario {
 	c := hot()
-	c.Name, c.About = "spiky", "delays of up to half a second, one way"
+	c.Name, c.About = "spiky", "one message in ten is delayed by up to half a second"
 	c.Network.Spike, c.Process.Crash, c.Process.Pause = 0.1, 0, 0
 	return c
 }
@@ -210,7 +210,7 @@ func joint() *Scenario {
 // regain isolates a leader, and restores its leadership while reads that it started as a stale
 // leader are still in flight.
 func regain() *Scenario {
-	c := trapped("regain", "reads take long, the leader is deposed and comes back meanwhile", Trap{"regain", 3 * time.Second})
+	c := trapped("regain", "a leader loses its leadership and regains it during one slow read", Trap{"regain", 3 * time.Second})
 	c.Disk.ReadMax = 400 * ms
 	c.Load.Clients, c.Load.Think, c.Load.Keys = 200, 250*ms, 60
 	c.Load.Mix = []Share{{"reader", 8}, {"writer", 1}}
@@ -288,7 +288,7 @@ func horizon() *Scenario {
 // them.
 func collected() *Scenario {
 	c := horizon()
-	c.Name, c.About = "collected", "clients that read, or build on, timestamps whose versions have been collected"
+	c.Name, c.About = "collected", "reads and commits at timestamps whose versions have been garbage collected"
 	c.Load.Mix = []Share{{"old", 8}, {"register", 1}}
 	c.Script.Act = func(w *World) {
 		for range 3 {
@@ -306,7 +306,7 @@ func collected() *Scenario {
 // window shortens the window of seen transaction IDs so that duplicates arrive after it has passed.
 func window() *Scenario {
 	c := transactions()
-	c.Name, c.About = "window", "duplicate commits that arrive after their IDs have left the window of seen IDs"
+	c.Name, c.About = "window", "duplicate commits that arrive after the leader has dropped their IDs from memory"
 	c.Node = func(n *node.Config) { n.Partition.SeenWindow = 150 * time.Millisecond }
 	c.Load.Mix = []Share{{"register", 2}, {"counter", 2}, {"outcome", 4}, {"txn", 2}}
 	c.Process.Transfer, c.Process.Stall = 6*time.Second, 2*time.Second

@@ -94,12 +94,12 @@ func (w *World) wrongBy() ns {
 
 func timeScenarios() []*Scenario {
 	alone := timeJumps()
-	alone.Name, alone.About, alone.Nodes = "time-jumps-alone", "time-jumps, on a single node", 1
+	alone.Name, alone.About, alone.Nodes = "time-jumps-alone", "the scenario time-jumps on a single node", 1
 	return []*Scenario{timeOutages(), timeJumps(), alone, timeSteps(), timeSlow()}
 }
 
 func timeOutages() *Scenario {
-	c := timeStage("time-outages", "all nodes stop for up to a minute, again and again, and one wall clock is wrong", timeVerified, func(w *World) {
+	c := timeStage("time-outages", "all nodes repeatedly stop for up to a minute, and one wall clock is wrong", timeVerified, func(w *World) {
 		wrong := w.anyMachine(false)
 		w.regularly(4*time.Second, w.phase.endOf, func() { wrong.clock.wall = w.wrongBy() })
 		var outage func()
@@ -162,7 +162,7 @@ func timeJumps() *Scenario {
 // expire neither a TTL nor a snapshot. After a backward step, cluster time must converge with the
 // clocks.
 func timeSteps() *Scenario {
-	c := timeStage("time-steps", "all wall clocks jump for good, and cluster time follows after five minutes", timeAdmitted, func(w *World) {
+	c := timeStage("time-steps", "all wall clocks jump permanently, and cluster time follows after five minutes", timeAdmitted, func(w *World) {
 		by := 20 * 60 * s
 		if w.rng.IntN(4) == 0 {
 			by = -w.between(1500*ms, 2500*ms)

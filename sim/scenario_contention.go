@@ -10,7 +10,7 @@ import (
 
 // progressScenarios check that no transaction starves under contention (rules F7, F9 and F10).
 func progressScenarios() []*Scenario {
-	turns := contended("live-turns", "narrow and wide commits on one node, which get their hot keys oldest first", 100*time.Millisecond, Share{"hot", 15}, Share{"wide", 1})
+	turns := contended("live-turns", "commits of few and of many hot keys on one node, which must get those keys oldest first", 100*time.Millisecond, Share{"hot", 15}, Share{"wide", 1})
 	turns.Nodes, turns.Partitions = 1, 5
 
 	additions := contended("live-additions", "additions to hot keys on several nodes, which rarely need a second attempt", 30*time.Millisecond, Share{"hot", 24})
@@ -19,7 +19,7 @@ func progressScenarios() []*Scenario {
 	scans := contended("live-scans", "a slow transaction that scans keys under constant writes", 4*time.Duration(slowWork), Share{"slow-scan", 1}, Share{"hot", 2}, Share{"insert", 2}, Share{"claimer", 1})
 	scans.Load.Think, scans.Duration = 10*ms, 4*time.Second
 
-	long := contended("live-long", "a transaction that must extend its claims to finish", 4*time.Duration(longWork), Share{"long-scan", 1}, Share{"hot", 2}, Share{"insert", 2})
+	long := contended("live-long", "a transaction so slow that it must extend the claims on its reads to finish", 4*time.Duration(longWork), Share{"long-scan", 1}, Share{"hot", 2}, Share{"insert", 2})
 	long.Load.Think, long.Duration = 50*ms, 6*time.Second
 
 	claims := contended("live-claims", "read-modify-writes that claim hot keys in any order", time.Second, Share{"claimer", 16})

@@ -16,7 +16,7 @@ import (
 // seeds, the intact directory is put back later.
 func witnessed() *Scenario {
 	c := rejoin()
-	c.Name, c.About = "witnessed", "a node returns on an old copy of its disks, and meets only a peer that lags"
+	c.Name, c.About = "witnessed", "a node restarts on an old copy of its disks, and can reach only a peer that lags"
 	c.Traps, c.Partitions, c.Duration, c.witnesses = nil, 2, 20*time.Second, true
 	c.Load.Think, c.LoopsMax = 60*ms, 2
 	c.Script.Act = func(w *World) {
@@ -50,7 +50,7 @@ func putBack(m *machine, intact image) {
 // rollback.
 func unsuspected() *Scenario {
 	c := general()
-	c.Name, c.About, c.witnesses = "unsuspected", "nodes witness each other's logs through crashes, and no directory is rolled back", true
+	c.Name, c.About, c.witnesses = "unsuspected", "nodes crash with intact disks, and their peers must not mistake them for old copies", true
 	return c
 }
 

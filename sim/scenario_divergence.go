@@ -33,7 +33,7 @@ func comparisonScenarios() []*Scenario {
 	doubled.Load.Clients, doubled.Load.Keys, doubled.Load.Mix = 24, 40, []Share{{"writer", 1}}
 	all := []*Scenario{revised, doubled, splitScenarios()[0], movingCore(), upgrading()}
 	for _, c := range all {
-		c.Name, c.About = "compared-"+c.Name, c.Name+", while the replicas are compared all the time"
+		c.Name, c.About = "compared-"+c.Name, "the scenario "+c.Name+", while the replicas are compared all the time"
 		c.Duration = 20 * time.Second
 		compared(c)
 	}
@@ -71,7 +71,7 @@ func tampered(name, about string, act func(*divergence)) *Scenario {
 }
 
 func diverging() *Scenario {
-	c := tampered("diverging", "one replica after another gains a key, and must be stopped and rebuilt", (*divergence).divergeNext)
+	c := tampered("diverging", "one replica after another gets a key that the others lack, and must be stopped and rebuilt", (*divergence).divergeNext)
 	c.Revisioned = 1
 	return c
 }

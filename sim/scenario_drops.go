@@ -59,14 +59,14 @@ func dropScenarios() []*Scenario {
 		c.Script.Act = func(w *World) { w.startDropping(force) }
 		return c
 	}
-	merges := scenario("merge-drops", "drops during and after merges", 0)
+	merges := scenario("merge-drops", "keyspaces that are dropped during and after merges", 0)
 	merges.Script.Act = func(w *World) {
 		w.startDropping(0.4)
 		w.spaces.dropping.merges = true
 	}
 	return []*Scenario{
-		scenario("drops", "keyspaces that are dropped under transactions which also write to others", 0),
-		scenario("drops-forced", "drops, of which most are forced, and parallel commits whose coordinators crash", 0.8),
+		scenario("drops", "keyspaces that are dropped during transactions which also write to other keyspaces", 0),
+		scenario("drops-forced", "keyspace drops, mostly forced, during parallel commits whose coordinators crash", 0.8),
 		merges,
 	}
 }

@@ -8,11 +8,11 @@ import (
 
 func expiringScenarios() []*Scenario {
 	quorum := expiringAlone()
-	quorum.Name, quorum.About = "expiring-quorum", "expiring, with --read-mode=quorum, and extreme clock drift"
+	quorum.Name, quorum.About = "expiring-quorum", "the scenario expiring, with --read-mode=quorum and extreme clock drift"
 	quorum.QuorumReads, quorum.ClockPPM = true, 300_000
 	// This scenario has few clients and no faults, because leftover entries and restarted sweepers
 	// would make a sweep start from an earlier position.
-	late := base("expiring-late", "index entries that commit behind the position of the last sweep")
+	late := base("expiring-late", "entries of the expiry index that commit behind the position that the sweeper has reached")
 	late.Expiring, late.Revisioned, late.Load.Clients, late.Load.Mix = true, 1, 3, []Share{{"overdue", 1}}
 	return []*Scenario{expiringAlone(), quorum, late, locatingScenario()}
 }

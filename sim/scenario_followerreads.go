@@ -19,7 +19,7 @@ func followers() *Scenario {
 
 // closing reads keys at any replica, at the timestamp of a commit that has just written them.
 func closing() *Scenario {
-	c := base("closing", "writes that are read at once, at their own timestamps, by any replica")
+	c := base("closing", "follower reads at the timestamp of a write that has just committed")
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 6, 5*ms
 	c.Load.Mix = []Share{{"follow", 3}, {"writer", 1}, {"stale", 2}}
 	c.Process.Transfer, c.Process.Crash = 4*time.Second, 8*time.Second
@@ -30,7 +30,7 @@ func closing() *Scenario {
 
 // deaf has stale leaders continue to close timestamps.
 func deaf() *Scenario {
-	c := trapped("deaf", "a stale leader continues to request and close timestamps", Trap{"deaf", 4500 * time.Millisecond})
+	c := trapped("deaf", "a leader that has been replaced without noticing continues to close timestamps for follower reads", Trap{"deaf", 4500 * time.Millisecond})
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 16, 4, 4*ms
 	c.Load.Mix = []Share{{"follow", 4}, {"stale", 1}, {"writer", 1}}
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 50 } // stale leaders last longer

@@ -148,7 +148,7 @@ func (x *snapshot) judge(op *check.Op, err *kv.Error) {
 
 // held tests GC holds while the leaders of the core and of the partitions change.
 func held() *Scenario {
-	c := base("held", "snapshots that are open for longer than the retention, some of them held, while the core's leader changes")
+	c := base("held", "read snapshots that are open for longer than the retention, some with GC holds, while the core's leader changes")
 	c.Load.Clients, c.Load.Think = 10, 250*ms
 	c.Load.Mix = []Share{{"hold", 2}, {"register", 8}}
 	c.Node = func(n *node.Config) {

@@ -96,7 +96,7 @@ func grayScenarios() []*Scenario {
 			began := w.now
 			w.regularly(1500*time.Millisecond, w.phase.endOf, func() { w.latencyBurst(min(300*ms+(w.now-began)/30, s)) })
 		}),
-		grayLeader("gray-reset", "a proxy resets the leader's connections, and the leader lives on", 1, time.Second, func(w *World, m *machine) {
+		grayLeader("gray-reset", "a proxy resets the connections of a healthy leader", 1, time.Second, func(w *World, m *machine) {
 			for _, o := range w.machines {
 				if o != m {
 					w.net.cutBoth(m.id, o.id, 400*ms, false)
@@ -107,7 +107,7 @@ func grayScenarios() []*Scenario {
 		grayLeader("gray-hung", "the leader's disk hangs, and the other disks are healthy", 1, 600*time.Millisecond, func(w *World, m *machine) {
 			m.stall(w.phase.endOf - w.now)
 		}),
-		grayLeader("gray-hung-deaf", "the leader's disk hangs, and its first attempt to hand over is lost", 1, 1500*time.Millisecond, func(w *World, m *machine) {
+		grayLeader("gray-hung-deaf", "the leader's disk hangs, and its first attempt to transfer its leadership is lost", 1, 1500*time.Millisecond, func(w *World, m *machine) {
 			m.stall(w.phase.endOf - w.now)
 			for _, o := range w.machines {
 				w.after(250*ms, func() { w.net.cut(m.id, o.id, 900*ms, true) })
@@ -119,7 +119,7 @@ func grayScenarios() []*Scenario {
 // grayMixed checks only correctness: health reports must never weaken a lease.
 func grayMixed() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "gray", "revised, with disks, CPUs and links that are slow for some seconds at a time"
+	c.Name, c.About = "gray", "the scenario revised, with disks, CPUs and links that are slow for some seconds at a time"
 	c.Limits.Heal = 20 * time.Second // timeouts stay long for a while after the last delay
 	c.Script.Act = func(w *World) {
 		end := w.phase.endOf
@@ -202,7 +202,7 @@ func grayFollows() *Scenario {
 // grayFreezes freezes one leader after another. The last failover must be as quick as the first (L87).
 func grayFreezes() *Scenario {
 	const freezes = 10
-	c := grayLeader("gray-freezes", "the leader is frozen every few seconds", freezes, 1500*time.Millisecond, func(w *World, _ *machine) {
+	c := grayLeader("gray-freezes", "the leader's process pauses every few seconds", freezes, 1500*time.Millisecond, func(w *World, _ *machine) {
 		for i := range ns(freezes) {
 			w.after(i*3*s, func() {
 				if p, _ := w.leader(w.traps.partitions[0]); p != nil {

@@ -12,7 +12,7 @@ import (
 // interleavedScenarios suspend the engine's work in the middle (see threads), to check rules S17 and
 // S18. Only test builds can run them.
 func interleavedScenarios() []*Scenario {
-	lists := interleaved("interleaved", "listings with counts, beside writes and compactions at the newest revision", revisedAlone("", ""))
+	lists := interleaved("interleaved", "range reads with counts, during writes and compactions at the newest revision", revisedAlone("", ""))
 	lists.Load.Clients, lists.Load.Keys, lists.Load.Think, lists.Duration = 32, 12, 5*ms, 6*time.Second
 	lists.Load.Mix = []Share{{"listings", 6}, {"lookups", 3}, {"churn", 2}, {"revise", 1}, {"objects", 1}, {"watch", 1}, {"lessee", 1}, {"compact-newest", 1}}
 	lists.Process.Transfer, lists.Process.Crash = 2*time.Second, 5*time.Second

@@ -27,7 +27,7 @@ func large(name, about string, nodes int) *Scenario {
 // batched is the smallest cluster in which nodes serve their clients' timestamp requests. A burst of
 // transactions makes the oracle pace the nodes, and its node then crashes.
 func batched() *Scenario {
-	c := large("batched", "sixteen nodes serve timestamps from their batches, and the busy oracle crashes", 16)
+	c := large("batched", "sixteen nodes batch their timestamp requests, and the busy oracle crashes", 16)
 	c.LoopsMax, c.Duration = 2, 4*time.Second
 	c.Links.Cut, c.Links.Slow, c.Process.Pause = time.Second, time.Second, 2*time.Second
 	c.Script.Act = func(w *World) {

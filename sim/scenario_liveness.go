@@ -56,7 +56,7 @@ func liveBack() *Scenario {
 // liveDeaf transfers the leadership to a node that never receives the request. The leader gives up
 // its term, and its followers must let it start a new term.
 func liveDeaf() *Scenario {
-	return stage("live-deaf", "a transfer whose target never receives the request", 1100*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-deaf", "a leadership transfer whose target never receives the request", 1100*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		y := x%kv.NodeID(len(w.machines)) + 1
 		w.net.cut(x, y, 1500*ms, true)
 		w.transfer(id, y)
@@ -66,7 +66,7 @@ func liveDeaf() *Scenario {
 // liveSilent requests a transfer to a node that has been silent for a while. The leader must stay
 // in place without delaying writes.
 func liveSilent() *Scenario {
-	return stage("live-silent", "a transfer to a node that has been silent for a while", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-silent", "a leadership transfer to a node that has been silent for a while", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
 		for _, m := range w.machines {
 			if m.id != x && (core == nil || m.id != core.m.id) { // without the core there are no timestamps
@@ -82,7 +82,7 @@ func liveSilent() *Scenario {
 // transfer to that follower must stay in place, and a leader that shuts down must choose the other
 // follower.
 func liveRestarted() *Scenario {
-	return stage("live-restarted", "a transfer to a node that has just restarted", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-restarted", "a leadership transfer to a node that has just restarted", 400*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
 		i := slices.IndexFunc(w.machines, func(m *machine) bool { return m.id != x && (core == nil || m.id != core.m.id) })
 		w.machines[i].crash(10 * ms)
@@ -99,7 +99,7 @@ func liveRestarted() *Scenario {
 // liveStopping shuts down a leader whose first transfer is lost. Once the node reports that nothing
 // is left to transfer, it must not become the leader again (L91).
 func liveStopping() *Scenario {
-	return stage("live-stopping", "a leader that shuts down, and whose first transfer fails", 2500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	return stage("live-stopping", "a leader that shuts down, and whose first leadership transfer fails", 2500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		p := w.machine(x).alive()
 		for _, m := range w.machines {
 			w.net.cut(x, m.id, 1000*ms, true)
@@ -126,7 +126,7 @@ func liveStopping() *Scenario {
 // liveIdle restarts a follower of an idle group. It must catch up without any new writes.
 func liveIdle() *Scenario {
 	var away kv.NodeID
-	c := stage("live-idle", "a follower that comes back to an idle group", 0, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-idle", "a follower that returns to an idle partition", 0, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		away = x%kv.NodeID(len(w.machines)) + 1
 		w.machine(away).crash(4 * s)
 		w.after(2*s, func() { w.phase.stopped = true })
@@ -153,7 +153,7 @@ func liveLoop() *Scenario {
 // partitions get no timestamps (L78).
 func liveOutside() *Scenario {
 	const lastVoter = core.CoreVotersMax
-	c := stage("live-outside", "nodes outside the core lose its leader", 1600*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
+	c := stage("live-outside", "nodes without a replica of the core lose contact with the core's leader", 1600*time.Millisecond, func(w *World, _ kv.PartitionID, _ kv.NodeID) {
 		w.transfer(kv.SystemPartition, lastVoter)
 		w.after(2*s+w.upTo(s), func() { w.machine(lastVoter).crash(3600 * s) })
 	})
@@ -203,7 +203,7 @@ func liveStranger() *Scenario {
 // follower is elected and commits the change, it must step down and release the other replicas
 // (L23, L82).
 func liveDemoted() *Scenario {
-	c := stage("live-demoted", "a leader that commits its own demotion", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-demoted", "a leader that commits the change which takes away its own vote", 3*time.Second, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		core, _ := w.leader(kv.SystemPartition)
 		p, changes := w.machine(x).alive(), 0
 		if core == nil {
@@ -264,7 +264,7 @@ func liveLarge() *Scenario {
 // liveBehind repeatedly requests a transfer to a restarted follower that needs a snapshot. The
 // leader must keep serving.
 func liveBehind() *Scenario {
-	c := stage("live-behind", "a transfer to a node that is receiving a snapshot", 500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
+	c := stage("live-behind", "a leadership transfer to a node that is receiving a snapshot", 500*time.Millisecond, func(w *World, id kv.PartitionID, x kv.NodeID) {
 		away := x%kv.NodeID(len(w.machines)) + 1
 		w.machine(away).crash(3 * s)
 		for at := 3 * s; at < 6*s; at += 700 * ms {

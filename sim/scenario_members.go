@@ -19,7 +19,7 @@ const memberScriptMax = 65 * time.Second
 // members grows a cluster from one member to four and shrinks it again, as kubeadm does. A node
 // fails at the first instant at which the member API has promised that it may (rules O1 to O8).
 func members() *Scenario {
-	c := stage("members", "members are added, promoted and removed, and nodes fail at once", 4*time.Second, nil)
+	c := stage("members", "etcd members are added, promoted and removed, and nodes fail right after each change", 4*time.Second, nil)
 	c.Nodes, c.Founders, c.Partitions, c.Revisioned = 4, 1, 2, 1
 	c.Network.Chunk = 30 * ms                            // keeps a new replica empty for long enough to be read
 	c.configure(func(n *node.Config) { n.Replicas = 5 }) // as under kvd etcd

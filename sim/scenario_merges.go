@@ -28,7 +28,7 @@ func mergeScenarios() []*Scenario {
 	}
 	old := merged("merge-collected", "merges of partitions with different GC thresholds", collected(), 0)
 	old.Process.Split, old.Duration = 2*time.Second, 70*time.Second
-	aimed := merged("merge-traps", "crashes, cuts and new leaders at each step of a merge", base("", ""), 0.6)
+	aimed := merged("merge-traps", "crashes, cut links and new leaders at each step of a merge", base("", ""), 0.6)
 	aimed.Load.Mix = []Share{{"register", 4}, {"counter", 2}, {"txn", 2}, {"follow", 3}, {"stale", 2}, {"outcome", 1}}
 	return append(mergeScripts(),
 		merged("merging", "merges, splits, moves and repairs, under all other faults and workloads", like("splitting"), 0.1),

@@ -24,7 +24,7 @@ func mergeScripts() []*Scenario {
 	thresholds.configure(horizon().Node)
 	awaited := scriptedMerge("merge-awaited", "a Resolve, a Stage and an outcome query that are repeated after a merge", (*mergeScript).await)
 	awaited.configure(func(n *node.Config) { n.Partition.Commit = partition.Parallel })
-	return []*Scenario{unflushed, behind, thresholds, awaited, scriptedMerge("merge-lagging", "a replica that receives the freeze late", (*mergeScript).lag)}
+	return []*Scenario{unflushed, behind, thresholds, awaited, scriptedMerge("merge-lagging", "a replica that learns late that its partition is frozen for a merge", (*mergeScript).lag)}
 }
 
 // mergeScript is the state of a script. At its start, one node leads all four partitions.

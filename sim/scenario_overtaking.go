@@ -16,7 +16,7 @@ import (
 // overtaking treats some log writes and applies as large, so that other partitions overtake them
 // (rules S15 and S16), while partitions split and move and nodes crash.
 func overtaking() *Scenario {
-	c := splitting("overtaking", "log writes and applies that other partitions overtake, with splits, moves and crashes", storage())
+	c := splitting("overtaking", "large log writes and applies that those of other partitions overtake, with splits, moves and crashes", storage())
 	c.Nodes, c.LoopsMax, c.Partitions, c.Process.Move = 4, 2, 3, 1500*time.Millisecond
 	c.Disk.LargeEvery = 7
 	return c

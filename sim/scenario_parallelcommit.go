@@ -66,7 +66,7 @@ func parallelScenarios() []*Scenario {
 	scanned.Load.Clients, scanned.Load.Keys, scanned.Load.Cross = 40, 40, 1
 	scanned.Process, scanned.Links, scanned.Duration = ProcessFaults{}, LinkFaults{}, 8*time.Second
 
-	ghost := inParallel("parallel-ghost", "stale coordinators that keep counting acknowledgments", twoPhase("ghost"))
+	ghost := inParallel("parallel-ghost", "coordinators of parallel commits that have lost their leadership, but keep counting acknowledgments", twoPhase("ghost"))
 	ghost.Load.Mix = []Share{{"twins", 1}, {"handover", 1}}
 	ghost.Traps, ghost.Duration = []Trap{promises}, 60*time.Second
 

@@ -23,7 +23,7 @@ func revisedScenarios() []*Scenario {
 // revisedGeneral adds revisioned keyspaces to the general scenario.
 func revisedGeneral() *Scenario {
 	c := general()
-	c.Name, c.About = "revised", "general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
+	c.Name, c.About = "revised", "the scenario general, with two revisioned keyspaces: transactions, old revisions, watchers, leases, compactions"
 	c.Partitions, c.HashPartitions, c.Revisioned = 1, 0, 2
 	c.Load.Clients = 48
 	c.Load.Mix = append([]Share{{"register", 2}, {"counter", 1}, {"bank", 1}}, revisedMix...)
@@ -35,7 +35,7 @@ func revisedGeneral() *Scenario {
 // revisedQuorum is like revisedGeneral, but uses quorum reads instead of leader leases.
 func revisedQuorum() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-quorum", "revised, with --read-mode=quorum, and extreme clock drift"
+	c.Name, c.About = "revised-quorum", "the scenario revised, with --read-mode=quorum and extreme clock drift"
 	c.QuorumReads, c.ClockPPM = true, 300_000
 	return c
 }
@@ -43,7 +43,7 @@ func revisedQuorum() *Scenario {
 // revisedMoving has more nodes than replicas, and replicas that move all the time.
 func revisedMoving() *Scenario {
 	c := revisedGeneral()
-	c.Name, c.About = "revised-moving", "revised, with five nodes, three replicas each, moved all the time"
+	c.Name, c.About = "revised-moving", "the scenario revised on five nodes, between which replicas move all the time"
 	c.Nodes, c.Process.Move, c.Process.CrashAll = 5, 900*time.Millisecond, 0
 	return c
 }
@@ -52,7 +52,7 @@ func revisedMoving() *Scenario {
 func revisedStorage() *Scenario {
 	c := revisedGeneral()
 	s := storage()
-	c.Name, c.About = "revised-storage", "revised, with frequent crashes of one or all nodes, slow disks and small logs"
+	c.Name, c.About = "revised-storage", "the scenario revised, with frequent crashes of one or all nodes, slow disks and small logs"
 	c.Process, c.Disk, c.Links = s.Process, s.Disk, s.Links
 	c.Process.Engine = EngineFaults{Full: 5 * time.Second, FullMax: 1500 * time.Millisecond, Fail: 10 * time.Second}
 	c.Node = func(n *node.Config) {
@@ -91,7 +91,7 @@ func revisedQuick() *Scenario {
 // revisedLagging slows the syncs of whichever node leads, so that followers apply entries before
 // the leader does (R8).
 func revisedLagging() *Scenario {
-	c := revisedAlone("revised-lagging", "reads at any replica and at the leader, whose disk is always the slowest")
+	c := revisedAlone("revised-lagging", "revisioned reads at any replica and at the leader, whose disk is always the slowest")
 	c.Load.Clients, c.Load.Mix, c.Duration = 12, []Share{{"objects", 1}, {"lookups", 4}}, 5*time.Second
 	c.Script.Act = func(w *World) {
 		w.regularly(200*time.Millisecond, w.phase.endOf, func() {
@@ -130,7 +130,7 @@ func revisedTailed() *Scenario {
 
 // revisedLessees has many lease holders, and changes leaders about as often as leases expire.
 func revisedLessees() *Scenario {
-	c := revisedAlone("revised-lessees", "many leases, and leaders that change about as often as leases end")
+	c := revisedAlone("revised-lessees", "many etcd leases, and leaders that change about as often as those leases end")
 	c.Load.Mix = []Share{{"lessee", 1}}
 	c.Process.Transfer = 2500 * time.Millisecond
 	return c
@@ -140,7 +140,7 @@ func revisedLessees() *Scenario {
 // writers.
 func revisedRevoked() *Scenario {
 	c := revisedQuick()
-	c.Name, c.About = "revised-revoked", "leases with several keys end all the time, while applying and reading take long"
+	c.Name, c.About = "revised-revoked", "etcd leases with several keys end all the time, while applying and reading take long"
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 12, 10*ms
 	c.Load.Mix = []Share{{"revoker", 2}, {"lookups", 4}, {"revise", 2}, {"lessee", 1}, {"watch", 1}}
 	return c
@@ -161,7 +161,7 @@ func revisedLarge() *Scenario {
 // revisedStill pauses the whole cluster for longer than a lease's TTL, during which no client can
 // renew its lease.
 func revisedStill() *Scenario {
-	c := revisedAlone("revised-still", "all machines pause at once, for longer than a lease's TTL")
+	c := revisedAlone("revised-still", "all machines pause at once, for longer than the TTL of an etcd lease")
 	c.Load.Mix = []Share{{"lessee", 4}, {"revise", 1}}
 	c.Script.Act = func(w *World) { w.regularly(5*time.Second, w.phase.endOf, w.standStill) }
 	return c
@@ -186,7 +186,7 @@ func (w *World) standStill() {
 // revisedCut isolates leaders. The stale leaders are asked to renew leases that their successors
 // expire.
 func revisedCut() *Scenario {
-	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than a lease's TTL")
+	c := revisedAlone("revised-cut", "stale leaders that are isolated for longer than the TTL of an etcd lease")
 	c.Load.Mix, c.Load.Anywhere = []Share{{"lessee", 5}, {"objects", 1}}, 0.5
 	c.Params = func(p *replication.Params) { p.ElectionTicks = 60 }
 	c.Script.Act = func(w *World) {

@@ -10,7 +10,7 @@ import (
 // revisedAuto tests automatic compaction. The retained age is long enough that compaction never
 // overtakes the recorder, and both leaders outlast the hold with which their terms begin.
 func revisedAuto() *Scenario {
-	c := revisedAlone("revised-auto", "a revisioned keyspace that compacts itself, with a hold and a change of leader")
+	c := revisedAlone("revised-auto", "a revisioned keyspace that compacts itself automatically, with a change of leader")
 	c.Load.Clients, c.Load.Think = 12, 60*ms
 	c.Load.Mix = []Share{{"objects", 3}, {"revise", 2}, {"lookups", 4}, {"watch", 2}, {"lessee", 1}}
 	c.Duration = 50 * time.Second

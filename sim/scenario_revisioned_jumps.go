@@ -15,7 +15,7 @@ const jumpMax = 400
 // revisedRestore ends an import with a jump, as a restore does.
 func revisedRestore() *Scenario {
 	c := revisedImport()
-	c.Name, c.About = "revised-restore", "revised-import, with a last page that skips revisions"
+	c.Name, c.About = "revised-restore", "the scenario revised-import, with a last page that skips revisions"
 	c.Script.Act = func(w *World) { w.after(1500*ms, func() { w.importHistory(jumpMax) }) }
 	return c
 }
@@ -24,7 +24,7 @@ func revisedRestore() *Scenario {
 // jumps interact with receipts, pins, compactions and waiting watchers.
 func revisedJump() *Scenario {
 	c := revisedOnce()
-	c.Name, c.About = "revised-jump", "revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
+	c.Name, c.About = "revised-jump", "the scenario revised-once, with watchers, in a keyspace whose revision jumps while it is in use"
 	c.Load.Mix = []Share{{"objects", 2}, {"revise", 5}, {"lessee", 2}, {"lookups", 4}, {"watch", 4}, {"compact", 1}}
 	restartGateways := c.Script.Act
 	c.Script.Act = func(w *World) {

@@ -77,7 +77,7 @@ const outcomeMax = 60 * s
 // revisedOnce has clients that wait for every outcome, while leaders change and requests, responses
 // and gateways are lost.
 func revisedOnce() *Scenario {
-	c := revisedAlone("revised-once", "writes with IDs while leaders change, connections break and requests arrive late")
+	c := revisedAlone("revised-once", "revisioned writes that must execute once, while leaders change, connections break and requests arrive late")
 	c.Load.Keys, c.Load.Mix = 4, []Share{{"objects", 3}, {"revise", 5}, {"lessee", 3}, {"lookups", 1}, {"compact", 2}}
 	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
 	c.Clients = ClientFaults{LoseRequest: 0.01, LoseAnswer: 0.05, Double: 0.05, DoubleLate: 400 * ms, Cancel: 0.5}
@@ -92,7 +92,7 @@ func revisedOnce() *Scenario {
 // revisedForgetful discards receipts so quickly that clients' queries arrive too late.
 func revisedForgetful() *Scenario {
 	c := revisedOnce()
-	c.Name, c.About = "revised-forgetful", "revised-once, with receipts and old versions that are deleted after 20 ms"
+	c.Name, c.About = "revised-forgetful", "the scenario revised-once, with receipts and old versions that are deleted after 20 ms"
 	c.Load.Clients = 14
 	c.Node = func(n *node.Config) {
 		forgetsSoon(n)
@@ -103,7 +103,7 @@ func revisedForgetful() *Scenario {
 
 // revisedLate has writes and queries arrive several terms after they were sent.
 func revisedLate() *Scenario {
-	c := revisedAlone("revised-late", "writes with IDs that arrive late, while leaders change ten times a second and history is compacted")
+	c := revisedAlone("revised-late", "revisioned writes that arrive late, while leaders change ten times a second and history is compacted")
 	c.Load.Clients, c.Load.Keys, c.Load.Think = 24, 4, 30*ms
 	c.Load.Mix = []Share{{"objects", 1}, {"revise", 4}, {"compact", 3}}
 	c.Load.TimeoutMin, c.Load.TimeoutMax = outcomeMax, outcomeMax
@@ -118,7 +118,7 @@ func revisedLate() *Scenario {
 // revisedDeposed has queries reach leaders that do not know of the term which the write names.
 func revisedDeposed() *Scenario {
 	c := revisedCut()
-	c.Name, c.About = "revised-deposed", "revised-cut, with many writes whose responses are lost"
+	c.Name, c.About = "revised-deposed", "the scenario revised-cut, with many writes whose responses are lost"
 	c.Load.Mix, c.Load.Think = []Share{{"objects", 1}, {"revise", 1}}, 40*ms
 	c.Clients.LoseAnswer = 0.1
 	c.Duration = 15 * time.Second

@@ -8,7 +8,7 @@ import (
 
 // carried compares replicas while one of them skips the checksum command by receiving a snapshot.
 func carried() *Scenario {
-	c := base("carried", "replicas that skip a checksum command by receiving a snapshot")
+	c := base("carried", "replicas are compared while one of them receives a snapshot instead of the checksum command")
 	c.Load.ValueBytes, c.Load.Clients, c.Load.Think = 600, 16, 8*ms
 	c.Node = smallLog
 	c.Process.Flush = 200 * time.Millisecond

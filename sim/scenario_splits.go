@@ -21,12 +21,12 @@ func splitScenarios() []*Scenario {
 	crashes := splitting("split-crashes", "splits between crashes, with logs so short that replicas miss them", storage())
 	crashes.LoopsMax, crashes.Process.Flush, crashes.Process.DownMax = 3, 2*time.Second, 3*time.Second
 
-	sizes := splitting("split-sizes", "partitions that split because they grow, on nodes that come and go", moving())
+	sizes := splitting("split-sizes", "partitions that split because they grow, while nodes crash and restart", moving())
 	sizes.Process.Split, sizes.Process.Move, sizes.Duration = time.Hour, 0, 30*time.Second
 	sizes.Load.Keys, sizes.Load.ValueBytes = 40, 1000
 	sizes.configure(func(n *node.Config) { n.Core.PartitionBytes = 8 << 10 })
 
-	births := splitting("split-births", "crashes while a new replica exists in the engine but not yet in the log", storage())
+	births := splitting("split-births", "crashes during splits, while the new replica exists in the engine but not yet in the log", storage())
 	births.Disk.SyncTime, births.Process.Flush, births.Process.Split = 30*ms, 20*time.Millisecond, 300*time.Millisecond
 	births.Process.LogDiskFaults, births.Process.CrashAll, births.Process.DownMax, births.Links.Cut = LogDiskFaults{}, 0, 60*time.Millisecond, 0
 

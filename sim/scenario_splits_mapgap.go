@@ -10,7 +10,7 @@ import (
 // splitGap has a client learn of the lower half of a split before the core knows of the upper half
 // (rule X10).
 func splitGap() *Scenario {
-	c := splitting("split-gap", "reverse scans while the map lacks the last partition of their keyspace", trapped("", "", Trap{}))
+	c := splitting("split-gap", "reverse scans during a split, while the client's map lacks the last partition of the keyspace", trapped("", "", Trap{}))
 	c.Process.Split, c.Duration = time.Hour, 6*time.Second
 	c.Script.Act = func(w *World) {
 		for at := s; at < ns(c.Duration); at += s {

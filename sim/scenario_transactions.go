@@ -20,7 +20,7 @@ func crossings() []*Scenario {
 	all.LoopsMax = 3
 	all.Process.Stall, all.Process.WallJump, all.Process.LoopStall = 8*time.Second, 5*time.Second, 6*time.Second
 	all.Links.Cut, all.Links.Slow = 1500*time.Millisecond, 5*time.Second
-	cycles := crossing("cycles", "transactions that reorder rings of keys", Share{"cycle", 1})
+	cycles := crossing("cycles", "transactions that reorder a circular linked list of keys, which must stay intact", Share{"cycle", 1})
 	// Each client reads a whole ring, so more clients would make the linearizability search slow.
 	cycles.Load.Clients = 10
 	return []*Scenario{
@@ -28,7 +28,7 @@ func crossings() []*Scenario {
 		crossing("lists", "transactions that read and append to lists", Share{"append", 1}),
 		crossing("transfers", "bank transfers across partitions, with snapshot reads of all accounts", Share{"transfer", 1}),
 		crossing("skews", "transactions that provoke write skew on keys and spans", Share{"skew", 1}, Share{"predicate", 1}),
-		crossing("forks", "writers of single keys, and readers that must see them in one order", Share{"fork", 1}),
+		crossing("forks", "writes of different keys, which all readers must see in the same order", Share{"fork", 1}),
 		cycles,
 		crossing("handovers", "clients that notify each other of their writes out of band", Share{"handover", 1}),
 		crossing("outcomes", "commits whose responses are sometimes lost", Share{"twins", 1}),

@@ -10,7 +10,7 @@ import (
 // usersScenario changes users all the time, under the faults of the general scenario.
 func usersScenario() *Scenario {
 	c := general()
-	c.Name, c.About = "users", "grants that are given and revoked while nodes ask for the policy, under all faults"
+	c.Name, c.About = "users", "users' permissions are granted and revoked while nodes fetch them, under all faults"
 	c.Revisioned, c.Load.Clients = 1, 2 // so the cluster rises to a version with users
 	c.Script.Act = func(w *World) { (&userChanges{w: w, etcd: newEtcdUserChanges(w)}).step() }
 	return c

@@ -27,11 +27,11 @@ func validationScenarios() []*Scenario {
 	faulty.LoopsMax, faulty.Duration, faulty.Traps = 2, 6*time.Second, []Trap{{lostValidations, 0}}
 	faulty.Process.Crash, faulty.Process.Pause, faulty.Links.Cut = 3*time.Second, 6*time.Second, 6*time.Second
 
-	slow := validating("validations-slow", "validations that closed timestamps and later writers try to pass")
+	slow := validating("validations-slow", "slow validations of a commit's reads, which closed timestamps and later writers must not overtake")
 	slow.Network.Reorder, slow.Network.Spike, slow.Network.SpikeMax = true, 0.1, 60*ms
 	slow.Load.Mix, slow.Load.Keys = []Share{{"consult", 8}, {"stock", 1}, {"stale", 2}}, 12
 
-	quorum := validating("validations-quorum", "validations that a quorum confirms instead of a lease")
+	quorum := validating("validations-quorum", "commits that only read other partitions, with --read-mode=quorum")
 	quorum.configure(func(n *node.Config) { n.QuorumReads = true })
 
 	upgraded := validating("validations-upgrading", "commits that only read other partitions, while the cluster version rises")
@@ -42,20 +42,20 @@ func validationScenarios() []*Scenario {
 	})
 
 	old := collected()
-	old.Name, old.About = "validations-collected", "validations while the GC threshold leaps forward"
+	old.Name, old.About = "validations-collected", "commits that only read other partitions, while the GC threshold jumps forward"
 	old.Load.Mix, old.Load.Think, old.Partitions, old.Duration = []Share{{"consult", 1}}, 500*ms, 3, 80*time.Second
 
 	crossed := contended("live-validations", "commits that each read what another writes, and must not wait for each other", 150*time.Millisecond, Share{"consult", 8})
 	crossed.Load.Keys = 2
 
-	lost := contended("live-unvalidated", "commits whose validation is lost, and which must soon take locks", 700*time.Millisecond, Share{"consult", 8})
+	lost := contended("live-unvalidated", "commits whose requests to validate their reads are lost, and which must soon take locks instead", 700*time.Millisecond, Share{"consult", 8})
 	lost.Traps, lost.Duration = []Trap{{lostValidations, 0}}, 2*time.Second
 
 	merges := validating("", "")
 	merges.Duration = 8 * time.Second
 	return []*Scenario{
 		faulty, slow, quorum, upgraded, old, crossed, lost,
-		merged("validations-merges", "splits and merges under validations", merges, 0),
+		merged("validations-merges", "splits and merges under commits that only read other partitions", merges, 0),
 	}
 }
 
