@@ -466,5 +466,10 @@ func (w *World) judge() {
 	if len(findings) > 0 {
 		f := findings[0]
 		w.violate(f.Check, f.Key, "%s", f.Story())
+		for _, o := range f.Ops {
+			if o != nil {
+				w.phase.broken.include(o.Call, o.Return)
+			}
+		}
 	}
 }

@@ -99,7 +99,7 @@ func (w *World) heardOf(m *kv.Commit, a answer) {
 	case a.response != nil:
 		w.final(m.ID, outcome{true, a.response.Timestamp})
 		if sums := a.response.Sums; len(m.Parts) == 0 && len(sums) != countAdditions(m.Writes) {
-			w.violate("sums", "", "commit %s has %d additions in one partition, and was told the sums %v", m.ID, countAdditions(m.Writes), sums)
+			w.violate("sums", "", "commit %.8s has %d additions in one partition, and was told the sums %v", m.ID, countAdditions(m.Writes), sums)
 		}
 	case a.lost || a.err == nil:
 	case a.err.Kind == kv.Aborted, a.err.Kind == kv.Conflict, a.err.Kind == kv.Expectation,
@@ -133,7 +133,7 @@ func (w *World) final(id kv.TxID, f outcome) {
 		return
 	}
 	if old != f {
-		w.violate("one outcome", "", "commit %s was reported both as %s and as %s", id, old, f)
+		w.violate("one outcome", "", "commit %.8s was reported both as %s and as %s", id, old, f)
 	}
 }
 

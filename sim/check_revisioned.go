@@ -268,6 +268,11 @@ func (w *World) judgeRevised() {
 		w.hist.counts["changes collected"] += len(x.hist.Log) - w.versions(x)
 		if fs := revised.Judge(&x.hist); len(fs) > 0 {
 			w.violate(fs[0].Check, fs[0].Key, "%s: %s", x.Name, fs[0].Story())
+			for _, o := range fs[0].Ops {
+				if o != nil {
+					w.phase.broken.include(o.Call, o.Return)
+				}
+			}
 		}
 	}
 }

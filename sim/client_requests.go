@@ -23,12 +23,18 @@ type answer struct {
 type clientRequests struct {
 	p    *process
 	last node.RequestID
-	open map[node.RequestID]func(answer)
+	open map[node.RequestID]openRequest
 }
 
-func (d *clientRequests) admit(tell func(answer)) node.RequestID {
+// openRequest is a request that awaits its response.
+type openRequest struct {
+	tell func(answer)
+	text string // the request in the trace's format, or "" if it is not traced
+}
+
+func (d *clientRequests) admit(r openRequest) node.RequestID {
 	d.last++
-	d.open[d.last] = tell
+	d.open[d.last] = r
 	return d.last
 }
 
@@ -41,8 +47,8 @@ func (d *clientRequests) adminReply(r node.AdminReply) {
 }
 
 func (d *clientRequests) answer(id node.RequestID, a answer) {
-	tell := d.open[id]
-	if tell == nil {
+	r, ok := d.open[id]
+	if !ok {
 		d.p.w.trace.note(21, uint64(id)) // canceled, or answered twice
 		return
 	}
@@ -54,9 +60,10 @@ func (d *clientRequests) answer(id node.RequestID, a answer) {
 	}
 	d.p.w.trace.note(20, uint64(d.p.m.id), uint64(id), kind)
 	if d.p.w.trace.lines {
-		d.p.w.trace.line("node %d answers %d %s", d.p.m.id, id, describeAnswer(a))
+		// Repeat the request, so that a search for its key or its commit also finds the response.
+		d.p.w.trace.line("node %d answers %d %s <- %s", d.p.m.id, id, describeAnswer(a), cmp.Or(r.text, "admin"))
 	}
-	tell(a)
+	r.tell(a)
 }
 
 // close breaks all connections.
@@ -64,7 +71,7 @@ func (d *clientRequests) close() {
 	open := d.open
 	d.open = nil
 	for _, id := range slices.SortedFunc(maps.Keys(open), func(a, b node.RequestID) int { return cmp.Compare(a, b) }) {
-		open[id](answer{lost: true, err: kv.Errorf(kv.Unavailable, "the connection to node %d broke", d.p.m.id)})
+		open[id].tell(answer{lost: true, err: kv.Errorf(kv.Unavailable, "the connection to node %d broke", d.p.m.id)})
 	}
 }
 
@@ -148,12 +155,17 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 		})
 		return
 	}
-	id := p.requests.admit(func(a answer) {
+	var text string
+	if w.trace.lines {
+		text = describeRequest(c.req, c.admin)
+	}
+	id := p.requests.admit(openRequest{text: text, tell: func(a answer) {
 		if w.chance(w.faults().Clients.LoseAnswer) {
+			w.trace.line("node %d: the response is lost <- %s", p.m.id, text)
 			a = brokenConnection(c.to.id)
 		}
 		w.after(w.net.delay(), func() { c.deliver(a) })
-	})
+	}})
 	l := p.loops[0]
 	if c.req != nil {
 		l = p.at(c.req.Partition)
@@ -164,7 +176,7 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 	l.cpu.request(c.req)
 	w.trace.note(22, uint64(p.m.id), uint64(id))
 	if w.trace.lines {
-		w.trace.line("node %d request %d %s", p.m.id, id, describeRequest(c.req, c.admin))
+		w.trace.line("node %d request %d %s", p.m.id, id, text)
 	}
 	l.post(fromAnywhere, func(now kv.Instant) {
 		if prepared != nil {
@@ -191,7 +203,7 @@ func (c *sentRequest) forget() {
 		if l.p.dead {
 			return
 		}
-		if tell := l.p.requests.open[id]; tell != nil {
+		if _, ok := l.p.requests.open[id]; ok {
 			delete(l.p.requests.open, id)
 			var partition kv.PartitionID
 			if c.req != nil {

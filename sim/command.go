@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"regexp"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -113,7 +114,7 @@ func mutantsCommand() *cobra.Command {
 
 // config validates the flags and converts them to a Config.
 func (f *flags) config() (Config, error) {
-	c := Config{Scenario: Find(f.scenario), Duration: f.duration, Nodes: f.nodes, LoopsMax: f.loops, Workload: f.workload}
+	c := Config{Scenario: Find(f.scenario), Duration: f.duration, Nodes: f.nodes, LoopsMax: f.loops, Workload: f.workload, mutant: f.mutant}
 	switch {
 	case c.Scenario == nil:
 		return c, kv.Errorf(kv.Invalid, "scenario %q is not known: choose one of %s", f.scenario, strings.Join(Names(), ", "))
@@ -206,10 +207,20 @@ func runSeeds(out io.Writer, c Config, seeds uint64) error {
 	return nil
 }
 
+// namedCommit matches a commit's ID in the text of a violation.
+var namedCommit = regexp.MustCompile(`commit ([0-9a-f]{8})\b`)
+
+// storyCommitsMax limits the commits whose events are in the report of a failure.
+const storyCommitsMax = 3
+
 // explainFailure reruns a failed seed to collect the events that led to the failure.
 func explainFailure(c Config, r *Result) (*Result, error) {
 	c.Trace = nil
 	c.story = [][]string{{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
+	c.storyEnd = r.Violation.evidenceEnd
+	for _, m := range namedCommit.FindAllStringSubmatch(r.Violation.Text, storyCommitsMax) {
+		c.story = append(c.story, []string{m[1]})
+	}
 	if key := printableKey(r.Violation.Key); key != "" {
 		c.story = append(c.story, []string{key})
 	}
@@ -254,6 +265,28 @@ func report(c Config, r *Result) string {
 		fmt.Fprintf(&b, "    %s\n", l)
 	}
 	fmt.Fprintf(&b, "VIOLATION %s\n", r.Violation)
-	fmt.Fprintf(&b, "run it again: kvd sim --scenario %s --seed %d --trace FILE\n", c.Scenario.Name, c.Seed)
+	fmt.Fprintf(&b, "run it again: %s --trace FILE\n", commandLine(c))
 	return b.String()
+}
+
+// commandLine returns the command that repeats a run, with every flag that affects it.
+func commandLine(c Config) string {
+	line := "kvd sim"
+	if c.mutant != "" {
+		line = "bin/kvd-mutants sim --mutant " + c.mutant
+	}
+	line += fmt.Sprintf(" --scenario %s --seed %d", c.Scenario.Name, c.Seed)
+	if c.Duration != 0 {
+		line += fmt.Sprintf(" --duration %s", c.Duration)
+	}
+	if c.Nodes != 0 {
+		line += fmt.Sprintf(" --nodes %d", c.Nodes)
+	}
+	if c.LoopsMax != 0 {
+		line += fmt.Sprintf(" --loops %d", c.LoopsMax)
+	}
+	if c.Workload != "" {
+		line += " --workload " + c.Workload
+	}
+	return line
 }

@@ -3,12 +3,15 @@ package sim
 import (
 	"bytes"
 	"errors"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/sim/check"
 )
 
 func run(t *testing.T, args ...string) (string, error) {
@@ -120,5 +123,52 @@ func TestCommandTellsTheStory(t *testing.T) {
 	}
 	if explained.Digest != r.Digest {
 		t.Errorf("collecting the events changed the run: %016x, %016x", explained.Digest, r.Digest)
+	}
+}
+
+// TestReportRepeatsTheRun checks that the command at the end of a failure's report has every flag
+// that affects the run. Without one of them, it would simulate something else, and usually pass.
+func TestReportRepeatsTheRun(t *testing.T) {
+	c := Config{Seed: 7, Scenario: Find("hot"), Duration: 2 * time.Second, Nodes: 5, LoopsMax: 2, Workload: "counter"}
+	failure := &Result{Violation: &Violation{}}
+	const flags = " --scenario hot --seed 7 --duration 2s --nodes 5 --loops 2 --workload counter --trace FILE\n"
+	for mutant, program := range map[string]string{"": "kvd sim", "NoSeen": "bin/kvd-mutants sim --mutant NoSeen"} {
+		c.mutant = mutant
+		if got, want := report(c, failure), "run it again: "+program+flags; !strings.HasSuffix(got, want) {
+			t.Errorf("the report is\n%swant it to end with\n%s", got, want)
+		}
+	}
+}
+
+// TestReportFollowsTheEvidence falsifies the timestamp of an early commit, which only the checks at
+// the end of the run detect. The report must show the life of that commit, and not the run's end.
+func TestReportFollowsTheEvidence(t *testing.T) {
+	var falsified *check.Op
+	c := base("falsified", "for this test: the history contradicts the replicas")
+	c.Duration, c.Load.Mix, c.Clients = time.Second, []Share{{"writer", 1}}, ClientFaults{}
+	c.Script.Act = func(w *World) {
+		w.after(500*ms, func() {
+			ops := w.hist.ops.Ops
+			falsified = ops[slices.IndexFunc(ops, func(o *check.Op) bool { return o.Kind == check.Commit && o.Result == check.Done })]
+			falsified.Timestamp = 1
+		})
+	}
+	cfg := Config{Seed: 1, Scenario: c}
+	r := mustRun(t, cfg)
+	if r.Violation == nil {
+		t.Fatal("the falsified history passes")
+	}
+	r, err := explainFailure(cfg, r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	story, id := strings.Join(r.Story, "\n"), falsified.ID.String()[:8]
+	for _, event := range []string{"request", "logs", "answers", "done"} {
+		if !regexp.MustCompile(" " + event + " .* " + id).MatchString(story) {
+			t.Errorf("the report has no %q line for commit %s:\n%s", event, id, story)
+		}
+	}
+	if strings.Contains(story, "VIOLATION") {
+		t.Errorf("the report continues to the end of the run:\n%s", story)
 	}
 }

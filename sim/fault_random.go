@@ -154,7 +154,7 @@ func (w *World) cutSomewhere() {
 // admin submits an admin request directly to the process, bypassing the network. Requests for all
 // event loops go only to loop 0.
 func (p *process) admin(req *kv.AdminRequest, tell func(answer)) {
-	id := p.requests.admit(tell)
+	id := p.requests.admit(openRequest{tell: tell})
 	l := p.loops[max(0, node.AdminLoop(req, len(p.loops)))]
 	l.post(fromAnywhere, func(now kv.Instant) { l.node.Admin(now, id, req) })
 }

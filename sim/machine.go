@@ -68,7 +68,7 @@ func (m *machine) start() {
 	m.mendEngine()
 	m.incarnation++
 	p := &process{w: w, m: m}
-	p.requests = clientRequests{p: p, open: map[node.RequestID]func(answer){}}
+	p.requests = clientRequests{p: p, open: map[node.RequestID]openRequest{}}
 	p.log.places = map[kv.PartitionID]wal.Position{}
 	if every := m.w.cfg.Disk.LargeEvery; every > 0 {
 		p.treatAsLarge(every)

@@ -4,6 +4,7 @@ import (
 	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/replication"
 	"github.com/kvd-db/kvd/wal"
 )
@@ -163,6 +164,7 @@ func (t *logThread) stored(batch []*replication.Append, pos [][]wal.Position) {
 	writes := make([]write, len(batch))
 	for i, a := range batch {
 		writes[i] = write{a, pos[i]}
+		t.traceStored(a)
 	}
 	for i, part := range byLoop(t.p, writes, func(x write) kv.PartitionID { return x.append.Partition() }) {
 		if len(part) == 0 {
@@ -176,6 +178,23 @@ func (t *logThread) stored(batch []*replication.Append, pos [][]wal.Position) {
 	}
 	t.grew(t.log.Stats().Segment)
 	t.prepare()
+}
+
+// traceStored adds a line to the trace for each command of a transaction that has reached the log.
+// Raft's messages show only the indexes of entries, and these lines connect those to keys and commits.
+func (t *logThread) traceStored(a *replication.Append) {
+	trace := t.p.w.trace
+	if !trace.lines || a.Partition() == kv.SystemPartition {
+		return
+	}
+	for _, e := range a.Log.Entries {
+		_ = command.Each(e.Data, func(c *command.Command) *kv.Error { // Raft's own entries have no commands
+			if text := describeCommand(c); text != "" {
+				trace.line("node %d logs p%d index %d term %d %s", t.p.m.id, a.Partition(), e.Index, e.Term, text)
+			}
+			return nil
+		})
+	}
 }
 
 // prepare creates the next segment ahead of time, as the host does in the background. If the disk

@@ -21,6 +21,8 @@ type Config struct {
 	Workload string        // if set, replaces the scenario's workload mix
 	Trace    io.Writer     // if set, receives a line for each event
 	story    [][]string    // keywords for each topic of Result.Story
+	storyEnd ns            // if set, Result.Story omits later events
+	mutant   string        // the planted bug that the command has enabled, for the report
 }
 
 // Result is the outcome of a run. It depends only on the Config.
@@ -87,6 +89,7 @@ func newWorld(cfg *Scenario, c Config) *World {
 	for _, words := range c.story {
 		w.trace.remember(words)
 	}
+	w.trace.storyEnd = c.storyEnd
 	return w
 }
 

@@ -296,7 +296,7 @@ func (w *World) caughtUp(id kv.PartitionID, node kv.NodeID) {
 // status queries the status of one of the node's replicas.
 func (p *process) status(id kv.PartitionID, then func(kv.ReplicaStatus)) {
 	l := p.at(id)
-	request := p.requests.admit(func(a answer) {
+	request := p.requests.admit(openRequest{tell: func(a answer) {
 		if a.admin == nil || a.admin.Node == nil {
 			return
 		}
@@ -307,6 +307,6 @@ func (p *process) status(id kv.PartitionID, then func(kv.ReplicaStatus)) {
 			}
 		}
 		then(kv.ReplicaStatus{})
-	})
+	}})
 	l.post(fromAnywhere, func(now kv.Instant) { l.node.Admin(now, request, &kv.AdminRequest{NodeStatus: &kv.NodeQuery{}}) })
 }

@@ -18,6 +18,8 @@ type trace struct {
 	topics []topic       // filters that collect Result.Story
 	count  int           // number of lines so far
 	lines  bool
+
+	storyEnd ns // if set, the topics ignore later lines
 }
 
 // A topic keeps the latest lines that contain one of its words. Each topic has its own limit, so
@@ -71,6 +73,9 @@ func (t *trace) line(format string, args ...any) {
 	l := fmt.Sprintf("%.6f ", float64(t.sched.now)/1e9) + fmt.Sprintf(format, args...)
 	if t.out != nil {
 		_, _ = t.out.WriteString(l + "\n") // Flush reports the error
+	}
+	if t.storyEnd != 0 && t.sched.now > t.storyEnd {
+		return
 	}
 	t.count++
 	for i := range t.topics {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
+	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/sim/check/revised"
 )
 
@@ -117,6 +118,28 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 		return fmt.Sprintf("p%d resolve %.8s at %d", r.Partition, r.Resolve.ID, uint64(r.Resolve.Commit))
 	}
 	return "nothing"
+}
+
+// commandNames names the log commands that belong to a transaction.
+var commandNames = map[command.Kind]string{
+	command.KindWrite: "write", command.KindPrepare: "prepare", command.KindRecord: "record", command.KindStage: "stage",
+	command.KindResolve: "resolve", command.KindForget: "forget", command.KindDecide: "decide", command.KindFold: "fold",
+}
+
+// describeCommand formats a transaction's log command as one line. It returns "" for other commands.
+func describeCommand(c *command.Command) string {
+	name := commandNames[c.Kind]
+	if name == "" {
+		return ""
+	}
+	l := fmt.Sprintf("%s %.8s at %d", name, c.ID, uint64(c.Timestamp))
+	for _, v := range c.Versions {
+		l += fmt.Sprintf(" %q", v.Key)
+	}
+	for _, k := range c.Locks {
+		l += fmt.Sprintf(" lock %q", k.Key)
+	}
+	return l
 }
 
 func describeStale(s kv.Stale) (l string) {

@@ -7,6 +7,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/replication"
+	"github.com/kvd-db/kvd/sim/check"
 )
 
 // World is one simulated cluster with its clients.
@@ -50,10 +51,23 @@ type Violation struct {
 	Check string // the name of the check
 	Key   string // the affected key, if any
 	Text  string
+
+	// evidenceEnd is when the last of the contradictory operations finished, if a check of the
+	// history found them later. It is 0 otherwise.
+	evidenceEnd ns
 }
 
 func (v *Violation) String() string {
 	return fmt.Sprintf("%s at %.6fs: %s", v.Check, float64(v.At)/1e9, v.Text)
+}
+
+// include extends the violation's evidence to an operation. One that never returned counts from its
+// call.
+func (v *Violation) include(called, returned ns) {
+	if returned == check.Never {
+		returned = called
+	}
+	v.evidenceEnd = max(v.evidenceEnd, returned)
 }
 
 // violate records the first violation, which ends the run.
