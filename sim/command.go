@@ -207,23 +207,37 @@ func runSeeds(out io.Writer, c Config, seeds uint64) error {
 	return nil
 }
 
-// namedCommit matches a commit's ID in the text of a violation.
-var namedCommit = regexp.MustCompile(`commit ([0-9a-f]{8})\b`)
+// namedCommit matches a commit in the text of a violation, with as much of its ID as the trace has.
+var namedCommit = regexp.MustCompile(`commit ([0-9a-f]{8})`)
 
-// storyCommitsMax limits the commits whose events are in the report of a failure.
-const storyCommitsMax = 3
+const (
+	storyCommitsMax = 3     // commits whose events are in the report of a failure
+	storyAftermath  = 2 * s // a write is often lost in a fault or an election that follows it
+)
+
+// storyTopics selects the events for the report of a violation: the faults and elections, the
+// commits that it names, and the requests for its key. Checks of the history run long after the
+// operations that they reject, so the report leaves out the rest of the run.
+func storyTopics(v *Violation) []topic {
+	faults := topic{words: []string{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
+	if v.evidenceEnd != 0 {
+		faults.end = v.evidenceEnd + storyAftermath
+	}
+	topics := []topic{faults}
+	for _, m := range namedCommit.FindAllStringSubmatch(v.Text, storyCommitsMax) {
+		topics = append(topics, topic{words: []string{m[1]}})
+	}
+	if key := printableKey(v.Key); key != "" {
+		// A follower that catches up would fill the topic with old writes.
+		topics = append(topics, topic{words: []string{key}, except: " logs ", end: v.evidenceEnd})
+	}
+	return topics
+}
 
 // explainFailure reruns a failed seed to collect the events that led to the failure.
 func explainFailure(c Config, r *Result) (*Result, error) {
 	c.Trace = nil
-	c.story = [][]string{{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
-	c.storyEnd = r.Violation.evidenceEnd
-	for _, m := range namedCommit.FindAllStringSubmatch(r.Violation.Text, storyCommitsMax) {
-		c.story = append(c.story, []string{m[1]})
-	}
-	if key := printableKey(r.Violation.Key); key != "" {
-		c.story = append(c.story, []string{key})
-	}
+	c.story = storyTopics(r.Violation)
 	again, err := Run(c)
 	if err != nil {
 		return nil, err

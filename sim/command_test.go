@@ -168,7 +168,21 @@ func TestReportFollowsTheEvidence(t *testing.T) {
 			t.Errorf("the report has no %q line for commit %s:\n%s", event, id, story)
 		}
 	}
-	if strings.Contains(story, "VIOLATION") {
-		t.Errorf("the report continues to the end of the run:\n%s", story)
+	for _, line := range r.Story {
+		clock, event, _ := strings.Cut(line, " ")
+		if at, _ := time.ParseDuration(clock + "s"); ns(at) > falsified.Return+us && strings.Contains(event, " request ") {
+			t.Fatalf("the report has requests from after the falsified commit:\n%s", story)
+		}
+	}
+}
+
+// TestTraceShowsOutcomes checks that the trace tells the responses to an outcome query apart.
+func TestTraceShowsOutcomes(t *testing.T) {
+	for outcome, want := range map[kv.Outcome]string{
+		kv.OutcomeUnknown: "at 0 in term 2", kv.OutcomeCommitted: "at 0 in term 2 committed", kv.OutcomeAborted: "at 0 in term 2 aborted",
+	} {
+		if got := describeAnswer(answer{response: &kv.Response{Term: 2, Outcome: outcome}}); got != want {
+			t.Errorf("the response with outcome %d is traced as %q, want %q", outcome, got, want)
+		}
 	}
 }

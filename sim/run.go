@@ -20,8 +20,7 @@ type Config struct {
 	LoopsMax int           // event loops per process; 0 means the scenario's default
 	Workload string        // if set, replaces the scenario's workload mix
 	Trace    io.Writer     // if set, receives a line for each event
-	story    [][]string    // keywords for each topic of Result.Story
-	storyEnd ns            // if set, Result.Story omits later events
+	story    []topic       // the topics of Result.Story
 	mutant   string        // the planted bug that the command has enabled, for the report
 }
 
@@ -86,10 +85,9 @@ func newWorld(cfg *Scenario, c Config) *World {
 	if c.Trace != nil {
 		w.trace.writeTo(c.Trace)
 	}
-	for _, words := range c.story {
-		w.trace.remember(words)
+	for _, p := range c.story {
+		w.trace.remember(p)
 	}
-	w.trace.storyEnd = c.storyEnd
 	return w
 }
 

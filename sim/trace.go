@@ -18,15 +18,23 @@ type trace struct {
 	topics []topic       // filters that collect Result.Story
 	count  int           // number of lines so far
 	lines  bool
-
-	storyEnd ns // if set, the topics ignore later lines
 }
 
 // A topic keeps the latest lines that contain one of its words. Each topic has its own limit, so
 // that the requests for a busy key do not displace the faults and elections that explain them.
 type topic struct {
-	words []string
-	lines []numberedLine
+	words  []string
+	except string // if set, lines that contain it are ignored
+	end    ns     // if set, later lines are ignored
+	lines  []numberedLine
+}
+
+// matches reports whether a line of the given time belongs to the topic.
+func (p *topic) matches(line string, at ns) bool {
+	if p.end != 0 && at > p.end || p.except != "" && strings.Contains(line, p.except) {
+		return false
+	}
+	return slices.ContainsFunc(p.words, func(w string) bool { return strings.Contains(line, w) })
 }
 
 type numberedLine struct {
@@ -48,8 +56,8 @@ func (t *trace) writeTo(w io.Writer) {
 }
 
 // remember adds a topic to the story.
-func (t *trace) remember(words []string) {
-	t.topics, t.lines = append(t.topics, topic{words: words}), true
+func (t *trace) remember(p topic) {
+	t.topics, t.lines = append(t.topics, p), true
 }
 
 // note mixes the current time and the numbers that describe an event into the digest.
@@ -74,13 +82,10 @@ func (t *trace) line(format string, args ...any) {
 	if t.out != nil {
 		_, _ = t.out.WriteString(l + "\n") // Flush reports the error
 	}
-	if t.storyEnd != 0 && t.sched.now > t.storyEnd {
-		return
-	}
 	t.count++
 	for i := range t.topics {
 		p := &t.topics[i]
-		if slices.ContainsFunc(p.words, func(w string) bool { return strings.Contains(l, w) }) {
+		if p.matches(l, t.sched.now) {
 			p.lines = append(p.lines[max(0, len(p.lines)+1-topicLines):], numberedLine{t.count, l})
 			break
 		}

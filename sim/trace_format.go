@@ -164,6 +164,12 @@ func describeAnswer(a answer) string {
 	}
 	r := a.response
 	l := fmt.Sprintf("at %d in term %d", uint64(r.Timestamp), r.Term)
+	switch r.Outcome {
+	case kv.OutcomeCommitted:
+		l += " committed"
+	case kv.OutcomeAborted:
+		l += " aborted"
+	}
 	for _, row := range r.Rows {
 		l += fmt.Sprintf(" %q=%q@%d", row.Key, row.Value, uint64(row.Version))
 	}
