@@ -157,7 +157,7 @@ test-release: packaging-programs ## lint the workflows, build a release and use 
 	$(PACKAGING_TEST) -run '^TestRelease' $(ARGS)
 
 PYTHON_DRIVER = ../../test/conformance/testdata/driver.py
-test-python: build ## lint and test the Python client, and run docs/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
+test-python: build ## lint and test the Python client, and run docs/build/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
 	cd clients/python && ruff format --config pyproject.toml --check $(PYTHON_DRIVER) && ruff check --config pyproject.toml $(PYTHON_DRIVER) && mypy src $(PYTHON_DRIVER)
 	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
 	KVD_TEST_BINARIES=$(abspath $(BIN)) test/upgrade/python.sh
@@ -193,7 +193,7 @@ scenarios: build ## run seed SEED of every scenario of the simulator
 recoveries: ## recover simulated clusters from the disks of a few nodes, on ROUNDS seeds from SEED
 	$(TEST) -timeout 0 -count=1 -v -run '^TestRecovery$$' ./sim -recovery-seed $(SEED) -recovery-seeds $(ROUNDS)
 
-sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and print the figures of docs/scale.md; ARGS="-run LargeFailures"
+sim-scale: ## simulate 25, 100 and 250 nodes with CPU costs, from seed SEED, and print the figures of docs/internals/large-clusters.md; ARGS="-run LargeFailures"
 	$(TEST) -count=1 -timeout 1h -v -run '^TestLarge(Load|Failures)$$' ./sim -large $(SEED) $(ARGS)
 
 test-large: ## test timestamp requests on sixteen real nodes, under faults and with release 0.3.0
@@ -281,8 +281,8 @@ bench-placement: ## measure how rebuilding, moving and splitting a 256 MiB parti
 bench-etcd: build ## compare kvd with etcd 3.7, three nodes each, on this machine; ARGS="-points transactions", ARGS="-points etcd", ARGS=-tls, ARGS="-delay 0.5ms", ARGS="-failover 20", ARGS="-idle 10000", ARGS=-bad-day, ARGS=-bounds, ARGS=-growth, ARGS=-contention, ARGS="-orders -scale 0.05", ARGS="-baseline BINARY"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd $(ARGS)
 
-bench-scale: build ## measure 3, 6 and 9 nodes with CPU quotas, and rewrite docs/scaling.md and its picture; needs root; ARGS="-rounds 1 -rows grow"
-	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -scaling ../../bin/scaling-$$(cksum <../../bin/kvd | cut -d' ' -f1) -markdown ../../docs/scaling.md $(ARGS)
+bench-scale: build ## measure 3, 6 and 9 nodes with CPU quotas, and rewrite docs/internals/scaling.md and its picture; needs root; ARGS="-rounds 1 -rows grow"
+	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -scaling ../../bin/scaling-$$(cksum <../../bin/kvd | cut -d' ' -f1) -markdown ../../docs/internals/scaling.md $(ARGS)
 
 bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; needs root, strace and PostgreSQL; ARGS="-only native,etcd"
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)

@@ -198,5 +198,5 @@ func (n *node) checkDamage() error {
 		slices.ContainsFunc(a.Node.Replicas, func(r kv.ReplicaStatus) bool { return r.Partition == kv.SystemPartition }) {
 		return nil
 	}
-	return kv.Errorf(kv.Corruption, "the data directory %s is damaged: %s; restore a backup, or see docs/recovery.md", n.config.host.Data, strings.Join(a.Node.Faulty, "; "))
+	return kv.Errorf(kv.Corruption, "the data directory %s is damaged: %s; restore a backup, or see docs/operate/recovery.md", n.config.host.Data, strings.Join(a.Node.Faulty, "; "))
 }

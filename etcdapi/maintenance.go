@@ -148,5 +148,5 @@ func (s *maintenanceService) MoveLeader(ctx context.Context, r *pb.MoveLeaderReq
 // Downgrade implements pb.MaintenanceServer. It always fails: etcd's API cannot change kvd's
 // version.
 func (s *maintenanceService) Downgrade(context.Context, *pb.DowngradeRequest) (*pb.DowngradeResponse, error) {
-	return nil, refused("change its version", "see docs/upgrading.md")
+	return nil, refused("change its version", "see docs/operate/upgrading.md")
 }

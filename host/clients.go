@@ -12,7 +12,7 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// AuditLog configures the audit log, which docs/sharing.md describes.
+// AuditLog configures the audit log, which docs/operate/sharing.md describes.
 type AuditLog struct {
 	Path     string // empty means no log
 	BytesMax int64  // of the file and its rotated predecessors together

@@ -12,7 +12,7 @@ import (
 )
 
 // errForked refuses a link without ErrRolledBack, which would make the peer give up its writes.
-var errForked = kv.Errorf(kv.Denied, "the two nodes continue different histories, because an old copy of a data directory has served; see docs/recovery.md")
+var errForked = kv.Errorf(kv.Denied, "the two nodes continue different histories, because an old copy of a data directory has served; see docs/operate/recovery.md")
 
 // callersMax bounds the addresses that are surveyed only because a node has called from there.
 const callersMax = 16

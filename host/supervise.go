@@ -86,7 +86,7 @@ func (h *Host) refuseContradicted(ctx context.Context) error {
 	if err := h.raiseAlarm(ctx, why); err != nil {
 		h.options.Log.Warn("failed to raise the cluster's alarm; the next start tries again", "error", err)
 	}
-	return kv.Errorf(kv.Denied, "the cluster may have lost acknowledged writes that only the data directory %s still holds: %s; node %d stays stopped so that they are kept; see docs/recovery.md",
+	return kv.Errorf(kv.Denied, "the cluster may have lost acknowledged writes that only the data directory %s still holds: %s; node %d stays stopped so that they are kept; see docs/operate/recovery.md",
 		h.dir.Path(), why, h.dir.Current().Node)
 }
 

@@ -69,7 +69,7 @@ func (h *Host) consultPeers(ctx context.Context) (*survey, error) {
 		case err != nil:
 			return nil, err
 		case s.ruling.Outcome == witness.Wait:
-			waits = fmt.Sprintf("waiting for more nodes, because those that respond disagree on which data directory of nodes %v is current; start the others, or see docs/recovery.md", s.ruling.Subjects)
+			waits = fmt.Sprintf("waiting for more nodes, because those that respond disagree on which data directory of nodes %v is current; start the others, or see docs/operate/recovery.md", s.ruling.Subjects)
 		case waits == "":
 			h.foreigners.update(s)
 			return s, h.recordPeers(s)

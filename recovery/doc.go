@@ -4,7 +4,7 @@
 //	each stopped survivor ──► Description ──► Make ──► Plan ──► applied on each survivor
 //
 // The package does no I/O. node/recover_*.go read and modify a store's log and engine,
-// host/recover.go handles the data directory, and docs/recovery.md is the manual.
+// host/recover.go handles the data directory, and docs/operate/recovery.md is the manual.
 //
 //	description.go  Description, the contents of one store
 //	plan.go         Plan, the layout of the recovered cluster

@@ -18,7 +18,7 @@ import (
 
 // roundTripsPage holds the expected number of round trips for each request. Update it when a count
 // changes.
-const roundTripsPage = "../docs/round-trips.md"
+const roundTripsPage = "../docs/build/round-trips.md"
 
 // columns names the table's columns: how many of a request's leaders are on the oracle's node.
 var columns = []string{"all", "one", "none"}

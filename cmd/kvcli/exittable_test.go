@@ -12,10 +12,10 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// TestExitCodeTableIsCurrent generates the table in docs/kvcli.md#exit-codes.
+// TestExitCodeTableIsCurrent generates the table in docs/build/kvcli.md#exit-codes.
 func TestExitCodeTableIsCurrent(t *testing.T) {
 	const (
-		path   = "../../docs/kvcli.md"
+		path   = "../../docs/build/kvcli.md"
 		header = "| Exit code | Kinds |\n|--:|---|\n"
 	)
 	page, err := os.ReadFile(path)
@@ -24,7 +24,7 @@ func TestExitCodeTableIsCurrent(t *testing.T) {
 	}
 	got := regexp.MustCompile(regexp.QuoteMeta(header) + `(\|.*\n)*`).FindString(string(page))
 	if got == "" {
-		t.Fatalf("docs/kvcli.md has no table that starts with %q", header)
+		t.Fatalf("docs/build/kvcli.md has no table that starts with %q", header)
 	}
 	kinds := map[int][]string{}
 	for kind := kv.Internal; kind <= kv.KindMax; kind++ {
@@ -40,6 +40,6 @@ func TestExitCodeTableIsCurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if got != want {
-		t.Error("docs/kvcli.md is out of date: run go test ./cmd/kvcli -run TestExitCodeTable -update")
+		t.Error("docs/build/kvcli.md is out of date: run go test ./cmd/kvcli -run TestExitCodeTable -update")
 	}
 }

@@ -220,9 +220,9 @@ func TestInterruptedTransaction(t *testing.T) {
 	}
 }
 
-// TestPromptOfThePage: what docs/transactions.md shows of a prompt is what one sees.
+// TestPromptOfThePage: what docs/build/transactions.md shows of a prompt is what one sees.
 func TestPromptOfThePage(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "transactions.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "build", "transactions.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,7 +24,7 @@ import (
 	"github.com/kvd-db/kvd/wal"
 )
 
-// The costs of an import. docs/etcd-move.md compares the estimates with measurements.
+// The costs of an import. docs/etcd/migrating.md compares the estimates with measurements.
 const (
 	moveStartTime        = 3 * time.Second // forming the cluster, and creating the keyspace
 	moveChangesPerSecond = 50_000

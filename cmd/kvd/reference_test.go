@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = stdflag.Bool("update", false, "rewrite docs/flags.md and docs/metrics.md")
+var update = stdflag.Bool("update", false, "rewrite docs/operate/flags.md and docs/operate/metrics.md")
 
 const (
 	repository    = "../../"
@@ -48,7 +48,7 @@ func TestFlagReferenceIsCurrent(t *testing.T) {
 	var page strings.Builder
 	fmt.Fprintf(&page, "# Flags of kvd start\n\n"+
 		"[Going to production](production.md#settings) says when to change these settings. "+
-		"`kvd etcd` takes [etcd's flags](etcd-flags.md), and the other commands list theirs with `--help`.\n\n"+
+		"`kvd etcd` takes [etcd's flags](../etcd/flags.md), and the other commands list theirs with `--help`.\n\n"+
 		"```\n%s\n```\n", start.Long)
 	for _, g := range flagGroups {
 		fmt.Fprintf(&page, "\n## %s\n\n| Flag | Default | Meaning |\n|---|---|---|\n", g.title)
@@ -65,7 +65,7 @@ func TestFlagReferenceIsCurrent(t *testing.T) {
 			fmt.Fprintf(&page, "| `--%s` | %s | %s |\n", strings.TrimSpace(name+" "+placeholder), value, tableCell(usage))
 		}
 	}
-	checkPage(t, "docs/flags.md", page.String())
+	checkPage(t, "docs/operate/flags.md", page.String())
 }
 
 // metricDeclaration matches a metric's name and the help text that follows it.
@@ -104,7 +104,7 @@ func TestMetricReferenceIsCurrent(t *testing.T) {
 	var page strings.Builder
 	page.WriteString("# Metrics\n\n" +
 		"The admin port serves these metrics at `/metrics`, with their types and labels, beside the standard process and Go runtime metrics. " +
-		"[Monitoring](monitoring.md#metrics) says which to watch. An etcd port also serves [etcd's metrics](design/revisions.md#health-and-metrics).\n\n" +
+		"[Monitoring](monitoring.md#metrics) says which to watch. An etcd port also serves [etcd's metrics](../design/revisions.md#health-and-metrics).\n\n" +
 		"| Metric | Meaning |\n|---|---|\n")
 	help := declaredMetrics(t)
 	// Ignoring underscores puts kvd_replica_mismatch_recent after the metric that its text refers to.
@@ -114,5 +114,5 @@ func TestMetricReferenceIsCurrent(t *testing.T) {
 	for _, name := range slices.SortedFunc(maps.Keys(help), byLetters) {
 		fmt.Fprintf(&page, "| `%s` | %s |\n", name, tableCell(help[name]))
 	}
-	checkPage(t, "docs/metrics.md", page.String())
+	checkPage(t, "docs/operate/metrics.md", page.String())
 }

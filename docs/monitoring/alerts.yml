@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. See ../monitoring.md.
+# Alert rules for Prometheus. See docs/operate/monitoring.md.
 #
 # The labels job, namespace, cluster and app_kubernetes_io_name together identify a cluster. A target
 # counts as a node if its job begins with kvd, if it has the pod label of the chart, or if it has

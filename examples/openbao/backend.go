@@ -1,5 +1,5 @@
 // Package openbao is a storage backend for OpenBao, with transactions and fenced HA locks. It is the
-// worked example of docs/layers.md.
+// worked example of docs/build/layers.md.
 //
 // An installation has its own keyspace, with OpenBao's entries below "data/" and one fence for each
 // lock below "fence/".

@@ -1,4 +1,4 @@
-// Package target parses connection strings, which docs/connecting.md specifies. The test vectors in
+// Package target parses connection strings, which docs/build/connecting.md specifies. The test vectors in
 // client/testdata/targets.json are shared with the Python client.
 //
 // A valid string has no place for a secret, and may be printed. An invalid one may have a secret

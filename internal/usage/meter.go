@@ -1,4 +1,4 @@
-// Package usage counts, limits and audits what the clients of one node do (docs/sharing.md). Each API
+// Package usage counts, limits and audits what the clients of one node do (docs/operate/sharing.md). Each API
 // calls it where it authorizes a request:
 //
 //	access.Rights ─► Meter.Caller ─┬─► Connect          the limit on connections

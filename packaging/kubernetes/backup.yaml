@@ -1,5 +1,5 @@
 # Generated from packaging/helm/kvd by make manifests.
-# The continuous backup. It needs the secret "kvd-backup": see docs/packages.md.
+# The continuous backup. It needs the secret "kvd-backup": see docs/operate/packages.md.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

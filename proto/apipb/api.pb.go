@@ -5,7 +5,7 @@
 // source: proto/apipb/api.proto
 
 // The API of kvd for programs in any language. Every node serves it with gRPC, and with HTTP and
-// JSON as described by openapi.json. docs/api.md is the manual.
+// JSON as described by openapi.json. docs/build/api.md is the manual.
 //
 // No call leaves state in the node that served it, so each call may go to a different node. A
 // transaction is a read timestamp and a list of reads, a lock is a name and a lease, and a watch is
@@ -4540,7 +4540,7 @@ func (x *ErrorResponse) GetError() *Error {
 
 type Error struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
-	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                        // a stable name, such as "conflict"; docs/api.md lists them
+	Kind        string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                                        // a stable name, such as "conflict"; docs/build/api.md lists them
 	Message     string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`                                  // the cause and the remedy, for people
 	Key         []byte                 `protobuf:"bytes,3,opt,name=key,proto3,oneof" json:"key,omitempty"`                                    // the affected key, if known
 	Actual      *Pair                  `protobuf:"bytes,4,opt,name=actual,proto3" json:"actual,omitempty"`                                    // for expectation_failed: the key's current version, unless it does not exist

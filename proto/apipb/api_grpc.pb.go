@@ -5,7 +5,7 @@
 // source: proto/apipb/api.proto
 
 // The API of kvd for programs in any language. Every node serves it with gRPC, and with HTTP and
-// JSON as described by openapi.json. docs/api.md is the manual.
+// JSON as described by openapi.json. docs/build/api.md is the manual.
 //
 // No call leaves state in the node that served it, so each call may go to a different node. A
 // transaction is a read timestamp and a list of reads, a lock is a name and a lease, and a watch is

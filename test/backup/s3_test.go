@@ -31,10 +31,10 @@ func TestS3(t *testing.T) {
 	t.Run("AnyMoment", func(t *testing.T) { t.Parallel(); anyMomentIsRestored(t, killed) })
 }
 
-// manualRehearsesRecovery runs the first commands of docs/backup.md in a shell.
+// manualRehearsesRecovery runs the first commands of docs/operate/backup.md in a shell.
 func manualRehearsesRecovery(t *testing.T, w *weed) {
 	c, dir := cluster.Start(t, 1), t.TempDir()
-	text, err := os.ReadFile("../../docs/backup.md")
+	text, err := os.ReadFile("../../docs/operate/backup.md")
 	must(t, err)
 	_, script, _ := strings.Cut(string(text), "```sh\n")
 	script, _, _ = strings.Cut(script, "```")

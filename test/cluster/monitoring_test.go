@@ -87,7 +87,7 @@ var (
 
 // unserved names the metrics, labels and values that rules, dashboard and manual ask for in vain.
 func unserved(t *testing.T, metrics string) (missing error) {
-	for _, file := range []string{"monitoring/alerts.yml", "monitoring/dashboard.json", "monitoring.md"} {
+	for _, file := range []string{"monitoring/alerts.yml", "monitoring/dashboard.json", "operate/monitoring.md"} {
 		text, err := os.ReadFile(filepath.Join("..", "..", "docs", file))
 		if err != nil || !selector.Match(text) || strings.HasSuffix(file, ".json") && !json.Valid(text) {
 			t.Fatalf("%s cannot be read: %v", file, err)
@@ -111,17 +111,17 @@ func unserved(t *testing.T, metrics string) (missing error) {
 	return missing
 }
 
-// checkDocumented fails if docs/metrics.md lacks one of kvd's metrics in the text of /metrics.
+// checkDocumented fails if docs/operate/metrics.md lacks one of kvd's metrics in the text of /metrics.
 func checkDocumented(t *testing.T, metrics string) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "metrics.md"))
+	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operate", "metrics.md"))
 	names := regexp.MustCompile(`(?m)^# TYPE (kvd_\w+)`).FindAllStringSubmatch(metrics, -1)
 	if err != nil || len(names) == 0 {
 		t.Fatalf("cannot compare %d metrics with their reference: %v", len(names), err)
 	}
 	for _, name := range names {
 		if !strings.Contains(string(page), "`"+name[1]+"`") {
-			t.Errorf("docs/metrics.md lacks %s: see declaredMetrics in cmd/kvd", name[1])
+			t.Errorf("docs/operate/metrics.md lacks %s: see declaredMetrics in cmd/kvd", name[1])
 		}
 	}
 }

@@ -84,7 +84,7 @@ type row struct {
 
 // result is the response to a call.
 type result struct {
-	// Err is an error kind of docs/api.md. If the interface does not distinguish some kinds, it lists
+	// Err is an error kind of docs/build/api.md. If the interface does not distinguish some kinds, it lists
 	// them all, separated by spaces.
 	Err, Message string
 	Rows         []row

@@ -14,5 +14,5 @@
 //     has run. It is skipped if ETCD3 is not set.
 //
 // `make test-runbooks` runs the tests named TestRunbook, which follow the procedures of
-// docs/etcd-runbooks.md with etcdctl and etcdutl. They need nothing but Go.
+// docs/etcd/runbooks.md with etcdctl and etcdutl. They need nothing but Go.
 package dropin

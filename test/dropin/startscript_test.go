@@ -63,7 +63,7 @@ func TestStartScripts(t *testing.T) {
 		stopInstances(syscall.SIGTERM, m)
 		m.dir += ".old"
 		m.run(m.command(program))
-		if program == programAt(t, "kvd/etcd") { // a difference that docs/etcd-flags.md describes
+		if program == programAt(t, "kvd/etcd") { // a difference that docs/etcd/flags.md describes
 			expect("belongs to cluster", connected, foreign)
 		} else {
 			expect(foreign, connected)

@@ -30,7 +30,7 @@ func TestOlderEtcdClients(t *testing.T) {
 	}
 	root, err := cluster.Root()
 	succeed(t, err)
-	manual, err := os.ReadFile(filepath.Join(root, "docs/layers.md"))
+	manual, err := os.ReadFile(filepath.Join(root, "docs/build/layers.md"))
 	succeed(t, err)
 	replace := regexp.MustCompile(`(?m)^replace .* `).Find(manual) // without the version
 	imports := "package main\n"

@@ -59,7 +59,7 @@ func TestDistIsReproducibleAndRuns(t *testing.T) {
 		}
 	}
 
-	files := []string{"LICENSE 644", "backup.env 644", "kvcli 755", "kvd 755", "kvd-backup.service 644", "kvd.service 644", "kvd.toml 644", "README.md 644", "docs/console.png 644"}
+	files := []string{"LICENSE 644", "backup.env 644", "kvcli 755", "kvd 755", "kvd-backup.service 644", "kvd.service 644", "kvd.toml 644", "README.md 644", "docs/operate/console.png 644"}
 	for page := range strings.SplitSeq(shell(t, first, "git ls-files 'docs/*.md'"), "\n") {
 		files = append(files, page+" 644")
 	}

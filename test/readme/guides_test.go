@@ -18,7 +18,7 @@ import (
 // guides lists the pages whose commands need a running cluster, and whose Go code is in
 // snippets_test.go.
 var guides = []string{
-	"docs/concepts.md", "docs/data-modeling.md", "docs/watches.md", "docs/leases.md", "docs/troubleshooting.md",
+	"docs/concepts.md", "docs/build/data-modeling.md", "docs/build/watches.md", "docs/build/leases.md", "docs/operate/troubleshooting.md",
 }
 
 func must(t *testing.T, err error) {
@@ -61,9 +61,9 @@ func TestGuideCommands(t *testing.T) {
 	}
 }
 
-// TestProductionPage runs the commands of docs/production.md, which start their own nodes.
+// TestProductionPage runs the commands of docs/operate/production.md, which start their own nodes.
 func TestProductionPage(t *testing.T) {
-	text, s := page(t, "docs/production.md")
+	text, s := page(t, "docs/operate/production.md")
 	s.runAll(s.relocate(text))
 }
 

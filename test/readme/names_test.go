@@ -38,7 +38,7 @@ func functions(t *testing.T, source string) (names []string) {
 }
 
 func TestNamedFunctionsExist(t *testing.T) {
-	for _, name := range []string{"ARCHITECTURE.md", "docs/patterns.md", "docs/design/timelines.md"} {
+	for _, name := range []string{"ARCHITECTURE.md", "docs/internals/patterns.md", "docs/design/timelines.md"} {
 		references := functionInFile.FindAllStringSubmatch(readFile(t, name), -1)
 		if len(references) == 0 {
 			t.Errorf("%s names no function in the form that this test expects", name)
@@ -65,13 +65,13 @@ func TestTourStepsNameFunctions(t *testing.T) {
 
 // TestPatternsNamePlantedBugs checks the names only. `make mutants` runs these same commands.
 func TestPatternsNamePlantedBugs(t *testing.T) {
-	commands := huntCommand.FindAllStringSubmatch(readFile(t, "docs/patterns.md"), -1)
+	commands := huntCommand.FindAllStringSubmatch(readFile(t, "docs/internals/patterns.md"), -1)
 	if len(commands) == 0 {
-		t.Error("docs/patterns.md names no planted bug")
+		t.Error("docs/internals/patterns.md names no planted bug")
 	}
 	for _, m := range commands {
 		if c, ok := sim.FindMutant(m[1]); !ok || c.Harmless != "" {
-			t.Errorf("docs/patterns.md names %s, which is not a bug that the simulator catches", m[1])
+			t.Errorf("docs/internals/patterns.md names %s, which is not a bug that the simulator catches", m[1])
 		}
 	}
 }

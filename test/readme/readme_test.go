@@ -56,9 +56,9 @@ func page(t *testing.T, path string) (string, *session) {
 	return string(text), s
 }
 
-// TestTransactionsPage runs what docs/transactions.md shows.
+// TestTransactionsPage runs what docs/build/transactions.md shows.
 func TestTransactionsPage(t *testing.T) {
-	text, s := page(t, "docs/transactions.md")
+	text, s := page(t, "docs/build/transactions.md")
 	c := cluster.Start(t, 3)
 	c.WaitHealthy(t)
 	s.env = append(s.env, "KVD_TARGET="+c.Target())

@@ -14,9 +14,9 @@ import (
 	"testing"
 )
 
-// TestSecurityPage runs what docs/security.md shows, and signs in to the console as it says.
+// TestSecurityPage runs what docs/operate/security.md shows, and signs in to the console as it says.
 func TestSecurityPage(t *testing.T) {
-	text, s := page(t, "docs/security.md")
+	text, s := page(t, "docs/operate/security.md")
 	text = s.relocate(text)
 	token := ""
 	for _, l := range Script(text) {

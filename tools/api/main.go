@@ -5,7 +5,7 @@
 //   - a new value of a version constant;
 //   - a new method of a generated gRPC interface;
 //   - a type that moved to another package and left an alias (see moved.go);
-//   - for the first release only, a line of docs/api-changes.txt.
+//   - for the first release only, a line of docs/operate/api-changes.txt.
 //
 // A line of that file that apidiff no longer reports fails the check too. Run it with `make api`.
 package main
@@ -31,7 +31,7 @@ type release struct {
 }
 
 var releases = []release{
-	{commit: "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a", list: "docs/api-changes.txt"},
+	{commit: "dce36af3ff1c8ab5f0ca98ee6d47671d8e9de62a", list: "docs/operate/api-changes.txt"},
 	{commit: "0368116c188b4dbe422bea1996f5d61f1f876489"},
 	{commit: "608f5775e3cf262ca4e4570b9edb83674f0de7ac"},
 	{commit: "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"},

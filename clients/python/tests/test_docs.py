@@ -1,4 +1,4 @@
-"""Runs docs/languages.md as a reader would, and checks the programs in it."""
+"""Runs docs/build/languages.md as a reader would, and checks the programs in it."""
 
 import contextlib
 import os
@@ -10,7 +10,7 @@ from pathlib import Path
 
 from cluster import BINARIES, ENVIRONMENT, ROOT, free_addresses
 
-PAGE = (ROOT / "docs/languages.md").read_text()
+PAGE = (ROOT / "docs/build/languages.md").read_text()
 PROGRAMS = re.findall(r"Save this as `(\S+)`:\n\n```\w+\n(.*?)```", PAGE, re.DOTALL)
 
 

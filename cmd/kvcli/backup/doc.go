@@ -1,5 +1,5 @@
 // Package backup saves a cluster's keyspaces and users to a directory or to S3, once or
-// continuously, and restores them. docs/backup-format.md describes the format, and
+// continuously, and restores them. docs/internals/backup-format.md describes the format, and
 // docs/design/backups.md the rules.
 //
 //	Take     take.go     plan.go chooses the timestamp; each key range is then copied into files

@@ -1,5 +1,5 @@
 // Package api implements the services of proto/apipb on the Go client, inside a node. gRPC
-// (grpc.go) and package httpapi call the same handlers. docs/api.md is the manual.
+// (grpc.go) and package httpapi call the same handlers. docs/build/api.md is the manual.
 //
 //	gRPC ─┐                                                                ┌─► this node
 //	      ├─► Method ─► handler ─► client.Client ─► router ─► authorizer ──┤

@@ -1,5 +1,5 @@
 // Package httpapi serves the methods of package api as HTTP with JSON, on a node's main port.
-// It only translates. docs/api.md is the manual, and proto/apipb/openapi.json is generated from the
+// It only translates. docs/build/api.md is the manual, and proto/apipb/openapi.json is generated from the
 // routes and api.proto by this package's test.
 //
 //	connection ─► admit ─► route ─► bind ─► api.Method ─► encode

@@ -18,11 +18,11 @@ import (
 	"github.com/kvd-db/kvd/server/internal/api"
 )
 
-// TestErrorTableIsCurrent generates the table in docs/api.md#errors by passing an error of each kind
+// TestErrorTableIsCurrent generates the table in docs/build/api.md#errors by passing an error of each kind
 // through both transports' conversions. Only the meanings are taken from the page.
 func TestErrorTableIsCurrent(t *testing.T) {
 	const (
-		path   = "../../../docs/api.md"
+		path   = "../../../docs/build/api.md"
 		header = "| Kind | HTTP | gRPC | Meaning |\n|---|--:|---|---|\n"
 	)
 	page, err := os.ReadFile(path)
@@ -36,7 +36,7 @@ func TestErrorTableIsCurrent(t *testing.T) {
 	}) {
 		meaning := regexp.MustCompile("(?m)^\\| `" + kindName(kind) + "` .*\\| (.+) \\|$").FindStringSubmatch(got)
 		if meaning == nil {
-			t.Fatalf("docs/api.md lacks the kind %s: add a row with its meaning", kindName(kind))
+			t.Fatalf("docs/build/api.md lacks the kind %s: add a row with its meaning", kindName(kind))
 		}
 		cause := errorOfKind(kind)
 		body, code := describe(cause)
@@ -47,7 +47,7 @@ func TestErrorTableIsCurrent(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if got != want {
-		t.Error("docs/api.md is out of date: run go test ./server/internal/httpapi -run TestErrorTable -update")
+		t.Error("docs/build/api.md is out of date: run go test ./server/internal/httpapi -run TestErrorTable -update")
 	}
 }
 

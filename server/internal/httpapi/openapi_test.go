@@ -18,7 +18,7 @@ import (
 	"github.com/kvd-db/kvd/proto/apipb"
 )
 
-var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json and the errors in docs/api.md")
+var update = flag.Bool("update", false, "rewrite proto/apipb/openapi.json and the errors in docs/build/api.md")
 
 // TestOpenAPIIsCurrent generates the OpenAPI file from the routes and api.proto. Package test/httpapi
 // checks the file against a real node.
@@ -93,7 +93,7 @@ type generator struct {
 	schemas  object
 }
 
-const overview = `The HTTP API of kvd, on the main port of every node. docs/api.md is the manual.
+const overview = `The HTTP API of kvd, on the main port of every node. docs/build/api.md is the manual.
 
 A key or a value is text under the field's own name, or base64 under that name with the suffix _base64. Responses use base64 only for bytes that are not valid UTF-8. 64-bit integers are strings, and requests may also use numbers below 2^53. Durations are strings such as "500ms", "10s" or "7d".
 

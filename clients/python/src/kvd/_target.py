@@ -1,4 +1,4 @@
-"""Connection strings, as in docs/connecting.md. No error quotes one: it may hold a secret."""
+"""Connection strings, as in docs/build/connecting.md. No error quotes one: it may hold a secret."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ func TestEveryFlagOfEtcdIsKnown(t *testing.T) {
 }
 
 func TestManualNamesEveryFlagThatMatters(t *testing.T) {
-	text, err := os.ReadFile("../../../../docs/etcd-flags.md")
+	text, err := os.ReadFile("../../../../docs/etcd/flags.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-// Package etcdmove takes over the data directories of a stopped etcd cluster. docs/etcd-move.md
+// Package etcdmove takes over the data directories of a stopped etcd cluster. docs/etcd/migrating.md
 // describes the procedure.
 //
 //	Open    reads the member's database and log (member.go, raftlog.go, snapshot.go, tail.go)
