@@ -1,4 +1,4 @@
-// Package access authorizes requests. docs/operate/users.md describes the rules from a user's point of
+// Package access authorizes requests. docs/operate/security.md#users describes the rules from a user's point of
 // view.
 //
 //	kv.Policy ─► Guard.SetPolicy ─► a read-only table

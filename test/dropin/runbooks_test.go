@@ -14,7 +14,7 @@ import (
 	"github.com/kvd-db/kvd/internal/testpki"
 )
 
-// Each test in this file is a row of docs/etcd/runbooks.md.
+// Each test in this file is a row of the table in docs/etcd/runbooks.md.
 
 func TestRunbookOutdatedFlags(t *testing.T) {
 	compare(t, func(o *operator) {
