@@ -1,10 +1,10 @@
 package readme
 
 import (
+	"bytes"
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -18,8 +18,8 @@ import (
 // citation matches a reference to a page under docs/ in a source file.
 var citation = regexp.MustCompile(`\b(docs/[\w/.-]+\.md)(?:#([\w-]+))?`)
 
-// deadLinks checks the links in all Markdown files of tree, and the citations in its source files.
-// It returns the dead ones and the number checked.
+// deadLinks checks the links in all Markdown files of tree, and the citations in all its other
+// files. It returns the dead ones and the number checked.
 func deadLinks(t *testing.T, tree fs.FS) (dead []string, checked int) {
 	t.Helper()
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
@@ -29,10 +29,13 @@ func deadLinks(t *testing.T, tree fs.FS) (dead []string, checked int) {
 		if d.IsDir() && slices.Contains([]string{".git", "bin", "dist"}, name) {
 			return fs.SkipDir
 		}
-		if d.IsDir() || !slices.Contains([]string{".md", ".go", ".proto", ".yml", ".yaml", ".json"}, path.Ext(name)) {
+		if !d.Type().IsRegular() {
 			return nil
 		}
 		text, err := fs.ReadFile(tree, name)
+		if bytes.IndexByte(text, 0) >= 0 {
+			return err // a binary, which may have been built from an older commit
+		}
 		for _, l := range linksIn(name, string(text)) {
 			checked++
 			if err := resolve(tree, l); err != nil {
@@ -91,8 +94,11 @@ func TestDeadLinksAreFound(t *testing.T) {
 		"README.md":   {Data: []byte("[ok](" + docs + "a.md#title) [ok](docs) [file](b.md) [anchor](#title)")},
 		docs + "a.md": {Data: []byte("# Title\n[ok](../README.md) [ok](#title)")},
 		"alerts.yml":  {Data: []byte("See " + docs + "a.md#title and " + docs + "a.md#gone.")},
+		"Makefile":    {Data: []byte("# rewrites " + docs + "b.md")},
+		"old.test":    {Data: []byte("\x00" + docs + "b.md")},
 	})
 	want := []string{
+		"Makefile: " + docs + "b.md does not exist",
 		"README.md: b.md does not exist",
 		"README.md: README.md has no heading #title",
 		"alerts.yml: " + docs + "a.md has no heading #gone",
