@@ -1,5 +1,5 @@
-// Package access authorizes requests. docs/operate/security.md#users describes the rules from a user's point of
-// view.
+// Package access authorizes requests. docs/operate/security.md describes the rules from a
+// user's point of view.
 //
 //	kv.Policy ─► Guard.SetPolicy ─► a read-only table
 //	                                      │

@@ -3,8 +3,8 @@
 //	db, err := embedded.Open(ctx, "./data")
 //
 // The result is the ordinary client. The same call connects to a cluster if it is given addresses, so
-// a program moves from one to the other by changing that string. docs/build/embedding.md describes the
-// options, the way to grow a cluster from a directory, and the limits.
+// a program moves from one to the other by changing that string. docs/build/embedding.md describes
+// the options, the way to grow a cluster from a directory, and the limits.
 package embedded
 
 import (

@@ -13,7 +13,8 @@ import (
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
-// BenchmarkLargeMap is the map of a keyspace of 100,000 partitions with bounds of 16 bytes, on 1,000 nodes (docs/internals/large-clusters.md).
+// BenchmarkLargeMap is the map of a keyspace of 100,000 partitions with bounds of 16 bytes, on
+// 1,000 nodes (docs/internals/large-clusters.md).
 func BenchmarkLargeMap(b *testing.B) {
 	const partitions = 100_000
 	key := func(i int) kv.Key { return kv.MakeKey(1, fmt.Appendf(nil, "%016d", i)) }

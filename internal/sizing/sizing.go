@@ -1,6 +1,6 @@
 // Package sizing derives a node's default sizes from its memory, its CPUs and its limit on open files.
-// The functions are pure, so that tests cover machines that they do not run on. docs/operate/operating.md has a
-// table of the results.
+// The functions are pure, so that tests cover machines that they do not run on.
+// docs/operate/operating.md has a table of the results.
 package sizing
 
 const (

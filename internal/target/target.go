@@ -1,5 +1,5 @@
-// Package target parses connection strings, which docs/build/connecting.md specifies. The test vectors in
-// client/testdata/targets.json are shared with the Python client.
+// Package target parses connection strings, which docs/build/connecting.md specifies. The test
+// vectors in client/testdata/targets.json are shared with the Python client.
 //
 // A valid string has no place for a secret, and may be printed. An invalid one may have a secret
 // anywhere, so errors quote no part of it.

@@ -1,5 +1,5 @@
-// Package usage counts, limits and audits what the clients of one node do (docs/operate/sharing.md). Each API
-// calls it where it authorizes a request:
+// Package usage counts, limits and audits what the clients of one node do
+// (docs/operate/sharing.md). Each API calls it where it authorizes a request:
 //
 //	access.Rights ─► Meter.Caller ─┬─► Connect          the limit on connections
 //	                               ├─► Reserve or Wait  the limits on requests and bytes

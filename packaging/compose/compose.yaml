@@ -1,5 +1,6 @@
 # Three nodes on one machine, for development: whoever reaches a node has full access.
-# Build the image as docs/operate/packages.md describes. Any one of the published ports is enough for a client.
+# Build the image as docs/operate/packages.md describes. Any one of the published ports is enough
+# for a client.
 x-node: &node
   image: kvd:local
   command: [start, --insecure, "--join=kvd1:7411,kvd2:7411,kvd3:7411"]

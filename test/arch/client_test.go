@@ -26,7 +26,8 @@ func TestClientStandsAlone(t *testing.T) {
 	}
 }
 
-// TestLibrariesOmitEtcdAPI lets applications replace etcd's API with an older version (docs/build/layers.md).
+// TestLibrariesOmitEtcdAPI lets applications replace etcd's API with an older version
+// (docs/build/layers.md).
 func TestLibrariesOmitEtcdAPI(t *testing.T) {
 	for _, s := range sources(t) {
 		if top, _, _ := strings.Cut(s.pkg, "/"); top == "etcdapi" || top == "cmd" || top == "test" {

@@ -111,7 +111,8 @@ func unserved(t *testing.T, metrics string) (missing error) {
 	return missing
 }
 
-// checkDocumented fails if docs/operate/metrics.md lacks one of kvd's metrics in the text of /metrics.
+// checkDocumented fails if docs/operate/metrics.md lacks one of kvd's metrics in the text of
+// /metrics.
 func checkDocumented(t *testing.T, metrics string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "docs", "operate", "metrics.md"))

@@ -182,7 +182,8 @@ func undoUnderFaults(t *testing.T, scheme client.Scheme) {
 	must(0, s.remove(ctx, undoKeys+100))
 	args := []string{"--keyspace", "shop", "undo", "order/", "--after", fmt.Sprint(after), "--until", fmt.Sprint(until), "--yes"}
 
-	// In an etcd keyspace, a deletion that races with a fault can be lost, as docs/operate/undo.md states.
+	// In an etcd keyspace, a deletion that races with a fault can be lost, as docs/operate/undo.md
+	// states.
 	deleting.Store(!s.etcd())
 	first := s.startUndo(t, c, args)
 	must(0, first.Process.Kill())

@@ -84,8 +84,8 @@ type row struct {
 
 // result is the response to a call.
 type result struct {
-	// Err is an error kind of docs/build/api.md. If the interface does not distinguish some kinds, it lists
-	// them all, separated by spaces.
+	// Err is an error kind of docs/build/api.md. If the interface does not distinguish some kinds,
+	// it lists them all, separated by spaces.
 	Err, Message string
 	Rows         []row
 	Stamp        uint64 // the commit timestamp, if the interface reports it

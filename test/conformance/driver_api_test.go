@@ -18,7 +18,8 @@ import (
 	"github.com/kvd-db/kvd/proto/kvpb"
 )
 
-// apiDriver uses kvd.api.v1 as docs/build/api.md describes, over gRPC or HTTP. Any call goes to any node.
+// apiDriver uses kvd.api.v1 as docs/build/api.md describes, over gRPC or HTTP. Any call goes to any
+// node.
 type apiDriver struct {
 	p *program
 	// nodes has a connection to each node, and others has one with the other protocol.

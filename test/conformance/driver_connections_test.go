@@ -68,7 +68,8 @@ func dialGRPC(p *program, address string) connection {
 	return c
 }
 
-// httpConnection sends the calls of the generated gRPC clients as the HTTP requests of docs/build/api.md.
+// httpConnection sends the calls of the generated gRPC clients as the HTTP requests of
+// docs/build/api.md.
 type httpConnection struct {
 	http.Client
 	base, token string

@@ -117,7 +117,8 @@ func TestDivergedFollowerAndCoreAreRebuiltUnlessTurnedOff(t *testing.T) {
 	c.Check(t)
 }
 
-// TestDivergenceWithoutMajorityWaitsForTheOperator ends with the procedure of docs/operate/replica-checks.md.
+// TestDivergenceWithoutMajorityWaitsForTheOperator ends with the procedure of
+// docs/operate/replica-checks.md.
 func TestDivergenceWithoutMajorityWaitsForTheOperator(t *testing.T) {
 	t.Parallel()
 	c := cluster.Start(t, 4, "--compare-interval", "off")

@@ -14,7 +14,8 @@ import (
 	"testing"
 )
 
-// TestSecurityPage runs what docs/operate/security.md shows, and signs in to the console as it says.
+// TestSecurityPage runs what docs/operate/security.md shows, and signs in to the console as it
+// says.
 func TestSecurityPage(t *testing.T) {
 	text, s := page(t, "docs/operate/security.md")
 	text = s.relocate(text)

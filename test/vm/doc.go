@@ -1,6 +1,6 @@
 // Package vm runs the systemd units, the container image and the Compose file in a Debian 12 guest,
-// with the commands of docs/operate/packages.md. QEMU emulates the guest's one CPU, and gives it no network
-// device. The test sends it shell scripts through a serial port.
+// with the commands of docs/operate/packages.md. QEMU emulates the guest's one CPU, and gives it no
+// network device. The test sends it shell scripts through a serial port.
 //
 // `make test-vm` needs Linux on amd64, and Debian's qemu-system-x86, mmdebstrap and e2fsprogs. The
 // first run also needs root and a Debian mirror, to build the guest's image in ~/.cache/kvd. Delete

@@ -77,8 +77,8 @@ func (g *guest) testSystemd(t *testing.T) {
 	})
 }
 
-// expectGibibyte checks that a running node has the budget that docs/operate/operating.md gives for a
-// memory limit of 1 GiB.
+// expectGibibyte checks that a running node has the budget that docs/operate/operating.md gives for
+// a memory limit of 1 GiB.
 func (g *guest) expectGibibyte(t *testing.T, host string) {
 	t.Helper()
 	g.expect(t, "curl -fsS "+host+`:7412/metrics | awk '/^kvd_memory_budget_bytes/ { printf "%.0f", $2 / 2^20 }'`, "426")

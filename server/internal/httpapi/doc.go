@@ -1,6 +1,6 @@
 // Package httpapi serves the methods of package api as HTTP with JSON, on a node's main port.
-// It only translates. docs/build/api.md is the manual, and proto/apipb/openapi.json is generated from the
-// routes and api.proto by this package's test.
+// It only translates. docs/build/api.md is the manual, and proto/apipb/openapi.json is generated
+// from the routes and api.proto by this package's test.
 //
 //	connection ─► admit ─► route ─► bind ─► api.Method ─► encode
 //	              (server.go) (routes.go) (request.go, decode.go)  (response.go, encode.go)

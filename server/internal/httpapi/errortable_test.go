@@ -18,8 +18,8 @@ import (
 	"github.com/kvd-db/kvd/server/internal/api"
 )
 
-// TestErrorTableIsCurrent generates the table in docs/build/api.md#errors by passing an error of each kind
-// through both transports' conversions. Only the meanings are taken from the page.
+// TestErrorTableIsCurrent generates the table in docs/build/api.md#errors by passing an error of
+// each kind through both transports' conversions. Only the meanings are taken from the page.
 func TestErrorTableIsCurrent(t *testing.T) {
 	const (
 		path   = "../../../docs/build/api.md"

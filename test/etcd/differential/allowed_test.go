@@ -16,7 +16,8 @@ import (
 	"github.com/kvd-db/kvd/kv"
 )
 
-// This file holds all that may differ. Add to it only what docs/etcd/compatibility.md lists with a reason.
+// This file holds all that may differ. Add to it only what docs/etcd/compatibility.md lists with a
+// reason.
 
 // documentedRefusal reports whether kvd refused a request that etcd may accept, as documented.
 // Such a request is not sent to etcd, and later reads show that it had no effect on kvd.

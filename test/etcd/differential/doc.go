@@ -7,6 +7,7 @@
 //	go test ./differential -seed 7 -run /pages            reproduce a failure from its seed
 //	go test ./differential -huge                          also test 300 MB, which takes minutes
 //
-// The only allowed differences are those under "Differences from etcd" in docs/etcd/compatibility.md.
+// The only allowed differences are those under "Differences from etcd" in
+// docs/etcd/compatibility.md.
 // allowed_test.go implements them.
 package differential

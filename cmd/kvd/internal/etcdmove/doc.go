@@ -1,5 +1,5 @@
-// Package etcdmove takes over the data directories of a stopped etcd cluster. docs/etcd/migrating.md
-// describes the procedure.
+// Package etcdmove takes over the data directories of a stopped etcd cluster.
+// docs/etcd/migrating.md describes the procedure.
 //
 //	Open    reads the member's database and log (member.go, raftlog.go, snapshot.go, tail.go)
 //	Agree   compares all members before a cluster is formed, and picks the importer (agree.go)
