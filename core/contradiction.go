@@ -36,7 +36,7 @@ func (c *recordContradiction) apply(s *state) result {
 }
 
 func (c *recordContradiction) text() string {
-	return fmt.Sprintf("acknowledged writes may be lost, and node %d has stopped to keep them: %s; see docs/recovery.md",
+	return fmt.Sprintf("acknowledged writes may be lost, and node %d has stopped to keep them: %s; see docs/operate/recovery.md",
 		c.Node, c.Why)
 }
 

@@ -8,7 +8,7 @@ import (
 
 const (
 	// oracleBatchRate is the number of batches per second at which the oracle of a large cluster
-	// aims while it is busy. docs/scale.md has their cost.
+	// aims while it is busy. docs/internals/large-clusters.md has their cost.
 	oracleBatchRate = 20_000
 	// oraclePauseMax limits the latency that pacing adds to a timestamp request.
 	oraclePauseMax = 20 * time.Millisecond

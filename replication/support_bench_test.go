@@ -8,7 +8,7 @@ import (
 )
 
 // BenchmarkSupport measures one round of heartbeats and responses between a node and all others,
-// without the network (docs/scale.md).
+// without the network (docs/internals/large-clusters.md).
 func BenchmarkSupport(b *testing.B) {
 	for _, nodes := range []kv.NodeID{100, 1000} {
 		b.Run(fmt.Sprint("nodes=", nodes), func(b *testing.B) {
