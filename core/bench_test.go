@@ -145,8 +145,8 @@ func cpuTime(b *testing.B) int64 {
 	return r.Utime.Nano() + r.Stime.Nano()
 }
 
-// BenchmarkScale measures the costs in docs/internals/large-clusters.md, at 100,000 partitions. All of them except the
-// plan are paid by the loop that grants timestamps.
+// BenchmarkScale measures the costs in docs/internals/large-clusters.md, at 100,000 partitions. All
+// of them except the plan are paid by the loop that grants timestamps.
 func BenchmarkScale(b *testing.B) {
 	for _, nodes := range []int{100, 1000} {
 		var before, after runtime.MemStats

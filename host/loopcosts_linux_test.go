@@ -63,7 +63,7 @@ func driveLoop(l *loop, more func() bool) (w loopWork) {
 	return w
 }
 
-// BenchmarkLoopCosts measures the CPU costs that the simulator charges (sim/cpu.go), on the event loop
+// BenchmarkLoopCosts measures the CPU costs that the simulator charges (sim/machine_cpu.go), on the event loop
 // of the core's leader among five nodes with real links and disks. Use -benchtime 1x.
 func BenchmarkLoopCosts(b *testing.B) {
 	c := newClusterOf(b, 1, 1, 1, 1, 1)

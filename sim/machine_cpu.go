@@ -8,7 +8,8 @@ import (
 )
 
 // The CPU time that an event loop is charged, in nanoseconds. BenchmarkLoopCosts in package host and
-// BenchmarkScale in package core measure these costs, and docs/internals/large-clusters.md has their results.
+// BenchmarkScale in package core measure these costs, and docs/internals/large-clusters.md has
+// their results.
 const (
 	turnCost       = 8800 // an iteration, apart from its inputs
 	controlCost    = 1200 // a timestamp or liveness message received, and one sent

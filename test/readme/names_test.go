@@ -38,7 +38,7 @@ func functions(t *testing.T, source string) (names []string) {
 }
 
 func TestNamedFunctionsExist(t *testing.T) {
-	for _, name := range []string{"ARCHITECTURE.md", "docs/internals/patterns.md", "docs/design/timelines.md"} {
+	for _, name := range []string{"ARCHITECTURE.md", "docs/internals/patterns.md", "docs/internals/testing.md", "docs/design/timelines.md"} {
 		references := functionInFile.FindAllStringSubmatch(readFile(t, name), -1)
 		if len(references) == 0 {
 			t.Errorf("%s names no function in the form that this test expects", name)
