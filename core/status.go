@@ -247,6 +247,12 @@ type problemList struct{ status *kv.Status }
 
 func (c *problemList) add(sort, sentence string) {
 	s := c.status
+	if sort == kv.SortAdvice {
+		if len(s.Advice) < unhealthyNamesMax {
+			s.Advice = append(s.Advice, sentence)
+		}
+		return
+	}
 	i := slices.IndexFunc(s.Problems, func(p kv.ProblemCount) bool { return p.Sort == sort })
 	if i < 0 {
 		i = len(s.Problems)

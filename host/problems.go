@@ -41,7 +41,7 @@ func (c *checks) watch(ctx context.Context, r *running) {
 			return
 		case <-cadence.Next(checkEvery):
 		}
-		found := slices.Concat(r.use.Load().problems(), r.lastBacklogs().Problems, c.problems())
+		found := adviceLast(slices.Concat(r.use.Load().problems(), r.lastBacklogs().Problems, c.problems()))
 		if had || len(found) > 0 {
 			r.loops[0].do(func(n *node.Node, now kv.Instant) { n.Problems(now, found) })
 		}
@@ -56,4 +56,17 @@ func (c *checks) problems() (found []kv.Problem) {
 		found = append(found, check()...)
 	}
 	return append(found, c.feeds.stalled(stopwatch())...)
+}
+
+// adviceLast reorders problems, because a node reports only the first few.
+func adviceLast(found []kv.Problem) []kv.Problem {
+	var urgent, advice []kv.Problem
+	for _, p := range found {
+		if p.Sort == kv.SortAdvice {
+			advice = append(advice, p)
+		} else {
+			urgent = append(urgent, p)
+		}
+	}
+	return append(urgent, advice...)
 }

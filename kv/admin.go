@@ -261,6 +261,9 @@ type Status struct {
 	ContinuousBackups []BackupStatus
 	// HeldBy is the user, or else the address, that holds Held. It is empty if an older node relayed the hold.
 	HeldBy string
+	// Advice has sentences about conditions that will become problems, such as a certificate that
+	// expires soon.
+	Advice []string
 }
 
 // NodeReport describes one node in a Status.

@@ -27,6 +27,10 @@ const (
 	ProblemBacklogs        = "backlogs" // background work is behind
 )
 
+// SortAdvice is the Sort of a Problem that does no harm yet. It is listed in Status.Advice, and
+// leaves the cluster healthy.
+const SortAdvice = "advice"
+
 // ProblemSorts returns all problem categories that this release reports.
 func ProblemSorts() []string {
 	return []string{
@@ -41,7 +45,7 @@ func ProblemSorts() []string {
 const FeedStalledAfter = 10 * time.Second
 
 // Problem is an unhealthy condition that a node has detected. Sort is its category, one of
-// ProblemSorts.
+// ProblemSorts or SortAdvice.
 type Problem struct {
 	Sort string
 	Text string // a sentence with the cause and the remedy

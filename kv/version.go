@@ -119,6 +119,9 @@ const VersionValidation = 11
 // VersionRestrictions is the first version in which users and keyspaces can have a Restriction.
 const VersionRestrictions = 11
 
+// VersionAdvice is the first version in which the core tells SortAdvice from other problems.
+const VersionAdvice = 11
+
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.
 func Newer(format string, args ...any) *Error {

@@ -123,7 +123,7 @@ func adviceOn(st *kv.Status) (all []string) {
 	if st.Partitions.Unavailable > 0 {
 		all = append(all, adviceRecover)
 	}
-	return all
+	return append(all, st.Advice...)
 }
 
 // versionOfCluster returns the cluster version, or nil if no node remembers it during an outage. A

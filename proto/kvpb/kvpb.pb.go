@@ -3884,6 +3884,7 @@ type StatusResponse struct {
 	Backup            *BackupStatus   `protobuf:"bytes,15,opt,name=backup,proto3" json:"backup,omitempty"`                                                // absent if no backup has been reported
 	ContinuousBackups []*BackupStatus `protobuf:"bytes,16,rep,name=continuous_backups,json=continuousBackups,proto3" json:"continuous_backups,omitempty"` // one for each destination, oldest point first
 	HeldBy            string          `protobuf:"bytes,17,opt,name=held_by,json=heldBy,proto3" json:"held_by,omitempty"`                                  // the user, or else the address
+	Advice            []string        `protobuf:"bytes,18,rep,name=advice,proto3" json:"advice,omitempty"`                                                // conditions that will become problems
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -4035,6 +4036,13 @@ func (x *StatusResponse) GetHeldBy() string {
 		return x.HeldBy
 	}
 	return ""
+}
+
+func (x *StatusResponse) GetAdvice() []string {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
 }
 
 // The newest point to which a destination can restore the cluster.
@@ -8166,7 +8174,7 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04node\x18\x02 \x01(\x04R\x04node\x12&\n" +
 	"\x05nodes\x18\x03 \x03(\v2\x10.kvd.v1.NodeInfoR\x05nodes\"%\n" +
 	"\rStatusRequest\x12\x14\n" +
-	"\x05local\x18\x01 \x01(\bR\x05local\"\xfa\x04\n" +
+	"\x05local\x18\x01 \x01(\bR\x05local\"\x92\x05\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\x04R\tclusterId\x12\x1f\n" +
@@ -8190,7 +8198,8 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x04time\x18\x0e \x01(\v2\x13.kvd.v1.ClusterTimeR\x04time\x12,\n" +
 	"\x06backup\x18\x0f \x01(\v2\x14.kvd.v1.BackupStatusR\x06backup\x12C\n" +
 	"\x12continuous_backups\x18\x10 \x03(\v2\x14.kvd.v1.BackupStatusR\x11continuousBackups\x12\x17\n" +
-	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\"p\n" +
+	"\aheld_by\x18\x11 \x01(\tR\x06heldBy\x12\x16\n" +
+	"\x06advice\x18\x12 \x03(\tR\x06advice\"p\n" +
 	"\fBackupReport\x12 \n" +
 	"\vdestination\x18\x01 \x01(\tR\vdestination\x12\x1e\n" +
 	"\n" +

@@ -109,7 +109,7 @@ func StatusMessage(s *kv.Status) *kvpb.StatusResponse {
 	m := &kvpb.StatusResponse{
 		ClusterId: s.ClusterID, CoreLeader: uint64(s.CoreLeader), Unhealthy: s.Unhealthy, Held: uint64(s.Held), HeldUntil: uint64(s.HeldUntil),
 		Version: uint32(s.Version), Upgrade: s.Upgrade, Stale: s.Stale, AgeNanos: int64(s.Age), Time: clusterTimeMessage(s.Time),
-		Backup: backupStatusMessage(s.Backup), HeldBy: s.HeldBy,
+		Backup: backupStatusMessage(s.Backup), HeldBy: s.HeldBy, Advice: s.Advice,
 		Partitions: &kvpb.PartitionCounts{
 			Total: int64(s.Partitions.Total), UnderReplicated: int64(s.Partitions.UnderReplicated),
 			Unavailable: int64(s.Partitions.Unavailable), Unknown: int64(s.Partitions.Unknown),
@@ -140,7 +140,7 @@ func StatusOf(m *kvpb.StatusResponse) *kv.Status {
 	s := &kv.Status{
 		ClusterID: m.GetClusterId(), CoreLeader: kv.NodeID(m.GetCoreLeader()), Unhealthy: m.GetUnhealthy(), Held: kv.Timestamp(m.GetHeld()), HeldUntil: kv.Timestamp(m.GetHeldUntil()),
 		Version: kv.Version(m.GetVersion()), Upgrade: m.GetUpgrade(), Stale: m.GetStale(), Age: time.Duration(m.GetAgeNanos()),
-		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()), HeldBy: m.GetHeldBy(),
+		Time: clusterTimeOf(m.GetTime()), Backup: backupStatusOf(m.GetBackup()), HeldBy: m.GetHeldBy(), Advice: m.GetAdvice(),
 		Partitions: kv.PartitionCounts{
 			Total: int(c.GetTotal()), UnderReplicated: int(c.GetUnderReplicated()), Unavailable: int(c.GetUnavailable()), Unknown: int(c.GetUnknown()),
 		},

@@ -188,13 +188,16 @@ func TestExpiredCertificate(t *testing.T) {
 	s, err := c.Status(t)
 	check(t, err)
 	n := c.Nodes[slices.IndexFunc(c.Nodes, func(n *cluster.Node) bool { return n.ID != s.CoreLeader })]
+	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true, Lifetime: 24 * time.Hour})
+	check(t, err)
+	awaitCLI(t, c, "status", `"healthy":true.*"advice":\["node \d+ at `+n.Address+`: its node certificate expires at .*--renew`)
 	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true, Lifetime: 6 * time.Second})
 	check(t, err)
 	n.Hangup(t)
 	awaitProblem(t, c, kv.ProblemCertificates, n.Address+": its node certificate expired")
 	_, err = c.CA.MakeNode(certs.Request{Dir: n.Certs, Renew: true})
 	check(t, err)
-	awaitHealthy(t, c)
+	awaitCLI(t, c, "status", `"healthy":true.*"advice":\[\]`)
 }
 
 func TestExpiredCAOfEtcdClients(t *testing.T) {
