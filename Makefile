@@ -50,16 +50,13 @@ TEST  = $(GO) test -tags invariants -vet=off
 # Many tests wait for timers or processes, so run more packages in parallel than there are CPUs.
 JOBS ?= $(shell expr 2 \* $(CORES))
 # The tests that `make test` leaves to `make test-long`. Their packages are found by name, so that none is left out.
-LONG_SIM      = ScriptedScenarios|GrayFailures|Interleavings|ExpiringWorkIsDone|RevisedWorkIsDone|ParallelTrapsAreSprung
-LONG_STORAGE  = Metamorphic|DamageIsNeverSkipped|CrashAtEveryBoundary|CrashWhileStaging|FlipEveryBit|EntriesHaveAnEnd
-LONG_CLUSTER  = RecoverTwoOfFive|RolledBackMajority|ForkedCluster|LargeTransactions|UndoUnderFaults|BenchLeavesOtherDataAlone|AddingNodesNeverWeakensACluster
-LONG_TESTS    = $(LONG_SIM)|$(LONG_STORAGE)|$(LONG_CLUSTER)|KVDStandsWithoutEtcd|GrowWithCertificatesAndRemove
-LONG_SUBTESTS = SeedsTwice|Regressions|Scale|StartsLeakNothing
+LONG_TESTS    = $(shell sed -n 's/^Test//p' test/long.txt | paste -sd '|' -)
+LONG_SUBTESTS = SeedsTwice|Scale|StartsLeakNothing
 LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
 LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
 # The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
 # timers, or build earlier releases. The others fill disks and memory, or move much data.
-WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/embedding ./test/sharing
+WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/embedding ./test/sharing ./test/backup ./test/clocks
 HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/limits/run
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on
