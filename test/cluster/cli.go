@@ -34,23 +34,43 @@ func Run(t testing.TB, env []string, program string, args ...string) Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), Patience)
 	defer cancel()
+	return start(ctx, t, env, program, args...)()
+}
+
+// start starts a program, which is killed when ctx ends. Only the test's goroutine may call wait,
+// because it can fail the test.
+func start(ctx context.Context, t testing.TB, env []string, program string, args ...string) (wait func() Result) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	var stdout, stderr bytes.Buffer
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(Environment(), env...), &stdout, &stderr
 	child.EndWithParent(cmd, syscall.SIGKILL)
-	err := cmd.Run()
-	var exit *exec.ExitError
-	if err != nil && !errors.As(err, &exit) || ctx.Err() != nil {
-		t.Fatalf("%s %s: %v\n%s%s", program, strings.Join(args, " "), errors.Join(err, ctx.Err()), stdout.Bytes(), stderr.Bytes())
+	err := cmd.Start()
+	return func() Result {
+		t.Helper()
+		if err == nil {
+			err = cmd.Wait()
+		}
+		var exit *exec.ExitError
+		if err != nil && !errors.As(err, &exit) || ctx.Err() != nil {
+			t.Fatalf("%s %s: %v\n%s%s", program, strings.Join(args, " "), errors.Join(err, ctx.Err()), stdout.Bytes(), stderr.Bytes())
+		}
+		command := program[strings.LastIndexByte(program, '/')+1:] + " " + strings.Join(args, " ")
+		return Result{Command: command, Stdout: stdout.String(), Stderr: stderr.String(), Code: cmd.ProcessState.ExitCode()}
 	}
-	command := program[strings.LastIndexByte(program, '/')+1:] + " " + strings.Join(args, " ")
-	return Result{Command: command, Stdout: stdout.String(), Stderr: stderr.String(), Code: cmd.ProcessState.ExitCode()}
 }
 
 // CLI runs kvcli against all nodes.
 func (c *Cluster) CLI(t testing.TB, args ...string) Result {
 	t.Helper()
 	return Run(t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
+}
+
+// StartCLI starts a long kvcli command, beside which the test injects faults. It may take several
+// times as long as a command of CLI.
+func (c *Cluster) StartCLI(t testing.TB, args ...string) (wait func() Result) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*Patience)
+	t.Cleanup(cancel)
+	return start(ctx, t, []string{"KVD_CERTS=" + c.ClientCerts}, c.Binaries.KVCLI, append([]string{"--target", c.clientTarget()}, args...)...)
 }
 
 // MustCLI is like CLI, but fails the test unless the command succeeds. It returns standard output.

@@ -59,16 +59,17 @@ func TestFindLimitUndo(t *testing.T) {
 
 	commits := w.deletionsBy("careless")
 	undo := []string{"--keyspace", "shop", "undo", "orders/", "--since", fmt.Sprint(slices.Min(commits)), "--until", fmt.Sprint(slices.Max(commits)), "--yes"}
-	victim, result := w.cluster.BusiestLeader(t), make(chan cluster.Result, 1)
-	go func() { result <- w.cluster.CLI(t, undo...) }()
+	victim := w.cluster.BusiestLeader(t)
+	wait := w.cluster.StartCLI(t, undo...)
 	w.eventually("the undo has begun", func() error {
 		if n, err := w.admin.Count(t.Context(), allOrders); n < orderCount/20 {
+			time.Sleep(500 * time.Millisecond) // counts in quick succession would slow the undo down
 			return fmt.Errorf("%d keys exist: %v", n, err)
 		}
 		return nil
 	})
 	victim.Kill(t)
-	if r := <-result; r.Code != 0 && r.Code != 4 { // 4 means that later writes were left alone
+	if r := wait(); r.Code != 0 && r.Code != 4 { // 4 means that later writes were left alone
 		t.Fatal(r)
 	}
 

@@ -74,17 +74,16 @@ func undoOf(keyspace, prefix string, at client.Timestamp, more ...string) []stri
 }
 
 // beginSlowUndo runs an undo as a limited user, and returns when its first keys are back.
-func (w world) beginSlowUndo(c *client.Client, prefix string, undo []string) <-chan cluster.Result {
+func (w world) beginSlowUndo(c *client.Client, prefix string, undo []string) (wait func() cluster.Result) {
 	w.cli("user", "limit", "operator", "--requests", "8", "--connections", "none")
-	args, result := append([]string{"--certs", w.cluster.Certs("operator")}, undo...), make(chan cluster.Result, 1)
-	go func() { result <- w.cluster.CLI(w, args...) }()
+	wait = w.cluster.StartCLI(w, append([]string{"--certs", w.cluster.Certs("operator")}, undo...)...)
 	w.eventually("the undo has begun", func() error {
 		if n, err := c.Count(w.Context(), client.Prefix([]byte(prefix))); n < 100 {
 			return errors.Join(fmt.Errorf("%d keys exist", n), err)
 		}
 		return nil
 	})
-	return result
+	return wait
 }
 
 // After one undo, that of another interval does not bring back values that the first has reverted
@@ -104,11 +103,11 @@ func keyspaceIsDropped(w world) {
 	c := w.admin.In("brief")
 	w.fill(c, "p/", 5000, "old")
 	undo := undoOf("brief", "p/", w.fill(c, "p/", 5000, ""))
-	result := w.beginSlowUndo(c, "p/", undo)
+	wait := w.beginSlowUndo(c, "p/", undo)
 	w.cli("keyspace", "drop", "brief", "--yes")
 	w.expectResult(w.cluster.CLI(w, undo...), 3, "does not exist")
 	w.cli("keyspace", "create", "brief")
-	<-result // it may also have finished before the drop
+	wait() // it may also have finished before the drop
 	w.expectResult(w.cluster.CLI(w, undo...), 3, "was dropped")
 	w.expect(w.cluster.Client(w).In("brief"), "p/", nil)
 }
@@ -173,11 +172,11 @@ func allNodesRestart(w world) {
 	for _, n := range w.cluster.Nodes {
 		n.DelaySyncs(w, 100*time.Millisecond)
 	}
-	result := w.beginSlowUndo(w.admin, "slow/", undo)
+	wait := w.beginSlowUndo(w.admin, "slow/", undo)
 	w.cluster.MoveLeader(w, fmt.Sprint(shop.ID), next)
 	w.cluster.KillAll(w)
 	w.cluster.Restart(w)
-	w.expectResult(<-result, 4, `"skipped":1,`)
+	w.expectResult(wait(), 4, `"skipped":1,`)
 	w.expect(w.admin, "slow/", map[string]int{"old": keys - 1, "later": 1})
 	w.awaitRecord(`"op":"start"`, func(r cluster.AuditRecord) bool { return r.Unclean })
 }
