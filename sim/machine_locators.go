@@ -88,12 +88,19 @@ func (x sweeps) Get(keys []kv.Key, at kv.Timestamp) (values [][]byte, _ kv.Times
 }
 
 // Rows implements locator.Reader. A shard of the simulated index never spans partitions.
-func (x sweeps) Rows(keys kv.Span, at kv.Timestamp, limit int) ([]kv.Row, *kv.Error) {
-	r, err := x.ask(keys.Start, kv.Request{Scan: &kv.Scan{Span: keys, Timestamp: at, Keys: limit}})
-	if err != nil {
-		return nil, err
+func (x sweeps) Rows(keys kv.Span, at kv.Timestamp, limit int) (rows []kv.Row, _ *kv.Error) {
+	for {
+		r, err := x.ask(keys.Start, kv.Request{Scan: &kv.Scan{Span: keys, Timestamp: at, Keys: limit - len(rows)}})
+		if err != nil {
+			return nil, err
+		}
+		rows = append(rows, r.Rows...)
+		// A page also ends early among deleted keys, but the caller takes a short result for the end.
+		if len(rows) == limit || len(r.Resume) == 0 || len(keys.End) > 0 && slices.Compare(r.Resume, keys.End) >= 0 {
+			return rows, nil
+		}
+		keys.Start = r.Resume
 	}
-	return r.Rows, nil
 }
 
 // Changes implements locator.Reader. Pages are often short, and now and then the changes count as

@@ -16,6 +16,7 @@ var regressions = []struct {
 }{
 	{"a follower's scan misses locks behind ignored ones", "parallel-scans", 2, "partition/view.FollowLocksMax=1"},
 	{"a revisioned range returns an empty page among deleted keys", "revised", 158434, "mvcc.ScanExaminedMax=1"},
+	{"a simulated rebuild of locators takes a short page for the end", "expiring-found", 264916844, "mvcc.ScanExaminedMax=26"},
 }
 
 // TestFindingsStayFixed also checks that the table fits the code, and that its values take effect.
