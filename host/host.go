@@ -91,7 +91,7 @@ func Open(o Options) (*Host, error) {
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
 	h.checks.feeds = &h.metrics.requests.feeds
-	h.AddCheck(func() []kv.Problem { return h.tls.problems(h.Version) })
+	h.AddCheck(func() []kv.Problem { return h.tls.problems(h.Version()) })
 	if n := o.Limits.MemoryBytes; n > 0 {
 		h.memory = memory.New(n)
 		h.AddCheck(memoryCheck(h.memory))

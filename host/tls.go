@@ -149,8 +149,8 @@ func (c *certificates) stop() {
 
 // problems returns a problem for each expired certificate, and advice for each that expires soon.
 // The report can still reach the core's leader, because established connections outlive the
-// certificate. version is called only if needed, because it waits for updates of the store file.
-func (c *certificates) problems(version func() kv.Version) (found []kv.Problem) {
+// certificate.
+func (c *certificates) problems(version kv.Version) (found []kv.Problem) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, x := range c.watched {
@@ -159,7 +159,7 @@ func (c *certificates) problems(version func() kv.Version) (found []kv.Problem) 
 		case left < 0:
 			found = append(found, kv.Problem{Sort: kv.ProblemCertificates, Text: fmt.Sprintf(
 				"its %s certificate expired at %s, so new connections fail; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})
-		case left < expiryWarnBefore && version() >= kv.VersionAdvice:
+		case left < expiryWarnBefore && version >= kv.VersionAdvice:
 			found = append(found, kv.Problem{Sort: kv.SortAdvice, Text: fmt.Sprintf(
 				"its %s certificate expires at %s; %s", x.name, end.UTC().Format(time.RFC3339), remedy)})
 		}

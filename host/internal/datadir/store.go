@@ -59,7 +59,9 @@ type Dir struct {
 	lock  lock
 	fresh bool // this process created the store
 
-	mu    sync.Mutex // guards store and serializes writes of its file
+	updating sync.Mutex // serializes writes of the store file
+
+	mu    sync.Mutex // guards store, and is never held during I/O
 	store Store
 }
 
@@ -195,7 +197,8 @@ func RandomID() uint64 {
 	}
 }
 
-// Current returns a shallow copy of the store as last persisted.
+// Current returns a shallow copy of the store as last persisted. It does not wait for an update in
+// progress, so that health checks and peers get responses while the disk hangs.
 func (d *Dir) Current() *Store {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -205,18 +208,20 @@ func (d *Dir) Current() *Store {
 
 // Update applies change to the store and returns once the result is durable.
 func (d *Dir) Update(change func(*Store)) error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	s := d.store
-	change(&s)
-	encoded := encodeStore(&s)
-	if bytes.Equal(encoded, encodeStore(&d.store)) {
+	d.updating.Lock()
+	defer d.updating.Unlock()
+	s := d.Current()
+	change(s)
+	encoded := encodeStore(s)
+	if bytes.Equal(encoded, encodeStore(d.Current())) {
 		return nil
 	}
 	if err := WriteDurably(d.File(StoreName), encoded); err != nil {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", d.File(StoreName), err)
 	}
-	d.store = s
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.store = *s
 	return nil
 }
 

@@ -247,3 +247,28 @@ func FuzzDecodeStore(f *testing.F) {
 		}
 	})
 }
+
+func TestCurrentDoesNotWaitForAnUpdate(t *testing.T) {
+	d, err := Open(Options{Path: t.TempDir()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+	// The change stands for a sync that hangs: both happen while the update holds its lock.
+	err = d.Update(func(s *Store) {
+		s.Incarnation = 7
+		read := make(chan uint64, 1)
+		go func() { read <- d.Current().Incarnation }()
+		select {
+		case got := <-read:
+			if got != 0 {
+				t.Errorf("incarnation %d is visible before it is durable", got)
+			}
+		case <-time.After(time.Minute):
+			t.Error("Current waits for the update")
+		}
+	})
+	if got := d.Current().Incarnation; err != nil || got != 7 {
+		t.Errorf("incarnation %d after the update (error: %v)", got, err)
+	}
+}
