@@ -64,3 +64,15 @@ func TestHistoryIsWeighedAgainstLiveData(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceIsBoundedAndNoProblem(t *testing.T) {
+	var s kv.Status
+	problems := &problemList{status: &s}
+	for n := range 2 * unhealthyNamesMax {
+		problems.addf(kv.SortAdvice, "node %d: its certificate expires soon", n)
+	}
+	problems.end()
+	if len(s.Advice) != unhealthyNamesMax || len(s.Unhealthy) > 0 || len(s.Problems) > 0 {
+		t.Errorf("%d lines of advice, with the problems %v and %q", len(s.Advice), s.Problems, s.Unhealthy)
+	}
+}
