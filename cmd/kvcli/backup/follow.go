@@ -58,7 +58,7 @@ type progress struct {
 
 // errOvertaken ends a session if another follower has written its segment first, or has begun a
 // newer chain.
-var errOvertaken = errors.New("another follower has continued the log")
+var errOvertaken = errors.New("another backup process has continued the log")
 
 var errClosed error = kv.Errorf(kv.Closed, "the connection to the cluster was closed")
 
@@ -116,7 +116,7 @@ func (f *follower) sessions(ctx context.Context) error {
 	return err
 }
 
-var errStopped = errors.New("the follower has stored the last writes")
+var errStopped = errors.New("the backup process has stored the last writes")
 
 // finish returns errStopped once the present can be restored, whichever follower has stored it
 // (rule N11). With the default timeout, it gives up before Kubernetes kills a pod, after 30 s.
@@ -132,7 +132,7 @@ func (f *follower) finish(ctx context.Context) error {
 			err = errors.New("the log has not reached the present, or its first full backup is not complete")
 		}
 	}
-	return kv.Errorf(kv.Timeout, "stopping, although the last writes may be missing in %s (%s): start the follower again to store them", f.dest, kv.AsError(err).Message)
+	return kv.Errorf(kv.Timeout, "stopping, although the last writes may be missing in %s (%s): start the backup process again to store them", f.dest, kv.AsError(err).Message)
 }
 
 // covers reports whether a point after a timestamp can be restored, and if so tells the cluster.
@@ -172,7 +172,7 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 		// A server that has just restarted may refuse credentials that worked a moment ago.
 		return err
 	default:
-		f.notef("the log is not advancing, and the follower will try again: %s", text)
+		f.notef("the log is not advancing, and the backup process will try again: %s", text)
 		f.router.Wait(ctx, f.tick)
 	}
 	return nil
@@ -180,7 +180,7 @@ func (f *follower) recover(ctx context.Context, x *tail, err error) error {
 
 // standBy waits until the log of a chain stands still.
 func (f *follower) standBy(ctx context.Context, c *logChain) {
-	f.notef("another follower is writing to %s: standing by", f.dest)
+	f.notef("another backup process is writing to %s: standing by", f.dest)
 	f.progress.Store(nil)
 	f.hold.Release()
 	type position struct{ chain, segment int64 }

@@ -265,7 +265,7 @@ func (p *replay) setCatalog(m *manifest, at kv.Timestamp) {
 		// The last changes of a dropped keyspace cannot be read, so it may have existed until the
 		// follower saw the drop. That is much later if the follower was down.
 		if p.lost = at - 1; p.at <= m.Timestamp {
-			p.notef("warning: keyspace %q may still have existed at that time, but it was dropped before the follower read it again: its last restorable point is %v", k.Name, p.lost)
+			p.notef("warning: keyspace %q may still have existed at that time, but it was dropped before the backup process read it again: its last restorable point is %v", k.Name, p.lost)
 		}
 	}
 	p.catalog = m
@@ -296,7 +296,7 @@ func (p *replay) assemble(ctx context.Context) error {
 			}
 		}
 		if k.History != nil && p.at < p.outage.to && !k.definition().Own() {
-			p.notef("warning: the cluster gave the follower no timestamp from %s to %s; if the leader of keyspace %q was restarted in that period, "+
+			p.notef("warning: the cluster gave the backup process no timestamp from %s to %s; if the leader of keyspace %q was restarted in that period, "+
 				"the restore may include its writes up to the end of the period", timeOf(p.outage.from), timeOf(p.outage.to), k.Name)
 		}
 		if logged, ok := changes[k.ID]; ok {

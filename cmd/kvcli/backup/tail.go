@@ -103,7 +103,7 @@ func (x *tail) attach(ctx context.Context) error {
 		case tip.Recipients != "" && x.keys.fingerprint == "":
 			return kv.Errorf(kv.Invalid, "the backups in %s are encrypted: add --encrypt-to, or specify a new destination", x.dest)
 		case tip.Recipients != x.keys.fingerprint && !x.appended.IsZero():
-			return kv.Errorf(kv.Exists, "another follower writes to %s with other keys: give all followers the same --encrypt-to", x.dest)
+			return kv.Errorf(kv.Exists, "another backup process writes to %s with other keys: give all of them the same --encrypt-to", x.dest)
 		case tip.Recipients != x.keys.fingerprint:
 			x.notef("the keys have changed, so a new chain begins with a full backup")
 		case newest && intact && c.number > x.broken:
