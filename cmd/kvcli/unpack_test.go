@@ -8,10 +8,14 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/klauspost/compress/zstd"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 func TestCompressedSources(t *testing.T) {
@@ -126,4 +130,39 @@ func TestOtherArchivesAreNamed(t *testing.T) {
 			t.Errorf("want %q, got exit code %d: %s", want, code, talk)
 		}
 	}
+}
+
+// FuzzGzipMembers compares the unpacker with the standard library's reader, from which it may
+// differ only by accepting zeros after the last member.
+func FuzzGzipMembers(f *testing.F) {
+	one := gzipped("a,1\n")
+	for _, rest := range [][]byte{nil, gzipped(""), gzipped("b,2\n"), {0, 0, 0}, {0, 1}, one[:12]} {
+		f.Add(slices.Concat(one[len(gzipMagic):], rest))
+	}
+	f.Fuzz(func(t *testing.T, rest []byte) {
+		file := append([]byte(gzipMagic), rest...)
+		got, err := io.ReadAll(unpacked(iotest.OneByteReader(bytes.NewReader(file))))
+		if err != nil && kv.KindOf(err) != kv.Invalid {
+			t.Fatalf("the error is not of the kind invalid: %v", err)
+		}
+		for end := len(file); ; end-- {
+			want, wantErr := gunzip(file[:end])
+			switch {
+			case wantErr == nil && err == nil && bytes.Equal(got, want):
+				return
+			case wantErr == nil, err == nil && file[end-1] != 0:
+				t.Fatalf("got %q (%v), want %q (%v)", got, err, want, wantErr)
+			case file[end-1] != 0:
+				return
+			}
+		}
+	})
+}
+
+func gunzip(file []byte) ([]byte, error) {
+	z, err := gzip.NewReader(bytes.NewReader(file))
+	if err != nil {
+		return nil, err
+	}
+	return io.ReadAll(z)
 }
