@@ -246,3 +246,11 @@ func TestCheck(t *testing.T) {
 		t.Errorf("the partitions that were checked are not printed: %s", out)
 	}
 }
+
+func TestDropOfInternalKeyspaceNamesItsEffect(t *testing.T) {
+	for name, effect := range map[string]string{kv.KeyspaceExpiry: "never expire", kv.KeyspaceLeases: "fencing tokens", kv.KeyspaceRequests: "applied twice"} {
+		if _, talk, code := newTestApp("").run("keyspace", "drop", name); code == 0 || !strings.Contains(talk, effect) {
+			t.Errorf("%s: exit code %d: %s", name, code, talk)
+		}
+	}
+}

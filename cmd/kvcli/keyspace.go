@@ -331,7 +331,7 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 		ValidArgsFunction: firstOnly(c.completeKeyspace),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !yes {
-				if err := c.confirm(fmt.Sprintf("all data of keyspace %q", args[0]), "name", args[0], "dropped"); err != nil {
+				if err := c.confirm(lostByDrop(args[0]), "name", args[0], "dropped"); err != nil {
 					return err
 				}
 			}
@@ -345,6 +345,17 @@ the deletion, kvcli status reports it, and force-drop ends the wait.`,
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")
 	return cmd
+}
+
+// lostByDrop describes the loss for the confirmation of a drop. That of an internal keyspace also
+// affects the users of all other keyspaces.
+func lostByDrop(keyspace string) string {
+	effects := map[string]string{
+		kv.KeyspaceExpiry:   ", without which the existing keys of all keyspaces never expire,",
+		kv.KeyspaceLeases:   ", without which all leases and locks end and fencing tokens start over,",
+		kv.KeyspaceRequests: ", without which a retry with an idempotency key can be applied twice,",
+	}
+	return fmt.Sprintf("all data of keyspace %q%s", keyspace, effects[keyspace])
 }
 
 // confirm asks the user to type the name or ID of the object that is about to be destroyed. Without
