@@ -201,7 +201,7 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 	for more := w.resolved(after); more; {
 		changes, err := f.Next()
 		if err != nil {
-			return err
+			return forWatch(err)
 		}
 		if changes == nil {
 			more = w.resolved(f.Mark())
@@ -210,6 +210,17 @@ func (w *watch) run(ctx context.Context) (err *kv.Error) {
 		}
 	}
 	return nil
+}
+
+// forWatch replaces the remedy of a TooOld error. A read can use a newer timestamp, but a watch
+// that did so would skip changes.
+func forWatch(err *kv.Error) *kv.Error {
+	if err.Kind != kv.TooOld {
+		return err
+	}
+	e := *err
+	e.Message = "the watch's position is too old, and the changes since then are no longer retained: discard its results, and start over with an initial scan"
+	return &e
 }
 
 // resumed returns the timestamp after which the options start the watch, or 0 to start now.

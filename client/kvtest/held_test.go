@@ -3,6 +3,7 @@ package kvtest_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -81,6 +82,11 @@ func TestHeldSnapshot(t *testing.T) {
 		}
 	}
 	until(t, "the first version can be read no more", tooOld(first))
+	for _, err = range c.Watch(ctx, client.Range{}, client.FromTimestamp(first)) {
+	}
+	if !errors.Is(err, client.ErrTooOld) || !strings.Contains(err.Error(), "initial scan") {
+		t.Errorf("a watch from the first version ends with %v", err)
+	}
 	cluster.Kill(0)
 	cluster.Restart(0)
 	if p, err := s.Get(ctx, []byte("k")); err != nil || string(p.Value) != "second" {

@@ -151,6 +151,9 @@ func remedy(err error, e *kv.Error) string {
 	case kv.Corruption:
 		return "find the damaged replica with kvcli check"
 	case kv.TooOld:
+		if errors.Is(err, errWatchLost) {
+			return "use --initial instead of --from"
+		}
 		return "read a newer state"
 	}
 	return ""

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -105,6 +106,9 @@ func (w *watchFlags) options() (store.WatchOptions, error) {
 	return o, err
 }
 
+// errWatchLost marks the error of a watch that cannot be resumed.
+var errWatchLost = errors.New("the watch has missed changes")
+
 // watch prints events, or runs the command in run once per transaction.
 func (c *invocation) watch(ctx context.Context, events func(func(store.Event, error) bool), w *watchFlags, run []string) (err error) {
 	l := c.list().Like(watchRecord(&store.Event{}, w.prev))
@@ -143,7 +147,9 @@ func (c *invocation) watch(ctx context.Context, events func(func(store.Event, er
 			return c.listed(l)
 		}
 	}
-	if place != "" {
+	if kv.KindOf(err) == kv.TooOld {
+		err = errors.Join(err, errWatchLost)
+	} else if place != "" {
 		fmt.Fprintf(c.app.err, "resume with --from %s\n", place)
 	}
 	if closed := c.listed(l); err == nil {

@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+
+	"github.com/kvd-db/kvd/kv"
 )
 
 // TestWatchPrints transactions as lines, from a place on, and to a command.
@@ -35,5 +37,14 @@ func TestWatchPrints(t *testing.T) {
 		if _, _, code := a.run(append([]string{"watch"}, args...)...); code != exitUsage {
 			t.Errorf("watch %q: exit code %d", args, code)
 		}
+	}
+}
+
+// A newer position would skip changes, so the usual remedy for an old read must not be given.
+func TestWatchThatIsTooOldStartsOver(t *testing.T) {
+	a := newTestApp("")
+	a.fake.FailWith(func(string, []byte) error { return kv.Errorf(kv.TooOld, "too old") })
+	if _, talk, code := a.run("watch", "--from", "1"); code != exitError || !strings.Contains(talk, "--initial") || strings.Contains(talk, "newer") {
+		t.Errorf("exit code %d, %q", code, talk)
 	}
 }
