@@ -66,7 +66,7 @@ const (
 	LatchToPropose   Mutant = "LatchToPropose"
 	PipeNoValidate   Mutant = "PipeNoValidate"
 	PipeEarly        Mutant = "PipeEarly"
-	ReplyEarly       Mutant = "ReplyEarly"
+	ReplyEarly       Mutant = "ReplyEarly" // a client gets its response before a majority has logged the commit
 	AwaitBeforeDraw  Mutant = "AwaitBeforeDraw"
 	StrongNoAwait    Mutant = "StrongNoAwait"
 	SnapBeforeAwait  Mutant = "SnapBeforeAwait"

@@ -219,7 +219,10 @@ const (
 // commits that it names, and the requests for its key. Checks of the history run long after the
 // operations that they reject, so the report leaves out the rest of the run.
 func storyTopics(v *Violation) []topic {
-	faults := topic{words: []string{"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION"}}
+	faults := topic{words: []string{
+		"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION",
+		"one sync in", "is full for", "flips", "stands still for", "breaks",
+	}}
 	if v.evidenceEnd != 0 {
 		faults.end = v.evidenceEnd + storyAftermath
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"reflect"
 
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
@@ -81,6 +82,16 @@ func describe(m *node.Message) string {
 	case m.ClosedGap != nil:
 		return fmt.Sprintf("closed gap %+v", *m.ClosedGap)
 	}
+	return kindOf(*m)
+}
+
+// kindOf names a message or request that has no format of its own, by its first pointer that is set.
+func kindOf(union any) string {
+	for field, value := range reflect.ValueOf(union).Fields() {
+		if value.Kind() == reflect.Pointer && !value.IsNil() {
+			return field.Name
+		}
+	}
 	return "nothing"
 }
 
@@ -117,7 +128,7 @@ func describeRequest(r *kv.Request, a *kv.AdminRequest) string {
 	case r.Resolve != nil:
 		return fmt.Sprintf("p%d resolve %.8s at %d", r.Partition, r.Resolve.ID, uint64(r.Resolve.Commit))
 	}
-	return "nothing"
+	return fmt.Sprintf("p%d %s", r.Partition, kindOf(*r))
 }
 
 // commandNames names the log commands that belong to a transaction.
