@@ -46,6 +46,7 @@ type run struct {
 	watching sync.Mutex   // held while the watch is away
 	watched  atomic.Int64 // the watch's position, in Unix milliseconds
 	written  atomic.Int64 // bytes written to the default keyspace since it was loaded
+	live     atomic.Int64 // bytes by which its newest versions have grown since then
 	records  atomic.Int64 // idempotent writes
 
 	mu        sync.Mutex

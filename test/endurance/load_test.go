@@ -24,6 +24,7 @@ const (
 	valueBytes = 200
 	smallBytes = valueBytes + 22 // with the key, as stored; a single put adds its ID
 	idBytes    = 16
+	largeBytes = 512 << 10
 	sessions   = 20
 	accounts   = 20
 	queued     = 10
@@ -92,7 +93,9 @@ func (r *run) overwrite(serials []uint32, k int, read bool) error {
 			return fmt.Errorf("key %d has %.4x, want %x: %v", k, p.Value, serials[k], err)
 		}
 	}
-	serials[k]++
+	if serials[k]++; serials[k] == 1 {
+		r.live.Add(idBytes)
+	}
 	began := time.Now()
 	_, err := r.db.Put(r.ctx, smallKey(k), value(serials[k], valueBytes))
 	r.written.Add(smallBytes + idBytes)
@@ -124,10 +127,12 @@ func (r *run) watch(from client.Timestamp) {
 }
 
 // checkpoint overwrites one large value beside the small keys.
-func (r *run) checkpoint(int) error {
-	const size = 512 << 10
-	r.written.Add(size)
-	_, err := r.db.Put(r.ctx, []byte("state"), value(0, size))
+func (r *run) checkpoint(i int) error {
+	if i == 0 {
+		r.live.Add(largeBytes)
+	}
+	r.written.Add(largeBytes)
+	_, err := r.db.Put(r.ctx, []byte("state"), value(0, largeBytes))
 	return err
 }
 

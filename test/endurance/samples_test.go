@@ -18,9 +18,9 @@ import (
 const samplesPerPeriod = 10
 
 type sample struct {
-	nodes            [3]map[string]float64 // metrics by series; empty for a node that is down
-	own              map[string]float64    // the figures that are not metrics
-	written, records int64
+	nodes                  [3]map[string]float64 // metrics by series; empty for a node that is down
+	own                    map[string]float64    // the figures that are not metrics
+	written, live, records int64
 }
 
 // get returns a figure of the test, or the highest value of a metric.
@@ -91,7 +91,7 @@ func (r *run) scrape() *sample {
 
 func (r *run) takeSample(i int) error {
 	s := r.scrape()
-	s.written, s.records = r.written.Load(), r.records.Load()
+	s.written, s.live, s.records = r.written.Load(), r.live.Load(), r.records.Load()
 	var heap int64
 	for _, admin := range r.admins {
 		heap = max(heap, liveHeap(admin))
@@ -116,10 +116,12 @@ func (r *run) takeSample(i int) error {
 		}
 		return old
 	}
+	// The retention requires the state of a period ago, and every write since then.
+	retained := int64(*keys)*smallBytes + ago(1).live + s.written - ago(1).written
 	s.own = map[string]float64{
 		"series": float64(max(len(s.nodes[0]), len(s.nodes[1]), len(s.nodes[2]))),
 		"rows":   float64(rows - 2*(s.records-ago(6).records)), // a record lasts an hour, and has an entry and a locator
-		"bytes":  s.get(`kvd_keyspace_used_bytes{keyspace="default"}`) / float64(int64(*keys)*smallBytes+s.written-ago(1).written),
+		"bytes":  s.get(`kvd_keyspace_used_bytes{keyspace="default"}`) / float64(retained),
 		"keys":   float64(reported) / float64(*keys+1),
 		"watch":  r.watchAge().Seconds(),
 		"heap":   float64(heap),
