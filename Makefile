@@ -201,8 +201,9 @@ interleavings: ## simulate SEEDS seeds, starting at SEED, of each scenario that 
 	for s in "" -snapshots -moving -collected -large -splitting; do $(BIN)/kvd-invariants sim --scenario interleaved$$s --seed $(SEED) --seeds $(SEEDS) || exit 1; done
 	$(LIMITS) -seed $(SEED) -seeds $(SEEDS) interleavings
 
-# The packages that start goroutines. The deterministic packages start none.
-GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' ':!tools' ':!bench/etcd' | xargs -n1 dirname | sort -u | sed 's,^,./,')
+# The packages of this module that start goroutines. The deterministic packages start none.
+NESTED     = $$(git ls-files '*/go.mod' | sed 's,^,:!,; s,/go.mod$$,,')
+GOROUTINES = $$(git grep -lE '^\s*go (func\b|[A-Za-z_.]+\()|\.Go\(' -- '*.go' ':!*_test.go' ':!test' $(NESTED) | xargs -n1 dirname | sort -u | sed 's,^,./,')
 race: ## run the race detector on the packages that start goroutines; needs a C compiler
 	CGO_ENABLED=1 $(GO) test -race -short -timeout 20m $(GOROUTINES)
 
