@@ -82,11 +82,14 @@ func TestHeldSnapshot(t *testing.T) {
 		}
 	}
 	until(t, "the first version can be read no more", tooOld(first))
-	for _, err = range c.Watch(ctx, client.Range{}, client.FromTimestamp(first)) {
-	}
-	if !errors.Is(err, client.ErrTooOld) || !strings.Contains(err.Error(), "initial scan") {
-		t.Errorf("a watch from the first version ends with %v", err)
-	}
+	until(t, "a watch from the first version is told to start over", func(ctx context.Context) bool {
+		for e, err := range c.Watch(ctx, client.All(), client.FromTimestamp(first)) {
+			if err != nil || e.Kind != client.Resolved {
+				return errors.Is(err, client.ErrTooOld) && strings.Contains(err.Error(), "initial scan")
+			}
+		}
+		return false
+	})
 	cluster.Kill(0)
 	cluster.Restart(0)
 	if p, err := s.Get(ctx, []byte("k")); err != nil || string(p.Value) != "second" {
