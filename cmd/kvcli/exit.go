@@ -152,7 +152,7 @@ func remedy(err error, e *kv.Error) string {
 		return "find the damaged replica with kvcli check"
 	case kv.TooOld:
 		if errors.Is(err, errWatchLost) {
-			return "use --initial instead of --from"
+			return "run the watch with --initial, and without --from"
 		}
 		return "read a newer state"
 	}
