@@ -6,3 +6,6 @@ const (
 	LargeValuesUncounted  Mutant = "LargeValuesUncounted"  // a pass counts only the key of a large value
 	VoidEntriesKept       Mutant = "VoidEntriesKept"       // the entries of rewritten keys stay in the expiry index until they are due
 )
+
+// BulkOutrunsApplier admits commits of many keys however far the applier is behind (rule S23).
+const BulkOutrunsApplier Mutant = "BulkOutrunsApplier"

@@ -19,7 +19,7 @@ type littered struct {
 	parts []kv.PartitionID
 }
 
-func newLittered(t *testing.T, retention time.Duration) *littered {
+func newLittered(t testing.TB, retention time.Duration) *littered {
 	w := &littered{trio: newTrioWith(t, func(c *Config) { c.Core.ClockJumpMax, c.RetainInterval = 24*time.Hour, time.Second })}
 	w.run(4 * time.Second)
 	w.core, _ = w.leads(kv.SystemPartition)

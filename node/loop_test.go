@@ -26,6 +26,8 @@ type trio struct {
 	lose    func(*Message) bool // selects the messages to drop; nil drops none
 	ahead   int64               // ms by which the wall clocks are
 	passes  []mvcc.GCArgs       // of collections, each step
+	// takeApplies, if set, receives the work of each node's applier, and passes it to apply later.
+	takeApplies func(node int, work []*Apply)
 }
 
 type mail struct {
@@ -93,11 +95,10 @@ func (w *trio) turn(i int) {
 			}
 			n.Stored(w.now, e.Appends, pos)
 		}
-		if len(e.Applies) > 0 {
-			if err := RunApplies(w.engines[i], e.Applies, nil); err != nil {
-				w.t.Fatal(err)
-			}
-			n.Applied(w.now, e.Applies)
+		if w.takeApplies != nil {
+			w.takeApplies(i, e.Applies)
+		} else if len(e.Applies) > 0 {
+			w.apply(i, e.Applies)
 		}
 		var back []*Read
 		for _, r := range e.Reads {
@@ -127,6 +128,13 @@ func (w *trio) turn(i int) {
 			return
 		}
 	}
+}
+
+func (w *trio) apply(i int, work []*Apply) {
+	if err := RunApplies(w.engines[i], work, nil); err != nil {
+		w.t.Fatal(err)
+	}
+	w.nodes[i].Applied(w.now, work)
 }
 
 func (w *trio) flush(i int) {

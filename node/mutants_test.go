@@ -25,7 +25,8 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.ClosedGhost:      closedUnderTheLease,
 	invariant.ClosedKeepsIndex: closedTable,
 
-	invariant.ValidationNoLease: validationNeedsTheLease,
+	invariant.ValidationNoLease:  validationNeedsTheLease,
+	invariant.BulkOutrunsApplier: bulkWritesWaitForTheApplier,
 
 	// These restore bugs that the simulator found.
 	invariant.ForgottenTwice:     forgottenOnce,

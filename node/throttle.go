@@ -10,8 +10,9 @@ import (
 	"github.com/kvd-db/kvd/replication"
 )
 
-// throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21). It
-// only delays a request before the leader sees it, as a slow network would.
+// throttle slows down clients' writes while storage engines or a rebuild fall behind (rule S21), or
+// the applier does (rule S23). It only delays a request before the leader sees it, as a slow network
+// would.
 type throttle struct {
 	loop      *loop
 	requests  *requests
@@ -29,7 +30,14 @@ type throttle struct {
 type delayedWrite struct {
 	id    RequestID
 	req   *kv.Request
-	until kv.Instant
+	until kv.Instant // end of the wait for the rate
+	// A bulk write then also waits while this replica's applier is behind, up to the deadline.
+	bulkOf   *replica
+	deadline kv.Instant
+}
+
+func (w *delayedWrite) waits(now kv.Instant) bool {
+	return now < w.until || w.bulkOf != nil && now < w.deadline && w.bulkOf.group.ApplyDelay() > applyDelayMax
 }
 
 // rebuilding is a leader's view of the learner that it brings up to date.
@@ -51,6 +59,12 @@ const (
 	// writeDelayMax is below the first attempt timeout of the clients, whose retry would wait
 	// again.
 	writeDelayMax = 900 * time.Millisecond
+	// bulkKeysMin is the size from which a commit can cost the applier more than it costs the log
+	// and the event loop. Only such writers get far ahead of the applier.
+	bulkKeysMin = 256
+	// applyDelayMax is well above deferredApplyMax, and leaves the applier enough work while the
+	// released writes are replicated.
+	applyDelayMax = 200 * time.Millisecond
 	// rebuildReviewEvery is long enough for a learner's progress to outweigh the bursts of a
 	// workload.
 	rebuildReviewEvery = 3 * time.Second
@@ -93,9 +107,51 @@ func (t *throttle) pressure(r *replica) int {
 // delay reports whether it has taken a request, which it routes again later. The steps of a commit
 // that has begun are not delayed, because they hold locks.
 func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
-	pressure := t.pressure(r)
-	if pressure == 0 || req.Prepare != nil {
+	if req.Prepare != nil {
 		return false
+	}
+	now := t.loop.now
+	w := delayedWrite{id: id, req: req, until: now.Add(t.charge(r, req)), deadline: now.Add(writeDelayMax)}
+	if t.isBulk(req.Commit) {
+		w.bulkOf = r
+	}
+	if !w.waits(now) {
+		return false
+	}
+	t.waiting = append(t.waiting, w)
+	t.delayed++
+	return true
+}
+
+// isBulk reports whether a client's commit writes or deletes many keys. c may be nil.
+func (t *throttle) isBulk(c *kv.Commit) bool {
+	if c == nil {
+		return false
+	}
+	keys := t.bulkKeys(c.Writes)
+	for i := range c.Parts {
+		keys += t.bulkKeys(c.Parts[i].Writes)
+	}
+	return keys >= bulkKeysMin
+}
+
+// bulkKeys counts the unconditional writes outside the expiry index. That leaves out all writes of
+// expiry, which must keep up.
+func (t *throttle) bulkKeys(writes []kv.Write) (n int) {
+	for i := range writes {
+		if w := &writes[i]; w.Expect.Kind == kv.ExpectNothing && w.Key.Keyspace() != t.space.retention.expiry {
+			n++
+		}
+	}
+	return n
+}
+
+// charge counts a request against the rate of its partition's pressure, and returns how long it
+// must wait.
+func (t *throttle) charge(r *replica, req *kv.Request) time.Duration {
+	pressure := t.pressure(r)
+	if pressure == 0 {
+		return 0
 	}
 	var bytes int64
 	req.EachWrite(func(key kv.Key, n int, grows bool) {
@@ -107,13 +163,10 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 	ahead := t.spent > now.Add(throttleBurst)
 	t.spent = min(max(t.spent, now).Add(cost), now.Add(writeDelayMax))
 	if !ahead || bytes == 0 {
-		return false
+		return 0
 	}
 	// The waiting writes share the rate equally, so a small one does not wait for the large ones.
-	wait := min(cost*time.Duration(len(t.waiting)+1), writeDelayMax)
-	t.waiting = append(t.waiting, delayedWrite{id, req, now.Add(wait)})
-	t.delayed++
-	return true
+	return min(cost*time.Duration(len(t.waiting)+1), writeDelayMax)
 }
 
 func (t *throttle) cancel(id RequestID) {
@@ -124,7 +177,7 @@ func (t *throttle) tick() {
 	waiting := t.waiting
 	t.waiting = nil
 	for _, w := range waiting {
-		if w.until > t.loop.now {
+		if w.waits(t.loop.now) {
 			t.waiting = append(t.waiting, w)
 		} else {
 			t.requests.dispatch(w.id, w.req, nil)

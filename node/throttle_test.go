@@ -1,6 +1,7 @@
 package node
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -72,4 +73,46 @@ func TestRebuildOutrunsTheWriters(t *testing.T) {
 	if x.pressure != 0 {
 		t.Errorf("a learner that makes no progress keeps the pressure %d", x.pressure)
 	}
+}
+
+func TestBulkWritesWaitForTheApplier(t *testing.T) { bulkWritesWaitForTheApplier(t) }
+
+// bulkWritesWaitForTheApplier shows rule S23, with appliers that stand still.
+func bulkWritesWaitForTheApplier(t testing.TB) {
+	w := newLittered(t, 0)
+	w.run(2 * time.Second)
+	leader, term := w.leads(w.parts[0])
+	var queued [3][]*Apply
+	w.takeApplies = func(i int, work []*Apply) { queued[i] = append(queued[i], work...) }
+	remove := func(keys int, expect kv.Expect) RequestID {
+		w.nextID++
+		c := &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: w.nodes[leader].Observed()}
+		for i := range keys {
+			key := kv.MakeHashKey(w.space, 0, fmt.Appendf(nil, "%d/%04d", w.nextID, i))
+			c.Writes = append(c.Writes, kv.Write{Kind: kv.WriteDelete, Key: key, Expect: expect})
+		}
+		w.nodes[leader].Request(w.now, w.nextID, &kv.Request{Partition: w.parts[0], Commit: c})
+		return w.nextID
+	}
+	check := func(what string, id RequestID, want bool) {
+		t.Helper()
+		w.run(5 * tickEvery)
+		if r, got := w.replies[id]; got != want || r.Err != nil {
+			t.Fatalf("%s: acknowledged is %v, want %v; error: %v", what, got, want, r.Err)
+		}
+	}
+
+	check("the first bulk write", remove(bulkKeysMin, kv.Expect{}), true)
+	w.run(applyDelayMax)
+	held := remove(bulkKeysMin, kv.Expect{})
+	check("a smaller write", remove(bulkKeysMin-1, kv.Expect{}), true)
+	check("a conditional write", remove(bulkKeysMin, kv.Expect{Kind: kv.ExpectAbsent}), true)
+	check("a bulk write ahead of the applier", held, false)
+	w.run(writeDelayMax)
+	check("that write after the longest delay", held, true)
+
+	held = remove(bulkKeysMin, kv.Expect{})
+	check("the next bulk write", held, false)
+	w.apply(leader, queued[leader])
+	check("that write once the leader's applier has caught up", held, true)
 }

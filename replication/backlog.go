@@ -66,6 +66,18 @@ func (b *backlog) tick(now kv.Instant) {
 
 func (b *backlog) lags(now kv.Instant) bool { return now < b.lagUntil }
 
+// ApplyDelay returns a lower bound on how long the group's oldest committed entry has waited for
+// the applier. The measurement starts again when all entries that were waiting at its start have
+// been applied.
+func (g *Group) ApplyDelay() time.Duration {
+	for _, m := range g.set.backlog.pending {
+		if m.group == g && g.applied < m.index {
+			return time.Duration(g.set.env.Now() - m.at)
+		}
+	}
+	return 0
+}
+
 // transferIfLagging transfers a leadership that cannot begin to serve because the applier lags, and
 // reports whether it did. A replica does so at most once in restMin, because a health report covers
 // only the first event loop, and voters that all lag must not pass the leadership around forever.
