@@ -146,7 +146,7 @@ func (n *Node) TickEvery() time.Duration {
 		return pacingTick
 	}
 	idle := n.loop.groups.Quiet() && n.timestamps.idle() && n.remote.outbound.idle() && n.applies.idle()
-	if !idle || len(n.throttle.waiting) > 0 {
+	if !idle || !n.throttle.idle() {
 		return tickEvery
 	}
 	return min(quietTickEvery, n.loop.cfg.Replication.HeartbeatInterval/2)

@@ -22,22 +22,16 @@ type throttle struct {
 
 	engines map[kv.NodeID]int // the nodes whose engines report a pressure, including this one
 	spent   kv.Instant        // until when the writes so far have used up the rate
-	waiting []delayedWrite
-	delayed int64      // writes since the start
-	at      kv.Instant // time of the next review of the rebuilds
+	waiting []delayedWrite    // for the rate
+	held    []delayedWrite    // for the applier
+	delayed int64             // writes since the start
+	at      kv.Instant        // time of the next review of the rebuilds
 }
 
 type delayedWrite struct {
 	id    RequestID
 	req   *kv.Request
-	until kv.Instant // end of the wait for the rate
-	// A bulk write then also waits while this replica's applier is behind, up to the deadline.
-	bulkOf   *replica
-	deadline kv.Instant
-}
-
-func (w *delayedWrite) waits(now kv.Instant) bool {
-	return now < w.until || w.bulkOf != nil && now < w.deadline && w.bulkOf.group.ApplyDelay() > applyDelayMax
+	until kv.Instant
 }
 
 // rebuilding is a leader's view of the learner that it brings up to date.
@@ -110,27 +104,37 @@ func (t *throttle) delay(r *replica, id RequestID, req *kv.Request) bool {
 	if req.Prepare != nil {
 		return false
 	}
-	now := t.loop.now
-	w := delayedWrite{id: id, req: req, until: now.Add(t.charge(r, req)), deadline: now.Add(writeDelayMax)}
-	if t.isBulk(req.Commit) {
-		w.bulkOf = r
-	}
-	if !w.waits(now) {
+	switch wait := t.charge(r, req); {
+	case wait > 0:
+		t.waiting = append(t.waiting, delayedWrite{id, req, t.loop.now.Add(wait)})
+	case t.isBulk(req.Commit) && t.applierBehind(req.Partition):
+		t.held = append(t.held, delayedWrite{id, req, t.loop.now.Add(writeDelayMax)})
+	default:
 		return false
 	}
-	t.waiting = append(t.waiting, w)
 	t.delayed++
 	return true
 }
 
-// isBulk reports whether a client's commit writes or deletes many keys. c may be nil.
+// applierBehind reports whether this loop leads a partition whose entries have waited too long.
+func (t *throttle) applierBehind(p kv.PartitionID) bool {
+	r := t.loop.replicas[p]
+	return r != nil && r.leading && r.group.ApplyDelay() > applyDelayMax
+}
+
+// isBulk reports whether a client's commit writes many keys without having read any. One that has
+// read may hold claims, which would expire while it waits. c may be nil.
 func (t *throttle) isBulk(c *kv.Commit) bool {
-	if c == nil {
+	if c == nil || len(c.Reads)+len(c.Spans) > 0 {
 		return false
 	}
 	keys := t.bulkKeys(c.Writes)
 	for i := range c.Parts {
-		keys += t.bulkKeys(c.Parts[i].Writes)
+		p := &c.Parts[i]
+		if len(p.Reads)+len(p.Spans) > 0 {
+			return false
+		}
+		keys += t.bulkKeys(p.Writes)
 	}
 	return keys >= bulkKeysMin
 }
@@ -170,19 +174,31 @@ func (t *throttle) charge(r *replica, req *kv.Request) time.Duration {
 }
 
 func (t *throttle) cancel(id RequestID) {
-	t.waiting = slices.DeleteFunc(t.waiting, func(w delayedWrite) bool { return w.id == id })
+	canceled := func(w delayedWrite) bool { return w.id == id }
+	t.waiting = slices.DeleteFunc(t.waiting, canceled)
+	t.held = slices.DeleteFunc(t.held, canceled)
+}
+
+// idle reports whether no write is delayed.
+func (t *throttle) idle() bool { return len(t.waiting)+len(t.held) == 0 }
+
+// release routes the writes of a queue that are due.
+func (t *throttle) release(queue *[]delayedWrite, due func(delayedWrite) bool) {
+	all := *queue
+	*queue = nil
+	for _, w := range all {
+		if due(w) {
+			t.requests.dispatch(w.id, w.req, nil)
+		} else {
+			*queue = append(*queue, w)
+		}
+	}
 }
 
 func (t *throttle) tick() {
-	waiting := t.waiting
-	t.waiting = nil
-	for _, w := range waiting {
-		if w.waits(t.loop.now) {
-			t.waiting = append(t.waiting, w)
-		} else {
-			t.requests.dispatch(w.id, w.req, nil)
-		}
-	}
+	expired := func(w delayedWrite) bool { return w.until <= t.loop.now }
+	t.release(&t.waiting, expired)
+	t.release(&t.held, func(w delayedWrite) bool { return expired(w) || !t.applierBehind(w.req.Partition) })
 	if t.loop.now < t.at {
 		return
 	}

@@ -84,9 +84,12 @@ func bulkWritesWaitForTheApplier(t testing.TB) {
 	leader, term := w.leads(w.parts[0])
 	var queued [3][]*Apply
 	w.takeApplies = func(i int, work []*Apply) { queued[i] = append(queued[i], work...) }
-	remove := func(keys int, expect kv.Expect) RequestID {
+	remove := func(keys int, expect kv.Expect, reads ...kv.ReadMark) RequestID {
 		w.nextID++
 		c := &kv.Commit{ID: txid(uint64(w.nextID)), Term: term, AsOf: w.nodes[leader].Observed()}
+		if len(reads) > 0 {
+			c.Start, c.Reads = c.AsOf, reads
+		}
 		for i := range keys {
 			key := kv.MakeHashKey(w.space, 0, fmt.Appendf(nil, "%d/%04d", w.nextID, i))
 			c.Writes = append(c.Writes, kv.Write{Kind: kv.WriteDelete, Key: key, Expect: expect})
@@ -107,12 +110,17 @@ func bulkWritesWaitForTheApplier(t testing.TB) {
 	held := remove(bulkKeysMin, kv.Expect{})
 	check("a smaller write", remove(bulkKeysMin-1, kv.Expect{}), true)
 	check("a conditional write", remove(bulkKeysMin, kv.Expect{Kind: kv.ExpectAbsent}), true)
+	read := kv.ReadMark{Key: kv.MakeHashKey(w.space, 0, []byte("read"))}
+	check("a write that may hold claims", remove(bulkKeysMin, kv.Expect{}, read), true)
 	check("a bulk write ahead of the applier", held, false)
 	w.run(writeDelayMax)
 	check("that write after the longest delay", held, true)
 
 	held = remove(bulkKeysMin, kv.Expect{})
 	check("the next bulk write", held, false)
+	canceled := remove(bulkKeysMin, kv.Expect{})
+	w.nodes[leader].Cancel(w.now, canceled, w.parts[0])
 	w.apply(leader, queued[leader])
 	check("that write once the leader's applier has caught up", held, true)
+	check("a canceled write", canceled, false)
 }
