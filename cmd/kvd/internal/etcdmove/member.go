@@ -128,10 +128,13 @@ func (m *member) readLog(o *Options, log *raftLog) (err error) {
 			m.Name = p.Name
 		}
 	}
-	if !slices.Contains(m.Members, m.Member) {
-		return kv.Errorf(kv.Invalid, "%s belongs to member %x, which its own database does not list; if it was removed from etcd, delete its data directory; if it crashed, %s", o.database(), m.Member, stopCleanly)
+	switch {
+	case slices.Contains(m.Members, m.Member):
+		return nil
+	case !log.closed && log.lastWrite > applied: // a new member can acknowledge writes before its database lists it
+		return kv.Errorf(kv.Invalid, "%s may lack acknowledged writes, as after a crash: it is behind the log, and does not list its own member %x; %s", o.database(), m.Member, stopCleanly)
 	}
-	return nil
+	return kv.Errorf(kv.Invalid, "%s belongs to member %x, which its own database does not list; if it was removed from etcd, delete its data directory; if it crashed, %s", o.database(), m.Member, stopCleanly)
 }
 
 // checkV2 refuses to leave keys behind that clients could read until now.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"go.etcd.io/bbolt"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 
@@ -184,6 +185,20 @@ func TestOpenRefuses(t *testing.T) {
 	wantError(t, err, "is a data directory of etcd")
 	if m, err := Open(t.Context(), Options{DataDir: t.TempDir(), StoreDir: t.TempDir()}, true); m != nil || err != nil {
 		t.Errorf("without etcd's data: %v, %v", m, err)
+	}
+}
+
+// TestUnlistedMember checks that a member whose log may hold the only copy of a write is not
+// advised to delete it.
+func TestUnlistedMember(t *testing.T) {
+	for name, want := range map[string]string{"crashed": "may lack acknowledged writes", "a": "if it was removed"} {
+		o := unpack(t, name)
+		db, err := bbolt.Open(o.database(), 0o600, nil)
+		noError(t, err)
+		noError(t, db.Update(func(tx *bbolt.Tx) error { return tx.DeleteBucket([]byte("members")) }))
+		noError(t, db.Close())
+		_, err = Open(t.Context(), o, false)
+		wantError(t, err, want)
 	}
 }
 
