@@ -23,15 +23,5 @@ func (s *Store) Replace(ctx context.Context, k Kind) error {
 		}
 	}
 	s.Kind = k
-	for _, m := range s.Members {
-		if err := m.launch(); err != nil {
-			return err
-		}
-	}
-	for _, m := range s.Members {
-		if err := m.waitReady(ctx); err != nil {
-			return err
-		}
-	}
-	return nil
+	return s.launch(ctx)
 }

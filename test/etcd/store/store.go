@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -60,16 +61,31 @@ func Start(ctx context.Context, o Options) (*Store, error) {
 	return s, nil
 }
 
-func (s *Store) start(ctx context.Context) error {
+// launch starts all members and waits until they are ready. It returns the earliest failure, because
+// the other members may only be waiting for the one that failed.
+func (s *Store) launch(ctx context.Context) error {
 	for _, m := range s.Members {
 		if err := m.launch(); err != nil {
 			return err
 		}
 	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	var waiting sync.WaitGroup
 	for _, m := range s.Members {
-		if err := m.waitReady(ctx); err != nil {
-			return err
-		}
+		waiting.Go(func() {
+			if err := m.waitReady(ctx); err != nil {
+				fail(err)
+			}
+		})
+	}
+	waiting.Wait()
+	return context.Cause(ctx)
+}
+
+func (s *Store) start(ctx context.Context) error {
+	if err := s.launch(ctx); err != nil {
+		return err
 	}
 	for _, m := range s.Members {
 		if err := answers(ctx, m); err != nil {
