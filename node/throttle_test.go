@@ -123,4 +123,16 @@ func bulkWritesWaitForTheApplier(t testing.TB) {
 	w.apply(leader, queued[leader])
 	check("that write once the leader's applier has caught up", held, true)
 	check("a canceled write", canceled, false)
+
+	w.run(applyDelayMax)
+	held = remove(bulkKeysMin, kv.Expect{})
+	expires := w.now.Add(writeDelayMax)
+	check("a bulk write before a leader change", held, false)
+	next := (leader + 1) % len(w.nodes)
+	w.apply(next, queued[next])
+	w.tell(leader, &kv.AdminRequest{MoveLeader: &kv.MoveLeader{Partition: w.parts[0], To: kv.NodeID(next + 1)}})
+	w.run(5 * tickEvery)
+	if err := w.replies[held].Err; err == nil || err.Kind != kv.NotLeader || w.now >= expires {
+		t.Fatalf("%v before its delay ends, the former leader has responded %v, want NotLeader", time.Duration(expires-w.now), err)
+	}
 }
