@@ -94,6 +94,10 @@ var needed = []struct{ scenarios, limit string }{
 	{"live-", "partition.claimBytesMax"}, // a read without a claim is correct, but not fair
 	{"returning", "node.recentEntries"},  // a snapshot is correct, but the scenario allows none
 	{"returning", "node.recentSegments"},
+	// The oracle proposes two entries a second under any load. If a sync takes half a second or more,
+	// only pipelining lets the core's log keep up with messages of one entry.
+	{"gray-disks", "replication.inflightMessagesDefault"},
+	{"gray-election", "replication.inflightMessagesDefault"},
 }
 
 // legal removes the values that the job's scenario does not allow.
