@@ -124,7 +124,7 @@ func (b *bootstrapper) step(ctx context.Context) error {
 		}
 	}
 	if s.Forming() && b.overtaken(s, answers) {
-		return b.dir.Update(func(s *Store) { s.Cluster, s.Founders = 0, nil })
+		return b.updateUnlessMember(func(s *Store) { s.Cluster, s.Founders = 0, nil })
 	}
 	if s.Forming() {
 		return b.notifyFounders(ctx, s)
@@ -151,6 +151,16 @@ func (b *bootstrapper) step(ctx context.Context) error {
 		return nil
 	}
 	return b.foundCluster(answers)
+}
+
+// updateUnlessMember persists a step's decision. The node may have accepted a list of founders since
+// the step read the store, and the sender of that list relies on the acceptance.
+func (b *bootstrapper) updateUnlessMember(change func(*Store)) error {
+	return b.dir.Update(func(s *Store) {
+		if !s.IsMember() {
+			change(s)
+		}
+	})
 }
 
 // distinct returns one response per node, even if the node is listed under several --join
@@ -356,7 +366,7 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 	if a.Node == 0 || a.ClusterID == 0 {
 		return kv.Errorf(kv.Internal, "the node at %s accepted this node without assigning it an ID; please report this bug", address)
 	}
-	return b.dir.Update(func(s *Store) {
+	return b.updateUnlessMember(func(s *Store) {
 		s.Cluster, s.Node, s.Peers = a.ClusterID, a.Node, a.Nodes
 		s.Versions = s.Join(node.Versions{Marked: kv.Version(member.GetProtocol())})
 	})

@@ -105,3 +105,48 @@ func TestOverlappingMajorities(t *testing.T) {
 		t.Errorf("a is node %d of a second cluster, although d has not accepted its list", s.Node)
 	}
 }
+
+// interruptedFounding runs a function in the middle of a step, after the step has read the store.
+type interruptedFounding struct {
+	snapshotFounding
+	meanwhile func()
+}
+
+func (f interruptedFounding) Restored(offers [][]byte) int {
+	if len(offers) > 1 { // before it reads the store, a step checks only the node's own offer
+		f.meanwhile()
+	}
+	return f.snapshotFounding.Restored(offers)
+}
+
+// TestStepKeepsAnAcceptedList accepts a list of founders while a step decides to join or to give
+// way to another cluster. The sender of the list relies on the acceptance, so it must stand.
+func TestStepKeepsAnAcceptedList(t *testing.T) {
+	const accepted = 7
+	for name, forming := range map[string]bool{"joining": false, "overtaken": true} {
+		v := newVillage(t)
+		b, c := v.restore("b:1", "x"), v.restore("c:1", "x")
+		if !steps(t, b, c) {
+			t.Fatal("b and c have not founded a cluster")
+		}
+		a := v.restore("a:1", "x")
+		update := func(change func(*Store)) {
+			if err := a.dir.Update(change); err != nil {
+				t.Fatal(err)
+			}
+		}
+		founders := []kv.NodeInfo{{ID: 1, Nonce: a.dir.Current().Nonce}, {ID: 2, Nonce: b.dir.Current().Nonce}}
+		if forming {
+			update(func(s *Store) { s.Cluster, s.Founders = accepted, founders })
+		}
+		a.founding = interruptedFounding{"x", func() {
+			update(func(s *Store) { becomeFounder(s, accepted, founders) })
+		}}
+		if err := a.step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if s := a.dir.Current(); s.Cluster != accepted || s.Node != 1 {
+			t.Errorf("%s: a is node %d of cluster %x, want node 1 of cluster %x", name, s.Node, s.Cluster, accepted)
+		}
+	}
+}
