@@ -144,6 +144,16 @@ func (h *Host) askCore(ctx context.Context, r *running, req *kv.AdminRequest) (*
 // retryElsewhere lists the error kinds after which a request may succeed on another node.
 var retryElsewhere = []kv.Kind{kv.NotLeader, kv.Unavailable, kv.Timeout, kv.Canceled, kv.Ambiguous}
 
+// isAdvertised reports whether a node of the cluster advertises an address. The store gets a new
+// registry only after a sync, by when clients may have asked for the new node.
+func (h *Host) isAdvertised(address string) bool {
+	nodes := h.dir.Current().Peers
+	if latest := h.addresses.registry.Load(); latest != nil {
+		nodes = slices.Concat(nodes, *latest)
+	}
+	return slices.ContainsFunc(h.withCurrentAddresses(nodes), func(n kv.NodeInfo) bool { return n.Address == address && !n.Replaced })
+}
+
 // withCurrentAddresses returns a copy of the registry for clients, with each node's most recently
 // announced address in place of the registered one.
 func (h *Host) withCurrentAddresses(nodes []kv.NodeInfo) []kv.NodeInfo {

@@ -23,7 +23,7 @@ func (h *Host) Guard() *access.Guard { return h.guard }
 
 // ClusterID returns the ID of this node's cluster, or 0 until it has joined one.
 func (h *Host) ClusterID() uint64 {
-	if h.cluster.Load() == 0 { // the directory is locked while it syncs, so requests must not wait for it
+	if h.cluster.Load() == 0 { // cached, so that requests neither lock nor copy the store
 		if s := h.dir.Current(); s.IsMember() {
 			h.cluster.Store(s.Cluster)
 		}

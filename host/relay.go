@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/kvd-db/kvd/certs"
@@ -54,7 +53,7 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 		return acceptTunnel(h, c, q.Plain)
 	case q.Forwarded:
 		return noTarget("the address leads to the node that advertises %s: correct --advertise", h.address)
-	case !slices.ContainsFunc(h.withCurrentAddresses(h.dir.Current().Peers), func(n kv.NodeInfo) bool { return n.Address == q.Target && !n.Replaced }):
+	case !h.isAdvertised(q.Target):
 		return noTarget("no node of the cluster advertises %q: kvcli nodes lists the addresses", q.Target)
 	}
 	q.Forwarded = true
