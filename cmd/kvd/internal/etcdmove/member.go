@@ -128,13 +128,25 @@ func (m *member) readLog(o *Options, log *raftLog) (err error) {
 			m.Name = p.Name
 		}
 	}
-	switch {
-	case slices.Contains(m.Members, m.Member):
-		return nil
-	case !log.closed && log.lastWrite > applied: // a new member can acknowledge writes before its database lists it
-		return kv.Errorf(kv.Invalid, "%s may lack acknowledged writes, as after a crash: it is behind the log, and does not list its own member %x; %s", o.database(), m.Member, stopCleanly)
+	return m.checkMembers(o, log)
+}
+
+// checkMembers refuses a database that does not list its own member, or not all founders yet. A new
+// cluster of etcd can acknowledge writes before its databases list all members.
+func (m *member) checkMembers(o *Options, log *raftLog) error {
+	listed := slices.Contains(m.Members, m.Member)
+	addsUnlistedFounder := func(e entry) bool {
+		kind, id := e.memberChange()
+		return e.ofMembers && e.term == restoredTerm && e.index > m.Applied && kind == addVoter && !slices.Contains(m.Members, id)
 	}
-	return kv.Errorf(kv.Invalid, "%s belongs to member %x, which its own database does not list; if it was removed from etcd, delete its data directory; if it crashed, %s", o.database(), m.Member, stopCleanly)
+	behind := !log.closed && log.lastWrite > m.Applied
+	if behind && (!listed || slices.ContainsFunc(log.entries, addsUnlistedFounder)) {
+		return kv.Errorf(kv.Invalid, "%s may lack acknowledged writes, as after a crash: it is behind the log, and does not list all members yet; %s", o.database(), stopCleanly)
+	}
+	if !listed {
+		return kv.Errorf(kv.Invalid, "%s belongs to member %x, which its own database does not list; if it was removed from etcd, delete its data directory; if it crashed, %s", o.database(), m.Member, stopCleanly)
+	}
+	return nil
 }
 
 // checkV2 refuses to leave keys behind that clients could read until now.

@@ -4,11 +4,14 @@ import (
 	"archive/zip"
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -200,6 +203,29 @@ func TestUnlistedMember(t *testing.T) {
 		_, err = Open(t.Context(), o, false)
 		wantError(t, err, want)
 	}
+}
+
+// TestUnlistedFounders crashes a member whose database has only the first of its founders, itself.
+// It must not be taken for a cluster of one.
+func TestUnlistedFounders(t *testing.T) {
+	o := unpack(t, "a")
+	m := open(t, o)
+	own := fmt.Sprintf("%x", m.member.Member)
+	m.close()
+	db, err := bbolt.Open(o.database(), 0o600, nil)
+	noError(t, err)
+	noError(t, db.Update(func(tx *bbolt.Tx) error {
+		record := slices.Clone(tx.Bucket([]byte("members")).Get([]byte(own)))
+		noError(t, tx.DeleteBucket([]byte("members")))
+		members, err := tx.CreateBucket([]byte("members"))
+		noError(t, err)
+		noError(t, members.Put([]byte(own), record))
+		return tx.Bucket([]byte("meta")).Put([]byte("consistent_index"), binary.BigEndian.AppendUint64(nil, 1))
+	}))
+	noError(t, db.Close())
+	noError(t, os.WriteFile(filepath.Join(o.walDir(), "0.tmp"), nil, 0o600))
+	_, err = Open(t.Context(), o, false)
+	wantError(t, err, "may lack acknowledged writes")
 }
 
 // node is a running node that takes over a member.

@@ -41,6 +41,18 @@ type entry struct {
 	data        message
 }
 
+// Values of Raft's ConfChangeType.
+const (
+	addVoter     = 0
+	removeMember = 1
+	addLearner   = 3
+)
+
+// memberChange returns the type and the member's ID of an entry that holds a ConfChange.
+func (e entry) memberChange() (kind, id uint64) {
+	return e.data.get(2).number, e.data.get(3).number
+}
+
 // Record types of etcd's log.
 const (
 	recordMetadata = 1

@@ -67,7 +67,6 @@ func parseRaftSnapshot(file message) raftSnapshot {
 // database. If the log does not lead from the snapshot to the database, the list stays as it is,
 // because an omitted member may have acknowledged writes.
 func currentMembers(listed []etcdfile.Member, s raftSnapshot, log *raftLog, applied uint64) (all []etcdfile.Member) {
-	const add, remove, addLearner = 0, 1, 3 // Raft's ConfChangeType
 	committed := max(log.commit, applied)
 	if log.first > s.index+1 || s.index > committed || max(log.last, s.index) < applied {
 		return listed
@@ -83,11 +82,11 @@ func currentMembers(listed []etcdfile.Member, s raftSnapshot, log *raftLog, appl
 		take(id)
 	}
 	for _, e := range log.entries {
-		switch kind, id := e.data.get(2).number, e.data.get(3).number; {
+		switch kind, id := e.memberChange(); {
 		case !e.ofMembers || e.index <= s.index:
-		case kind == add || kind == addLearner:
+		case kind == addVoter || kind == addLearner:
 			take(id)
-		case kind == remove && e.index <= committed:
+		case kind == removeMember && e.index <= committed:
 			delete(current, id)
 		}
 	}
