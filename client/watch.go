@@ -34,7 +34,7 @@ type EventKind uint8
 const (
 	Put      EventKind = 1 // a key was set
 	Delete   EventKind = 2 // a key was deleted
-	Resolved EventKind = 3 // no older change will follow; sent about once a second
+	Resolved EventKind = 3 // no older change will follow; sent every few seconds
 )
 
 // String returns the name of the kind in lowercase.

@@ -69,7 +69,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("kvd_stored_bytes", "Size of the keys and values of all versions on this node.", float64(b.StoredBytes))
 	gauge("kvd_garbage_due_bytes", "Old versions that have been counted and are no longer retained, but are not collected yet.", float64(b.GarbageBytes))
 	gauge("kvd_write_pressure", "Highest level, from 0 to 7, at which writes to a partition that this node leads are slowed down.", float64(b.Pressure))
-	total("kvd_writes_delayed_total", "Writes that were delayed because storage engines or a rebuild were behind.", float64(b.DelayedWrites))
+	total("kvd_writes_delayed_total", "Writes that were delayed because storage engines, an applier or a rebuild were behind.", float64(b.DelayedWrites))
 	gauge("kvd_feed_lag_seconds", "Longest lag of a watch or backup that has recently read changes from this node.", c.host.checks.feeds.longestLag().Seconds())
 	c.storage(r, out)
 	c.replicas(r, out)

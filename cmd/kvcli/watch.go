@@ -44,7 +44,7 @@ func newWatch(c *invocation) *cobra.Command {
 	f.StringVar(&w.from, "from", "", "`T` start after this resume token from an earlier watch, or after this version or time")
 	f.BoolVar(&w.initial, "initial", false, "print the existing keys before the changes")
 	f.BoolVar(&w.prev, "prev", false, "include the previous value with each change")
-	f.BoolVar(&w.resolved, "resolved", false, "about once a second, print the version up to which all changes have been reported")
+	f.BoolVar(&w.resolved, "resolved", false, "every few seconds, print the version up to which all changes have been reported")
 	f.IntVar(&w.limit, "limit", 0, "`N` stop after this many transactions; 0 means no limit")
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if n := cmd.ArgsLenAtDash(); n >= 0 {
