@@ -23,6 +23,8 @@ const (
 	scanAheadOfLeader   situation = "a leader receives a scan at a timestamp that it has not observed"
 	commitWithoutTime   situation = "a client commits before it has observed a timestamp"
 	drawsFillPartition  situation = "abandoned timestamp requests fill a partition"
+
+	duplicateMeetsFullDisk situation = "a full disk refuses one of two copies of a commit"
 )
 
 // reached counts the situations of a run, so that a regression test can require one. Its methods

@@ -92,6 +92,7 @@ type sentRequest struct {
 	admin    *kv.AdminRequest
 	answer   func(answer)
 	answered bool
+	doubled  bool // it arrives twice
 	at       *eventLoop
 	id       node.RequestID
 }
@@ -113,6 +114,7 @@ func (w *World) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell
 		w.after(w.net.delay(), c.arrive)
 		// Revisioned keyspaces are excluded because they would execute the duplicate.
 		if req != nil && req.Revised == nil && w.chance(f.Double) {
+			c.doubled = true
 			w.after(w.upTo(f.DoubleLate), c.arrive)
 		}
 	}
@@ -160,7 +162,9 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 		text = describeRequest(c.req, c.admin)
 	}
 	id := p.requests.admit(openRequest{text: text, tell: func(a answer) {
-		if w.chance(w.faults().Clients.LoseAnswer) {
+		refused := c.duplicateRefused(a)
+		w.hist.reached.countIf(duplicateMeetsFullDisk, refused)
+		if w.chance(w.faults().Clients.LoseAnswer) || refused {
 			w.trace.line("node %d: the response is lost <- %s", p.m.id, text)
 			a = brokenConnection(c.to.id)
 		}
@@ -190,6 +194,13 @@ func (c *sentRequest) submit(p *process, prepared *revision.Prepared) {
 			l.node.Admin(now, id, c.admin)
 		}
 	})
+}
+
+// duplicateRefused reports whether a full disk has refused one of two copies of a commit. The leader
+// does not remember that refusal, so it may execute the other copy. A real client knows this, because
+// it sends a second copy only after losing a response. The simulated client must lose one too.
+func (c *sentRequest) duplicateRefused(a answer) bool {
+	return c.doubled && c.req.Commit != nil && a.err != nil && a.err.Kind == kv.DiskFull
 }
 
 // forget abandons the request, and sometimes sends a cancellation to the node.

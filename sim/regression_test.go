@@ -47,6 +47,7 @@ var regressions = []struct {
 	{"questions for the time do not pile up while leaderships begin and the oracle is silent", "moving-core", 0, 0, 4, 8 * time.Second, plantedAs("TimeRequestsPileUp")},
 	{"a plan moves no leader to a node that has begun to rest since its snapshot", "gray-one-disk", 0, 0, 1798832137, 0, movesLeadersTwiceAtMost},
 	{"a dispute is not injected between the checksums of one comparison", "disputed", 0, 0, 1798891112, 2 * time.Second, disputes},
+	{"a client whose commit arrives twice does not take a full disk's refusal as final", "enginefull", 0, 0, 1799024400, 0, reaches(duplicateMeetsFullDisk)},
 }
 
 // proof fails unless the case of a regression is still tested. It receives the seed's run.
