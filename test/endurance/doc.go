@@ -5,7 +5,8 @@
 // The test fails if a request fails, a count keeps growing, a backlog does not drain, a reported size is
 // wrong, or an alert fires in the last third. It needs promtool for the alerts. `make endurance` runs it
 // with a retention of 20 s, and `make endurance-hour` on the production build. That one ends by
-// comparing its peak rate of puts with that of a new cluster.
+// comparing its peak rate of puts with that of a new cluster. On two CPUs, run nothing beside them: a
+// compilation, even at the lowest priority, slows requests and garbage collection beyond the bounds.
 //
 // `make saturation` writes as fast as the cluster allows, and replaces a node meanwhile. It fails if a
 // request fails, or if the new node does not get its replicas before the writes end.
