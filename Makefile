@@ -156,15 +156,15 @@ test-release: packaging-programs ## lint the workflows, build a release and use 
 PYTHON_DRIVER = ../../test/conformance/testdata/driver.py
 test-python: build ## lint and test the Python client, and run docs/build/languages.md and the released client's tests; needs the programs in clients/python/environment.yml
 	cd clients/python && ruff format --config pyproject.toml --check $(PYTHON_DRIVER) && ruff check --config pyproject.toml $(PYTHON_DRIVER) && mypy src $(PYTHON_DRIVER)
-	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q $(ARGS)
-	KVD_TEST_BINARIES=$(abspath $(BIN)) test/upgrade/python.sh
+	cd clients/python && ruff format --check . && ruff check . && mypy && KVD_TEST_BINARIES="$(abspath $(BIN))" python3 -m pytest -q $(ARGS)
+	KVD_TEST_BINARIES="$(abspath $(BIN))" test/upgrade/python.sh
 
 test-proxies: build ## test the HTTP API and the Python client behind real proxies; needs nginx, haproxy, curl and pytest
-	cd clients/python && KVD_TEST_BINARIES=$(abspath $(BIN)) python3 -m pytest -q -m proxies $(ARGS)
+	cd clients/python && KVD_TEST_BINARIES="$(abspath $(BIN))" python3 -m pytest -q -m proxies $(ARGS)
 
 test-vm: ## run the systemd units, the image and the Compose file in an emulated Debian machine; test/vm/doc.go lists what to install; ARGS="-run VM/Docker"
 	$(if $(KVD_TEST_BINARIES),,@$(MAKE) --no-print-directory cross PLATFORMS=linux/amd64)
-	CGO_ENABLED=0 KVD_TEST_BINARIES=$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64)) $(TEST) -count=1 -timeout 2h -v ./test/vm -vm $(ARGS)
+	CGO_ENABLED=0 KVD_TEST_BINARIES="$(abspath $(or $(KVD_TEST_BINARIES),$(BIN)/linux-amd64))" $(TEST) -count=1 -timeout 2h -v ./test/vm -vm $(ARGS)
 
 # SeaweedFS's program: micromamba create -p DIR -c conda-forge seaweedfs, and then WEED=DIR/bin/weed.
 WEED ?= weed
@@ -229,20 +229,20 @@ mistakes: ## make and undo operators' mistakes on real processes, on fresh seeds
 	$(TEST) -timeout 0 -count=1 -v -run '^TestMistakes$$' ./test/mistakes -duration $(DURATION) $(ARGS)
 	$(if $(ARGS)$(KVD_TEST_BINARIES),,$(LIMITS) -duration $(DURATION) mistakes)
 
-ENDURANCE = -timeout 0 -count=1 -v ./test/endurance -run Endurance -picture $(abspath $(BIN))/endurance.svg
+ENDURANCE = -timeout 0 -count=1 -v ./test/endurance -run Endurance -picture "$(abspath $(BIN))/endurance.svg"
 endurance: ## check that nothing piles up in 30 shortened retention periods, and draw bin/endurance.svg; needs promtool
 	$(LIMITS) -bin $(BIN)/_limits -seeds 0 soak-engine
-	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES=$(abspath $(BIN))/_limits $(TEST) -overlay $(BIN)/_limits/overlay/overlay.json $(ENDURANCE) -periods 30 $(ARGS)
+	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES="$(abspath $(BIN))/_limits" $(TEST) -overlay $(BIN)/_limits/overlay/overlay.json $(ENDURANCE) -periods 30 $(ARGS)
 
 endurance-mutants: ## check that 12 such periods find three planted bugs, which let garbage and index entries pile up
 	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant VoidEntriesKept -seeds 0 soak-engine
-	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES=$(abspath $(BIN))/_limits-mutants $(TEST) -overlay $(BIN)/_limits-mutants/overlay/overlay.json $(ENDURANCE) -picture= -periods 12 -bugs $(ARGS)
+	SHRUNK_LIMITS=/retention=30 KVD_TEST_BINARIES="$(abspath $(BIN))/_limits-mutants" $(TEST) -overlay $(BIN)/_limits-mutants/overlay/overlay.json $(ENDURANCE) -picture= -periods 12 -bugs $(ARGS)
 
 endurance-hour: build ## run the load of endurance for an hour, on the production build and a million keys; ARGS="-periods 1" only measures how a backup and a watch catch up
-	KVD_TEST_BINARIES=$(abspath $(BIN)) $(GO) test $(ENDURANCE) -periods 6 -keys 1000000 -rate 3000 $(ARGS)
+	KVD_TEST_BINARIES="$(abspath $(BIN))" $(GO) test $(ENDURANCE) -periods 6 -keys 1000000 -rate 3000 $(ARGS)
 
 saturation: build ## write without limit for 15 minutes, and rebuild a node meanwhile; needs 30 GB of disk
-	KVD_TEST_BINARIES=$(abspath $(BIN)) $(GO) test -timeout 0 -count=1 -v ./test/endurance -run Saturation -saturate 15m -keys 1000000 $(ARGS)
+	KVD_TEST_BINARIES="$(abspath $(BIN))" $(GO) test -timeout 0 -count=1 -v ./test/endurance -run Saturation -saturate 15m -keys 1000000 $(ARGS)
 
 bench-queue: ## pass a queue through 200 partitions, and count those that are left once it is idle
 	$(GO) test -timeout 0 -run '^$$' -bench Queue -benchtime 1x -count $(ROUNDS) ./test/elastic
@@ -266,7 +266,7 @@ mutants: ## check that the tests or the simulator detect every planted bug in te
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/kvd-mutants ./cmd/kvd
 	names=$$($(BIN)/kvd-mutants sim mutants --list) && echo "$$names" | xargs -n 1 -P $(CORES) $(BIN)/kvd-mutants sim mutants
 	$(GO) build $(PLANTED) -tags mutants -o $(BIN)/_mutants/ ./cmd/kvd ./cmd/kvcli
-	KVD_TEST_BINARIES=$(abspath $(BIN))/_mutants $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
+	KVD_TEST_BINARIES="$(abspath $(BIN))/_mutants" $(GO) test $(PLANTED) -tags mutants -count=1 -timeout 20m -run Mutant ./test/conformance
 	$(LIMITS) -bin $(BIN)/_limits-mutants -mutant FollowerLocksCut -scenario parallel-scans -seed 1 -seeds 100 sim
 
 bench: ## run the Go benchmarks of all packages
@@ -286,12 +286,12 @@ bench-tables: build ## measure and rewrite the tables of docs/benchmarks.md; nee
 	cd bench/etcd && $(GO) run ./duel -kvd ../../bin/kvd -tables ../../docs/benchmarks.md $(ARGS)
 
 profile: ## renew the CPU profile for which kvd is compiled; do so before a release
-	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile $(abspath cmd/kvd/cpu.pgo) -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
+	$(MAKE) bench-etcd PGO=off ARGS="-sides kvd -stages -profile ../../cmd/kvd/cpu.pgo -rounds 1 -seconds 4 -keys 10000 -rest 300ms \
 		-points put64,get64,scan100,tx2one,tx2cross,ycsb-a,etcd-put64,etcd-get64,etcd-update64,etcd-watched64,etcd-scan100,etcd-put1"
 
 # Tests that use third-party clients and suites. They are in separate, large modules, so `make test` does not run them.
 # With KVD_TEST_STORE=etcd they run against real etcd.
-OUTSIDE = KVD_TEST_BINARIES=$(CURDIR)/$(BIN)
+OUTSIDE = KVD_TEST_BINARIES="$(CURDIR)/$(BIN)"
 test-etcd: ## test etcd's client and etcdctl against three kvd nodes, in both read modes; ARGS=-short skips the slow tests
 	$(GO) test -C test/etcd -count=1 -timeout 20m $(ARGS) ./...
 	KVD_TEST_READ_MODE=lease $(GO) test -C test/etcd -count=1 -timeout 10m -short $(ARGS) .
@@ -311,7 +311,7 @@ differential: ## compare kvd's responses with etcd's, for random requests from s
 	$(GO) test -C test/etcd -count=1 -timeout 20m ./differential -seed $(SEED)
 
 # The `etcd` that these tests start is kvd under that name. test/etcd/suite/exceptions.txt lists those that fail.
-SUITE = $(CURDIR)/$(BIN)/_etcd/$(or $(KVD_TEST_STORE),kvd)
+SUITE = "$(CURDIR)/$(BIN)/_etcd/$(or $(KVD_TEST_STORE),kvd)"
 test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run TestKVPut/NoTLS", ARGS="-jobs 2"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C test/etcd/suite -o $(SUITE)/etcd go.etcd.io/etcd/server/v3,$(GO) build -tags invariants -o $(SUITE)/etcd ./cmd/kvd)
 	$(GO) build -C test/etcd -o $(SUITE)/ go.etcd.io/etcd/etcdctl/v3
@@ -319,13 +319,13 @@ test-etcd-suite: ## run all of etcd's own tests/common against kvd; ARGS="-run T
 	$(GO) test -C test/etcd/suite ./runner
 	cd test/etcd/suite && $(GO) run ./runner -bin $(SUITE) -fixtures "$$($(GO) list -m -f '{{.Dir}}' go.etcd.io/etcd/tests/v3)/fixtures" $(ARGS)
 
-DROPIN = $(CURDIR)/$(BIN)/_etcd
-$(DROPIN)/3.4: # unpacked instead of installed, so that no service starts
+DROPIN = "$(CURDIR)/$(BIN)/_etcd"
+$(BIN)/_etcd/3.4: # unpacked instead of installed, so that no service starts
 	mkdir -p $@.new
 	cd $@.new && apt-get download 'etcd-server=3.4.*' 'etcd-client=3.4.*' && for p in *.deb; do dpkg -x $$p . || exit; done
 	mv $@.new $@
 
-test-dropin: $(DROPIN)/3.4 ## run Patroni and other users of etcd against etcd, then against kvd; test/dropin/doc.go lists what to install
+test-dropin: $(BIN)/_etcd/3.4 ## run Patroni and other users of etcd against etcd, then against kvd; test/dropin/doc.go lists what to install
 	$(GO) build -C test/etcd/suite -o $(DROPIN)/etcd/etcd go.etcd.io/etcd/server/v3
 	$(GO) build -tags invariants -o $(DROPIN)/kvd/etcd ./cmd/kvd
 	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 20m -v -skip Runbook $(ARGS) ./test/dropin
@@ -338,15 +338,15 @@ test-runbooks: ## follow etcd's runbooks on etcd and on kvd, and compare the out
 	KVD_TEST_DROPIN=$(DROPIN) $(GO) test -tags invariants -count=1 -timeout 40m -v -run Runbook $(ARGS) ./test/dropin
 
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
-	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/ ./etcdnode)
+	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/" ./etcdnode)
 	$(OUTSIDE) $(GO) run -C test/kubernetes ./storagetests $(ARGS)
 
 control-plane: build ## store pods in three kvd nodes through the Kubernetes storage layer, and kill the leader under load; KUBE=DIR runs the real control plane in DIR instead
 ifdef KUBE
-	$(GO) build -C test/etcd/suite -o $(CURDIR)/$(BIN)/_kube/etcd go.etcd.io/etcd/server/v3
-	$(GO) build -C test/etcd -o $(CURDIR)/$(BIN)/_kube/ go.etcd.io/etcd/etcdctl/v3
-	$(GO) build -C bench/etcd -o $(CURDIR)/$(BIN)/_kube/ go.etcd.io/etcd/etcdutl/v3
-	$(GO) run -C test/kubernetes ./kubeplane -kube $(abspath $(KUBE)) -etcd $(CURDIR)/$(BIN)/_kube -kvd $(CURDIR)/$(BIN)
+	$(GO) build -C test/etcd/suite -o "$(CURDIR)/$(BIN)/_kube/etcd" go.etcd.io/etcd/server/v3
+	$(GO) build -C test/etcd -o "$(CURDIR)/$(BIN)/_kube/" go.etcd.io/etcd/etcdctl/v3
+	$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/_kube/" go.etcd.io/etcd/etcdutl/v3
+	$(GO) run -C test/kubernetes ./kubeplane -kube "$(abspath $(KUBE))" -etcd "$(CURDIR)/$(BIN)/_kube" -kvd "$(CURDIR)/$(BIN)"
 else
 	@echo "building Kubernetes' storage layer: this takes a few minutes the first time"
 	@$(OUTSIDE) $(GO) run -C test/kubernetes ./controlplane
