@@ -98,6 +98,14 @@ var needed = []struct{ scenarios, limit string }{
 	// only pipelining lets the core's log keep up with messages of one entry.
 	{"gray-disks", "replication.inflightMessagesDefault"},
 	{"gray-election", "replication.inflightMessagesDefault"},
+	// These scenarios can have more than 32 requests between partitions in flight. An overloaded node
+	// refuses some, and one retry takes longer than the scenarios allow for a transaction.
+	{"live-additions", "node.inboundMax"},
+	{"live-additions", "node.outboundMax"},
+	{"live-turns", "node.inboundMax"},
+	{"live-turns", "node.outboundMax"},
+	{"live-wide", "node.inboundMax"},
+	{"live-wide", "node.outboundMax"},
 }
 
 // legal removes the values that the job's scenario does not allow.
