@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -84,9 +85,19 @@ type job struct {
 	args      []string
 }
 
+// String returns the job as a shell command.
 func (j job) String() string {
-	return strings.Join(slices.Concat([]string{"env", "-C", j.dir}, j.env, []string{j.program}, j.args), " ")
+	words := slices.Concat([]string{"env", "-C", j.dir}, j.env, []string{j.program}, j.args)
+	for i, word := range words {
+		if !plainWord.MatchString(word) {
+			words[i] = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
 }
+
+// plainWord matches the words that need no quotes in a shell.
+var plainWord = regexp.MustCompile(`^[\w./=:,+-]+$`)
 
 // needed lists the limits that keep their production values in the scenarios with a given prefix, because
 // those check the very benefit that the limit provides.
