@@ -107,15 +107,19 @@ func (b *bootstrapper) checkFounders(founders []kv.NodeInfo) error {
 	if b.founding != nil && !b.agreed.Load() {
 		return kv.Errorf(kv.Unavailable, "the node at %s has not agreed to the data that the founders bring", b.address)
 	}
+	// A founder that has accepted a list sends it back to node 1. After a restore, node 1 must still wait
+	// for all the others. Otherwise two overlapping majorities could both serve (rule O11).
+	restored := b.majority.Load() != nil
+	if restored && len(founders) > 0 && founders[0].Address == b.address {
+		return kv.Errorf(kv.Unavailable, "the node at %s is founding the restored cluster, and waits until all other founders have accepted", b.address)
+	}
 	matched := map[uint64]bool{}
 	for _, address := range b.join {
 		nonce, answered := b.heard[address]
 		i := slices.IndexFunc(founders, func(n kv.NodeInfo) bool {
 			return answered && n.Nonce == nonce || n.Address == address
 		})
-		// A founder that has accepted such a list sends it back to node 1, which must wait for all the
-		// others. Otherwise two overlapping majorities could both serve (rule O11).
-		if i < 0 && b.majority.Load() != nil && len(founders) > len(b.join)/2 && founders[0].Address != b.address {
+		if i < 0 && restored && len(founders) > len(b.join)/2 {
 			continue
 		}
 		if i < 0 {

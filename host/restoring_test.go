@@ -71,27 +71,33 @@ func TestRestoredMajority(t *testing.T) {
 	}
 }
 
-// TestOverlappingMajorities lets a and c each found a cluster that needs d. Node 1 imports the
-// snapshot as soon as it is a member, so only one of the two may become a member (rule O11).
-func TestOverlappingMajorities(t *testing.T) {
-	v, all := newVillage(t), []string{"a:1", "b:1", "c:1", "d:1", "e:1"}
-	nodes := map[rune]*bootstrapper{}
+// restoreFive starts the restored nodes a to e. run makes only the nodes in reachable respond, and takes
+// a step at each node in order.
+func (v *village) restoreFive() (nodes map[rune]*bootstrapper, run func(reachable, order string)) {
+	all := []string{"a:1", "b:1", "c:1", "d:1", "e:1"}
+	nodes = map[rune]*bootstrapper{}
 	for _, address := range all {
 		b := v.restore(address, "x")
 		b.join, nodes[rune(address[0])] = all, b
 	}
-	// run makes only the nodes in reachable respond, and takes a step at each node in order.
-	run := func(reachable, order string) {
+	return nodes, func(reachable, order string) {
 		clear(v.nodes)
 		for _, name := range reachable {
 			v.nodes[nodes[name].address] = nodes[name]
 		}
 		for _, name := range order {
-			if err := nodes[name].step(t.Context()); err != nil {
-				t.Fatal(err)
+			if err := nodes[name].step(v.t.Context()); err != nil {
+				v.t.Fatal(err)
 			}
 		}
 	}
+}
+
+// TestOverlappingMajorities lets a and c each found a cluster that needs d. Node 1 imports the
+// snapshot as soon as it is a member, so only one of the two may become a member (rule O11).
+func TestOverlappingMajorities(t *testing.T) {
+	v := newVillage(t)
+	nodes, run := v.restoreFive()
 	run("cde", "edc")
 	v.deaf["d:1"] = true
 	run("abd", "baa")
@@ -103,6 +109,22 @@ func TestOverlappingMajorities(t *testing.T) {
 	run("abd", "aaa")
 	if s := nodes['a'].dir.Current(); s.IsMember() {
 		t.Errorf("a is node %d of a second cluster, although d has not accepted its list", s.Node)
+	}
+}
+
+// TestFullListComesBack lets a list all five nodes, while c is already founding a cluster of three.
+// b sends that list back to a, which must still wait for the acceptance of c (rule O11).
+func TestFullListComesBack(t *testing.T) {
+	nodes, run := newVillage(t).restoreFive()
+	run("cde", "edc")
+	run("abcde", "baa")
+	run("abcde", "c")
+	if !nodes['b'].dir.Current().IsMember() || !nodes['c'].dir.Current().IsMember() {
+		t.Fatal("b has not accepted the list of a, or c has not founded its cluster")
+	}
+	run("abcde", "aaa")
+	if a, c := nodes['a'].dir.Current(), nodes['c'].dir.Current(); a.Cluster != c.Cluster {
+		t.Errorf("a is node %d of cluster %x, want a node of cluster %x", a.Node, a.Cluster, c.Cluster)
 	}
 }
 
