@@ -139,7 +139,7 @@ func (m *member) checkMembers(o *Options, log *raftLog) error {
 		kind, id := e.memberChange()
 		return e.ofMembers && e.term == restoredTerm && e.index > m.Applied && kind == addVoter && !slices.Contains(m.Members, id)
 	}
-	behind := !log.closed && log.lastWrite > m.Applied
+	behind := !log.closed && !log.running && log.lastWrite > m.Applied
 	if behind && (!listed || slices.ContainsFunc(log.entries, addsUnlistedFounder)) {
 		return kv.Errorf(kv.Invalid, "%s may lack acknowledged writes, as after a crash: it is behind the log, and does not list all members yet; %s", o.database(), stopCleanly)
 	}

@@ -226,6 +226,17 @@ func TestUnlistedFounders(t *testing.T) {
 	noError(t, os.WriteFile(filepath.Join(o.walDir(), "0.tmp"), nil, 0o600))
 	_, err = Open(t.Context(), o, false)
 	wantError(t, err, "may lack acknowledged writes")
+
+	// A running etcd 3.4 has such files after a founder is removed, until a key is written.
+	running, err := os.Open(o.database())
+	noError(t, err)
+	defer running.Close()
+	noError(t, unix.Flock(int(running.Fd()), unix.LOCK_EX))
+	var s Survey
+	s.Inspect(t.Context(), o, false)
+	if !s.Running || len(s.Obstacles) > 0 {
+		t.Errorf("the dry run of a running member found %+v", s)
+	}
 }
 
 // node is a running node that takes over a member.

@@ -22,6 +22,8 @@ type raftLog struct {
 	// closed is set if etcd closed the log. While it runs, it keeps a preallocated segment with the
 	// suffix .tmp, which it removes when it stops. An earlier crash can leave a second one behind.
 	closed bool
+	// running is set if a dry run reads the log of a running etcd, which is open without a crash.
+	running bool
 
 	first, last uint64 // the entries from first to last were read without a gap
 	v2Writes    bool   // clients have written through the version 2 API

@@ -91,7 +91,7 @@ func (s *Survey) Inspect(ctx context.Context, o Options, founded bool) {
 func (s *Survey) readLog(m *member, o *Options) (log *raftLog, err error) {
 	const attemptsMax, pause = 10, 200 * time.Millisecond // the pause lets a write finish
 	for attempt, reached := 1, uint64(0); ; attempt++ {
-		log = &raftLog{}
+		log = &raftLog{running: s.Running}
 		if err = m.readLog(o, log); err == nil || !s.Running || attempt > 1 && log.last == reached || attempt == attemptsMax {
 			return log, err
 		}
