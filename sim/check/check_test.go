@@ -164,6 +164,22 @@ func TestRightHistoriesPass(t *testing.T) {
 	}
 }
 
+// TestCountersIgnoreKeysThatFall repeats a sum legitimately: a subtraction begins after both adds, but
+// commits between them.
+func TestCountersIgnoreKeysThatFall(t *testing.T) {
+	s := newStory(1)
+	add := func(delta int64) *Op {
+		s.now += 100
+		return s.commit(nil, kv.Write{Kind: kv.WriteAdd, Key: kv.Key("stock"), Delta: delta})
+	}
+	add(4)
+	subtraction, slow := add(-5), add(5)
+	slow.Call, subtraction.Return = subtraction.Call-1, slow.Return
+	if fs := judgeAll(s); len(fs) > 0 {
+		t.Error(fs[0])
+	}
+}
+
 // wrong is a way to corrupt a valid history, with the checks that must detect it.
 type wrong struct {
 	name   string

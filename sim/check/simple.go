@@ -23,11 +23,14 @@ func Counters(h *History) []Finding {
 }
 
 func counter(key string, all []Access) *Finding {
+	mayRepeatSum := func(a Access) bool {
+		return a.Write != nil && (a.Write.Kind != kv.WriteAdd || a.Write.Delta <= 0)
+	}
+	if slices.ContainsFunc(all, mayRepeatSum) {
+		return nil
+	}
 	told := map[int64]*Op{}
 	for _, a := range all {
-		if a.Write != nil && (a.Write.Kind != kv.WriteAdd || a.Write.Delta <= 0) {
-			return nil
-		}
 		if a.Sum == nil {
 			continue
 		}

@@ -17,6 +17,7 @@ var regressions = []struct {
 	{"a follower's scan misses locks behind ignored ones", "parallel-scans", 2, "partition/view.FollowLocksMax=1"},
 	{"a revisioned range returns an empty page among deleted keys", "revised", 158434, "mvcc.ScanExaminedMax=1"},
 	{"a simulated rebuild of locators takes a short page for the end", "expiring-found", 264916844, "mvcc.ScanExaminedMax=26"},
+	{"the check of counters overlooks a later subtraction", "validations-slow", 1799052245, "mvcc.ScanExaminedMax=1 node.deferredBytesMax=1 node.closedEvery=50ms node.deferFrom=1"},
 }
 
 // TestFindingsStayFixed also checks that the table fits the code, and that its values take effect.
