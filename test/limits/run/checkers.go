@@ -117,6 +117,9 @@ var needed = []struct{ scenarios, limit string }{
 	{"live-turns", "node.outboundMax"},
 	{"live-wide", "node.inboundMax"},
 	{"live-wide", "node.outboundMax"},
+	// The simulated clients of these scenarios send and renew their GC holds at the production intervals.
+	{"held", "/retention"},
+	{"time-steps", "/retention"},
 }
 
 // legal removes the values that the job's scenario does not allow.
