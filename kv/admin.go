@@ -304,7 +304,8 @@ type NodeStatus struct {
 // PeerStatus describes the reporting node's connection to another node.
 type PeerStatus struct {
 	Node    NodeID
-	Reached bool // the peer is connected and responding
+	Reached bool   // the peer is connected and responding
+	Via     NodeID // the node that relays the connection because the direct link is broken, or 0
 }
 
 // ReplicaStatus describes one replica on the reporting node.

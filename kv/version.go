@@ -11,7 +11,7 @@ type Version uint32
 // The range of versions that this binary supports.
 const (
 	VersionOldest = 7 // the version of the first release, commit dce36af
-	VersionNewest = 11
+	VersionNewest = 12
 )
 
 // VersionRevisioned is the first version in which clusters can have keyspaces of SchemeRevisioned.
@@ -121,6 +121,10 @@ const VersionRestrictions = 11
 
 // VersionAdvice is the first version in which the core tells SortAdvice from other problems.
 const VersionAdvice = 11
+
+// VersionRoutes is the first version in which nodes relay each other's traffic around broken links,
+// and send heartbeats on a connection of their own.
+const VersionRoutes = 12
 
 // Newer returns a TooNew error for data or messages that only a newer release understands. Such
 // data is not damaged and must not be replaced; a node that finds it in its own store exits.

@@ -143,8 +143,9 @@ func (p *Peers) start(id kv.NodeID) *Peer {
 // PeerState is a point-in-time view of the outgoing link to one node.
 type PeerState struct {
 	Up          bool
-	Address     string // most recently dialed address
-	Protocol    uint32 // of the most recent link; 0 if no link was ever opened
+	Via         kv.NodeID // the relay of the link, or 0 if it is direct
+	Address     string    // most recently dialed address
+	Protocol    uint32    // of the most recent link; 0 if no link was ever opened
 	QueuedBytes int
 	SentBytes   int64
 	Drops       int64 // event-loop iterations in which messages were dropped
