@@ -24,6 +24,9 @@ const ThirdRelease = "608f5775e3cf262ca4e4570b9edb83674f0de7ac"
 // FourthRelease is the commit of the fourth release, which speaks cluster version 10.
 const FourthRelease = "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"
 
+// FifthRelease is the commit of the fifth release, which speaks cluster version 11.
+const FifthRelease = "8b734c3d644e85dc3e1bf73e142993278ae162af"
+
 const modulePath = "github.com/kvd-db/kvd"
 
 // BuildReleased builds the binaries of a released commit. It gets the source from ReleasedSource.

@@ -35,6 +35,7 @@ var releases = []release{
 	{commit: "0368116c188b4dbe422bea1996f5d61f1f876489"},
 	{commit: "608f5775e3cf262ca4e4570b9edb83674f0de7ac"},
 	{commit: "b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979"},
+	{commit: "8b734c3d644e85dc3e1bf73e142993278ae162af"},
 }
 
 // expected matches the changes that every release may make.
