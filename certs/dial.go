@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"net"
 	"slices"
+
+	"github.com/kvd-db/kvd/internal/dial"
 )
 
 // Dialer encrypts the outgoing connections of a node or client. A nil Dialer leaves them
@@ -78,7 +80,7 @@ type Connect func(ctx context.Context, address string) (net.Conn, error)
 
 // TCP opens a TCP connection. It is the default Connect.
 func TCP(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", address)
+	return dial.TCP(ctx, address, 0)
 }
 
 // Dial opens a connection and offers the given ALPN protocols. An encrypted connection is a *Conn.

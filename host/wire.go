@@ -1,6 +1,8 @@
 package host
 
 import (
+	"context"
+	"net"
 	"slices"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/host/mux"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -35,6 +38,10 @@ func dialPeer(address string, creds credentials.TransportCredentials) (*grpc.Cli
 	return grpc.NewClient("passthrough:///"+address, append(peerOptions(), grpc.WithTransportCredentials(creds))...)
 }
 
+func connectPeer(ctx context.Context, address string) (net.Conn, error) {
+	return dial.TCP(ctx, address, link.ConnectTimeout)
+}
+
 func peerOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithInitialWindowSize(streamWindowBytes),
@@ -42,6 +49,7 @@ func peerOptions() []grpc.DialOption {
 		grpc.WithReadBufferSize(socketBufferBytes),
 		grpc.WithWriteBufferSize(socketBufferBytes),
 		grpc.WithNoProxy(),
+		grpc.WithContextDialer(connectPeer),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithUserAgent("kvd"),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(PeerMessageBytesMax), grpc.MaxCallSendMsgSize(PeerMessageBytesMax)),

@@ -14,6 +14,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/backoff"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -81,8 +82,7 @@ func NewPeers(o Options) *Peers {
 }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
-	d := net.Dialer{Timeout: ConnectTimeout}
-	return d.DialContext(ctx, "tcp", address)
+	return dial.TCP(ctx, address, ConnectTimeout)
 }
 
 // Get returns the peer with the given ID, or nil if it is unknown.
