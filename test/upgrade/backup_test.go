@@ -41,6 +41,9 @@ func restoreAndContinue(t *testing.T, r release) {
 			fresh.WaitHealthy(t)
 			fresh.MustCLI(t, append([]string{"restore", dir, "--revisions", "exact"}, args...)...)
 			checkAnswers(t, fresh, etcd, answers)
+			if r.version >= fifth.version {
+				checkProtection(t, fresh)
+			}
 		})
 	}
 	restores("as released", r.file("backup.txt"))
@@ -78,6 +81,9 @@ func TestWriteBackup(t *testing.T) {
 	reachesVersion(t, c, r.version)
 	writeVersion8(t, c, etcd)
 	c.MustCLI(t, "keyspace", "create", "hashed", "--scheme", "hash", "--partitions", "2")
+	if r.version >= fifth.version {
+		writeRestrictions(t, c)
+	}
 	change(t, c, etcd, 0)
 	const dir = "/tmp/kvd-backup" // the store records this path, so it is the same on every machine
 	must(t, os.Mkdir(dir, 0o700))

@@ -2,7 +2,7 @@
 # Runs the Python tests of each release against the server in KVD_TEST_BINARIES, with the released
 # package and with the package of this tree. The arguments are passed to pytest.
 set -euo pipefail
-releases=(608f5775e3cf262ca4e4570b9edb83674f0de7ac b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979)
+releases=(608f5775e3cf262ca4e4570b9edb83674f0de7ac b37721ac8c2606bc7c97b62f4e7e5fc7b13d3979 8b734c3d644e85dc3e1bf73e142993278ae162af)
 root=$(cd "$(dirname "$0")/../.." && pwd)
 export KVD_TEST_BINARIES=${KVD_TEST_BINARIES:-$root/bin}
 work=$(mktemp -d)

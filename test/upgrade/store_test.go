@@ -76,6 +76,9 @@ func openStore(t *testing.T, r release) {
 	if r.version >= fourth.version {
 		checkVersion10(t, c)
 	}
+	if r.version >= fifth.version {
+		checkProtection(t, c)
+	}
 }
 
 // newNode prepares a cluster of one node, with an etcd port if the release can serve one.
@@ -197,6 +200,9 @@ func TestWriteStore(t *testing.T) {
 	}
 	if r.version >= fourth.version {
 		questions = append(questions, writeMerged(t, c, "merged-before-restart")...)
+	}
+	if r.version >= fifth.version {
+		writeRestrictions(t, c)
 	}
 	questions = append(questions, writeKeys(t, c)...)
 	if r.version >= fourth.version {

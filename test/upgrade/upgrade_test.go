@@ -26,8 +26,9 @@ var (
 	second = release{cluster.SecondRelease, 8}
 	third  = release{cluster.ThirdRelease, 9}
 	fourth = release{cluster.FourthRelease, 10}
+	fifth  = release{cluster.FifthRelease, 11}
 
-	releases = []release{first, second, third, fourth}
+	releases = []release{first, second, third, fourth, fifth}
 )
 
 func (r release) name() string { return r.commit[:7] }
