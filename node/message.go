@@ -1,6 +1,8 @@
 package node
 
 import (
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/replication"
@@ -92,6 +94,17 @@ func (m *Message) Since() kv.Version {
 func (m *Message) Urgent() bool {
 	return m.Heartbeat != nil || m.Ack != nil || m.Health != nil ||
 		m.ClockQuery != nil || m.ClockReply != nil || m.Progress != nil
+}
+
+// TakesUrgentLane reports whether the message uses the link's second connection, if it has one. Raft's
+// heartbeats join the urgent messages there, so that a leader keeps hearing from a follower while
+// appends fill a thin link (L8).
+func (m *Message) TakesUrgentLane() bool {
+	if m.Raft == nil {
+		return m.Urgent()
+	}
+	t := m.Raft.Message.GetType()
+	return t == raftpb.MsgHeartbeat || t == raftpb.MsgHeartbeatResp
 }
 
 // Digest is one replica's checksum over its versions at the index of a digest command.

@@ -97,6 +97,14 @@ func (b *AddressBook) Find(id kv.NodeID) string {
 	return ""
 }
 
+// lists reports whether an address is the registered or the announced one of a node.
+func (b *AddressBook) lists(id kv.NodeID, address string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := b.nodes[id]
+	return p != nil && (p.registered == address || p.announced == address)
+}
+
 // notFound records that a node was not reached at an address. It reports whether there is another
 // address to try.
 func (b *AddressBook) notFound(id kv.NodeID, address string) bool {

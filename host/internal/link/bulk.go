@@ -93,6 +93,8 @@ func (f *bulkQueue) sent() {
 type assembly struct {
 	whole []byte
 	left  int // bytes still to be received
+
+	asked []kv.NodeID // targets of the newest query that has not been answered
 }
 
 // messages decodes a batch of frames. It returns the messages that the batch completes and their
@@ -107,6 +109,12 @@ func (a *assembly) messages(b []byte) (messages []node.Message, bytes int, err e
 		end := frameHeadBytes + int(binary.BigEndian.Uint32(b))
 		frame := b[frameHeadBytes:end]
 		b = b[end:]
+		if len(frame) > 0 && frame[0] == frameQuery {
+			if err := a.query(frame); err != nil {
+				return nil, 0, err
+			}
+			continue
+		}
 		decode := node.DecodeMessage
 		if len(frame) > 0 && frame[0] == framePart {
 			if frame, err = a.add(frame); err != nil {

@@ -1,5 +1,7 @@
 // Package link carries messages between nodes. A link is a TCP or TLS connection, without gRPC, that
-// carries messages in one direction, so two nodes have two links between them.
+// carries messages in one direction, so two nodes have two links between them. Each link has a second
+// connection for heartbeats, its urgent lane. If the direct path fails, both go through a tunnel at
+// another node, as package route decides.
 //
 // Peers owns the outgoing links. It keeps one link open to each node, reconnects with backoff, and
 // queues messages in a bounded outbox per node. Receiver serves the incoming links. AddressBook
@@ -11,7 +13,10 @@
 //
 // The files:
 //   - link.go, frames.go and handshake.go define the wire format and negotiate the protocol version.
-//   - peers.go and outbox.go are the sending side; receiver.go is the receiving side.
+//   - signals.go adds the pulses, queries and offers from which routes are chosen.
+//   - peers.go, reconnect.go, session.go and outbox.go are the sending side; receiver.go is the
+//     receiving side.
+//   - routes.go drives the route table, and path.go opens connections on the routes that it chooses.
 //   - bulk.go splits large messages into parts, so that they do not delay heartbeats.
 //   - duplicate.go detects two processes that use the same node ID.
 package link

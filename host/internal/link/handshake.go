@@ -18,7 +18,7 @@ const Protocol = kv.VersionNewest
 //
 //	[magic "KVDP"][protocol 4][cluster 8][node 8][incarnation 8][support 8][oldest protocol 8]
 //	[to node 8][address: length uvarint, bytes][instance 8][history, since protocol 10]
-//	[fields added by newer versions]
+//	[lane 1, since protocol 12][fields added by newer versions, or padding]
 //
 // Both sides state the range of protocol versions that they support, and use the newest common one.
 // Protocol 7 has no range: its handshake holds the store format in place of the oldest version, and
@@ -34,6 +34,7 @@ type Handshake struct {
 	Address     string
 	Instance    uint64 // random per process; 0 in protocol 7
 	History     witness.History
+	lane        lane
 }
 
 const (
@@ -67,7 +68,11 @@ func (h *Handshake) Append(b []byte) []byte {
 	if b = binary.BigEndian.AppendUint64(b, h.Instance); h.Protocol < kv.VersionIdentities {
 		return b
 	}
-	return h.History.Append(b)
+	b = h.History.Append(b)
+	if h.Protocol < kv.VersionRoutes {
+		return b
+	}
+	return append(b, byte(h.lane))
 }
 
 func decodeHandshake(b []byte) (Handshake, error) {
@@ -90,6 +95,9 @@ func decodeHandshake(b []byte) (Handshake, error) {
 	h.Oldest, h.Instance = uint32(min(oldest, math.MaxUint32)), d.Uint64()
 	if h.Protocol >= kv.VersionIdentities {
 		h.History = witness.DecodeHistory(d)
+	}
+	if h.Protocol >= kv.VersionRoutes {
+		h.lane = lane(d.Uvarint(uint64(laneProbe)))
 	}
 	return h, d.Err() // newer versions may append fields
 }

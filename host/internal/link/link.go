@@ -9,23 +9,39 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 )
 
 // link is one end of a connection that carries messages from one node to another:
 //
 //	sender    [Magic] frame(handshake)                             frames ...
-//	receiver           frame(verdict, handshake or reason)         pulse, at most one per second
+//	receiver           frame(verdict, handshake or reason)         pulses and offers ...
 //
-// A frame is [length 4, big-endian][bytes] and holds a message or a part of a bulk message (see
-// bulk.go). A pulse is a single keepalive byte. It tells the sender that the receiver is alive and
-// reading, so that a connection to a vanished machine times out.
+// A frame is [length 4, big-endian][bytes] and holds a message, a part of a bulk message (bulk.go) or
+// a query (signals.go).
 type link struct {
-	conn    net.Conn
-	in      *bufio.Reader
-	pulseAt time.Time // when the next pulse is due
-	part    []byte    // buffer for the parts of bulk messages
+	conn net.Conn
+	in   *bufio.Reader
+	part []byte // buffer for the parts of bulk messages
+
+	version uint32 // the protocol on which both sides have agreed; set only at the sender
+
+	pulseEvery time.Duration // 0 unless this is the receiver's end, and the handshake is over
+	pulseAt    time.Time     // when the next pulse is due
 }
+
+// lane is the purpose of a connection. Protocols before kv.VersionRoutes have only laneMain.
+type lane byte
+
+const (
+	laneMain lane = iota
+	// laneUrgent joins the sender's open link. It carries the heartbeats, which would otherwise wait
+	// behind the megabytes that sockets and proxies buffer on a thin path (L8).
+	laneUrgent
+	// laneProbe tests the direct path while the link is relayed. It carries no messages.
+	laneProbe
+)
 
 // Magic is the first four bytes of a link, by which the listener recognizes the protocol.
 const Magic = "KVDX"
@@ -49,17 +65,23 @@ var ErrRolledBack error = kv.Errorf(kv.Denied, "the data directory is an old cop
 
 const (
 	linkBufferBytes   = 256 << 10
+	sideBufferBytes   = 4 << 10 // for the ends that read only pulses, heartbeats or a handshake
 	handshakeBytesMax = 64 << 10
-	pulseEvery        = time.Second
-	// linkSilenceMax is how long a link may be silent before it is closed; heartbeats alone arrive
-	// ten times per second. It exceeds the support duration plus the longest grace period, so this
+	// linkSilenceMax is how long a link may be silent before it is closed; even an idle one carries
+	// a keepalive every second. It exceeds the support duration plus the longest grace period, so this
 	// timeout never ends a leadership.
 	linkSilenceMax = 5 * time.Second
 )
 
 func newLink(c net.Conn) *link {
-	return &link{conn: c, in: bufio.NewReaderSize(c, linkBufferBytes)}
+	l := &link{conn: c}
+	l.in = bufio.NewReaderSize(pulsing{l}, sideBufferBytes)
+	return l
 }
+
+// enlargeBuffer prepares the receiver's end for large batches of messages. It must precede welcome,
+// until which the sender is silent, so that the old buffer is empty.
+func (l *link) enlargeBuffer() { l.in = bufio.NewReaderSize(pulsing{l}, linkBufferBytes) }
 
 // handshake reads the first frame, which holds the sender's encoded handshake.
 func (l *link) handshake() ([]byte, error) {
@@ -119,19 +141,12 @@ func wholeFrames(b []byte) (n int) {
 	return n
 }
 
-// pulse sends a keepalive byte to the sender if one is due.
-func (l *link) pulse(now time.Time) error {
-	if now.Before(l.pulseAt) {
-		return nil
-	}
-	l.pulseAt = now.Add(pulseEvery)
-	_ = l.conn.SetDeadline(now.Add(linkSilenceMax))
-	_, err := l.conn.Write([]byte{1})
-	return err
-}
-
 // welcome accepts the link by responding with the receiver's handshake.
 func (l *link) welcome(self *Handshake) error {
+	l.pulseEvery = time.Second
+	if self.Protocol >= kv.VersionRoutes {
+		l.pulseEvery = route.Timing{Support: self.Support}.Pulse()
+	}
 	return l.answer(self.Append([]byte{verdictWelcome}))
 }
 
@@ -170,6 +185,9 @@ func (e *refusedError) Error() string { return e.why }
 // caller sets the connection's deadline; greet clears it on success.
 func (l *link) greet(h *Handshake) (Handshake, error) {
 	raw := h.Append(nil)
+	if h.Protocol >= kv.VersionRoutes && h.lane != laneUrgent {
+		raw = append(raw, make([]byte, paddingBytes)...)
+	}
 	b := binary.BigEndian.AppendUint32([]byte(Magic), uint32(len(raw)))
 	if _, err := l.conn.Write(append(b, raw...)); err != nil {
 		return Handshake{}, err
@@ -196,26 +214,11 @@ func (l *link) greet(h *Handshake) (Handshake, error) {
 	return decodeHandshake(answer[1:])
 }
 
-// watch reads pulses until the link fails or is silent for linkSilenceMax. After each
-// pulse, it reports the round-trip time.
-func (l *link) watch(measured func(time.Duration)) error {
-	var b [64]byte
-	for {
-		_ = l.conn.SetReadDeadline(time.Now().Add(linkSilenceMax))
-		if _, err := l.in.Read(b[:]); err != nil {
-			return err
-		}
-		if d, ok := roundTrip(l.conn); ok {
-			measured(d)
-		}
-	}
-}
-
 // Refuse rejects an incoming link with a temporary error. The connection's Magic must have been
 // read.
 func Refuse(c net.Conn, why string) {
-	l := &link{conn: c, in: bufio.NewReader(c)} // the peer is unverified, so use a small buffer
-	if _, err := l.handshake(); err == nil {    // closing with unread data would discard the response
+	l := newLink(c)
+	if _, err := l.handshake(); err == nil { // closing with unread data would discard the response
 		_ = l.refuse(protocolFixed, kv.Errorf(kv.Unavailable, "%s", why))
 	}
 }

@@ -31,8 +31,16 @@ type Options struct {
 	// delivered. An error rejects the link. It may be nil.
 	Verify func(*Handshake) error
 	// Deliver passes received messages and their encoded size to the node. It returns false if the
-	// node is shutting down. Only Receiver uses it; the fields below are only for Peers.
+	// node is shutting down.
 	Deliver func(from kv.NodeID, messages []node.Message, bytes int) bool
+	// Offer returns those of the given nodes to which this node can relay. It may be nil.
+	Offer func([]kv.NodeID) []kv.NodeID
+	// UrgentLanesMax returns how many incoming urgent lanes leave enough connections for the links
+	// themselves. The default is no limit.
+	UrgentLanesMax func() int
+	// Lost reports that messages to or from a node may have been lost. The fields below are only for
+	// Peers.
+	Lost func(kv.NodeID)
 
 	// Pacing throttles large messages.
 	Pacing *pace.Controller
@@ -42,8 +50,9 @@ type Options struct {
 	Dial func(ctx context.Context, address string) (net.Conn, error)
 	// Dialer adds TLS to the connections that Dial opens. If it is nil, links are not encrypted.
 	Dialer *certs.Dialer
-	// Lost reports that messages to a node may have been lost.
-	Lost func(kv.NodeID)
+	// Tunnel opens a connection to a node through the relay at the given address. If it is nil, all
+	// links are direct.
+	Tunnel func(ctx context.Context, relay string, to kv.NodeID) (net.Conn, error)
 	// RoundTrip receives the round-trip time of each open link about once per second. It may be
 	// nil.
 	RoundTrip func(kv.NodeID, time.Duration)
@@ -81,6 +90,15 @@ func (o *Options) setDefaults() {
 	}
 	if o.CheckWitness == nil {
 		o.CheckWitness = func(context.Context, kv.NodeID, string) error { return nil }
+	}
+	if o.Offer == nil {
+		o.Offer = func([]kv.NodeID) []kv.NodeID { return nil }
+	}
+	if o.UrgentLanesMax == nil {
+		o.UrgentLanesMax = func() int { return ConnsMax }
+	}
+	if o.Lost == nil {
+		o.Lost = func(kv.NodeID) {}
 	}
 	if o.Dial == nil {
 		o.Dial = dialTCP

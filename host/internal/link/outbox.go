@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
 
@@ -30,6 +31,8 @@ type outbox struct {
 
 	bulk  bulkQueue
 	parts bool // the peer can reassemble bulk messages from parts
+
+	signals bool // the peer understands query frames
 
 	added  atomic.Int64 // calls of add
 	unsent atomic.Int64 // messages that add has dropped
@@ -79,6 +82,31 @@ func (o *outbox) add(m *node.Message) {
 	*last = appendFrame(*last, m)
 	o.bytes += len(*last) - was
 	o.fresh = true
+}
+
+// addIfOpen queues a small message ahead of all others. It returns false if the link is down.
+func (o *outbox) addIfOpen(m *node.Message) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.open {
+		o.added.Add(1)
+		o.urgent = appendFrame(o.urgent, m)
+		o.fresh = true
+	}
+	return o.open
+}
+
+// signal sends a query frame at once, ahead of all messages. It returns false if the link is down, or
+// its protocol has no such frames.
+func (o *outbox) signal(frame []byte) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.open || !o.signals {
+		return false
+	}
+	o.urgent = append(o.urgent, frame...)
+	o.filled.Signal()
+	return true
 }
 
 func (o *outbox) buffer() []byte {
@@ -177,12 +205,12 @@ func (o *outbox) bulkEncoded(pieces [][]byte) {
 	}
 }
 
-// opened starts queuing messages for a new link. parts says whether the peer can reassemble bulk
-// messages. It returns false if the outbox is closed.
-func (o *outbox) opened(parts bool) bool {
+// opened starts queuing messages for a new link with the given protocol version. It returns false if
+// the outbox is closed.
+func (o *outbox) opened(version uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.open, o.parts = !o.closed, parts
+	o.open, o.parts, o.signals = !o.closed, version >= partsSince, version >= kv.VersionRoutes
 	return o.open
 }
 

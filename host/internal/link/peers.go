@@ -3,7 +3,6 @@ package link
 import (
 	"cmp"
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"sync"
@@ -13,9 +12,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/certs"
-	"github.com/kvd-db/kvd/internal/backoff"
 	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/pace"
+	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 )
@@ -47,6 +46,9 @@ type Peers struct {
 	follow     func(oldest uint32) error // see Options.Follow
 	duplicates *duplicateWatch           // nil if Options.Fail is not set
 	addresses  *AddressBook              // candidate addresses of the peers
+	tunnel     func(ctx context.Context, relay string, to kv.NodeID) (net.Conn, error)
+	routes     routes
+	ticking    sync.Once // a node without peers has no timers
 
 	mu     sync.Mutex // serializes updates of byID
 	byID   atomic.Pointer[map[kv.NodeID]*Peer]
@@ -60,6 +62,10 @@ type Peers struct {
 type Peer struct {
 	id      kv.NodeID
 	out     *outbox
+	urgent  *outbox                // open while the link has an urgent lane
+	path    atomic.Pointer[path]   // for new connections
+	via     atomic.Uint64          // the relay of the newest link
+	ctx     context.Context        // ends when the peer is dropped
 	address atomic.Pointer[string] // most recently dialed address
 	cancel  context.CancelFunc
 	version atomic.Uint32 // protocol version of the newest link
@@ -78,6 +84,8 @@ func NewPeers(o Options) *Peers {
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.byID.Store(&map[kv.NodeID]*Peer{})
+	p.tunnel = o.Tunnel
+	p.routes.init(p.self())
 	return p
 }
 
@@ -91,11 +99,12 @@ func (p *Peers) Get(id kv.NodeID) *Peer { return (*p.byID.Load())[id] }
 // All returns all peers. The caller must not modify the map.
 func (p *Peers) All() map[kv.NodeID]*Peer { return *p.byID.Load() }
 
-// Status reports for each peer, in ID order, whether its link is open.
+// Status reports for each peer, in ID order, whether its link is open, and through which relay.
 func (p *Peers) Status() []kv.PeerStatus {
 	var all []kv.PeerStatus
 	for id, x := range p.All() {
-		all = append(all, kv.PeerStatus{Node: id, Reached: x.up.Load()})
+		up, via := x.route()
+		all = append(all, kv.PeerStatus{Node: id, Reached: up, Via: via})
 	}
 	slices.SortFunc(all, func(a, b kv.PeerStatus) int { return cmp.Compare(a.Node, b.Node) })
 	return all
@@ -122,6 +131,7 @@ func (p *Peers) Connect(nodes []kv.NodeInfo) {
 		case n.Replaced:
 			if x != nil {
 				x.stop()
+				p.routes.remove(x)
 				delete(byID, n.ID)
 			}
 		case x == nil:
@@ -132,11 +142,15 @@ func (p *Peers) Connect(nodes []kv.NodeInfo) {
 }
 
 func (p *Peers) start(id kv.NodeID) *Peer {
-	x := &Peer{id: id, out: newOutbox()}
+	x := &Peer{id: id, out: newOutbox(), urgent: newOutbox()}
 	p.locate(x)
-	ctx, cancel := context.WithCancel(p.ctx)
-	x.cancel = cancel
-	p.group.Go(func() { p.run(ctx, x) })
+	x.ctx, x.cancel = context.WithCancel(p.ctx)
+	p.routes.add(x)
+	p.group.Go(func() { p.run(x) })
+	p.ticking.Do(func() {
+		p.group.Go(p.askForRelays)
+		p.group.Go(p.keepLinksAlive)
+	})
 	return x
 }
 
@@ -155,11 +169,20 @@ type PeerState struct {
 
 // State returns the current state of the link.
 func (x *Peer) State() PeerState {
+	up, via := x.route()
 	return PeerState{
-		Up: x.up.Load(), Address: *x.address.Load(), Protocol: x.version.Load(),
+		Up: up, Via: via, Address: *x.address.Load(), Protocol: x.version.Load(),
 		QueuedBytes: x.out.queued(), SentBytes: x.sent.Load(), Drops: x.drops.Load(),
-		Messages: x.out.added.Load(), Unsent: x.out.unsent.Load(),
+		Messages: x.out.added.Load() + x.urgent.added.Load(), Unsent: x.out.unsent.Load(),
 	}
+}
+
+// route reports whether a link is open, and through which relay.
+func (x *Peer) route() (up bool, via kv.NodeID) {
+	if !x.up.Load() {
+		return false, route.Direct
+	}
+	return true, kv.NodeID(x.via.Load())
 }
 
 func (x *Peer) stop() {
@@ -212,130 +235,16 @@ func (p *Peers) Close() {
 	p.group.Wait()
 }
 
-// run keeps a link to one peer open, reconnecting with backoff until ctx is done.
-func (p *Peers) run(ctx context.Context, x *Peer) {
-	const grace = time.Second // delays warnings: nodes that start together miss each other at first
-	wait, timeout, logged, down := ReconnectMin, handshakeTimeout, "", time.Now()
-	for ctx.Err() == nil {
-		begun, elsewhere := time.Now(), false
-		err := p.session(ctx, x, timeout)
-		if x.up.Swap(false) {
-			x.out.shut()
-			p.lost(x.id)
-			wait, timeout, logged, down = ReconnectMin, handshakeTimeout, "", time.Now()
-		} else {
-			if time.Since(begun) >= timeout {
-				timeout = min(2*timeout, handshakeTimeoutMax)
-			}
-			elsewhere = p.addresses.notFound(x.id, *x.address.Load())
-		}
-		p.duplicates.linkChanged(err, p.linked(), time.Now())
-		if ctx.Err() != nil {
-			return
-		}
-		if text := err.Error(); text != logged && time.Since(down) > grace {
-			logged = text
-			p.log.Warn("no link to node", "node", x.id, "address", *x.address.Load(), "error", text)
-		}
-		if r := (*refusedError)(nil); (errors.As(err, &r) && r.permanent || errors.As(err, new(*certs.Mismatch))) && !elsewhere {
-			wait = refusedRetry
-		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(max(wait-time.Since(begun), ReconnectMin)):
-		}
-		wait = backoff.Policy{Min: ReconnectMin, Max: ReconnectMax}.Next(wait)
-	}
-}
-
-// session opens a link and sends messages until the link fails.
-func (p *Peers) session(ctx context.Context, x *Peer, timeout time.Duration) error {
-	p.locate(x)
-	l, err := p.open(ctx, x, Protocol, timeout)
-	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
-		l, err = p.open(ctx, x, protocolFixed, timeout)
-	}
-	if err != nil {
-		return err
-	}
-	conn := l.conn
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if !x.out.opened(x.version.Load() >= partsSince) {
-		return ctx.Err()
-	}
-	if self := p.self(); x.version.Load() < self.Oldest { // an upgrade began during the handshake
-		x.out.shut()
-		return kv.Errorf(kv.Denied, "the cluster is at version %d, but node %d supports versions up to %d; start a newer kvd there", self.Oldest, x.id, x.version.Load())
-	}
-	x.up.Store(true)
-	p.duplicates.linkChanged(nil, true, time.Now())
-	p.log.Debug("link open", "node", x.id, "address", *x.address.Load())
-	ended := make(chan error, 1)
-	p.group.Go(func() {
-		ended <- l.watch(func(d time.Duration) { p.roundTrip(x.id, d) })
-		x.out.shut()
-		_ = conn.Close()
-	})
-	// Large messages are throttled when CPUs are busy. That also keeps them from filling the
-	// socket's buffers ahead of short messages, which wait for at most one pause.
-	bulk := p.pacing.Pacer(pace.Transfer, p.ctx.Done())
-	bulk.PauseMax = 3 * time.Millisecond
-	for frames := x.out.take(nil); frames != nil && err == nil; frames = x.out.take(frames) {
-		_, err = conn.Write(frames)
-		x.sent.Add(int64(len(frames)))
-		if isPart(frames) {
-			bulk.Transferred(len(frames))
-		}
-	}
-	_ = conn.Close()
-	return <-ended // wait for the watch goroutine, or it could shut the next link's outbox
-}
-
-// open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer
-// may choose an older version.
-func (p *Peers) open(ctx context.Context, x *Peer, protocol uint32, timeout time.Duration) (*link, error) {
-	dialing, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	conn, err := p.dialer.Dial(dialing, p.dial, *x.address.Load(), certs.ProtocolKVD)
-	if err != nil {
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	defer stop()
-	l, h := newLink(conn), p.self()
-	h.To, h.Protocol = x.id, protocol
-	_ = conn.SetDeadline(time.Now().Add(timeout))
-	back, err := l.greet(&h)
-	if err == ErrRolledBack || errors.As(err, new(*duplicateError)) {
-		err = cmp.Or(p.witness(ctx, x.id, *x.address.Load()), err)
-	}
-	switch {
-	case err == ErrRolledBack:
-		p.rolledBack(x.id)
-	case err != nil:
-	case back.Cluster != h.Cluster || back.Node != x.id:
-		err = kv.Errorf(kv.NotFound, "expected node %d, but found node %d of cluster %016x", x.id, back.Node, back.Cluster)
-	default:
-		if err = p.screen(&back); err != nil {
-			break
-		}
-		if err = p.follow(back.Oldest); err == nil {
-			x.version.Store(back.common(&h))
-			p.addresses.announce(x.id, back.Address)
-			return l, nil
-		}
-	}
-	_ = conn.Close()
-	return nil, err
-}
-
 // Send queues a message for a peer, or drops it if the link's protocol version is too old for it.
 // The event loop must call Flush at the end of its iteration.
 func (p *Peers) Send(x *Peer, m *node.Message) {
-	if uint32(m.Since()) <= x.version.Load() {
-		x.out.add(m)
+	if uint32(m.Since()) > x.version.Load() {
+		return
 	}
+	if m.TakesUrgentLane() && x.urgent.addIfOpen(m) {
+		return
+	}
+	x.out.add(m)
 }
 
 // DropOlder closes the outgoing links whose protocol version is below oldest, which forces a new
@@ -350,6 +259,7 @@ func (p *Peers) DropOlder(oldest uint32) {
 
 // Flush starts sending the messages queued for a peer, and calls Options.Lost if any were dropped.
 func (p *Peers) Flush(x *Peer) {
+	x.urgent.flush()
 	if x.out.flush() {
 		x.drops.Add(1)
 		p.lost(x.id)

@@ -18,6 +18,11 @@ type Receiver struct {
 	follow  func(oldest uint32) error // see Options.Follow
 	screen  func(*Handshake) error
 	verify  func(*Handshake) error
+	offer   func([]kv.NodeID) []kv.NodeID
+	lost    func(kv.NodeID)
+
+	urgentLanes    atomic.Int64
+	urgentLanesMax func() int
 
 	mu    sync.Mutex
 	peers map[kv.NodeID]*sender
@@ -35,13 +40,19 @@ type sender struct {
 	open     bool       // the newest link is still open
 	heard    time.Time  // when the newest link last delivered data
 
+	joinable         uint64   // serial number of the newest link that has passed Options.Verify; 0 if none
+	verifiedInstance instance // the process of that link
+
 	received atomic.Int64 // bytes, across all links
 }
 
 // NewReceiver returns a Receiver that passes incoming messages to o.Deliver.
 func NewReceiver(o Options) *Receiver {
 	o.setDefaults()
-	return &Receiver{self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, screen: o.Screen, verify: o.Verify, peers: map[kv.NodeID]*sender{}}
+	return &Receiver{
+		self: o.Self, deliver: o.Deliver, learn: o.Addresses.announce, follow: o.Follow, screen: o.Screen, verify: o.Verify,
+		offer: o.Offer, lost: o.Lost, urgentLanesMax: o.UrgentLanesMax, peers: map[kv.NodeID]*sender{},
+	}
 }
 
 // Serve performs the handshake on a connection whose Magic has been read, and then delivers its
@@ -57,14 +68,49 @@ func (r *Receiver) Serve(c net.Conn) error {
 	if err != nil {
 		return l.refuse(h.Protocol, err)
 	}
-	x, serial, duplicate := r.begin(&h, time.Now())
+	switch h.lane {
+	case laneUrgent:
+		return r.serveUrgent(l, &h)
+	case laneProbe:
+		return r.receive(l, &h, func([]node.Message, int) bool { return false })
+	}
+	return r.serveMain(l, &h)
+}
+
+func (r *Receiver) serveMain(l *link, h *Handshake) error {
+	x, serial, duplicate := r.begin(h, time.Now())
 	if duplicate != nil {
 		return l.refuseDuplicate(h.Protocol, duplicate)
 	}
 	defer x.end(serial)
-	if err := r.verify(&h); err != nil {
+	if err := r.verify(h); err != nil {
 		return l.refuse(h.Protocol, err)
 	}
+	if x.verified(serial) {
+		// The peer may have changed its route, and lost responses for which this node is waiting.
+		r.lost(h.Node)
+	}
+	l.enlargeBuffer()
+	return r.receive(l, h, func(messages []node.Message, bytes int) bool { return r.accept(x, serial, h.Node, messages, bytes) })
+}
+
+// serveUrgent serves a second connection as a part of the sender's current link.
+func (r *Receiver) serveUrgent(l *link, h *Handshake) error {
+	defer r.urgentLanes.Add(-1)
+	if int(r.urgentLanes.Add(1)) > r.urgentLanesMax() {
+		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "the node has too few open files for a second connection from each peer; raise ulimit -n"))
+	}
+	x := r.sender(h.Node)
+	serial, ok := x.current(h)
+	if !ok {
+		return l.refuse(h.Protocol, kv.Errorf(kv.Unavailable, "node %d has no open link from this process", h.To))
+	}
+	return r.receive(l, h, func(messages []node.Message, bytes int) bool { return r.accept(x, serial, h.Node, messages, bytes) })
+}
+
+// receive completes the handshake. It then responds to queries and passes messages to accept, until
+// that returns false or the connection fails.
+func (r *Receiver) receive(l *link, h *Handshake, accept func(messages []node.Message, bytes int) bool) error {
 	back := r.self()
 	if err := h.checkProtocol(&back); err != nil { // an upgrade may have begun since Admit
 		return l.refuse(h.Protocol, err)
@@ -73,6 +119,7 @@ func (r *Receiver) Serve(c net.Conn) error {
 	if err := l.welcome(&back); err != nil {
 		return err
 	}
+	x := r.sender(h.Node)
 	var parts assembly
 	for {
 		frames, err := l.read()
@@ -84,13 +131,48 @@ func (r *Receiver) Serve(c net.Conn) error {
 		if err != nil {
 			return err
 		}
-		if len(messages) > 0 && !r.accept(x, serial, h.Node, messages, bytes) {
+		if len(messages) > 0 && !accept(messages, bytes) {
 			return nil
 		}
-		if err := l.pulse(time.Now()); err != nil {
-			return err
+		if len(parts.asked) > 0 {
+			if err := l.offer(r.offer(parts.asked)); err != nil {
+				return err
+			}
+			parts.asked = nil
 		}
 	}
+}
+
+// sender returns the state for a node, which it creates at the first call.
+func (r *Receiver) sender(id kv.NodeID) *sender {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	x := r.peers[id]
+	if x == nil {
+		x = &sender{}
+		r.peers[id] = x
+	}
+	return x
+}
+
+// verified records that a link has passed all checks. It reports whether the same process has had
+// such a link before.
+func (x *sender) verified(serial uint64) (again bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.serial != serial {
+		return false
+	}
+	again = x.joinable != 0 && x.instance.same(x.verifiedInstance)
+	x.joinable, x.verifiedInstance = serial, x.instance
+	return again
+}
+
+// current returns the serial number of the open, verified link from the process that has sent h.
+func (x *sender) current(h *Handshake) (serial uint64, ok bool) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.serial, x.open && x.joinable == x.serial && x.instance.same(instanceOf(h))
 }
 
 // accept delivers messages from a link. It returns false if a newer link has replaced this one or
@@ -171,13 +253,7 @@ func (r *Receiver) Admit(raw []byte) (Handshake, error) {
 // higher, or if the accepted process is still alive. A vanished machine leaves its link open, so a
 // silent link counts as alive only for the support duration.
 func (r *Receiver) begin(h *Handshake, now time.Time) (x *sender, serial uint64, duplicate *duplicateError) {
-	r.mu.Lock()
-	x = r.peers[h.Node]
-	if x == nil {
-		x = &sender{}
-		r.peers[h.Node] = x
-	}
-	r.mu.Unlock()
+	x = r.sender(h.Node)
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if l := instanceOf(h); x.serial > 0 && !l.same(x.instance) {

@@ -145,7 +145,7 @@ func TestOutboxLetsHeartbeatsOvertake(t *testing.T) {
 	if o.flush(); o.queued() != 0 {
 		t.Error("a message was kept though there is no stream")
 	}
-	o.opened(true)
+	o.opened(Protocol)
 	o.add(&node.Message{Draw: &core.Draw{Seq: 2}})
 	o.add(&node.Message{Heartbeat: &replication.Heartbeat{Incarnation: 1}})
 	if o.flush() {
@@ -162,14 +162,14 @@ func TestOutboxLetsHeartbeatsOvertake(t *testing.T) {
 		t.Errorf("took %x from a shut outbox", b)
 	}
 	o.close()
-	if o.opened(true) {
+	if o.opened(Protocol) {
 		t.Error("a closed outbox was opened")
 	}
 }
 
 func TestOutboxIsBounded(t *testing.T) {
 	o := newOutbox()
-	o.opened(true)
+	o.opened(Protocol)
 	big := node.Message{OrderDone: &core.OrderDone{Err: strings.Repeat("x", 1000)}}
 	sent := 0
 	for !o.flush() {
@@ -202,7 +202,7 @@ func TestOutboxIsBounded(t *testing.T) {
 
 func TestOutboxWakesItsSender(t *testing.T) {
 	o := newOutbox()
-	o.opened(true)
+	o.opened(Protocol)
 	got := make(chan []byte)
 	go func() { got <- o.take(nil) }()
 	o.add(&node.Message{Draw: &core.Draw{Seq: 7}})
