@@ -16,6 +16,7 @@ type Dialer struct {
 	serverName string             // ServerName of a caller-supplied tls.Config
 	node       bool
 	security   func(address string) Security // nil means TLSOnly
+	reconnect  Connect                       // see Through; nil means TCP
 }
 
 // Security says whether a connection to another node uses TLS.
@@ -60,6 +61,17 @@ func DialerOf(c *tls.Config) *Dialer {
 		return nil
 	}
 	return &Dialer{config: c.Clone, serverName: c.ServerName}
+}
+
+// Through returns a copy of d whose gRPC credentials use connect when they fall back to a plain
+// connection. It should be the function with which gRPC opens its connections.
+func (d *Dialer) Through(connect Connect) *Dialer {
+	if d == nil {
+		return nil
+	}
+	through := *d
+	through.reconnect = connect
+	return &through
 }
 
 func (f *Folder) clientConfig() *tls.Config {

@@ -80,7 +80,11 @@ func (c *clientCredentials) explain(err error) error {
 }
 
 func (c *clientCredentials) fallBack(ctx context.Context, authority string) (net.Conn, credentials.AuthInfo, error) {
-	plain, err := TCP(ctx, c.address)
+	connect := c.dialer.reconnect
+	if connect == nil {
+		connect = TCP
+	}
+	plain, err := connect(ctx, c.address)
 	if err != nil {
 		return nil, nil, err
 	}

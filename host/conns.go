@@ -28,6 +28,7 @@ type fileShares struct {
 	spare     int // gRPC connections from nodes, beyond the client limit
 	links     int // incoming links from other nodes
 	admin     int // admin port connections
+	tunnels   int // sockets of tunnels between other nodes; they borrow from the reserve
 }
 
 // divideFiles divides a limit on open files. Other nodes have priority: a limit of 1024 allows for
@@ -43,6 +44,7 @@ func divideFiles(files int) fileShares {
 		spare:     min(max(rest/32, 4), 64),
 		links:     max(min(rest/4, max(files/16, linksWanted), link.ConnsMax), 8),
 		admin:     min(max(rest/32, 4), 1024),
+		tunnels:   min(max(rest/12, 16), 8192),
 	}
 	// Undecided connections count twice, because as many again may be open to receive a refusal.
 	// The admin port counts three times: for its served, undecided and refused connections.
@@ -185,6 +187,8 @@ func connectionKind(kind string) string {
 		return "pipe"
 	case relay.Magic:
 		return "relay"
+	case relay.NodeMagic:
+		return "node-relay"
 	}
 	return strings.TrimSpace(kind) // an HTTP method, such as "GET "
 }

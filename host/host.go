@@ -196,7 +196,7 @@ func (h *Host) Start(ctx context.Context) error {
 	started := h.tls.acceptor.Starting() // if Start fails, closing the port ends the delayed handshakes
 	h.net.server = newServer(callChecks(h)...)
 	peerpb.RegisterPeerServer(h.net.server, &service{host: h})
-	plain := mux.Protocols{relay.Magic: relayProtocol(h)}
+	plain := mux.Protocols{relay.Magic: relayProtocol(h), relay.NodeMagic: nodeTunnelProtocol(h)}
 	if h.options.Services != nil {
 		maps.Copy(plain, h.options.Services(h.net.server, h))
 	} else if h.options.Doors != nil {

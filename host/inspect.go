@@ -91,9 +91,9 @@ func (h *Host) Inspect(ctx context.Context, q *kv.AdminRequest) (*kv.AdminRespon
 // DialNode returns a gRPC connection to another node, using this node's certificate if it has one.
 // Its calls fail at a node of another cluster. The caller must close the connection.
 func (h *Host) DialNode(address string) (*grpc.ClientConn, error) {
-	transport := h.options.Network.Dialer().Credentials(address, nil)
 	if h.ClusterID() == 0 { // the nodes that it waits for have no cluster either
-		return dialPeer(address, transport)
+		return h.dialRouted(address)
 	}
-	return identity.Within(h, transport).NewClient(address, peerOptions()...)
+	transport, options := h.routedOptions(address)
+	return identity.Within(h, transport).NewClient(address, options...)
 }

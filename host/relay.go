@@ -18,7 +18,7 @@ import (
 const relaySocketsMax = 16 << 10
 
 func relayProtocol(h *Host) mux.Protocol {
-	return mux.Protocol{ConnsMax: relaySocketsMax, Clients: true, Replay: true, Refuse: relay.Refuse, Serve: func(c net.Conn) {
+	return mux.Protocol{ConnsMax: relaySocketsMax, Clients: true, Replay: true, Refuse: relay.Refusal(relay.Magic), Serve: func(c net.Conn) {
 		if refusal := serveRelay(h, c); refusal != nil {
 			relay.Reply(c, h.guard.Refused(refusal))
 		}
@@ -29,7 +29,7 @@ func relayProtocol(h *Host) mux.Protocol {
 // rights, because it authenticates again inside the tunnel.
 func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 	_ = c.SetReadDeadline(time.Now().Add(relay.Timeout))
-	_ = relay.Greet(c, h) // if either fails, so does the read
+	_ = relay.Greet(c, relay.Magic, h) // if either fails, so does the read
 	q, user, token, err := relay.ReadRequest(c)
 	if err != nil {
 		errors.As(err, &refusal) // otherwise the caller has left
@@ -56,9 +56,15 @@ func serveRelay(h *Host, c net.Conn) (refusal *kv.Error) {
 	case !h.isAdvertised(q.Target):
 		return noTarget("no node of the cluster advertises %q: kvcli nodes lists the addresses", q.Target)
 	}
+	return extendTunnel(h, c, relay.Magic, q.Target, q)
+}
+
+// extendTunnel repeats a request at the address of its target, and then copies bytes until the tunnel
+// ends.
+func extendTunnel(h *Host, c net.Conn, magic, address string, q relay.Request) (refusal *kv.Error) {
 	q.Forwarded = true
 	if !mux.Forward(c, func(ctx context.Context) net.Conn {
-		target, err := tunnelDialer(h).Open(ctx, q.Target, q)
+		target, err := tunnelDialer(h, magic).Open(ctx, address, q)
 		if err != nil {
 			refusal = noTarget("node %d cannot connect to it either: %v", h.Info().ID, err)
 			return nil
@@ -84,8 +90,9 @@ func acceptTunnel(h *Host, c net.Conn, plain bool) *kv.Error {
 	return nil
 }
 
-func tunnelDialer(h *Host) relay.Dialer {
+func tunnelDialer(h *Host, magic string) relay.Dialer {
 	return relay.Dialer{
+		Magic: magic,
 		Certs: h.options.Network.Dialer(),
 		Connect: func(ctx context.Context, address string) (net.Conn, error) {
 			ctx, cancel := context.WithTimeout(ctx, link.ConnectTimeout)

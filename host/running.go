@@ -299,10 +299,15 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 		Pacing:    h.pacing,
 		Follow:    func(oldest uint32) error { return h.markVersions(r, node.Versions{Marked: kv.Version(oldest)}) },
 	}
-	r.peers, r.receiver = link.NewPeers(links), link.NewReceiver(links)
+	links.Tunnel = h.tunnelTo
+	r.peers = link.NewPeers(links)
+	slots := divideFiles(filesMax()).links
+	links.UrgentLanesMax = func() int { return slots - 2*len(r.peers.All()) } // each peer's link, and its successor or probe
+	links.Offer = r.peers.Offer
+	r.receiver = link.NewReceiver(links)
 	r.snapshots = &snapshots{
 		engine: r.engine, self: self, limit: &limiter{perSecond: h.options.Limits.SnapshotBytesPerSecond}, logger: log.Named("snapshots"), metrics: &h.metrics.snapshots,
-		admit: r.receiver.Admit, peer: r.peers.Get, dialer: links.Dialer, pacing: h.pacing, full: func() bool { return r.disk.health.full.Load() },
+		admit: r.receiver.Admit, peer: r.peers.Get, dial: h.dialRouted, pacing: h.pacing, full: func() bool { return r.disk.health.full.Load() },
 		sent: func(s node.SendSnapshot, ok bool) {
 			ls.of(s.Args.Partition).do(func(n *node.Node, now kv.Instant) { n.SnapshotSent(now, s.Args.Partition, s.ToReplica, ok) })
 		},

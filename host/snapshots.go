@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
@@ -43,7 +42,7 @@ type snapshots struct {
 	sent      func(s node.SendSnapshot, ok bool)
 	received  func(from kv.NodeID, s *node.Snapshot)
 	damaged   func(p kv.PartitionID, err error) // reports a replica that is too corrupt to send
-	dialer    *certs.Dialer
+	dial      func(address string) (*grpc.ClientConn, error)
 	limit     *limiter
 	pacing    *pace.Controller
 	logger    hclog.Logger
@@ -129,8 +128,7 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 	if err != nil {
 		return 0, err
 	}
-	address := to.State().Address
-	conn, err := dialPeer(address, s.dialer.Credentials(address, nil))
+	conn, err := s.dial(to.State().Address)
 	if err != nil {
 		return 0, err
 	}

@@ -39,6 +39,11 @@ func (l localBackend) Version() kv.Version {
 // ClusterID implements identity.Node.
 func (l localBackend) ClusterID() uint64 { return identity.Of(l.Backend) }
 
+// Route implements nodeonly.Routed.
+func (l localBackend) Route(direct certs.Connect) certs.Connect {
+	return capability.Route(l.Backend, direct)
+}
+
 // Submit passes the requests that are within the limits to the backend, and fails the others.
 func (l localBackend) Submit(batch []*kv.Submission) {
 	within := make([]*kv.Submission, 0, len(batch))
@@ -130,8 +135,14 @@ func AskAdmin(ctx context.Context, address string, q *kv.AdminRequest) (*kv.Admi
 
 // AskAdminWith returns a function like AskAdmin whose connections are encrypted by d.
 func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	return AskAdminThrough(d, certs.TCP)
+}
+
+// AskAdminThrough is like AskAdminWith, but opens its connections with connect.
+func AskAdminThrough(d *certs.Dialer, connect certs.Connect) func(context.Context, string, *kv.AdminRequest) (*kv.AdminResponse, error) {
+	d = d.Through(connect)
 	return func(ctx context.Context, address string, q *kv.AdminRequest) (*kv.AdminResponse, error) {
-		conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(), grpc.WithTransportCredentials(d.Credentials(address, nil)))...)
+		conn, err := grpc.NewClient("passthrough:///"+address, append(adminOptions(connect), grpc.WithTransportCredentials(d.Credentials(address, nil)))...)
 		if err != nil {
 			return nil, err
 		}
@@ -146,8 +157,9 @@ func AskAdminWith(d *certs.Dialer) func(context.Context, string, *kv.AdminReques
 
 // adminOptions configures a connection for admin calls, so that it quickly detects when a node fails and
 // when it returns.
-func adminOptions() []grpc.DialOption {
+func adminOptions(connect certs.Connect) []grpc.DialOption {
 	return []grpc.DialOption{
+		grpc.WithContextDialer(connect),
 		grpc.WithNoProxy(),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, MaxDelay: time.Second},
@@ -173,7 +185,7 @@ func (p *peers) admin(from router.Backend, address string) (kvpb.AdminClient, er
 	if c := p.conns[address]; c != nil {
 		return kvpb.NewAdminClient(c), nil
 	}
-	c, err := identity.Within(from, p.dialer.Credentials(address, nil)).NewClient(address, adminOptions()...)
+	c, err := identity.Within(from, p.dialer.Credentials(address, nil)).NewClient(address, adminOptions(capability.Route(from, certs.TCP))...)
 	if err != nil {
 		return nil, err
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -83,6 +84,7 @@ func Register(g grpc.ServiceRegistrar, b router.Backend, o Options) *Server {
 	if o.Certs == nil {
 		o.Certs = certs.DialerOf(o.TLS)
 	}
+	o.Certs = o.Certs.Through(capability.Route(b, certs.TCP))
 	s := &Server{backend: b, guard: guardOf(b), meter: meterOf(b), port: portOf(b), peers: newPeers(o.Certs), stop: make(chan struct{}), drain: drain{begun: make(chan struct{})}}
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()

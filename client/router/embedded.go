@@ -11,10 +11,13 @@ import (
 func init() { nodeonly.EmbedRouter = func(c any, n *nodeonly.Embedded) { c.(*Config).embedded = n } }
 
 // direct returns the function that opens direct connections: tcp, unless the router belongs to an
-// embedded node without a port.
+// embedded node without a port. Inside a node, they take that node's routes to its peers.
 func (r *Router) direct(tcp certs.Connect) certs.Connect {
 	if n := r.config.embedded; n != nil && n.Connect != nil {
 		return n.Connect
+	}
+	if n, ok := r.config.Local.(nodeonly.Routed); ok {
+		return n.Route(tcp)
 	}
 	return tcp
 }

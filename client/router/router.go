@@ -270,9 +270,11 @@ func (r *Router) newLink(address string) (*link, error) {
 	dialer := r.pin.dialer(address, l.mismatch.Store)
 	dialer.OnConnect = func() { l.verified.Store(false) }
 	options := wire.ClientOptions()
-	if r.config.Local == nil {
-		options = append(options, grpc.WithContextDialer(l.connectGRPC))
+	connect := l.connectGRPC
+	if r.config.Local != nil {
+		connect = r.direct(certs.TCP)
 	}
+	options = append(options, grpc.WithContextDialer(connect))
 	conn, err := dialer.NewClient(address, append(options,
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.5, MaxDelay: time.Second},

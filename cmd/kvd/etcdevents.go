@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
@@ -75,7 +76,7 @@ func (e *etcdEvents) logPeers(ctx context.Context, n listenerNode) bool {
 		if address == "" {
 			return n.host.Admin(ctx, q)
 		}
-		return server.AskAdminWith(e.config.host.Network.Dialer())(ctx, address, q)
+		return server.AskAdminThrough(e.config.host.Network.Dialer(), n.host.Route(certs.TCP))(ctx, address, q)
 	}
 	self := n.host.Info().ID
 	listsSelf := func(address string) bool {

@@ -288,7 +288,7 @@ func (l *Listener) dispatch(c *conn) (handedOut bool) {
 	switch {
 	case !c.peer.Encrypted && l.needsTLS(c):
 		c.refuse(ReasonPlain, certs.EncryptedOnly, plainRefusal(first, p))
-	case c.outer != nil && kind != Calls && (!p.Clients || kind == c.outer.protocol):
+	case c.outer != nil && !c.outer.carries(kind, p):
 		c.refuse(ReasonNotNode, clientsOnly, p.Refuse)
 	case p.NodesOnly && c.peer.Encrypted && !c.peer.Node:
 		c.refuse(ReasonNotNode, nodesOnly, p.Refuse)

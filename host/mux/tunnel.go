@@ -20,6 +20,7 @@ const (
 type tunnel struct {
 	net.Conn
 	encryptedOnly bool
+	ofNode        bool // a node has opened it, so it may carry the protocols of nodes
 }
 
 // tunnelAddr is not a *net.TCPAddr, so a certificate need not name it. The node to which the client
@@ -35,7 +36,26 @@ func (t *tunnel) RemoteAddr() net.Addr { return tunnelAddr{t.Conn.RemoteAddr()} 
 func Reenter(served net.Conn, encryptedOnly bool) {
 	c := served.LocalAddr().(localAddr).conn
 	_ = c.SetDeadline(time.Time{}) // if this fails, so does the next read
-	c.inner = &tunnel{c.socket, encryptedOnly}
+	c.inner = &tunnel{Conn: c.socket, encryptedOnly: encryptedOnly}
+}
+
+// ReenterAsNode is like Reenter for a tunnel that a node has opened, whose connection may use all other
+// protocols. The present one must be NodesOnly, because its caller vouches for the source of that node.
+// plain says that the node has proved nothing to that caller. ReenterAsNode then returns false and does
+// nothing, unless a plaintext connection would have the same rights.
+func ReenterAsNode(served net.Conn, plain bool) bool {
+	c := served.LocalAddr().(localAddr).conn
+	if plain && c.listener.needsTLS(c) {
+		return false
+	}
+	Reenter(served, false)
+	c.inner.ofNode = true
+	return true
+}
+
+// carries reports whether the connection inside c may use a protocol.
+func (c *conn) carries(kind string, p Protocol) bool {
+	return kind != c.protocol && (kind == Calls || p.Clients || c.inner.ofNode)
 }
 
 // Forward copies bytes between the socket of a connection and the one that open returns, until either

@@ -5,6 +5,7 @@ package assembly
 import (
 	"context"
 	"math/bits"
+	"net"
 	"runtime"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
@@ -47,7 +49,9 @@ func Open(o Options) (_ *Node, err error) {
 	}
 	n := &Node{log: o.Host.Log}
 	o.Server.Certs, o.Server.Log = o.Host.Network.Dialer(), n.log.Named("doors")
-	o.Host.Admin = server.AskAdminWith(o.Server.Certs)
+	o.Host.Admin = server.AskAdminThrough(o.Server.Certs, func(ctx context.Context, address string) (net.Conn, error) {
+		return n.Host.Route(certs.TCP)(ctx, address) // n.Host is set before it makes a call
+	})
 	o.Host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		var backend router.Backend = h
 		if o.Backend != nil {

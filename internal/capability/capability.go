@@ -5,8 +5,10 @@ package capability
 
 import (
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/identity"
+	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/internal/usage"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -23,6 +25,7 @@ type All interface {
 	LastKnownStore
 	Readiness
 	Named
+	Routed
 }
 
 // Guarded authorizes callers. Without it, everything is allowed.
@@ -43,6 +46,18 @@ type Versioned interface{ Version() kv.Version }
 // AddressBook knows other nodes' addresses. Without it, they come from the cluster map, which only
 // nodes with a replica of the core have.
 type AddressBook interface{ AddressOf(kv.NodeID) string }
+
+// Routed connects to other nodes around broken links. Without it, all connections are direct.
+type Routed = nodeonly.Routed
+
+// Route returns the function with which a backend connects to other nodes. direct opens the
+// connections that need no relay.
+func Route(backend any, direct certs.Connect) certs.Connect {
+	if b, ok := backend.(Routed); ok {
+		return b.Route(direct)
+	}
+	return direct
+}
 
 // LastKnownStore keeps the latest responses of the core's leader, to serve them during an outage.
 type LastKnownStore interface {

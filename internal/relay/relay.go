@@ -1,5 +1,5 @@
 // Package relay implements the handshake that opens a tunnel to a node through another address of its
-// cluster (proto/FORMAT.md). A client uses it with the relay, and the relay with the target:
+// cluster (proto/FORMAT.md). A client or a node uses it with the relay, and the relay with the target:
 //
 //	client ── handshake ──► relay ── handshake ──► target
 //	client ════════ an ordinary connection ═══════► target
@@ -25,6 +25,10 @@ import (
 // Magic is the preamble that both sides send.
 const Magic = "KVDR"
 
+// NodeMagic replaces Magic for a tunnel that a node opens. Such tunnels have their own slots, and may
+// carry links.
+const NodeMagic = "KVDT"
+
 // Timeout limits a handshake. It equals that of a direct connection, which allows for a starved node.
 const Timeout = 20 * time.Second
 
@@ -36,7 +40,7 @@ var ErrUnsupported = errors.New("it does not support relaying, which needs a rel
 
 // Request asks for a tunnel.
 type Request struct {
-	Target    string // the address that the node advertises
+	Target    string // the address that the node advertises; after NodeMagic, its decimal ID
 	Forwarded bool   // the sender is a relay, so the receiver must be the target
 	Plain     bool   // the relay's client does not use TLS
 }
@@ -60,6 +64,7 @@ func (q Request) encode() []byte {
 
 // Dialer opens tunnels.
 type Dialer struct {
+	Magic   string // Magic or NodeMagic
 	Certs   *certs.Dialer
 	Connect certs.Connect
 	Token   []byte // the first batch of a pipe connection, or nil
@@ -95,11 +100,11 @@ func (d Dialer) Open(ctx context.Context, through string, q Request) (net.Conn, 
 }
 
 func (d Dialer) ask(conn net.Conn, through string, q Request) error {
-	magic := []byte(Magic)
+	magic := []byte(d.Magic)
 	_, _ = conn.Write(magic) // if this fails, so does the read
 	if _, err := io.ReadFull(conn, magic); err != nil {
 		return err
-	} else if string(magic) != Magic {
+	} else if string(magic) != d.Magic {
 		return ErrUnsupported
 	}
 	cluster, _, err := identity.ReadReply(conn)
@@ -136,11 +141,15 @@ func readVerdict(from io.Reader) error {
 }
 
 // Greet sends the first message of a node, which names its cluster.
-func Greet(to io.Writer, n identity.Node) error { return send(to, Magic, identity.Greeting(n)) }
+func Greet(to io.Writer, magic string, n identity.Node) error {
+	return send(to, magic, identity.Greeting(n))
+}
 
-// Refuse sends a reason in place of the greeting. It is a mux.Refusal.
-func Refuse(to net.Conn, why string) {
-	_ = send(to, Magic, verdict(kv.Errorf(kv.Unavailable, "%s", why))) // the peer may have disconnected
+// Refusal returns a mux.Refusal, which sends a reason in place of the greeting.
+func Refusal(magic string) func(to net.Conn, why string) {
+	return func(to net.Conn, why string) {
+		_ = send(to, magic, verdict(kv.Errorf(kv.Unavailable, "%s", why))) // the peer may have disconnected
+	}
 }
 
 // ReadRequest reads all that the caller sends, including Magic. The error is a *kv.Error if the input

@@ -4,7 +4,9 @@ import (
 	"context"
 
 	"github.com/kvd-db/kvd/access"
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/router"
+	"github.com/kvd-db/kvd/internal/capability"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/internal/nodeonly"
 	"github.com/kvd-db/kvd/kv"
@@ -20,6 +22,11 @@ var _ nodeonly.Gate = authorizer{} // a router without a gate would allow everyt
 
 // ClusterID implements identity.Node.
 func (g authorizer) ClusterID() uint64 { return identity.Of(g.Backend) }
+
+// Route implements nodeonly.Routed.
+func (g authorizer) Route(direct certs.Connect) certs.Connect {
+	return capability.Route(g.Backend, direct)
+}
 
 // recordKey is the context key of the full keys under which a write's outcome is recorded.
 type recordKey struct{}
