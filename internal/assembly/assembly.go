@@ -8,6 +8,7 @@ import (
 	"net"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -49,8 +50,12 @@ func Open(o Options) (_ *Node, err error) {
 	}
 	n := &Node{log: o.Host.Log}
 	o.Server.Certs, o.Server.Log = o.Host.Network.Dialer(), n.log.Named("doors")
+	var opened atomic.Pointer[host.Host] // a restarting member of kvd etcd makes calls during host.Open
 	o.Host.Admin = server.AskAdminThrough(o.Server.Certs, func(ctx context.Context, address string) (net.Conn, error) {
-		return n.Host.Route(certs.TCP)(ctx, address) // n.Host is set before it makes a call
+		if h := opened.Load(); h != nil {
+			return h.Route(certs.TCP)(ctx, address)
+		}
+		return certs.TCP(ctx, address)
 	})
 	o.Host.Services = func(r grpc.ServiceRegistrar, h *host.Host) mux.Protocols {
 		var backend router.Backend = h
@@ -66,6 +71,7 @@ func Open(o Options) (_ *Node, err error) {
 	if n.Host, err = host.Open(o.Host); err != nil {
 		return nil, err
 	}
+	opened.Store(n.Host)
 	return n, nil
 }
 
