@@ -522,7 +522,8 @@ class Transport:
         for address, cluster in self._survey([self.current, *self._addresses], _GONE_AFTER):
             if cluster == self.cluster or self.closed:
                 return
-            if address in self.seeds:
+            # An outdated IP address of a seed may have passed to a cluster that replaces nothing.
+            if address in self.seeds and self.dialer.is_current(Connection(address, self).host):
                 found.setdefault(cluster, []).append(address)
         if len(found) != 1 or 0 in found:
             return
@@ -745,3 +746,5 @@ class Transport:
         else:
             self._addresses = list(dict.fromkeys(self.seeds + [n["address"] for n in nodes]))
             self._members.update(n["address"] for n in nodes)
+            for known in self._addresses:  # the name server may be down when they are needed
+                self.dialer.prepare(known.rpartition(":")[0].strip("[]"))
