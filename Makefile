@@ -56,7 +56,7 @@ LONG          = ^Test($(LONG_TESTS))$$|^Test($(LONG_SUBTESTS))$$/^long$$
 LONG_PACKAGES = $$(grep -rlE --include='*_test.go' '^func Test($(LONG_TESTS)|$(LONG_SUBTESTS))\(' . | xargs -n 1 dirname | sort -u)
 # The packages that `make test` leaves to `make test-long` as a whole. The first mostly wait for faults and
 # timers, or build earlier releases. The others fill disks and memory, or move much data.
-WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/embedding ./test/sharing ./test/backup ./test/clocks
+WAITING = ./test/upgrade ./test/slow ./test/chaos ./test/health ./test/transactions ./test/engine ./test/conformance ./test/console ./test/secure ./test/oneport ./test/names ./test/embedding ./test/sharing ./test/backup ./test/clocks
 HEAVY   = ./test/badinput ./test/elastic ./test/memory ./test/mistakes ./test/limits/run
 
 # The longest packages start first. Go's test cache is disabled, because it does not know that the tests on

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -195,12 +196,10 @@ func (b *bootstrapper) hello(ctx context.Context) []*introduction {
 }
 
 func (b *bootstrapper) helloAll(ctx context.Context, addresses []string, timeout time.Duration) []*introduction {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	out := make([]*introduction, len(addresses))
 	var group sync.WaitGroup
 	for i, a := range addresses {
-		group.Go(func() { out[i] = b.helloAt(ctx, a) })
+		group.Go(func() { out[i] = b.helloAt(ctx, a, timeout) })
 	}
 	group.Wait()
 	return out
@@ -217,11 +216,14 @@ func (b *bootstrapper) unlistedPeers() (addresses []string) {
 	return addresses
 }
 
-// helloAt returns the introduction of the node at an address, or nil if it does not respond.
-func (b *bootstrapper) helloAt(ctx context.Context, address string) (in *introduction) {
+// helloAt returns the introduction of the node at an address, or nil if it does not respond. The
+// timeout excludes the first lookup of a name, so that a slow name server hides no node.
+func (b *bootstrapper) helloAt(ctx context.Context, address string, timeout time.Duration) (in *introduction) {
 	if b.assumeSelf && address == b.address {
 		return b.introduce(nil)
 	}
+	ctx, cancel := dial.WithTimeout(ctx, address, timeout)
+	defer cancel()
 	_ = b.withConn(address, func(c bootstrapConn) error {
 		r, err := c.Hello(ctx, &peerpb.HelloRequest{From: b.introduce(nil)})
 		in = r.GetFrom()
@@ -331,7 +333,7 @@ func (b *bootstrapper) notifyFounders(ctx context.Context, s *Store) error {
 
 // sendFounders sends the list of founders to the node at an address.
 func (b *bootstrapper) sendFounders(ctx context.Context, s *Store, address string) error {
-	ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
+	ctx, cancel := dial.WithTimeout(ctx, address, peerCallTimeout)
 	defer cancel()
 	req := &peerpb.FormRequest{ClusterId: s.Cluster, Version: uint32(s.Reached)}
 	for _, n := range s.Founders {
@@ -375,7 +377,7 @@ func (b *bootstrapper) joinThrough(ctx context.Context, member *introduction) er
 // register sends this node's address to the cluster through a member. The cluster assigns a node ID
 // if it does not know the node yet.
 func (b *bootstrapper) register(ctx context.Context, through string, cluster uint64) (*kv.JoinAnswer, error) {
-	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	ctx, cancel := dial.WithTimeout(ctx, through, joinTimeout)
 	defer cancel()
 	if b.admin == nil {
 		return nil, kv.Errorf(kv.Unavailable, "this node cannot join a cluster because Options.Admin is not set")

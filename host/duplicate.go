@@ -47,9 +47,7 @@ func (b *bootstrapper) findDuplicate(ctx context.Context, answers []*peerpb.Intr
 // none responds.
 func (b *bootstrapper) duplicateOf(ctx context.Context, s *Store, answers []*peerpb.Introduction) *peerpb.Introduction {
 	if s.Address != "" && s.Address != b.address && !slices.Contains(b.join, s.Address) {
-		ctx, cancel := context.WithTimeout(ctx, peerCallTimeout)
-		defer cancel()
-		answers = append(slices.Clone(answers), b.helloAt(ctx, s.Address))
+		answers = append(slices.Clone(answers), b.helloAt(ctx, s.Address, peerCallTimeout))
 	}
 	for _, in := range answers {
 		if in.GetNonce() == s.Nonce && in.GetAddress() != b.address && !isForeign(s, in) {

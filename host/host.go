@@ -21,6 +21,7 @@ import (
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/relay"
@@ -102,6 +103,7 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.foreigners.check)
 	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
+	dial.Recall(o.Data)
 	dir, err := openDataDir(&o)
 	if err != nil {
 		return nil, err
@@ -140,7 +142,7 @@ func (h *Host) listen() error {
 		return err
 	}
 	if a := h.options.Network.AdminListen; a != "" {
-		if h.net.admin, err = net.Listen("tcp", a); err != nil {
+		if h.net.admin, err = dial.Listen(a); err != nil {
 			_ = h.net.listener.Close()
 			return kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --admin-listen", a, err)
 		}

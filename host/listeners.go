@@ -5,6 +5,7 @@ import (
 	"net"
 	"sync"
 
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -13,7 +14,7 @@ import (
 func listenOnAll(addresses []string) (net.Listener, error) {
 	j := &joinedListener{accepted: make(chan acceptResult), closed: make(chan struct{})}
 	for _, a := range addresses {
-		l, err := net.Listen("tcp", a)
+		l, err := dial.Listen(a)
 		if err != nil {
 			_ = j.Close()
 			return nil, kv.Errorf(kv.Unavailable, "cannot listen on %s: %v; stop the process that uses the address, or choose another with --listen", a, err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/internal/witness"
@@ -72,6 +73,7 @@ func OpenSurvivor(path string) (*Survivor, error) {
 		d.Close()
 		return nil, kv.Errorf(kv.Invalid, "the data directory %s has never been part of a cluster; leave it out of the recovery", path)
 	}
+	dial.Recall(path) // for CheckLost
 	return &Survivor{d}, nil
 }
 
@@ -279,12 +281,12 @@ func (s *Survivor) incompleteError(err error) error {
 // be nil.
 func CheckLost(ctx context.Context, plan *recovery.Plan, own *certs.Folder) error {
 	network := Network{Certs: own, Insecure: true}
-	ctx, cancel := context.WithTimeout(ctx, 2*peerCallTimeout)
-	defer cancel()
 	alive := make([]error, len(plan.Lost))
 	var group sync.WaitGroup
 	for i, n := range plan.Lost {
 		group.Go(func() {
+			ctx, cancel := dial.WithTimeout(ctx, n.Address, 2*peerCallTimeout)
+			defer cancel()
 			c, err := network.dialBootstrap(n.Address)
 			if err != nil {
 				return

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -66,7 +67,7 @@ func addedAgain(o *Options, s *Store) bool {
 // findInformed returns the address of a node of the store's cluster whose registry suggests that the
 // store's node was removed, or "". It needs no leader, because a quorum may be waiting for this node.
 func findInformed(o *Options, s *Store) string {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*peerCallTimeout) // one is for the handshake
+	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var informed atomic.Value
 	var group sync.WaitGroup
@@ -75,7 +76,9 @@ func findInformed(o *Options, s *Store) string {
 			continue
 		}
 		group.Go(func() {
-			a, err := o.Admin(ctx, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
+			one, end := dial.WithTimeout(ctx, address, 2*peerCallTimeout) // one is for the handshake
+			defer end()
+			a, err := o.Admin(one, address, &kv.AdminRequest{Topology: &kv.TopologyQuery{Local: true}})
 			if err != nil || a.Topology.ClusterID != s.Cluster {
 				return
 			}

@@ -47,7 +47,7 @@ func (h *Host) runTasks(ctx context.Context, r *running) {
 	defer cancel()
 	for _, task := range []func(context.Context, *running){
 		h.reclaimSpace, h.watchRoom, h.watchBacklogs, h.findMissingPeers, h.registerAddress, h.watchReadiness, h.checks.watch, h.continuity.announce,
-		h.watchDirectory, h.watchPeers,
+		h.watchDirectory, h.watchPeers, h.keepNames,
 	} {
 		tasks.Go(func() { task(ctx, r) })
 	}

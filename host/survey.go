@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -142,6 +143,9 @@ func (h *Host) survey(ctx context.Context, addresses []string, timeout time.Dura
 	seen := map[string]bool{fmt.Sprint(store.Nonce, " ", h.address): true} // a process may have several addresses
 	var statements []*witness.Statement
 	for i, in := range h.bootstrap.helloAll(ctx, addresses, timeout) {
+		if isForeign(store, in) && !dial.Current(addresses[i]) {
+			in = nil // another cluster at an outdated IP address is no reason to give way
+		}
 		s.answers[addresses[i]] = in
 		process := fmt.Sprint(in.GetNonce(), " ", in.GetAddress())
 		if in.GetClusterId() == 0 || seen[process] {

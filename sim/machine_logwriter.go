@@ -70,11 +70,9 @@ func (t *logThread) pump() {
 		t.freeing, t.freed = max(t.freeing, t.freed), 0
 	}
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
-		p.m.disk.complete(func() {
-			if !p.dead { // the disk keeps working while the process is paused
-				t.finish()
-			}
-		})
+		if !p.dead { // the disk keeps working while the process is paused
+			t.finish()
+		}
 	})
 }
 
@@ -261,7 +259,7 @@ func (t *logThread) probe() {
 		return
 	}
 	t.begin()
-	p.afterDisk(p.m.disk.writeTime(true), func() {
+	p.later(p.m.disk.writeTime(true), func() {
 		t.end(true)
 		t.pump()
 		if freed := t.freed; freed != 0 {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -60,8 +61,13 @@ func (r *Router) Refresh(ctx context.Context, keyspace string) *kv.Error {
 }
 
 // Connect is like Refresh, for a new router. It also accepts a node's stale map that lacks the
-// keyspace, so that a client can inspect a cluster whose core has no leader.
+// keyspace, so that a client can inspect a cluster whose core has no leader. The default
+// timeout starts once the name of a seed is resolved.
 func (r *Router) Connect(ctx context.Context, keyspace string) *kv.Error {
+	dial.Await(ctx, r.config.Seeds...)
+	if ctx.Err() != nil && len(r.config.Seeds) > 0 && dial.Unresolved(r.config.Seeds[0]) != nil {
+		return r.contextError(ctx, notConnected(r.config.Seeds[0], nil))
+	}
 	return r.refreshUntil(ctx, keyspace, true)
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 
 	"github.com/kvd-db/kvd/certs"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
@@ -32,9 +33,7 @@ const (
 )
 
 func connectTCP(ctx context.Context, address string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	return certs.TCP(ctx, address)
+	return dial.TCP(ctx, address, connectTimeout)
 }
 
 // dial opens a stream that lasts until ctx ends. The stream is a pipe connection (docs/adr/0009),
@@ -114,7 +113,7 @@ func (l *link) connectGRPC(ctx context.Context, address string) (net.Conn, error
 			_ = g.Close()
 		}
 		if direct {
-			connect = l.router.direct(certs.TCP) // connectTimeout is too short for a seed's name with a slow lookup or a dead IP address
+			connect = l.router.direct(certs.TCP) // gRPC's own timeout applies, which allows for a slow path to a seed
 		}
 		return connect(ctx, address)
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/client/session"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -46,6 +47,9 @@ func (p *pin) id() uint64 { return cmp.Or(identity.Of(p.router.config.Local), p.
 func (p *pin) verify(address string, cluster uint64) *kv.Error {
 	r := p.router
 	seed := slices.Contains(r.config.Seeds, address)
+	if seed && p.id() == 0 && dial.Missing(address) { // its last IP address may belong to any cluster now
+		return kv.Errorf(kv.Unavailable, "no connection to %s: no such host", address)
+	}
 	if seed {
 		p.cluster.CompareAndSwap(0, cluster)
 	}
@@ -107,6 +111,7 @@ func (p *pin) choose(ctx context.Context) *kv.Error {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	seeds = slices.DeleteFunc(seeds, dial.Missing)
 	began, responses := time.Now(), 0
 	found := p.survey(ctx, seeds, func(c census) bool {
 		if responses++; responses == 1 { // a seed that is much slower than the first must not delay the start
@@ -186,8 +191,10 @@ func (p *pin) checkReplaced() {
 		alive = alive || l.heard.Load() > began.Add(SilenceMax/2).UnixNano()
 	}
 	r.mu.Unlock()
+	// An outdated IP address of a seed may have passed to a cluster that replaces nothing.
+	ignored := func(a string) bool { return !slices.Contains(r.config.Seeds, a) || !dial.Current(a) }
 	for id, addresses := range found {
-		if found[id] = slices.DeleteFunc(addresses, func(a string) bool { return !slices.Contains(r.config.Seeds, a) }); len(found[id]) == 0 {
+		if found[id] = slices.DeleteFunc(addresses, ignored); len(found[id]) == 0 {
 			delete(found, id)
 		}
 	}

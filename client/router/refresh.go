@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -74,11 +75,24 @@ func (rf *refresher) start(key refreshKey) (_ *refresh, joined bool) {
 		delete(rf.inFlight, key)
 		close(f.done)
 		r.mu.Unlock()
+		if t != nil {
+			prepareNames(t.Nodes)
+		}
 		if err == nil && r.config.OnTopology != nil {
 			r.config.OnTopology(Change{Kind: "map"})
 		}
 	})
 	return f, false
+}
+
+// prepareNames resolves the names of nodes in advance, because the name server may be down by the time
+// that one of them becomes a leader.
+func prepareNames(nodes []kv.NodeInfo) {
+	for _, n := range nodes {
+		if !n.Replaced {
+			dial.Prepare(n.Address)
+		}
+	}
 }
 
 // fetch queries all known nodes until one responds. The first pass requests the core's

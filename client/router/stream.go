@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
@@ -109,6 +110,9 @@ func (l *link) begin(cut func()) (heartbeat *time.Timer) {
 func notConnected(address string, err error) *kv.Error {
 	if e := kv.AsError(err); e != nil && e.What == identity.Mark {
 		return e
+	}
+	if why := dial.Unresolved(address); why != nil {
+		return kv.Errorf(kv.Unavailable, "no connection to %s: %v", address, why)
 	}
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return kv.Errorf(kv.Unavailable, "no connection to %s within %v", address, connectMax)

@@ -17,6 +17,8 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/session"
 	"github.com/kvd-db/kvd/cmd/kvcli/shell"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/target"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -233,7 +235,16 @@ func (c *invocation) data(ctx context.Context) (store.Data, error) {
 
 // within returns a context that expires after --timeout, for a command that sends one request.
 func (c *invocation) within(ctx context.Context) (context.Context, context.CancelFunc) {
+	c.awaitNames(ctx)
 	return context.WithTimeoutCause(ctx, c.globals.timeout, c.timeoutError())
+}
+
+// awaitNames keeps a slow lookup of the target from using up the default timeout. Any other timeout
+// was chosen by the user, and includes the lookup.
+func (c *invocation) awaitNames(ctx context.Context) {
+	if t, err := target.Parse(c.globals.target); err == nil && c.globals.timeout == timeoutDefault {
+		dial.Await(ctx, t.Addresses...)
+	}
 }
 
 func (c *invocation) timeoutError() error {
@@ -246,6 +257,7 @@ const distantDeadline = 30 * 24 * time.Hour
 // idle returns a context for a command that may run for as long as it makes progress. The context
 // is canceled when touch has not been called for --timeout.
 func (c *invocation) idle(ctx context.Context) (idle context.Context, touch func(), cancel context.CancelFunc) {
+	c.awaitNames(ctx)
 	release := func() {}
 	if c.globals.timeout > kv.RequestTimeoutDefault { // the client gives up after that, unless there is a deadline
 		ctx, release = context.WithTimeout(ctx, distantDeadline)

@@ -15,6 +15,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdport"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -88,6 +89,7 @@ func etcdSettings(e *etcdflags.Config) (map[string]any, error) {
 	if _, unreadable := os.ReadDir(e.DataDir); unreadable == nil && host.InCluster(e.DataDir) {
 		return nil, kv.Errorf(kv.Denied, "%s is itself a store of kvd, and this command would start an empty one inside it: run kvd start on it, or give the directory above a store named %s", e.DataDir, etcdStoreDir)
 	}
+	dial.Recall(data) // some listen URLs are resolved before the node opens
 	join, err := e.Join()
 	if err != nil && !host.InCluster(data) {
 		return nil, err

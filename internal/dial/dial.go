@@ -6,7 +6,9 @@
 // while lookups are slow or fail. It may be out of date, so callers must verify whom they reach.
 //
 //	dial.go   connects to the IP addresses of a name
-//	names.go  runs lookups and keeps their results
+//	table.go  runs lookups and keeps their results
+//	names.go  the other uses of those results
+//	file.go   keeps them across a restart
 package dial
 
 import (
@@ -36,13 +38,13 @@ func split(address string) (name, port string) {
 	return name, port
 }
 
-func (t *table) dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
+func (n *names) dial(ctx context.Context, address string, timeout time.Duration) (net.Conn, error) {
 	dialer := &net.Dialer{Timeout: timeout}
 	name, port := split(address)
 	if name == "" {
 		return dialer.DialContext(ctx, "tcp", address)
 	}
-	ips, pending, err := t.resolve(ctx, name)
+	ips, pending, err := n.forward.resolve(ctx, name)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
 	}
@@ -68,7 +70,7 @@ type result struct {
 
 // run returns the first connection, or the first error if all connects fail. If the pending lookup
 // finishes in the meantime, its addresses join the race. No connect outlives run.
-func (r *race) run(ctx context.Context, pending *lookup) (net.Conn, error) {
+func (r *race) run(ctx context.Context, pending *lookup[netip.Addr]) (net.Conn, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.drain()
 	defer cancel()
@@ -90,7 +92,7 @@ func (r *race) run(ctx context.Context, pending *lookup) (net.Conn, error) {
 		case <-next:
 		case <-found:
 			found = nil
-			r.add(pending.ips)
+			r.add(pending.values)
 		case res := <-r.results:
 			r.running--
 			if res.err == nil {

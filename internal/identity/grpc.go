@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/kvpb"
 	"github.com/kvd-db/kvd/proto/peerpb"
@@ -34,9 +35,11 @@ func Within(backend any, transport credentials.TransportCredentials) Dialer {
 	return Dialer{Transport: transport, Verify: func(address string, id uint64) *kv.Error { return Compare(address, id, Of(backend)) }}
 }
 
-// NewClient is like grpc.NewClient.
+// NewClient is like grpc.NewClient. It connects with package dial unless the options name a dialer.
 func (d Dialer) NewClient(address string, options ...grpc.DialOption) (_ *grpc.ClientConn, err error) {
 	v := &verifier{Dialer: d, address: address}
+	connect := func(ctx context.Context, address string) (net.Conn, error) { return dial.TCP(ctx, address, 0) }
+	options = append([]grpc.DialOption{grpc.WithContextDialer(connect)}, options...)
 	v.client, err = grpc.NewClient("passthrough:///"+address,
 		append(options, grpc.WithNoProxy(), grpc.WithTransportCredentials(tracked{d.Transport, d.OnConnect}), grpc.WithPerRPCCredentials(v))...)
 	return v.client, err

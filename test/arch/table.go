@@ -44,9 +44,10 @@ var floors = []struct {
 	{0, "internal/pace", []string{"kv"}, false},
 	{0, "internal/delay", []string{"kv"}, true},
 	{1, "cmd/kvd/internal/etcdflags", []string{"certs", "internal/origin", "kv"}, false},
+	{0, "internal/testdns", nil, false},
 	{0, "internal/testpki", nil, false},
 	{1, "certs/certstest", []string{"certs"}, false},
-	{1, "internal/identity", []string{"kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
+	{1, "internal/identity", []string{"internal/dial", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "internal/localpath", []string{"kv"}, false},
 	{1, "internal/target", []string{"internal/identity", "kv"}, false},
 	{1, "internal/relay", []string{"certs", "internal/identity", "kv", "proto/wire"}, false},
@@ -86,7 +87,7 @@ var floors = []struct {
 	{5, "sim", []string{"internal/route", "internal/witness", "internal/interleave", "internal/overtake", "internal/delay", "kv", "invariant", "wal", "mvcc", "replication", "core", "placement", "partition", "partition/command", "partition/machine", "partition/view", "txn", "node", "revision", "client/session", "expiry/sweep", "internal/ttl/locator", "sim/check", "sim/check/revised"}, false},
 	{5, "sim/check", []string{"kv", "invariant"}, false},
 	{5, "sim/check/revised", []string{"kv", "sim/check"}, false},
-	{6, "client/router", []string{"internal/backoff", "internal/relay", "internal/identity", "internal/nodeonly", "internal/memory", "certs", "kv", "invariant", "proto/kvpb", "proto/wire", "client/session"}, false},
+	{6, "client/router", []string{"internal/dial", "internal/backoff", "internal/relay", "internal/identity", "internal/nodeonly", "internal/memory", "certs", "kv", "invariant", "proto/kvpb", "proto/wire", "client/session"}, false},
 	{6, "client", []string{"internal/asleep", "internal/ttl/locator", "internal/target", "internal/nodeonly", "certs", "kv", "kv/codec", "proto/kvpb", "proto/wire", "client/session", "client/router"}, false},
 	{6, "server/internal/api", []string{"internal/usage", "internal/capability", "internal/identity", "internal/nodeonly", "internal/admission", "internal/memory", "access", "certs", "client", "client/router", "kv", "kv/codec", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
 	{6, "server/internal/httpapi", []string{"internal/usage", "internal/identity", "internal/admission", "server/internal/api", "internal/hostname", "internal/memory", "internal/origin", "internal/units", "access", "certs", "client", "host/mux", "kv", "proto/apipb", "proto/kvpb", "proto/wire"}, false},
@@ -98,8 +99,8 @@ var floors = []struct {
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
 	{6, "etcdapi", []string{"internal/usage", "internal/backoff", "internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
-	{6, "cmd/kvd/internal/etcdport", []string{"certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                                   // optional: only cmd/kvd/etcd.go imports it
-	{6, "cmd/kvd/internal/etcdmove", []string{"client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
+	{6, "cmd/kvd/internal/etcdport", []string{"internal/dial", "certs", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                  // optional: only cmd/kvd/etcd.go imports it
+	{6, "cmd/kvd/internal/etcdmove", []string{"internal/dial", "client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{6, "internal/assembly", []string{"certs", "client/router", "expiry", "host", "host/mux", "kv", "server"}, false},
 	{7, "embedded", []string{"internal/sizing", "certs", "client", "host", "internal/assembly", "internal/nodeonly", "internal/target", "internal/units", "kv"}, false},
 	{7, "client/tuple", []string{"client", "kv"}, false},

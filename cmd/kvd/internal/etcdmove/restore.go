@@ -6,12 +6,12 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -116,7 +116,7 @@ func (m *Move) DropOthers() error {
 	}
 	_, others := m.PeerURLs()
 	for _, url := range slices.Concat(others...) {
-		if c, err := net.DialTimeout("tcp", addressOf(url), timeout); err == nil {
+		if c, err := dial.TCP(context.Background(), addressOf(url), timeout); err == nil {
 			_ = c.Close() // nothing was sent
 			return kv.Errorf(kv.Denied, "--force-new-cluster is refused, because the member at %q still responds: stop it, or remove the flag", url)
 		}

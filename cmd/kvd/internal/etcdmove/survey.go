@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/etcdfile"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/etcdimport"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -125,8 +125,8 @@ func (s *Survey) checkPeers(ctx context.Context, m *member) {
 		case p.Name == "" && m.Term > restoredTerm:
 			s.Block(kv.Errorf(kv.Denied, "member %x has never started; %s", p.ID, remedy))
 		case s.Running && err == nil && (u.Scheme == "http" || u.Scheme == "https"):
-			dialer := net.Dialer{Timeout: 5 * time.Second} // allows for two lost packets
-			if c, err := dialer.DialContext(ctx, "tcp", u.Host); err != nil {
+			const timeout = 5 * time.Second // allows for two lost packets
+			if c, err := dial.TCP(ctx, u.Host, timeout); err != nil {
 				s.Block(kv.Errorf(kv.Unavailable, "member %q cannot be reached: %v; %s", p.Name, err, remedy))
 			} else {
 				_ = c.Close() // nothing was sent

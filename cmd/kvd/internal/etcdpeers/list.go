@@ -23,6 +23,7 @@ import (
 
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/durable"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -175,8 +176,8 @@ func (l *List) ListensPlain() bool {
 func (l *List) PlainAt() func(net.Addr) bool {
 	var plain []*net.TCPAddr
 	for _, u := range l.cluster.Listen {
-		if a, err := net.ResolveTCPAddr("tcp", u.Address); err == nil && !u.TLS { // on error, listening fails too
-			plain = append(plain, a)
+		if !u.TLS {
+			plain = append(plain, dial.ListenAddresses(u.Address)...)
 		}
 	}
 	return func(local net.Addr) bool {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdflags"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/internal/identity"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
@@ -111,7 +112,7 @@ func (id clusterID) ClusterID() uint64 { return uint64(id) }
 // returns nil if the cluster has no leader.
 func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
 	const timeout = 2 * time.Second // covers an election, but a quorum may be waiting for this node
-	ctx, cancel := context.WithTimeout(identity.Expect(context.Background(), clusterID(s.Cluster)), timeout)
+	ctx, cancel := context.WithCancel(identity.Expect(context.Background(), clusterID(s.Cluster)))
 	defer cancel()
 	var first atomic.Pointer[kv.MembersAnswer]
 	var group sync.WaitGroup
@@ -120,7 +121,9 @@ func (l *List) askMembers(o *host.Options, s *host.Store) []kv.Member {
 			continue
 		}
 		group.Go(func() {
-			a, err := server.AskAdminWith(o.Network.Dialer())(ctx, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
+			one, end := dial.WithTimeout(ctx, n.Address, timeout)
+			defer end()
+			a, err := server.AskAdminWith(o.Network.Dialer())(one, n.Address, &kv.AdminRequest{Status: &kv.StatusQuery{Members: &kv.MembersQuery{}}})
 			if err == nil && first.CompareAndSwap(nil, a.Members) {
 				cancel()
 			}

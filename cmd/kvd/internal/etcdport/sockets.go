@@ -11,6 +11,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host"
 	"github.com/kvd-db/kvd/host/mux"
+	names "github.com/kvd-db/kvd/internal/dial"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -51,6 +52,9 @@ func (s Socket) flag() string {
 
 // listen replaces the file of a Unix socket that a killed process has left behind.
 func (s Socket) listen(address string) (net.Listener, error) {
+	if s.Network == "tcp" {
+		return names.Listen(address)
+	}
 	if s.Network == "unix" {
 		if info, err := os.Lstat(address); err == nil && info.Mode().Type() == fs.ModeSocket {
 			if c, err := net.Dial("unix", address); err == nil {
