@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -86,13 +87,25 @@ func (x *outage) problem() string {
 			silent = append(silent, fmt.Sprint(n.ID))
 		}
 	}
-	if damaged := x.damagedCore(); len(silent) == 0 && len(damaged) > 0 {
+	if damaged := x.damagedCore(); len(silent) == 0 && len(damaged) > 0 && len(x.links().Unrelayed()) == 0 {
 		return fmt.Sprintf("the cluster's core has no leader, and its data is damaged or outdated on %s: put any newer data directory back, or see kvd recover if this lasts", nodesNamed(damaged))
+	}
+	if len(silent) == 0 && len(x.links().Unrelayed()) > 0 {
+		return "the cluster's core has no leader: its nodes are running, but some cannot reach each other; repair the links that kvcli status names"
 	}
 	if len(silent) == 0 {
 		return "the cluster's core has no leader: its nodes are electing one, or cannot reach each other"
 	}
 	return fmt.Sprintf("the cluster's core has no leader, and %s cannot be reached: start the stopped nodes or repair the network", nodesNamed(silent))
+}
+
+// links returns the links of the nodes that have responded.
+func (x *outage) links() linkmap.Map {
+	m := linkmap.Map{}
+	for _, n := range x.Nodes {
+		m[n.Info.ID] = n.Peers
+	}
+	return m
 }
 
 // damagedCore returns the nodes that have stopped their replica of the core, and have no new one.
@@ -168,6 +181,7 @@ func (x *outage) status() *kv.Status {
 		}
 		s.Nodes = append(s.Nodes, r)
 	}
+	s.Unhealthy = append(s.Unhealthy, linkmap.Describe(x.links().Broken())...)
 	return s
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -106,10 +107,15 @@ func (s *survey) findings(partitions []partitionRow) (clauses []string, leaderle
 // problemDetails returns the problems that the nodes and the core's leader report.
 func (s *survey) problemDetails() []string {
 	var all []string
+	links := s.links()
 	for _, m := range s.members {
 		name := nodeName(m.NodeInfo)
 		if m.activity == nil {
-			all = append(all, name+": "+m.failure)
+			failure := name + ": " + m.failure
+			if by := links.ReachedBy(m.ID); len(by) > 0 {
+				failure += ", but it is reachable from " + linkmap.Named(by)
+			}
+			all = append(all, failure)
 		}
 		if trouble := m.activity.GetTrouble(); trouble != "" && m.ID != 0 {
 			all = append(all, name+": "+trouble)
@@ -119,6 +125,7 @@ func (s *survey) problemDetails() []string {
 		}
 	}
 	all, _ = head(all, listedMax)
+	all = append(all, linkmap.Describe(linkmap.Unreported(links.Broken(), s.status))...)
 	if s.status != nil {
 		all = append(all, s.status.Unhealthy...)
 	}

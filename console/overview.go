@@ -95,6 +95,7 @@ type nodeRow struct {
 	CPU      int       `json:"cpu"` // usage in thousandths of the node's CPU allowance
 	DiskFree int64     `json:"diskFree"`
 	DiskSize int64     `json:"diskSize"` // 0 if unknown
+	Links    []string  `json:"links"`    // notes on its broken outgoing links
 }
 
 func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
@@ -108,12 +109,14 @@ func (s *survey) nodeRows(partitions []partitionRow) []nodeRow {
 		}
 	}
 	var rows []nodeRow
+	notes := linkNotes(s.links().Broken())
 	for _, m := range s.members {
 		a, r := m.activity, reports[m.ID]
 		rows = append(rows, nodeRow{
 			ID: m.ID, Address: m.Address, Locality: m.Locality, State: m.state(r), Answers: a != nil, Older: m.older, Core: m.Core,
 			Version: a.GetVersion(), Uptime: millis(time.Duration(a.GetUptimeNanos())), Leaders: leaders[m.ID], Replicas: a.GetReplicas(),
 			Reads: a.GetReadsPerSecond(), Writes: a.GetWritesPerSecond(), CPU: r.CPU, DiskFree: r.Disk.Free, DiskSize: r.Disk.Total,
+			Links: notes[m.ID],
 		})
 	}
 	return rows

@@ -127,7 +127,7 @@ func (s *state) checkRemovable(n kv.NodeID, damaged func(kv.PartitionID) []kv.Re
 		}
 		if left <= voters(d)/2 {
 			err = kv.Errorf(kv.Invalid,
-				"without node %d, partition %d would have %d of %d voters and could never regain a quorum; start the node, or see kvd recover if its data is permanently lost",
+				"without node %d, partition %d would have %d of %d voters and could never regain a quorum; bring the missing nodes back, or follow the advice of kvcli status",
 				n, d.Partition, left, voters(d))
 		}
 		return err == nil

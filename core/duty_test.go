@@ -121,7 +121,7 @@ func TestNodeIsDeclaredLost(t *testing.T) {
 	f.run(4 * time.Second)
 	first, second := f.setDuty(3, kv.DutyRemoved), f.setDuty(2, kv.DutyRemoved)
 	f.must(first)
-	f.wantError(second, kv.Invalid, "kvd recover")
+	f.wantError(second, kv.Invalid, "could never regain a quorum")
 	f.nodes[2].alive = true
 	f.run(10 * time.Second)
 	f.create("k", 1)

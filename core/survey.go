@@ -115,7 +115,7 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 	case s.state.phase(d) == phaseDropping:
 		return "its keyspace is being dropped"
 	case !s.live(ps.leader):
-		return "it has no leader: start its other nodes, or see kvd recover if they are permanently lost"
+		return "it has no leader: kvcli status shows whether its other nodes are down or cut off"
 	case ps.operator != nil && ps.operator.remove == n:
 		return "its replica is moving"
 	case len(d.Replicas) <= s.targets.of(d) && !slices.ContainsFunc(s.all, takes):
@@ -127,7 +127,7 @@ func (s *survey) replicaBlocker(d *kv.Descriptor, ps *partitionState, n kv.NodeI
 		return "a step failed and will be retried (see kvcli events for the cause)"
 	case lost:
 	case !s.live(n):
-		return "this node is not responding: start it, or declare it lost"
+		return "this node is not responding: kvcli status shows whether it is down or cut off"
 	case slices.ContainsFunc(d.Replicas, unhealthyVoter):
 		return "one of its replicas is unreachable or damaged, and must recover or be replaced first"
 	case s.repairing:

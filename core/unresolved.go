@@ -125,5 +125,5 @@ func (dr *drops) sealingStatus(k keyspaceRecord, problems *problemList) {
 		why = "has no leader"
 	}
 	problems.addf(kv.ProblemUnresolved, "the drop of keyspace %q is waiting for %d of its partitions, and partition %d %s: "+
-		"start the nodes that are down, or discard the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name)
+		"bring back the nodes that are down or cut off, or discard the outcomes of its transactions with kvcli keyspace force-drop %s", k.Name, len(left), left[0], why, k.Name)
 }

@@ -68,6 +68,9 @@ func (h *Host) Admin(ctx context.Context, req *kv.AdminRequest) (*kv.AdminRespon
 	if req.NodeStatus != nil && req.NodeStatus.Clients {
 		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Clients: h.meter.Clients(), Audited: h.meter.Audit != nil}}, nil
 	}
+	if req.NodeStatus != nil && req.NodeStatus.Peers {
+		return &kv.AdminResponse{Node: &kv.NodeStatus{Info: h.Info(), Peers: r.peers.Status()}}, nil
+	}
 	if a, err := h.answerStale(ctx, req); a != nil || err != nil {
 		return a, err
 	}

@@ -47,6 +47,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("kvd_replicas_damaged", "Replicas stopped because of corruption since the process started.", sum(func(s *published) int64 { return s.faulty.Load() }))
 	gauge("kvd_log_queue", "Log writes waiting for the disk.", float64(r.disk.work.len()))
 	gauge("kvd_apply_queue", "Runs of committed entries waiting to be applied to the storage engine.", float64(r.applier.queued()))
+	self := peerLabel(c.host.Info().ID)
 	for id, peer := range r.peers.All() {
 		p, up := peer.State(), 0.0
 		if p.Up {
@@ -54,6 +55,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		}
 		label := []string{"peer", peerLabel(id)}
 		gauge("kvd_peer_up", "1 if the link to the peer is open, otherwise 0.", up, label...)
+		gauge("kvd_peer_relay", "ID of the node that relays the link from this node to the peer, or 0 if none does.", float64(p.Via), "from", "peer", self, peerLabel(id))
 		gauge("kvd_peer_queue_bytes", "Bytes queued for the peer.", float64(p.QueuedBytes), label...)
 		gauge("kvd_peer_sent_bytes", "Bytes sent to the peer since the process started.", float64(p.SentBytes), label...)
 		gauge("kvd_peer_drops", "Event-loop iterations that dropped messages to the peer since the process started.", float64(p.Drops), label...)

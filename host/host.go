@@ -101,6 +101,7 @@ func Open(o Options) (*Host, error) {
 	h.AddCheck(h.net.refusals.check)
 	h.foreigners = &foreigners{log: o.Log, at: map[string]string{}}
 	h.AddCheck(h.foreigners.check)
+	h.AddCheck(h.checkLinks)
 	h.guard, h.meter = access.NewGuard(o.Network.acceptsPlaintext()), usage.New()
 	h.metrics.requests.slow.open(o.Timing.SlowRequest, o.Log)
 	dial.Recall(o.Data)

@@ -123,6 +123,7 @@ type NodeQuery struct {
 	// Lifetime asks the node to look up when a key expires instead (AdminResponse.Lifetime).
 	Lifetime *LifetimeQuery
 	Clients  bool // return only the node's Info, Clients and Audited
+	Peers    bool // return only the node's Info and Peers; older releases return everything
 }
 
 // MoveLeader asks a partition's leader to transfer leadership to the voter on node To. If To is 0,

@@ -25,6 +25,7 @@ const (
 	ProblemContradicted    = "contradicted history"
 	ProblemForeign         = "foreign nodes"
 	ProblemBacklogs        = "backlogs" // background work is behind
+	ProblemLinks           = "links"    // a broken link is relayed
 )
 
 // SortAdvice is the Sort of a Problem that does no harm yet. It is listed in Status.Advice, and
@@ -36,7 +37,7 @@ func ProblemSorts() []string {
 	return []string{
 		ProblemNodes, ProblemUnavailable, ProblemUnderReplicated, ProblemDamaged, ProblemRepairs, ProblemTroubles, ProblemQuotas,
 		ProblemDomains, ProblemHistory, ProblemFeeds, ProblemCertificates, ProblemClusterTime, ProblemUnresolved, ProblemSpace,
-		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign, ProblemBacklogs,
+		ProblemMemory, ProblemConnections, ProblemDiverged, ProblemContradicted, ProblemForeign, ProblemBacklogs, ProblemLinks,
 	}
 }
 

@@ -24,7 +24,7 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 	}
 	if !g.set.Supported(node, g.id) {
 		return kv.Errorf(kv.Unavailable,
-			"node %d cannot lead partition %d now because it is not responding; start it or choose another node",
+			"node %d cannot lead partition %d now because it is not responding; choose another node, or see kvcli status",
 			node, g.id)
 	}
 	if t.restarted(to) {

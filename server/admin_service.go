@@ -126,7 +126,7 @@ func (svc *adminService) Status(ctx context.Context, m *kvpb.StatusRequest) (*kv
 
 // NodeStatus implements kvpb.AdminServer.
 func (svc *adminService) NodeStatus(ctx context.Context, m *kvpb.NodeStatusRequest) (*kvpb.NodeStatusResponse, error) {
-	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Slow: m.GetSlow()}}
+	q := &kv.AdminRequest{NodeStatus: &kv.NodeQuery{Slow: m.GetSlow(), Peers: m.GetPeers()}}
 	return callAdmin(ctx, svc, q, pickField(func(r *kv.AdminResponse) *kv.NodeStatus { return r.Node }, wire.NodeStatusMessage))
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvcli/literal"
 	"github.com/kvd-db/kvd/cmd/kvcli/output"
 	"github.com/kvd-db/kvd/cmd/kvcli/store"
+	"github.com/kvd-db/kvd/internal/linkmap"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -28,10 +30,15 @@ func newStatus(c *invocation) *cobra.Command {
 				if err != nil {
 					return err
 				}
+				var routes output.Record
+				var probing sync.WaitGroup
+				probing.Go(func() { routes = routeFields(ctx, s, st) })
+				links := addBrokenLinks(ctx, s, st)
+				probing.Wait()
 				if strict && lost == nil && len(st.Unhealthy) > 0 {
 					lost = fmt.Errorf("the cluster is not healthy: %s", strings.Join(st.Unhealthy, "; "))
 				}
-				r := append(statusRecord(st), routeFields(ctx, s, st)...)
+				r := append(statusRecord(st, links), routes...)
 				return errors.Join(c.one(append(r, toleranceField(st, c.format), output.Field{Name: "held_by", Value: st.HeldBy}), ""), lost)
 			})
 		},
@@ -51,7 +58,7 @@ func clusterStatus(ctx context.Context, s store.Store) (st *kv.Status, lost, err
 	return st, nil, err
 }
 
-func statusRecord(st *kv.Status) output.Record {
+func statusRecord(st *kv.Status, links linkmap.Map) output.Record {
 	count := map[kv.Liveness]int{}
 	for _, n := range st.Nodes {
 		count[n.Liveness]++
@@ -87,43 +94,13 @@ func statusRecord(st *kv.Status) output.Record {
 		{Name: "unhealthy", Value: st.Unhealthy},
 		{Name: "version", Value: versionOfCluster(st)}, // the cluster version
 		{Name: "upgrade", Value: st.Upgrade},           // the obstacle to the next cluster version
-		{Name: "advice", Value: adviceOn(st)},
+		{Name: "advice", Value: adviceOn(st, links)},
 		{Name: "survives_loss_of", Value: survived},
 		{Name: "stops_on_loss_of", Value: fatal},
 		{Name: "backup_age", Value: backupAge}, // of the newest restorable point
 		{Name: "backup_destination", Value: backupDestination},
 		{Name: "continuous_backups", Value: continuous},
 	}, staleFields(st.Stale, st.Age)...)
-}
-
-const adviceRecover = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
-
-// adviceOn returns suggested commands for the problems in a status.
-func adviceOn(st *kv.Status) (all []string) {
-	if st.CoreLeader == 0 {
-		return []string{adviceRecover}
-	}
-	if st.Version < kv.VersionSplits {
-		return nil
-	}
-	for _, n := range st.Nodes {
-		switch id := n.Info.ID; {
-		case n.Info.Replaced:
-		case n.Liveness != kv.NodeLive:
-			all = append(all, fmt.Sprintf("start node %d, or if it is permanently lost, run: kvcli decommission %d --lost", id, id))
-		case n.Duty == kv.DutyDrained:
-			all = append(all, fmt.Sprintf("node %d is drained and leads no partitions; to reactivate it, run: kvcli drain %d --undo", id, id))
-		case n.Duty == kv.DutyLeaving:
-			all = append(all, fmt.Sprintf("node %d is leaving: kvcli decommission %d shows the remaining work", id, id))
-		}
-	}
-	if st.Partitions.UnderReplicated+st.Partitions.Unavailable > 0 {
-		all = append(all, "kvcli partitions --unhealthy lists the problems, and kvcli operators lists the repairs in progress")
-	}
-	if st.Partitions.Unavailable > 0 {
-		all = append(all, adviceRecover)
-	}
-	return append(all, st.Advice...)
 }
 
 // versionOfCluster returns the cluster version, or nil if no node remembers it during an outage. A

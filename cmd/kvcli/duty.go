@@ -22,7 +22,8 @@ permanently. The node's process exits, and its data directory can be deleted. Un
 --undo cancels the decommission.
 
 Use --lost for a node that is permanently lost. The node is removed immediately, and its replicas are rebuilt
-from the other replicas. This cannot be undone: the node must never come back with its data.` + dutyLong
+from the other replicas. This cannot be undone: the node must never come back with its data. It is
+refused while a live node reaches the node.` + dutyLong
 
 const dutyLong = `
 
@@ -80,6 +81,11 @@ func (c *invocation) setDuty(cmd *cobra.Command, name string, duty kv.Duty, f *d
 		return err
 	}
 	id := n.Info.ID
+	if f.lost && !n.Info.Replaced {
+		if err := c.withStore(cmd, func(ctx context.Context, s store.Store) error { return c.checkLost(ctx, s, id) }); err != nil {
+			return err
+		}
+	}
 	// If the node is already removed, a repeated decommission only waits. With --lost and --yes it also
 	// ends the node's alarm.
 	if n.Duty != kv.DutyRemoved || duty < kv.DutyLeaving || f.lost && f.yes {

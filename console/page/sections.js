@@ -53,7 +53,7 @@ export function nodes(overview, unfolded) {
     rows: [...overview.nodes].sort((a, b) => live(a) - live(b)),
     columns: [
       ["Node", (n) => [n.id > 0 && el("b", `node ${n.id}`), " ", key(n.address), el("small", facts(n))], "wide"],
-      ["State", (n) => badge(live(n) ? "good" : n.answers ? "warning" : "bad", n.state)],
+      ["State", (n) => [badge(live(n) ? "good" : n.answers ? "warning" : "bad", n.state), ...(n.links ?? []).map((note) => el("small", note))]],
       ["Leads", (n) => (n.answers ? [number(n.leaders), muted(` of ${number(n.replicas)}`)] : unknown), "number"],
       ["Up", told((n) => duration(n.uptime)), "number"],
       ["Reads/s", told((n) => number(n.reads)), "number"],

@@ -20,12 +20,25 @@ groups:
         expr: kvd:up == 0
         for: 2m
         labels: {severity: warning}
-        annotations: {summary: "{{ $labels.instance }} is not responding. Restart or replace it."}
+        annotations: {summary: "{{ $labels.instance }} does not respond to Prometheus. kvcli status shows whether the node is down or only cut off."}
+      - alert: KvdLinkRelayed
+        expr: kvd_peer_relay > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The link from node {{ $labels.from }} ({{ $labels.instance }}) to node {{ $labels.peer }} is broken, so node {{ $value }} relays the traffic. Requests still succeed. Check the network and the firewalls between these nodes."}
+      # The peer must be running: another node reaches it, or Prometheus does. A dead node raises KvdNodeDown instead.
+      - alert: KvdLinkDown
+        expr: >-
+          kvd_peer_up == 0 and on (job, namespace, cluster, app_kubernetes_io_name, peer)
+          (kvd_peer_up == 1 or label_replace(count without (peer) (kvd_peer_relay), "peer", "$1", "from", "(.+)"))
+        for: 2m
+        labels: {severity: critical}
+        annotations: {summary: "The link from {{ $labels.instance }} to node {{ $labels.peer }} is broken, and no node relays the traffic. Requests may fail. Check the network and the firewalls between these nodes."}
       - alert: KvdCoreLeaderless
         expr: count by (job, namespace, cluster, app_kubernetes_io_name) (kvd_build_info) unless count by (job, namespace, cluster, app_kubernetes_io_name) (kvd_partitions)
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "No node of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} leads the core, so nothing can be written. Start the nodes that are down."}
+        annotations: {summary: "No node of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} leads the core, so nothing can be written. kvcli status names the nodes that are down and the links that are broken."}
       - alert: KvdPartitionsUnavailable
         expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_partitions{state="unavailable"}) > 0
         for: 1m
@@ -109,7 +122,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "The newest backup of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} is {{ $value | humanizeDuration }} old."}
       - alert: KvdUnhealthy
-        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort=~"nodes|foreign nodes|damaged replicas|repairs|troubles"}) > 0
+        expr: max by (job, namespace, cluster, app_kubernetes_io_name) (kvd_problems{sort=~"nodes|foreign nodes|damaged replicas|repairs|troubles|links"}) > 0
         for: 30m
         labels: {severity: warning}
         annotations: {summary: "Nodes or replicas of {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} need attention. See kvcli status."}

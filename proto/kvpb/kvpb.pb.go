@@ -4710,7 +4710,8 @@ func (x *PartitionCounts) GetUnknown() int64 {
 
 type NodeStatusRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slow          bool                   `protobuf:"varint,1,opt,name=slow,proto3" json:"slow,omitempty"` // return only the fields info and slow
+	Slow          bool                   `protobuf:"varint,1,opt,name=slow,proto3" json:"slow,omitempty"`   // return only the fields info and slow
+	Peers         bool                   `protobuf:"varint,2,opt,name=peers,proto3" json:"peers,omitempty"` // return only the fields info and peers
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4748,6 +4749,13 @@ func (*NodeStatusRequest) Descriptor() ([]byte, []int) {
 func (x *NodeStatusRequest) GetSlow() bool {
 	if x != nil {
 		return x.Slow
+	}
+	return false
+}
+
+func (x *NodeStatusRequest) GetPeers() bool {
+	if x != nil {
+		return x.Peers
 	}
 	return false
 }
@@ -5271,6 +5279,7 @@ type PeerStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          uint64                 `protobuf:"varint,1,opt,name=node,proto3" json:"node,omitempty"`
 	Reached       bool                   `protobuf:"varint,2,opt,name=reached,proto3" json:"reached,omitempty"` // the peer is connected and responding
+	Via           uint64                 `protobuf:"varint,3,opt,name=via,proto3" json:"via,omitempty"`         // the node that relays the connection, or 0 if it is direct
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5317,6 +5326,13 @@ func (x *PeerStatus) GetReached() bool {
 		return x.Reached
 	}
 	return false
+}
+
+func (x *PeerStatus) GetVia() uint64 {
+	if x != nil {
+		return x.Via
+	}
+	return 0
 }
 
 // One replica on the responding node.
@@ -8255,9 +8271,10 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x05total\x18\x01 \x01(\x03R\x05total\x12)\n" +
 	"\x10under_replicated\x18\x02 \x01(\x03R\x0funderReplicated\x12 \n" +
 	"\vunavailable\x18\x03 \x01(\x03R\vunavailable\x12\x18\n" +
-	"\aunknown\x18\x04 \x01(\x03R\aunknown\"'\n" +
+	"\aunknown\x18\x04 \x01(\x03R\aunknown\"=\n" +
 	"\x11NodeStatusRequest\x12\x12\n" +
-	"\x04slow\x18\x01 \x01(\bR\x04slow\"\xf5\x02\n" +
+	"\x04slow\x18\x01 \x01(\bR\x04slow\x12\x14\n" +
+	"\x05peers\x18\x02 \x01(\bR\x05peers\"\xf5\x02\n" +
 	"\x12NodeStatusResponse\x12$\n" +
 	"\x04info\x18\x01 \x01(\v2\x10.kvd.v1.NodeInfoR\x04info\x121\n" +
 	"\breplicas\x18\x02 \x03(\v2\x15.kvd.v1.ReplicaStatusR\breplicas\x12\x16\n" +
@@ -8305,11 +8322,12 @@ const file_proto_kvpb_kvpb_proto_rawDesc = "" +
 	"\x12participants_nanos\x18\n" +
 	" \x01(\x03R\x11participantsNanos\x12\x14\n" +
 	"\x05error\x18\v \x01(\rR\x05error\x12\x16\n" +
-	"\x06client\x18\f \x01(\tR\x06client\":\n" +
+	"\x06client\x18\f \x01(\tR\x06client\"L\n" +
 	"\n" +
 	"PeerStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\x04R\x04node\x12\x18\n" +
-	"\areached\x18\x02 \x01(\bR\areached\"\xb2\x02\n" +
+	"\areached\x18\x02 \x01(\bR\areached\x12\x10\n" +
+	"\x03via\x18\x03 \x01(\x04R\x03via\"\xb2\x02\n" +
 	"\rReplicaStatus\x12\x1c\n" +
 	"\tpartition\x18\x01 \x01(\x04R\tpartition\x12\x18\n" +
 	"\areplica\x18\x02 \x01(\x04R\areplica\x12\x12\n" +

@@ -198,7 +198,7 @@ func NodeStatusMessage(s *kv.NodeStatus) *kvpb.NodeStatusResponse {
 		m.Clients = append(m.Clients, clientMessage(u))
 	}
 	for _, p := range s.Peers {
-		m.Peers = append(m.Peers, &kvpb.PeerStatus{Node: uint64(p.Node), Reached: p.Reached})
+		m.Peers = append(m.Peers, &kvpb.PeerStatus{Node: uint64(p.Node), Reached: p.Reached, Via: uint64(p.Via)})
 	}
 	return m
 }
@@ -224,7 +224,7 @@ func NodeStatusOf(m *kvpb.NodeStatusResponse) *kv.NodeStatus {
 		s.Clients = append(s.Clients, clientOf(u))
 	}
 	for _, p := range m.GetPeers() {
-		s.Peers = append(s.Peers, kv.PeerStatus{Node: kv.NodeID(p.GetNode()), Reached: p.GetReached()})
+		s.Peers = append(s.Peers, kv.PeerStatus{Node: kv.NodeID(p.GetNode()), Reached: p.GetReached(), Via: kv.NodeID(p.GetVia())})
 	}
 	return s
 }

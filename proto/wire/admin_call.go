@@ -58,7 +58,7 @@ func CallAdmin(ctx context.Context, c kvpb.AdminClient, q *kv.AdminRequest, opts
 		m, err := c.Status(ctx, &kvpb.StatusRequest{Local: q.Status.Local}, opts...)
 		return &kv.AdminResponse{Status: StatusOf(m)}, err
 	case q.NodeStatus != nil && q.NodeStatus.Lifetime == nil:
-		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow}, opts...)
+		m, err := c.NodeStatus(ctx, &kvpb.NodeStatusRequest{Slow: q.NodeStatus.Slow, Peers: q.NodeStatus.Peers}, opts...)
 		return &kv.AdminResponse{Node: NodeStatusOf(m)}, err
 	case q.MoveLeader != nil:
 		_, err := c.MoveLeader(ctx, &kvpb.MoveLeaderRequest{Partition: uint64(q.MoveLeader.Partition), To: uint64(q.MoveLeader.To)}, opts...)

@@ -139,7 +139,7 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, job: all, namespace: db, cluster: leaderless}
-            exp_annotations: {summary: "No node of leaderless in db leads the core, so nothing can be written. Start the nodes that are down."}
+            exp_annotations: {summary: "No node of leaderless in db leads the core, so nothing can be written. kvcli status names the nodes that are down and the links that are broken."}
   - name: a healthy cluster does not hide others that differ only in app_kubernetes_io_name
     interval: 1m
     input_series:
@@ -159,4 +159,38 @@ tests:
         eval_time: 5m
         exp_alerts:
           - exp_labels: {severity: critical, job: all, namespace: db, app_kubernetes_io_name: leaderless}
-            exp_annotations: {summary: "No node of leaderless in db leads the core, so nothing can be written. Start the nodes that are down."}
+            exp_annotations: {summary: "No node of leaderless in db leads the core, so nothing can be written. kvcli status names the nodes that are down and the links that are broken."}
+  - name: broken links are named, but not the links to a dead node
+    interval: 1m
+    input_series:
+      - {series: 'kvd_peer_up{job="kvd",cluster="relayed",instance="n1",peer="2"}', values: '1x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="relayed",instance="n1",peer="2",from="1"}', values: '3x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="relayed",instance="n1",peer="3"}', values: '1x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="relayed",instance="n1",peer="3",from="1"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="dead",instance="n1",peer="3"}', values: '0x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="dead",instance="n1",peer="3",from="1"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="dead",instance="n2",peer="3"}', values: '0x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="dead",instance="n2",peer="3",from="2"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="dead",instance="n1",peer="2"}', values: '1x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="dead",instance="n1",peer="2",from="1"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="scraped",instance="n1",peer="2"}', values: '0x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="scraped",instance="n1",peer="2",from="1"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="scraped",instance="n2",peer="1"}', values: '1x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="scraped",instance="n2",peer="1",from="2"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="scraped",instance="n2",peer="3"}', values: '1x10'}
+      - {series: 'kvd_peer_relay{job="kvd",cluster="scraped",instance="n2",peer="3",from="2"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="older",instance="n1",peer="3"}', values: '0x10'}
+      - {series: 'kvd_peer_up{job="kvd",cluster="older",instance="n2",peer="3"}', values: '1x10'}
+    alert_rule_test:
+      - alertname: KvdLinkRelayed
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kvd, cluster: relayed, instance: n1, from: "1", peer: "2"}
+            exp_annotations: {summary: "The link from node 1 (n1) to node 2 is broken, so node 3 relays the traffic. Requests still succeed. Check the network and the firewalls between these nodes."}
+      - alertname: KvdLinkDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: kvd, cluster: scraped, instance: n1, peer: "2"}
+            exp_annotations: {summary: "The link from n1 to node 2 is broken, and no node relays the traffic. Requests may fail. Check the network and the firewalls between these nodes."}
+          - exp_labels: {severity: critical, job: kvd, cluster: older, instance: n1, peer: "3"}
+            exp_annotations: {summary: "The link from n1 to node 3 is broken, and no node relays the traffic. Requests may fail. Check the network and the firewalls between these nodes."}
