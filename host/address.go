@@ -66,7 +66,7 @@ func (h *Host) saveRegistry(nodes []kv.NodeInfo) {
 			s.Address = cmp.Or(addressIn(newest, s.Node), s.Address)
 		})
 		if err != nil {
-			h.options.Log.Error("failed to save the node registry", "error", err)
+			h.retryLog.Error("failed to save the node registry", "error", err)
 		}
 	})
 }
@@ -108,7 +108,7 @@ func (h *Host) registerAddress(ctx context.Context, r *running) {
 		if _, err := h.askCore(ctx, r, &kv.AdminRequest{Join: h.bootstrap.joinRequest()}); err != nil {
 			if text := err.Error(); text != said && !slices.Contains(retryElsewhere, kv.KindOf(err)) {
 				said = text
-				h.options.Log.Warn("failed to register this node's new address", "address", h.address, "error", text)
+				h.retryLog.Warn("failed to register this node's new address", "address", h.address, "error", text)
 			}
 			continue
 		}

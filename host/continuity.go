@@ -12,6 +12,7 @@ import (
 
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
@@ -52,7 +53,7 @@ type continuity struct {
 
 func newContinuity(dir *datadir.Dir, log hclog.Logger) *continuity {
 	return &continuity{
-		dir: dir, log: log, halt: make(chan struct{}, 1), save: make(chan struct{}, 1), doubts: make(chan struct{}, 1),
+		dir: dir, log: logging.Rare(log), halt: make(chan struct{}, 1), save: make(chan struct{}, 1), doubts: make(chan struct{}, 1),
 		copies: map[kv.NodeID]*kv.JoinCluster{},
 	}
 }

@@ -14,7 +14,7 @@ import (
 // carry the new value.
 func (h *Host) renewIncarnation() {
 	if err := h.dir.Update(func(s *Store) { s.Incarnation++ }); err != nil {
-		h.options.Log.Error("failed to advance the incarnation after a peer refused this node as a duplicate; will retry", "error", err)
+		h.retryLog.Error("failed to advance the incarnation after a peer refused this node as a duplicate; will retry", "error", err)
 	}
 }
 

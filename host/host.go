@@ -12,12 +12,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
 	"github.com/kvd-db/kvd/access"
 	"github.com/kvd-db/kvd/host/internal/datadir"
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
 	"github.com/kvd-db/kvd/internal/capability"
@@ -59,6 +61,8 @@ type Host struct {
 	policy atomic.Pointer[kv.Policy]
 	quotas atomic.Pointer[quotas] // nil if no keyspace has a quota
 
+	retryLog hclog.Logger // for messages that recur while a fault lasts
+
 	running  atomic.Pointer[running] // nil before Start creates the node and after Close
 	draining atomic.Bool
 	cluster  atomic.Uint64 // caches ClusterID
@@ -90,6 +94,7 @@ func Open(o Options) (*Host, error) {
 	}
 	o.setDefaults()
 	h := &Host{options: o, failed: make(chan struct{}), metrics: newMetrics(), addresses: addresses{book: link.NewAddressBook()}, stop: func() {}}
+	h.retryLog = logging.Rare(o.Log)
 	h.tls = certificates{folder: o.Network.Certs, insecure: o.Network.Insecure, log: o.Log}
 	h.checks.feeds = &h.metrics.requests.feeds
 	h.AddCheck(func() []kv.Problem { return h.tls.problems(h.Version()) })
@@ -126,7 +131,7 @@ func Open(o Options) (*Host, error) {
 	h.ports = ports{options: &h.options, tls: &h.tls, guard: h.guard, policy: h.Policy, metrics: h.metrics, refusals: &h.net.refusals}
 	h.bootstrap = &bootstrapper{
 		dir: dir, join: o.joinList(h.address), address: h.address, assumeSelf: o.Network.AssumeSelf || len(o.Join) == 0, locality: o.Locality,
-		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: o.Log,
+		dial: o.Network.dialBootstrap, admin: o.Admin, founding: o.Founding, addresses: h.addresses.book, log: h.retryLog,
 		alone: o.embedded && len(o.Join) == 0, recoveredFrom: formerCluster(dir),
 	}
 	return h, nil

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -35,6 +36,7 @@ type loop struct {
 	usage     cpuUsage
 	published published
 	logger    hclog.Logger
+	leaderLog hclog.Logger // limits the lines about changes of leaders; set by run
 
 	all     loops // all loops of the node
 	index   int   // position in all
@@ -94,6 +96,8 @@ type published struct {
 
 // run iterates until the inbox is closed.
 func (l *loop) run() {
+	const leaderLinesBurst = 60 // enough for a rolling restart
+	l.leaderLog = logging.RareAfter(l.logger, leaderLinesBurst)
 	labelLoop(l.index)
 	defer l.responder.start(l.index, l.requests.metrics)()
 	l.tickEvery = tickInterval
@@ -314,7 +318,7 @@ func (l *loop) dispatchRare(e *node.Effects) {
 	}
 	if e.LeaderChanges != "" {
 		l.published.won.Store(l.node.LeadershipsWon())
-		l.logger.Info("leaderships changed", "what", e.LeaderChanges)
+		l.leaderLog.Info("leaderships changed", "what", e.LeaderChanges)
 	}
 	for _, w := range e.Warnings {
 		l.logger.Warn(w)

@@ -76,7 +76,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 			h.readiness.markJoined(h.dir)
 		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
 			logged = time.Now()
-			h.options.Log.Info("this new node is not ready yet", "reason", waits)
+			h.retryLog.Info("this new node is not ready yet", "reason", waits)
 		}
 		if !sleep(ctx, untilNextCheck(pause, time.Since(begun))) {
 			return

@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -21,6 +22,7 @@ const (
 type slowLog struct {
 	from   time.Duration // latency threshold; 0 before open is called
 	logger hclog.Logger
+	failed hclog.Logger // for failed requests, which recur as long as an outage lasts
 	count  prometheus.Counter
 
 	mu       sync.Mutex
@@ -29,7 +31,9 @@ type slowLog struct {
 	unlogged int   // slow requests since that line
 }
 
-func (l *slowLog) open(from time.Duration, logger hclog.Logger) { l.from, l.logger = from, logger }
+func (l *slowLog) open(from time.Duration, logger hclog.Logger) {
+	l.from, l.logger, l.failed = from, logger, logging.Rare(logger)
+}
 
 func (l *slowLog) takes(elapsed time.Duration) bool { return elapsed >= l.from && l.from > 0 }
 
@@ -44,7 +48,11 @@ func (l *slowLog) add(s kv.SlowRequest) {
 		l.unlogged++
 		return
 	}
-	l.logger.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
+	log := l.logger
+	if s.Error != 0 {
+		log = l.failed
+	}
+	log.Info("slow request", "request", s.Request, "client", s.Client, "partition", s.Partition, "elapsed", s.Elapsed, "lock_wait", s.LockWait, "draw", s.Draw,
 		"consensus", s.Consensus, "storage", s.Storage, "participants", s.Participants, "other", s.Other(), "not_logged", l.unlogged)
 	l.logged, l.unlogged = s.UnixNanos, 0
 }

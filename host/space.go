@@ -17,7 +17,7 @@ func (h *Host) reclaimSpace(ctx context.Context, r *running) {
 	for sleep(ctx, reclaimEvery) {
 		// The applier already reports an unhealthy engine.
 		if err := r.engine.Reclaim(ctx); err != nil && ctx.Err() == nil && r.engine.Health() == nil {
-			h.options.Log.Warn("failed to reclaim the space of deleted data", "error", err)
+			h.retryLog.Warn("failed to reclaim the space of deleted data", "error", err)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func (h *Host) markVersions(r *running, v node.Versions) error {
 		return nil
 	}
 	if err := h.dir.Update(func(s *Store) { s.Versions = s.Join(v) }); err != nil {
-		h.options.Log.Error("failed to mark the store for the next cluster version; will retry", "version", v.Marked, "error", err)
+		h.retryLog.Error("failed to mark the store for the next cluster version; will retry", "version", v.Marked, "error", err)
 		return err
 	}
 	if now.Oldest() > was.Oldest() {

@@ -16,6 +16,7 @@ import (
 	"github.com/kvd-db/kvd/cmd/kvd/internal/etcdmove"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -86,7 +87,7 @@ func startEtcd(e *etcdflags.Config) error {
 		cfg.host.Founding = move
 		cfg.prepare = func(ctx context.Context, n listenerNode) error {
 			move.Started(n.host.Info().ID)
-			err := move.Finish(ctx, n.clients, n.log.Named("etcd"))
+			err := move.Finish(ctx, n.clients, logging.Rare(n.log.Named("etcd")))
 			if err == nil && !retireEtcdFiles(move, n) {
 				retiring.Go(func() {
 					const checkEvery = 200 * time.Millisecond

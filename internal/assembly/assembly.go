@@ -18,6 +18,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/expiry"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
@@ -85,7 +86,7 @@ func (n *Node) Start(ctx context.Context, prepare func(context.Context) error) e
 	if err != nil {
 		return err
 	}
-	n.sweeper = expiry.Start(expiry.Options{Router: n.Server.Router(), Node: n.Host.Info().ID, Log: n.log.Named("expiry")})
+	n.sweeper = expiry.Start(expiry.Options{Router: n.Server.Router(), Node: n.Host.Info().ID, Log: logging.Rare(n.log.Named("expiry"))})
 	n.Host.AddMetrics(n.sweeper.Metrics())
 	n.Host.AddCheck(n.sweeper.Problems)
 	return nil

@@ -23,6 +23,7 @@ import (
 	"github.com/kvd-db/kvd/client/router"
 	"github.com/kvd-db/kvd/etcdapi"
 	"github.com/kvd-db/kvd/host"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/server"
 )
@@ -189,7 +190,7 @@ const droppedDrainMax = 3 * time.Second
 func (p *Port) serve(ctx context.Context, n Node) {
 	opened := sync.OnceFunc(func() { close(p.opened) })
 	defer opened()
-	r, log := n.Clients.Router(), n.Log.Named("etcd").With("keyspace", p.opts.Keyspace)
+	r, log := n.Clients.Router(), logging.Rare(n.Log.Named("etcd").With("keyspace", p.opts.Keyspace))
 	var ports []net.Listener
 	for _, s := range p.sockets {
 		ports = append(ports, s.Listener)
