@@ -32,6 +32,7 @@ type Cluster struct {
 	CA          *certstest.CA // nil until Secure
 	ClientCerts string        // default certificate directory for CLI and Client; may be empty
 	Entrance    string        // if set, the target of CLI, Session and Client
+	ClientHost  string        // IP address from which the test connects; empty unless the cluster is from NewOnHosts
 
 	flags  []string     // flags for all nodes
 	inside func(func()) // nil unless the nodes have their own network

@@ -8,6 +8,7 @@
 //	            │
 //	Cluster.CLI, Client              kvcli as a process, and the Go client
 //	Cluster.Network                  proxies between and in front of the nodes, which tests can cut
+//	NewOnHosts, Cluster.Filter       a network namespace for each node, whose kernel drops packets
 //
 // The package creates and cleans up processes, ports, proxies and directories. No process outlives
 // its test: a cleanup function stops it, and on Linux the kernel does if the test process dies. The

@@ -34,11 +34,15 @@ type Node struct {
 	AsEtcd  bool     // the next start runs kvd etcd, and Flags are those of etcd
 	ID      kv.NodeID
 	Admin   string // address of the admin port, from the last ready line
+	Host    string // IP address of the node's own host; empty unless the cluster is from NewOnHosts
 
 	cluster *Cluster
 	listen  string   // listen address; equals Address unless there is a proxy
 	process *process // the latest run
 	logPath string
+
+	adminListen string       // empty means a free port on loopback
+	inside      func(func()) // nil unless the node has its own host
 }
 
 // Launch starts the node's process without waiting for it to be ready.
@@ -47,7 +51,7 @@ func (n *Node) Launch(t testing.TB) {
 	if n.Running() {
 		t.Fatalf("node %d runs already, as process %d", n.Index, n.PID())
 	}
-	args := []string{"start", "--data", n.Data, "--listen", n.listen, "--advertise", n.Address, "--admin-listen", "127.0.0.1:0", "--join", n.cluster.Target()}
+	args := []string{"start", "--data", n.Data, "--listen", n.listen, "--advertise", n.Address, "--admin-listen", n.adminAddress(), "--join", n.cluster.Target()}
 	if n.Certs != "" {
 		args = append(args, "--certs", n.Certs)
 	}
@@ -58,7 +62,11 @@ func (n *Node) Launch(t testing.TB) {
 	}
 	var p *process
 	var err error
-	n.cluster.Inside(func() {
+	inside := n.inside
+	if inside == nil {
+		inside = n.cluster.Inside
+	}
+	inside(func() {
 		p, err = launch(cmp.Or(n.KVD, n.cluster.Binaries.KVD), append(args, n.Flags...), env, n.logPath)
 	})
 	if err != nil {
@@ -67,6 +75,8 @@ func (n *Node) Launch(t testing.TB) {
 	n.process = p
 }
 
+func (n *Node) adminAddress() string { return cmp.Or(n.adminListen, "127.0.0.1:0") }
+
 // etcdCommand returns the arguments of kvd etcd, and the cluster's flags as variables. Each of those
 // flags must be followed by its value.
 func (n *Node) etcdCommand() (args, env []string) {
@@ -74,7 +84,7 @@ func (n *Node) etcdCommand() (args, env []string) {
 	for _, m := range n.cluster.Nodes {
 		members = append(members, fmt.Sprintf("node%d=http://%s", m.Index, m.Address))
 	}
-	env = []string{"KVD_ADMIN_LISTEN=127.0.0.1:0"}
+	env = []string{"KVD_ADMIN_LISTEN=" + n.adminAddress()}
 	for flag := range slices.Chunk(n.cluster.flags, 2) {
 		env = append(env, "KVD_"+strings.ToUpper(strings.ReplaceAll(flag[0][len("--"):], "-", "_"))+"="+flag[1])
 	}
