@@ -122,14 +122,14 @@ func (w *World) admin(req *kv.AdminRequest, good func(answer) bool, then func(an
 				to := a.err.Leader
 				w.after(ms, func() { ask(to) })
 			default:
-				w.after(50*ms, func() { ask(kv.NodeID(1 + w.rng.IntN(len(w.machines)))) })
+				w.after(50*ms, func() { ask(w.contact()) })
 			}
 		})
 	}
 	var again func()
 	again = func() {
 		if !over {
-			ask(kv.NodeID(1 + w.rng.IntN(len(w.machines))))
+			ask(w.contact())
 			w.after(4*s, again)
 		}
 	}

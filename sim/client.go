@@ -20,6 +20,9 @@ type client struct {
 	lease   kv.LeaseID // the lease that it renews
 	marked  kv.LeaseID // its newest lease that keys in other keyspaces may use
 	heardAt ns         // when it observed its newest timestamp
+
+	inside  *process    // the process that runs it, or nil
+	cutFrom []kv.NodeID // the nodes to which it cannot connect directly
 }
 
 // Timeouts of clients.
@@ -105,7 +108,7 @@ func (k *clientCall) send(a session.Action, id uint64) {
 		to, k.node = k.node, 0
 	}
 	k.prepare(a)
-	k.copy = w.send(to, a.Request, nil, func(x answer) {
+	k.copy = k.c.send(to, a.Request, nil, func(x answer) {
 		k.c.observe(x.heard)
 		switch {
 		case k.id != id:
@@ -142,7 +145,7 @@ func (c *client) refresh(keyspace string, tried int, done func(*kv.Error)) {
 	}
 	q := c.s.Map.Ask(keyspace)
 	q.Local = tried%2 == 1
-	w.send(to, nil, &kv.AdminRequest{Topology: &q.TopologyQuery}, func(x answer) {
+	c.send(to, nil, &kv.AdminRequest{Topology: &q.TopologyQuery}, func(x answer) {
 		c.observe(x.heard)
 		switch {
 		case over:

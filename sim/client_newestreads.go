@@ -141,7 +141,7 @@ func (c *client) draw(to kv.NodeID, q *kv.Request, then func(kv.Timestamp)) {
 			then(ts)
 		}
 	}
-	sent = w.send(to, q, nil, func(x answer) {
+	sent = c.send(to, q, nil, func(x answer) {
 		c.observe(x.heard)
 		if x.err != nil {
 			if !q.IsBatchedDraw() {

@@ -68,7 +68,7 @@ func (c *client) ask(to kv.NodeID, k kv.Key, timeout ns, then func(*check.Op)) {
 		then(op)
 	}
 	req := &kv.Request{Partition: place.Descriptor.Partition, Generation: place.Descriptor.Generation, Read: &kv.Read{Keys: []kv.Key{k}}}
-	w.send(to, req, nil, func(a answer) { end(a.response, a.err) })
+	c.send(to, req, nil, func(a answer) { end(a.response, a.err) })
 	w.after(timeout, func() { end(nil, kv.Errorf(kv.Timeout, "node %d has not answered for %d ms", to, timeout/ms)) })
 }
 

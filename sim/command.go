@@ -221,7 +221,7 @@ const (
 func storyTopics(v *Violation) []topic {
 	faults := topic{words: []string{
 		"crashes", "starts", "cut ", "slow ", "pauses", "transfer", "leads", "hangs", "faulty", "VIOLATION",
-		"one sync in", "is full for", "flips", "stands still for", "breaks",
+		"one sync in", "is full for", "flips", "stands still for", "breaks", "route ", "faults last",
 	}}
 	if v.evidenceEnd != 0 {
 		faults.end = v.evidenceEnd + storyAftermath

@@ -44,6 +44,10 @@ func (w *World) injectFaults() {
 		a, b := w.pair()
 		w.net.slow(a, b, w.upTo(ns(w.cfg.Links.CutMax)), w.upTo(ns(w.cfg.Links.SlowBy)))
 	})
+	w.every(w.cfg.Links.Firewall, end, func() {
+		a, b := w.pair()
+		w.net.wall(a, b, w.upTo(ns(w.cfg.Links.CutMax)))
+	})
 	w.setTraps(end)
 }
 
@@ -221,6 +225,11 @@ func (w *World) endFaults() {
 	w.trace.line("faults end")
 	w.net.heal()
 	w.traps.loss = loss{}
+	w.mendMachines()
+}
+
+// mendMachines heals all disks, resumes paused processes, and restarts crashed machines.
+func (w *World) mendMachines() {
 	for _, m := range w.machines {
 		m.disk.stall, m.disk.slowEvery = 0, 0
 		if m.logFS.FailSync(0) > 0 { // otherwise a sync has failed, and the next write reports it

@@ -29,6 +29,9 @@ type machine struct {
 	stranger    kv.NodeID // a node whose address is unknown until the registry lists it
 	dead        bool      // permanently lost to an injected fault, or not joined yet
 
+	noTunnels bool  // it refuses to relay for other nodes
+	queries   int64 // number of queries for a relay that it has sent lately
+
 	address     string // set if the machine has taken the address of another
 	witnessFile []byte
 	rolledBack  bool // the disks are an old copy that no witness has refused yet
@@ -110,6 +113,7 @@ func (m *machine) start() {
 		l.post(fromTimer, l.tickNow)
 	}
 	p.log.grew(p.log.log.Stats().Segment)
+	p.startLinks()
 	p.startSweeper()
 }
 

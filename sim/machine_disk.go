@@ -22,9 +22,34 @@ type disk struct {
 	applies ns   // no apply completes before this time
 	broken  bool // a sync was made to fail
 
+	hung    bool     // no write or flush completes until release is called
+	waiting []func() // their completions
+
 	slowEvery int // one in slowEvery syncs takes slowBy longer; 0 means none
 	slowBy    ns
 	syncs     int
+}
+
+// complete runs the completion of a write, unless the disk hangs.
+func (d *disk) complete(done func()) {
+	if d.hung {
+		d.waiting = append(d.waiting, done)
+		return
+	}
+	done()
+}
+
+// release ends a hang.
+func (d *disk) release() {
+	for _, done := range d.waiting {
+		d.w.after(0, done)
+	}
+	d.hung, d.waiting = false, nil
+}
+
+// afterDisk is like later, for work that also waits for a disk that hangs.
+func (p *process) afterDisk(d ns, do func()) {
+	p.w.after(d, func() { p.m.disk.complete(func() { p.resume(do) }) })
 }
 
 const writeWithoutSync = 10 * us

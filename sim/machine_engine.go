@@ -129,7 +129,7 @@ func (t *applier) flush() {
 // may be applied.
 func (t *applier) flushAfter(d ns, then func()) {
 	p := t.p
-	p.later(d, func() {
+	p.afterDisk(d, func() {
 		if !t.tryFlush() {
 			return
 		}

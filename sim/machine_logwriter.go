@@ -70,9 +70,11 @@ func (t *logThread) pump() {
 		t.freeing, t.freed = max(t.freeing, t.freed), 0
 	}
 	p.w.after(p.m.disk.writeTime(syncs(t.batch)), func() {
-		if !p.dead { // the disk keeps working while the process is paused
-			t.finish()
-		}
+		p.m.disk.complete(func() {
+			if !p.dead { // the disk keeps working while the process is paused
+				t.finish()
+			}
+		})
 	})
 }
 
@@ -259,7 +261,7 @@ func (t *logThread) probe() {
 		return
 	}
 	t.begin()
-	p.later(p.m.disk.writeTime(true), func() {
+	p.afterDisk(p.m.disk.writeTime(true), func() {
 		t.end(true)
 		t.pump()
 		if freed := t.freed; freed != 0 {

@@ -32,6 +32,8 @@ type link struct {
 	cutBulk  ns     // all messages except heartbeats are dropped until this time
 	slow     ns     // messages are delayed by slowBy until this time
 	slowBy   ns
+	walled   ns      // connections in this direction are blocked until this time
+	loss     float64 // probability that a packet of a connection is lost
 	load     linkLoad
 }
 
@@ -112,6 +114,10 @@ func (n *network) send(from, to kv.NodeID, m *node.Message) {
 	if !n.quiet && n.w.chance(n.faults.Drop) {
 		return
 	}
+	if n.w.cfg.Routes {
+		n.w.machine(from).process.links.send(to, raw, m)
+		return
+	}
 	lane := 1
 	if m.Urgent() {
 		lane = 0
@@ -171,6 +177,10 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 func (n *network) breakStreams(a, b kv.NodeID) {
 	n.w.trace.note(11, uint64(a), uint64(b))
 	n.w.trace.line("stream %d-%d breaks", a, b)
+	if n.w.cfg.Routes {
+		n.reset(func(x leg) bool { return x == leg{a, b} || x == leg{b, a} })
+		return
+	}
 	n.link(a, b).stream++
 	n.link(b, a).stream++
 	n.peerLost(a, b)
@@ -191,6 +201,10 @@ func (n *network) peerLost(at, lost kv.NodeID) {
 // disconnect breaks the streams to a dead process. Its peers are notified, and no message that was
 // sent to it reaches the next incarnation.
 func (n *network) disconnect(id kv.NodeID) {
+	if n.w.cfg.Routes {
+		n.reset(func(x leg) bool { return x.to == id })
+		return
+	}
 	for i := range n.links {
 		o := kv.NodeID(i + 1)
 		if o == id {
@@ -238,7 +252,17 @@ func (n *network) heal() {
 			if n.w.now < l.cut || n.w.now < l.cutBulk {
 				n.breakStreams(l.from, l.to) // a long outage breaks the connection
 			}
-			l.cut, l.cutBulk, l.slow = 0, 0, 0
+			l.cut, l.cutBulk = 0, 0
+		}
+	}
+	n.mend()
+}
+
+// mend ends the faults of all links, and leaves their connections as they are.
+func (n *network) mend() {
+	for _, row := range n.links {
+		for _, l := range row {
+			l.cut, l.cutBulk, l.slow, l.walled, l.loss = 0, 0, 0, 0, 0
 		}
 	}
 }

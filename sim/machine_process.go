@@ -43,6 +43,7 @@ type process struct {
 	log       logThread
 	applier   applier
 	witness   *witnessThread
+	links     *links // nil unless the scenario has routes
 	readers   readers
 	threads   threads
 	requests  clientRequests

@@ -22,6 +22,7 @@ type transfer struct {
 	source   *mvcc.SnapshotSource
 	sink     *mvcc.SnapshotSink
 	message  *raftpb.Message
+	chunks   int // sent so far; counted only with routes
 	over     bool
 }
 
@@ -86,8 +87,7 @@ func (x *transfer) next() {
 	if x.over {
 		return
 	}
-	l := w.net.link(x.from.m.id, x.to.m.id)
-	if w.now < l.cut || w.now < l.cutBulk {
+	if x.blocked() {
 		x.end(false)
 		return
 	}
@@ -101,7 +101,33 @@ func (x *transfer) next() {
 		return
 	}
 	w.trace.bytes(chunk)
-	w.after(w.net.delay()+w.cfg.Network.Chunk, func() { x.to.resume(func() { x.arrive(chunk) }) })
+	d := w.net.delay() + w.cfg.Network.Chunk
+	if links := x.from.links; links != nil {
+		d += links.detour(x.to.m.id)
+		x.watch()
+	}
+	x.to.afterDisk(d, func() { x.arrive(chunk) })
+}
+
+// blocked reports whether the route of the transfer is cut.
+func (x *transfer) blocked() bool {
+	w := x.from.w
+	l := w.net.link(x.from.m.id, x.to.m.id)
+	if links := x.from.links; links != nil {
+		return w.now < l.cutBulk || !links.connects(l.to)
+	}
+	return w.now < l.cut || w.now < l.cutBulk
+}
+
+// watch ends the transfer unless another chunk follows in time, as both hosts do.
+func (x *transfer) watch() {
+	x.chunks++
+	sent := x.chunks
+	x.from.w.after(snapshotSilenceMax, func() {
+		if x.chunks == sent {
+			x.end(false)
+		}
+	})
 }
 
 func (x *transfer) arrive(chunk []byte) {

@@ -40,6 +40,7 @@ func (p *process) startSweeper() {
 		return
 	}
 	x := &sweeper{p: p, c: newClient(p.w, firstSweeper+int(p.m.id), p.w.rng.Uint64())}
+	x.c.inside = p
 	for i := range x.shards {
 		x.shards[i].No = uint8(i)
 	}

@@ -91,8 +91,9 @@ func newWorld(cfg *Scenario, c Config) *World {
 	return w
 }
 
-// live executes a whole run: it forms the cluster, injects faults under load, ends the faults, and
-// runs all checks. A panic in a node is reported as a violation.
+// live executes a whole run: it forms the cluster, injects faults under load, lets some of them
+// last if the scenario says so, ends the faults, and runs all checks. A panic in a node is reported as
+// a violation.
 func (w *World) live() {
 	defer func() {
 		if r := recover(); r != nil {
@@ -106,6 +107,7 @@ func (w *World) live() {
 	w.beginFaults()
 	w.run(w.phase.endOf)
 	w.judgeGaps()
+	w.endure()
 	if w.phase.broken != nil {
 		return
 	}
@@ -117,6 +119,7 @@ func (w *World) live() {
 	w.settleExpiring()
 	w.settleDrops()
 	w.upgraded()
+	w.direct()
 	w.spaces.merging.settle()
 	w.placed()
 	w.drained()
@@ -139,6 +142,7 @@ func (w *World) beginFaults() {
 	w.populate()
 	w.injectFaults()
 	w.watchLimits()
+	w.watchDescriptors()
 	if w.cfg.Script.Act != nil {
 		w.cfg.Script.Act(w)
 	}

@@ -21,6 +21,7 @@ type Scenario struct {
 	Clients ClientFaults
 	Process ProcessFaults
 	Links   LinkFaults
+	Lasting LastingFaults
 	Traps   []Trap
 	Script  Script
 	Limits  Limits
@@ -44,7 +45,8 @@ type Shape struct {
 	Locators          bool   // nodes also maintain and query the expiry locators
 	ClockPPM          int64
 	QuorumReads       bool
-	LoopsMin          int // each start picks LoopsMin to LoopsMax event loops; 0 means 1
+	Routes            bool // links are connections, which can go through a relay (machine_links.go)
+	LoopsMin          int  // each start picks LoopsMin to LoopsMax event loops; 0 means 1
 	LoopsMax          int
 	// Capacity is the number of requests per second that saturates an event loop. If it is 0,
 	// utilization is not measured, and no leader moves because of load.
@@ -100,6 +102,9 @@ type LinkFaults struct {
 	CutMax time.Duration
 	Slow   time.Duration
 	SlowBy time.Duration
+	// Firewall is the mean time between faults that block, for up to CutMax, only the connections that
+	// one node opens to another. It needs Shape.Routes.
+	Firewall time.Duration
 }
 
 // Limits holds the bounds that a scenario checks in addition to the general invariants.

@@ -110,6 +110,11 @@ var smoke = []struct {
 	{"additions", []uint64{1}, 2 * time.Second, 0},
 	{"merge-traps", []uint64{1}, 8 * time.Second, 0},
 	{"merge-lost", []uint64{1}, 4 * time.Second, 0},
+	{"lasting", []uint64{2}, 0, 0},
+	{"lasting-bare", []uint64{1}, 0, 0},
+	{"lasting-seven", []uint64{1}, 0, 0},
+	{"routed-leases", []uint64{1}, 8 * time.Second, 0},
+	{"routed-upgrade", []uint64{1}, 8 * time.Second, 0},
 }
 
 // TestSeedsTwice checks that each seed passes, and that a second run is identical. Most seeds

@@ -25,6 +25,7 @@ type World struct {
 	spaces   keyspaces
 	logs     logs
 	phase    phase
+	lasting  *lasting // nil unless faults become permanent
 }
 
 type keyspaces struct {
@@ -121,6 +122,7 @@ func (w *World) elected(l *eventLoop) {
 		w.hist.counts["election"]++
 		w.noteBorn(e.Partition)
 		w.spendElection(e.Partition)
+		w.lasting.elected(e.Partition, p.m.id)
 		w.trace.note(50, uint64(p.m.id), uint64(e.Partition), uint64(e.Term))
 		w.trace.line("node %d leads p%d in term %d", p.m.id, e.Partition, e.Term)
 		for _, m := range w.machines {

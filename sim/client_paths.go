@@ -1,0 +1,32 @@
+package sim
+
+import (
+	"slices"
+
+	"github.com/kvd-db/kvd/kv"
+)
+
+// send sends a request on the client's own path to a node. If there is none, no response arrives.
+func (c *client) send(to kv.NodeID, req *kv.Request, admin *kv.AdminRequest, tell func(answer)) *sentRequest {
+	if !c.reaches(to) {
+		c.w.hist.counts["requests without a path"]++
+		return &sentRequest{w: c.w}
+	}
+	return c.w.send(to, req, admin, tell)
+}
+
+// reaches reports whether the client can connect to a node. A client inside a node uses that node's
+// route. Any other client connects directly, or through a tunnel at a node that it reaches.
+func (c *client) reaches(to kv.NodeID) bool {
+	w := c.w
+	if p := c.inside; p != nil {
+		return p.links == nil || p.m.id == to || p.links.connects(to)
+	}
+	if !slices.Contains(c.cutFrom, to) {
+		return true
+	}
+	return slices.ContainsFunc(w.machines, func(m *machine) bool {
+		p := m.alive()
+		return p != nil && !p.frozen() && !slices.Contains(c.cutFrom, m.id) && !w.net.blocks(leg{m.id, to})
+	})
+}
