@@ -57,10 +57,15 @@ type guarded struct {
 
 // serveGuarded lets "app" write some prefixes, and read "r/".
 func serveGuarded(t *testing.T, prefixes ...string) *guarded {
+	return serveGuardedWith(t, Options{}, prefixes...)
+}
+
+func serveGuardedWith(t *testing.T, o Options, prefixes ...string) *guarded {
 	ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second) // less than a lock waits for one answer
 	t.Cleanup(cancel)
 	g := &guarded{T: t, ctx: ctx, model: newModel()}
-	g.server = New(Options{Store: g.model, Keyspace: 9, Cluster: clusterID, Member: memberID, Guard: access.NewGuard(false)})
+	o.Store, o.Keyspace, o.Cluster, o.Member, o.Guard = g.model, 9, clusterID, memberID, access.NewGuard(false)
+	g.server = New(o)
 	t.Cleanup(g.server.Close)
 	g.grant(prefixes...)
 	g.app, g.admin = g.dial("app"), g.dial(kv.UserAdmin)

@@ -54,20 +54,28 @@ func (s *Server) unhealthy(r *http.Request) string {
 }
 
 // tryRead reads a key as a health check. If local is set, it reads this node's replica. Otherwise
-// the read is linearizable, and needs a quorum and a node that has joined.
+// the read is linearizable, and needs a quorum and a node that has joined and caught up.
 func (s *Server) tryRead(ctx context.Context, local bool) *kv.Error {
 	const timeout = 5 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q := &kv.Revised{Range: &kv.Range{}, Local: local}
 	s.space.fillRange(q.Range, &pb.RangeRequest{Key: []byte(healthKey), KeysOnly: true})
-	ask := s.options.Store.Ask
 	if local {
-		ask = s.replicaFirst
-	} else if !s.options.awaitJoined(ctx) {
+		_, err := s.replicaFirst(ctx, q)
+		return err
+	}
+	if !s.options.awaitJoined(ctx) {
 		return errJoining
 	}
-	_, err := ask(ctx, q)
+	lag, err := s.options.lag(ctx)
+	if err != nil {
+		return err
+	}
+	if lag != "" {
+		return kv.Errorf(kv.Unavailable, "%s", lag)
+	}
+	_, err = s.options.Store.Ask(ctx, q)
 	return err
 }
 

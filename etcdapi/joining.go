@@ -52,18 +52,33 @@ func (o *Options) awaitJoined(ctx context.Context) bool {
 
 // admitRange refuses a linearizable read at a new member, because tools take its success for
 // health. A node without a Name does not stand in for an etcd member, and refuses only the probe.
-// So does a member that is being rebuilt, because clients may depend on it already.
+// So does a member that is being rebuilt, because clients may depend on it already. A member
+// that is behind refuses only the probe too (rule O12).
 func (o *Options) admitRange(ctx context.Context, r *pb.RangeRequest) error {
 	forwards := o.Name == "" || o.JoinedBefore != nil && o.JoinedBefore()
-	if r.Serializable || forwards && string(r.Key) != healthKey || o.awaitJoined(ctx) {
+	switch {
+	case r.Serializable, forwards && string(r.Key) != healthKey:
+		return nil
+	case !o.awaitJoined(ctx):
+		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+errJoining.Message)
+	case string(r.Key) != healthKey || len(r.RangeEnd) > 0:
 		return nil
 	}
-	return grpcstatus.Error(codes.Unavailable, "etcdserver: "+errJoining.Message)
+	lag, err := o.lag(ctx)
+	if err != nil {
+		return status(err)
+	}
+	if lag != "" {
+		return grpcstatus.Error(codes.Unavailable, "etcdserver: "+lag)
+	}
+	return nil
 }
 
-// delayServing makes gRPC's health service report NOT_SERVING whenever the node is joining.
+// delayServing makes gRPC's health service report NOT_SERVING whenever the node is joining, and
+// until it has caught up after its start. Without a leader it cannot catch up, and clients must
+// still reach it for serializable reads.
 func (s *Server) delayServing(ctx context.Context) {
-	if s.options.Joined == nil {
+	if s.options.Joined == nil && s.options.Rejoined == nil {
 		return
 	}
 	// update returns a channel that is closed when the status improves. It has no effect after Drain.
@@ -71,6 +86,10 @@ func (s *Server) delayServing(ctx context.Context) {
 		if s.options.joining() {
 			s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 			return s.options.Joined()
+		}
+		if s.options.rejoining() && s.leader.lost.signal().Err() == nil {
+			s.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+			return s.options.Rejoined
 		}
 		s.health.SetServingStatus("", healthpb.HealthCheckResponse_SERVING)
 		return nil

@@ -20,14 +20,14 @@ type maintenanceService struct {
 
 // Status implements pb.MaintenanceServer. Clients use the reported version to detect features.
 func (s *maintenanceService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
-	a, state, err := s.server.knownState(ctx)
+	a, state, own, err := s.server.ownState(ctx, statusLagMax)
 	if err != nil {
 		return nil, err
 	}
 	h := s.server.header(a)
 	r := &pb.StatusResponse{
 		Header: h, Version: Version, StorageVersion: clusterVersion,
-		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(state.Index), RaftAppliedIndex: uint64(state.Index),
+		Leader: uint64(state.Leader), RaftTerm: h.RaftTerm, RaftIndex: uint64(own.commit), RaftAppliedIndex: uint64(own.applied),
 		DbSize: max(state.Bytes, 1), DbSizeInUse: state.Live, // etcdctl divides by DbSize
 		DowngradeInfo: &pb.DowngradeInfo{}, IsLearner: s.server.isLearner(ctx),
 	}

@@ -146,7 +146,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	gauge("server_is_learner", "1 if this member is a learner.", float64(number(c.server.isLearner(ctx))))
-	a, s, err := c.server.knownState(ctx)
+	a, s, own, err := c.server.ownState(ctx, 0)
 	if err != nil {
 		gauge("server_has_leader", "1 if the keyspace has a leader.", 0)
 		gauge("server_is_leader", "1 if this node leads the keyspace.", 0)
@@ -154,8 +154,8 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	}
 	gauge("server_has_leader", "1 if the keyspace has a leader.", float64(number(s.Leader != 0)))
 	gauge("server_is_leader", "1 if this node leads the keyspace.", float64(number(s.Leader == c.server.options.Member)))
-	total("server_proposals_committed_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
-	total("server_proposals_applied_total", "Index of the newest log entry that the leader has applied.", float64(s.Index))
+	total("server_proposals_committed_total", "Index of the newest log entry that this member knows to be committed.", float64(own.commit))
+	total("server_proposals_applied_total", "Index of the newest log entry that this member has applied.", float64(own.applied))
 	sizes := &pb.StatusResponse{DbSize: int64(s.Bytes), DbSizeInUse: int64(s.Live)}
 	c.server.addUsage(ctx, sizes)
 	gauge("mvcc_db_total_size_in_bytes", "Estimated size of the keyspace, including space that defragmentation would free.", float64(sizes.DbSize))

@@ -130,6 +130,13 @@ type Options struct {
 	Joined func() <-chan struct{}
 	// JoinedBefore reports whether this node has had its replicas at some time. It may be nil.
 	JoinedBefore func() bool
+	// Indexes returns the commit index and the applied index of this node's replica, or the error
+	// WrongPartition if there is none. The server is not healthy while that replica is behind. If
+	// Indexes is nil, health checks only read, and Status reports the leader's indexes.
+	Indexes func(context.Context) (commit, applied kv.LogIndex, err *kv.Error)
+	// Rejoined is closed once all replicas of this node have caught up after its start. Until then
+	// the server is not healthy. It may be nil, and needs Indexes otherwise.
+	Rejoined <-chan struct{}
 }
 
 func (o *Options) setDefaults() {

@@ -21,8 +21,13 @@ func (h *Host) Joined() <-chan struct{} { return *h.readiness.joined.Load() }
 // JoinedBefore reports whether the node has ever joined, even if it waits for replicas again.
 func (h *Host) JoinedBefore() bool { return h.readiness.hasJoined() || h.readiness.again.Load() }
 
+// Rejoined returns a channel that is closed once the node has been ready since its start: all its
+// replicas have caught up, and it votes.
+func (h *Host) Rejoined() <-chan struct{} { return h.readiness.rejoined }
+
 // open marks a directory that belongs to no cluster as new, or reads the mark.
 func (r *readiness) open(dir *datadir.Dir) error {
+	r.rejoined = make(chan struct{})
 	r.joined.Store(new(make(chan struct{})))
 	if !dir.Current().IsMember() {
 		return r.markNew(dir)
@@ -58,6 +63,15 @@ func (r *readiness) markNew(dir *datadir.Dir) error {
 		return kv.Errorf(kv.Internal, "cannot write %s: %v; free some space or repair the disk, then restart", dir.File(joiningName), err)
 	}
 	return nil
+}
+
+// markRejoined records that the node has been ready. It is called only by watchReadiness.
+func (r *readiness) markRejoined() {
+	select {
+	case <-r.rejoined:
+	default:
+		close(r.rejoined)
+	}
 }
 
 // markJoined records that the node is no longer new.

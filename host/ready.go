@@ -25,6 +25,8 @@ type readiness struct {
 	waits  atomic.Pointer[string]        // the reason why the node is not ready; empty if it is
 	joined atomic.Pointer[chan struct{}] // see Joined
 	again  atomic.Bool                   // the node has become new again
+
+	rejoined chan struct{} // see Rejoined
 }
 
 const (
@@ -74,6 +76,7 @@ func (h *Host) watchReadiness(ctx context.Context, r *running) {
 		if waits == "" {
 			wasReady, pause = true, cadence.Until(readyCheckMax) // only the core's silence remains to be checked
 			h.readiness.markJoined(h.dir)
+			h.readiness.markRejoined()
 		} else if !h.readiness.hasJoined() && time.Since(logged) >= bootstrapLogEvery {
 			logged = time.Now()
 			h.retryLog.Info("this new node is not ready yet", "reason", waits)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -71,6 +72,9 @@ func Start(t testing.TB, nodes int, flags ...string) *Cluster {
 	c.Restart(t)
 	return c
 }
+
+// SetFlags replaces the flags that were passed to New, from each node's next start on.
+func (c *Cluster) SetFlags(flags ...string) { c.flags = slices.Concat(SmallFlags, flags) }
 
 // Restart starts all nodes that are not running, and waits until they are ready.
 func (c *Cluster) Restart(t testing.TB) {

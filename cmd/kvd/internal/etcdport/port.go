@@ -213,7 +213,7 @@ func (p *Port) serve(ctx context.Context, n Node) {
 			}
 			if p.opts.Name != "" {
 				select {
-				case <-n.Host.Joined():
+				case <-n.Host.Rejoined():
 				case <-ctx.Done():
 				}
 			}
@@ -282,6 +282,7 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 
 		Membership: membership{n, p.opts.OnMembers}, KeepPeerURLs: p.opts.KeepPeerURLs, Name: p.opts.Name, ClientURLs: p.opts.ClientURLs, PeerURLs: p.peerURLs(n),
 		StrictReconfig: p.opts.StrictReconfig, LearnersMax: p.opts.LearnersMax, Joined: n.Host.Joined, JoinedBefore: n.Host.JoinedBefore,
+		Indexes: replica.Indexes, Rejoined: p.rejoined(n),
 	}))
 	p.server.Store(s)
 	p.monitor.Store(new(s.Monitoring()))
@@ -289,6 +290,15 @@ func (p *Port) serveKeyspace(ctx context.Context, n Node, m *kv.Topology, store 
 		s.Serve(l)
 	}
 	return s
+}
+
+// rejoined returns etcdapi.Options.Rejoined. It is nil unless the node stands in for an etcd member,
+// because the other keyspaces of a native node are no concern of etcd's tools.
+func (p *Port) rejoined(n Node) <-chan struct{} {
+	if p.opts.Name == "" {
+		return nil
+	}
+	return n.Host.Rejoined()
 }
 
 // listenAgain binds the addresses again after the previous server has closed them. It retries until

@@ -50,6 +50,11 @@ func (r localReplica) Leader(ctx context.Context) (kv.NodeID, bool) {
 	return r.node.Host.KnownLeader(ctx, r.partition)
 }
 
+// Indexes returns the commit index and the applied index of this node's replica.
+func (r localReplica) Indexes(ctx context.Context) (commit, applied kv.LogIndex, err *kv.Error) {
+	return r.node.Host.Indexes(ctx, r.partition)
+}
+
 // Bytes estimates the size of all versions in this node's replica, and their size on disk. ok is
 // false if the node has no replica.
 func (r localReplica) Bytes(ctx context.Context) (stored, onDisk int64, ok bool) {
