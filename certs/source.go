@@ -26,6 +26,10 @@ func checkSource(s tls.ConnectionState, from net.Addr, deadline time.Time) error
 	if dial.HasName(ctx, tcp.AddrPort().Addr(), leaf.DNSNames) {
 		return nil
 	}
+	if ctx.Err() != nil {
+		return rejected(s, "cannot check in time whether the certificate of %q, which is for %q, may be used from %s: check the name server",
+			leaf.Subject.CommonName, HostNames(leaf), tcp.IP)
+	}
 	return rejected(s, "the certificate of %q is for %q, but the connection comes from %s: add that address to the certificate, or pass --peer-skip-client-san-verification",
 		leaf.Subject.CommonName, HostNames(leaf), tcp.IP)
 }
