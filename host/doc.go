@@ -25,6 +25,7 @@
 //   - internal/datadir locks the data directory and stores the node's identity.
 //   - bootstrap.go founds or joins a cluster at the first start.
 //   - address.go finds nodes again after their addresses change.
+//   - names.go stores the results of name lookups for the next start.
 //   - internal/link carries messages between nodes, and snapshots.go transfers replica snapshots.
 //   - mux serves several protocols on one port; conns.go and refusals.go limit its connections.
 //   - tls.go reloads certificates, and http.go serves the admin port.

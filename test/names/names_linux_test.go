@@ -191,3 +191,56 @@ func TestEtcdPeerCertificates(t *testing.T) {
 		restart(t, c, n)
 	}
 }
+
+// Another cluster at the last known addresses neither stops a node nor takes over a client, until a
+// name server confirms those addresses.
+func TestAnotherClusterAtOutdatedAddresses(t *testing.T) {
+	dns := isolate(t)
+	if dns == nil {
+		return
+	}
+	c, other := named(t, dns, 3), cluster.New(t, 2)
+	c.Restart(t)
+	awaitReady(t, c, c.Nodes...)
+	db := c.Client(t)
+	put(t, db)
+	dns.SetFault(testdns.Fault{Failing: true})
+	c.KillAll(t)
+	for i, n := range other.Nodes {
+		n.Address = at("127.0.0.1", c.Nodes[1+i])
+		n.Flags = []string{"--listen", n.Address}
+	}
+	other.Restart(t)
+
+	n := c.Nodes[0]
+	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	defer cancel()
+	if _, err := db.Put(ctx, []byte("key"), nil); err == nil || errors.Is(err, client.ErrClusterChanged) {
+		t.Errorf("the client has adopted the other cluster: %v", err)
+	}
+	n.Restart(t)
+
+	dns.SetFault(testdns.Fault{})
+	if n.Wait(t) == 0 || !strings.Contains(n.Log(), "belongs to cluster") {
+		t.Errorf("the node has not given way:\n%s", n.LogTail())
+	}
+}
+
+func TestRecoveryWaitsForLookups(t *testing.T) {
+	dns := isolate(t)
+	if dns == nil {
+		return
+	}
+	c := named(t, dns, 3)
+	c.Restart(t)
+	awaitReady(t, c, c.Nodes...)
+	n := c.Nodes[0]
+	n.Stop(t)
+	if err := os.RemoveAll(n.File(dial.FileName)); err != nil {
+		t.Fatal(err)
+	}
+	dns.SetFault(testdns.Fault{Delay: 3 * time.Second})
+	if r := cluster.Run(t, nil, c.Binaries.KVD, "recover", "--data", n.Data); r.Code == 0 || !strings.Contains(r.Stderr, "is not lost") {
+		t.Fatalf("the recovery has overlooked the running nodes: %v", r)
+	}
+}
