@@ -29,6 +29,20 @@ func TestTunnelCarriesOnlyClients(t *testing.T) {
 	}
 }
 
+// TestOnlyANodesTunnelCarriesNodes also checks that a client cannot open such a tunnel inside its own.
+func TestOnlyANodesTunnelCarriesNodes(t *testing.T) {
+	_, dial := local(t, Protocols{
+		"OPEN": {ConnsMax: 9, Clients: true, Replay: true, Refuse: sendRefusal, Serve: func(c net.Conn) { Reenter(c, false) }},
+		"NODE": {ConnsMax: 9, NodesOnly: true, Replay: true, Refuse: sendRefusal, Serve: func(c net.Conn) { ReenterAsNode(c, true) }},
+		"PEER": {ConnsMax: 9, NodesOnly: true, Refuse: sendRefusal, Serve: func(c net.Conn) { sendRefusal(c, "served") }},
+	}, Options{})
+	for says, want := range map[string]string{"NODEPEER": "served", "NODENODE": clientsOnly, "OPENNODE": clientsOnly, "NODEOPENPEER": clientsOnly} {
+		if got := lastWords(t, dial(says)); got != want {
+			t.Errorf("%s: got %q, want %q", says, got, want)
+		}
+	}
+}
+
 // TestForward checks that a tunnel takes two slots and returns them, and that it ends without a reset
 // although its target has left requests unread.
 func TestForward(t *testing.T) {

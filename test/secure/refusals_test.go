@@ -1,9 +1,11 @@
 package secure
 
 import (
+	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
+	"net"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,6 +14,8 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/certs/certstest"
 	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/relay"
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/wire"
 	"github.com/kvd-db/kvd/test/cluster"
 )
@@ -23,6 +27,43 @@ func say(t *testing.T, config *tls.Config, n *cluster.Node, words string) string
 	check(c.SetDeadline(time.Now().Add(cluster.Patience)))
 	must(io.WriteString(c, words))
 	return string(must(io.ReadAll(c)))
+}
+
+// A node's tunnel may carry a link, so it admits the same callers.
+func TestClientCertificateOpensNoTunnelOfANode(t *testing.T) {
+	c := cluster.StartSecure(t, 1)
+	n := c.Nodes[0]
+	for _, user := range []string{"admin", "app", ""} {
+		want(t, say(t, configOf(c.Certs(user)), n, relay.NodeMagic), "only nodes may")
+	}
+	want(t, say(t, nil, n, relay.NodeMagic), "encrypted connections only")
+
+	node := certs.DialerOf(configOf(c.CA.Node()))
+	for _, x := range []struct {
+		magic   string
+		request relay.Request
+		answer  string
+	}{
+		{relay.NodeMagic, relay.Request{Target: "1"}, "instead of a kvd handshake"},
+		{relay.NodeMagic, relay.Request{Target: "1", Forwarded: true, Plain: true}, "encrypted connections only"},
+		{relay.NodeMagic, relay.Request{Target: "2"}, "does not know node 2"},
+		{relay.NodeMagic, relay.Request{Target: "2", Forwarded: true}, "expected node 2"},
+		{relay.NodeMagic, relay.Request{Target: n.Address}, "by its ID"},
+		{relay.Magic, relay.Request{Target: n.Address}, "only the protocols of clients"},
+	} {
+		tunnels := relay.Dialer{Magic: x.magic, Certs: node, Connect: certs.TCP, Verify: func(string, uint64) *kv.Error { return nil }}
+		inner, err := node.Dial(t.Context(), func(ctx context.Context, address string) (net.Conn, error) {
+			return tunnels.Open(ctx, address, x.request)
+		}, n.Address)
+		if err != nil {
+			want(t, err.Error(), x.answer)
+			continue
+		}
+		check(inner.SetDeadline(time.Now().Add(cluster.Patience)))
+		must(io.WriteString(inner, "KVDX\x00\x00\x00\x05hello"))
+		want(t, string(must(io.ReadAll(inner))), x.answer)
+		_ = inner.Close()
+	}
 }
 
 // Only of a node is the greeting even looked at, whether or not plain connections are taken too.
