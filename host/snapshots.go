@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/kvd-db/kvd/host/internal/link"
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/mvcc"
@@ -46,6 +47,7 @@ type snapshots struct {
 	limit     *limiter
 	pacing    *pace.Controller
 	logger    hclog.Logger
+	attempts  hclog.Logger // for the lines that each retry would repeat
 	admit     func([]byte) (link.Handshake, error)
 	metrics   *snapshotMetrics
 	receiving chan struct{} // one token per incoming transfer
@@ -57,6 +59,7 @@ type snapshots struct {
 }
 
 func startSnapshots(s *snapshots) {
+	s.attempts = logging.Rare(s.logger)
 	s.sending = newSnapshotQueue(s.stream)
 	s.receiving = make(chan struct{}, snapshotsReceivedMax)
 	s.discards = newQueue[*node.Snapshot]()
@@ -95,14 +98,14 @@ func (s *snapshots) discardAll() {
 // stream sends one snapshot and reports the result to the node.
 func (s *snapshots) stream(ctx context.Context, x *node.SendSnapshot) {
 	begun := time.Now()
-	s.logger.Info("sending a snapshot", "partition", x.Args.Partition, "to", x.To)
+	s.attempts.Info("sending a snapshot", "partition", x.Args.Partition, "to", x.To)
 	bytes, err := s.transfer(ctx, x)
 	if ctx.Err() != nil {
 		return
 	}
 	seconds := time.Since(begun).Seconds()
 	if err != nil {
-		s.logger.Warn("failed to send a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
+		s.attempts.Warn("failed to send a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds, "error", err)
 	} else {
 		s.logger.Info("sent a snapshot", "partition", x.Args.Partition, "to", x.To, "bytes", bytes, "seconds", seconds)
 		s.metrics.done("sent")
@@ -282,7 +285,7 @@ func (s *snapshots) bulk(in grpc.ClientStreamingServer[peerpb.Chunk, peerpb.Bulk
 	})
 	if err != nil {
 		sink.Close()
-		s.logger.Warn("failed to receive a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
+		s.attempts.Warn("failed to receive a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "error", err)
 		return refusal(err)
 	}
 	s.logger.Info("received a snapshot", "partition", header.args.Partition, "from", header.from, "bytes", bytes, "seconds", time.Since(begun).Seconds())
