@@ -22,3 +22,10 @@ const (
 	OverdueNamed     Mutant = "OverdueNamed"     // a follower redirects requests to a leader whose heartbeats have stopped
 	EarlyDrawDropped Mutant = "EarlyDrawDropped" // a newly elected oracle drops timestamp requests until it has started
 )
+
+// Mutants of a catch-up over a thin link (rules L8, L113 and L114).
+const (
+	BeatsQueued     Mutant = "BeatsQueued"     // Raft's heartbeats wait behind appends
+	ProbesRepeated  Mutant = "ProbesRepeated"  // every heartbeat response repeats a probe with all its entries
+	QuorumAbandoned Mutant = "QuorumAbandoned" // a leader transfers its leadership while it waits for a follower that every quorum needs
+)

@@ -48,6 +48,7 @@ func (a *appendFilter) sendNow(m *raftpb.Message) bool {
 	}
 	a.deferred = slices.DeleteFunc(a.deferred, func(h *raftpb.Message) bool { return h.GetTo() == m.GetTo() })
 	a.large.holdEntries(m)
+	a.emptyProbe(m)
 	if len(m.GetEntries()) > 0 && !a.large.admit(m, &g.set.flow, g.set.env) {
 		return false
 	}
@@ -59,6 +60,30 @@ func (a *appendFilter) sendNow(m *raftpb.Message) bool {
 	}
 	a.deferred = append(a.deferred, m)
 	return false
+}
+
+// probeBytesMax is the size of the entries up to which a probe is cheap enough to repeat.
+const probeBytesMax = 64 << 10
+
+// emptyProbe removes the entries from a sizable append to a follower whose position is unknown. Raft
+// repeats such a probe after every heartbeat response. Heartbeats overtake it on a thin link, which the
+// duplicates would then fill (L113). Large entries have their own record of duplicates.
+func (a *appendFilter) emptyProbe(m *raftpb.Message) {
+	if size := entryBytes(m); size <= probeBytesMax || size > a.group.set.flow.MessageBytesMax {
+		return
+	}
+	a.group.FollowerLogs(func(f FollowerLog) {
+		if uint64(f.Replica) == m.GetTo() && !f.Streaming {
+			m.Entries = nil
+		}
+	})
+}
+
+func entryBytes(m *raftpb.Message) (size uint64) {
+	for _, e := range m.GetEntries() {
+		size += uint64(len(e.GetData()))
+	}
+	return size
 }
 
 // sendDeferred sends the deferred appends of all groups.

@@ -58,10 +58,7 @@ func (l *largeAppends) holdEntries(m *raftpb.Message) {
 // false if the same large entries are already in flight. If too many bytes are in flight, it pauses
 // the follower and removes the entries from m (see holdEntries).
 func (l *largeAppends) admit(m *raftpb.Message, flow *Flow, env Env) bool {
-	size, to, prev := uint64(0), kv.ReplicaID(m.GetTo()), m.GetIndex()
-	for _, e := range m.GetEntries() {
-		size += uint64(len(e.GetData()))
-	}
+	size, to, prev := entryBytes(m), kv.ReplicaID(m.GetTo()), m.GetIndex()
 	if size <= flow.MessageBytesMax {
 		return true
 	}

@@ -7,6 +7,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/kvd-db/kvd/invariant"
 	"github.com/kvd-db/kvd/kv"
@@ -109,6 +110,21 @@ func (g *Group) stuck() bool {
 	// Each resting voter (one that declines leaderships) may have given up leadership for the same
 	// reason without effect, so each doubles the time limit (L85).
 	return now > since.Add(limit) && now > since.Add(limit<<g.restingVoters()+g.diskSlack()+g.set.jitter.grace)
+}
+
+// awaitsBareQuorum reports whether the leader has written its proposals, and waits for followers that
+// no quorum can do without. A successor would have to wait for them too (L114).
+func (g *Group) awaitsBareQuorum() bool {
+	written, responding := false, 1
+	g.rn.WithProgress(func(id uint64, t raft.ProgressType, pr tracker.Progress) {
+		switch {
+		case id == uint64(g.replica):
+			written = kv.LogIndex(pr.Match) > g.Commit()
+		case t != raft.ProgressTypeLearner && g.set.Supported(g.nodeOf(kv.ReplicaID(id)), g.id):
+			responding++
+		}
+	})
+	return written && !g.joint() && responding == len(g.conf.Voters)/2+1
 }
 
 // applyCost is the factor by which applying an entry may take longer than writing it. For example,

@@ -138,6 +138,8 @@ func (g *Group) tickLeader() {
 	case g.shouldYield():
 		g.lead.transfer.yield(g.whyYield())
 	case g.lead.transfer.transferIfLagging(now):
+	case g.stuck() && g.awaitsBareQuorum():
+		g.lead.pendingSince = now
 	case g.stuck():
 		waited := time.Duration(now - g.lead.pendingSince)
 		g.lead.pendingSince = now

@@ -221,16 +221,17 @@ func (t *links) send(to kv.NodeID, raw []byte, m *node.Message) {
 	if !c.open {
 		return
 	}
-	if m.Urgent() {
+	if m.TakesUrgentLane() {
 		lane = 0
 	}
+	urgent := m.Urgent() // the event loop reuses m
 	due := c.send(lane, func() {
 		from, target := t.p.m.id, c.receiver()
 		if target.links.peers[from-1].accepted != c {
 			return
 		}
 		t.pulse(c, func() { t.table.Heard(t.now(), to, c.via) })
-		if (lane == 0 || w.now >= w.net.link(from, to).cutBulk) && target.witness.admits(t.p) {
+		if (urgent || w.now >= w.net.link(from, to).cutBulk) && target.witness.admits(t.p) {
 			target.receive(from, raw)
 		}
 	})

@@ -35,6 +35,9 @@ type link struct {
 	walled   ns      // connections in this direction are blocked until this time
 	loss     float64 // probability that a packet of a connection is lost
 	load     linkLoad
+
+	thin    int // bandwidth in bytes per second, or 0 for no limit
+	drained ns  // when a thin link has carried all that was sent
 }
 
 // linkLoad measures the traffic in flight on a link.
@@ -141,6 +144,11 @@ func (n *network) carry(l *link, lane int, raw []byte, m *node.Message) {
 	d := n.delay()
 	if lane == 2 {
 		d += ns(len(raw)) * s / ns(n.faults.AppendPace)
+	}
+	if l.thin > 0 {
+		var wait ns
+		lane, wait = l.thinDelay(n.w.now, len(raw), m)
+		d += wait
 	}
 	if n.w.now < l.slow {
 		d += l.slowBy

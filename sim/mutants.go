@@ -33,6 +33,7 @@ func Mutants() []MutantCase {
 	all = append(all, interleavedMutants()...)
 	all = append(all, comparisonMutants()...)
 	all = append(all, grayMutants()...)
+	all = append(all, thinLinkMutants()...)
 	all = append(all, timeMutants()...)
 	all = append(all, usersMutants()...)
 	all = append(all, additionMutants()...)

@@ -206,6 +206,12 @@ func TestGrayFailures(t *testing.T) {
 	}
 }
 
+func TestThinLink(t *testing.T) {
+	if v := mustRun(t, Config{Seed: 1, Scenario: thinLink()}).Violation; v != nil {
+		t.Error(v)
+	}
+}
+
 // TestWorkIsDone checks that a passing seed is not vacuous: every workload must succeed, faults and
 // elections must happen, and the linearizability search must cover nearly all keys.
 func TestWorkIsDone(t *testing.T) {

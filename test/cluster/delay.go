@@ -48,3 +48,31 @@ func (r *delayedReader) Read(b []byte) (int, error) {
 	r.rest.data = r.rest.data[size:]
 	return size, nil
 }
+
+// bandwidth is the state of a Way that Throttle has limited.
+type bandwidth struct {
+	bytesPerSecond int
+	freeAt         time.Time
+}
+
+// Throttle limits the bandwidth that all connections in each of the given directions share.
+func (n *Network) Throttle(bytesPerSecond int, ways ...Way) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, w := range ways {
+		n.thin[w] = &bandwidth{bytesPerSecond: bytesPerSecond}
+	}
+}
+
+// reserve returns how long a chunk must wait for the bandwidth of its direction.
+func (n *Network) reserve(w Way, bytes int) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	b := n.thin[w]
+	if b == nil {
+		return 0
+	}
+	wait := max(time.Until(b.freeAt), 0) + time.Duration(bytes)*time.Second/time.Duration(b.bytesPerSecond)
+	b.freeAt = time.Now().Add(wait)
+	return wait
+}

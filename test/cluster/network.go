@@ -41,6 +41,7 @@ type Network struct {
 	changed chan struct{} // closed and replaced by Cut and Heal
 	conns   map[*net.TCPConn]bool
 	quota   quota
+	thin    map[Way]*bandwidth
 }
 
 // quota is the traffic that remains until CutAfter cuts its ways.
@@ -53,7 +54,7 @@ type quota struct {
 // newNetwork creates a proxy for each node. A proxy forwards nothing until open is called.
 func newNetwork(t testing.TB, nodes int) *Network {
 	t.Helper()
-	n := &Network{cut: map[Way]bool{}, changed: make(chan struct{}), conns: map[*net.TCPConn]bool{}}
+	n := &Network{cut: map[Way]bool{}, changed: make(chan struct{}), conns: map[*net.TCPConn]bool{}, thin: map[Way]*bandwidth{}}
 	t.Cleanup(n.close)
 	for range nodes {
 		l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -237,6 +238,7 @@ func (n *Network) pass(w Way, to, from *net.TCPConn, first []byte) {
 	}
 	for err := error(nil); ; {
 		n.charge(w, len(b))
+		time.Sleep(n.reserve(w, len(b)))
 		if !n.await(w) {
 			return
 		}
