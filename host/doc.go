@@ -27,6 +27,7 @@
 //   - address.go finds nodes again after their addresses change.
 //   - names.go stores the results of name lookups for the next start.
 //   - internal/link carries messages between nodes, and snapshots.go transfers replica snapshots.
+//   - tunnels.go relays that traffic around broken links, and relay.go relays clients.
 //   - mux serves several protocols on one port; conns.go and refusals.go limit its connections.
 //   - tls.go reloads certificates, and http.go serves the admin port.
 //   - ready.go decides whether this node is ready, so that the next node may be stopped.
