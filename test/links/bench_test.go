@@ -58,7 +58,8 @@ const settle = 10 * time.Second
 
 // BenchmarkBrokenLinks prints the shares of requests that succeed under each lasting fault, and the
 // longest gap in the acknowledged puts to any partition. The rows run at the same time, each on a
-// cluster of kvd start and on one of kvd etcd.
+// cluster of kvd start and on one of kvd etcd. The gap before the break shows the interval between
+// the puts to a partition, or more if the machine is overloaded.
 func BenchmarkBrokenLinks(b *testing.B) {
 	for round := range *rounds {
 		for _, build := range buildsOf(b, round) {
@@ -74,6 +75,7 @@ func measureRows(b *testing.B, build build) {
 		row
 		*load
 		broken time.Time
+		leads  []int // partitions of the keyspace that each node led at the break, K first
 	}
 	var trials []*trial
 	for _, r := range rows {
@@ -83,11 +85,12 @@ func measureRows(b *testing.B, build build) {
 		}
 	}
 	for _, x := range trials {
-		x.load = startLoad(b, x.site, rates{puts: 30, transfers: 10})
+		x.load = startLoad(b, x.site, rates{puts: 20, transfers: 10})
 	}
 	time.Sleep(settle)
 	for _, x := range trials {
 		n := x.site.leaderFirst(b)
+		x.leads = x.site.countLeaders(b, n)
 		x.broken = time.Now()
 		for _, cut := range x.cuts {
 			x.site.FilterBetween(b, n[cut[0]], n[cut[1]], cluster.DropPackets)
@@ -98,24 +101,43 @@ func measureRows(b *testing.B, build build) {
 		x.cancel()
 	}
 	out := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(out, "\n%s build, %v to %v after the break\tclient\tputs\ttransfers\tlongest gap\n", build.name, *from, *until)
+	fmt.Fprintf(out, "\n%s build, %v to %v after the break\tclient\tputs\ttransfers\tlongest gap\tgap before the break\tleaders\n", build.name, *from, *until)
 	for _, x := range trials {
 		x.stop()
 		for _, via := range []string{viaGo, viaHTTP, viaEtcd} {
 			if (via == viaEtcd) == x.site.asEtcd {
 				begin, end := x.broken.Add(*from), x.broken.Add(*until)
-				fmt.Fprintf(out, "%s\t%s\t%s\t%s\t%.2f s\n", x.name, via,
-					x.share(via, true, begin, end), x.share(via, false, begin, end), x.longestGap(via, x.broken, end).Seconds())
+				fmt.Fprintf(out, "%s\t%s\t%s\t%s\t%.2f s\t%.2f s\t%v\n", x.name, via,
+					x.share(via, true, begin, end), x.share(via, false, begin, end), x.longestGap(via, x.broken, end).Seconds(),
+					x.longestGap(via, x.broken.Add(-settle/2), x.broken).Seconds(), x.leads)
 			}
 		}
 	}
 	check(b, out.Flush())
 	for _, x := range trials {
 		x.site.RemoveFilters(b)
+		late := func(r result) bool { return r.err != nil && r.began.After(x.broken.Add(*from)) }
+		if i := slices.IndexFunc(x.results, late); i >= 0 {
+			fmt.Printf("first failure in the window, %s, %s: %.200q\n", x.name, x.results[i].via, x.results[i].err)
+		}
 	}
 	for _, x := range trials {
 		x.verify(b)
 	}
+}
+
+// countLeaders returns the number of the load's partitions that each node leads.
+func (s *site) countLeaders(b *testing.B, nodes []*cluster.Node) []int {
+	all, err := s.Partitions(b)
+	check(b, err)
+	counts := make([]int, len(nodes))
+	for _, p := range all {
+		i := slices.IndexFunc(nodes, func(n *cluster.Node) bool { return n.ID == p.Leader })
+		if i >= 0 && (p.Keyspace == keyspace || p.Keyspace == "etcd") {
+			counts[i]++
+		}
+	}
+	return counts
 }
 
 // share describes how many of the puts or transfers that began in a period have succeeded. The load

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	accountsPerPartition = 50
+	accountsPerPartition = 1000 // so many that transfers rarely conflict
 	// valueBytes exceeds the MTU, so that every put needs full-size packets.
 	valueBytes = 2000
 )
@@ -69,13 +69,12 @@ func (l *load) repeat(ctx context.Context, perSecond int, endpoints []endpoint, 
 		return
 	}
 	l.group.Go(func() {
-		ticker := time.NewTicker(time.Second / time.Duration(perSecond))
-		defer ticker.Stop()
+		began := time.Now() // a ticker would skip requests when the machine is busy
 		for i, partitions := 0, l.site.partitions; ; i++ {
 			select {
 			case <-ctx.Done():
 				return
-			case <-ticker.C:
+			case <-time.After(time.Until(began.Add(time.Duration(i) * time.Second / time.Duration(perSecond)))):
 			}
 			e := endpoints[(i/partitions+i%partitions)%len(endpoints)]
 			l.group.Go(func() { _ = send(e, i%partitions, 3*time.Second) }) // the result is recorded
