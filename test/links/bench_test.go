@@ -10,6 +10,7 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/test/cluster"
 )
 
@@ -19,6 +20,7 @@ var (
 	until    = flag.Duration("until", 40*time.Second, "end of that window")
 	kills    = flag.Int("kills", 3, "leaders killed per round and build")
 	baseline = flag.String("baseline", "", "directory with the kvd and kvcli to compare with; the default builds release 0.5.0")
+	onlyRow  = flag.Int("row", 0, "the only fault to measure, from 1; 0 means all")
 	builds   = flag.String("builds", "both", "which builds to measure under broken links: both, this or baseline")
 )
 
@@ -78,7 +80,10 @@ func measureRows(b *testing.B, build build) {
 		leads  []int // partitions of the keyspace that each node led at the break, K first
 	}
 	var trials []*trial
-	for _, r := range rows {
+	for i, r := range rows {
+		if *onlyRow != 0 && *onlyRow != i+1 {
+			continue
+		}
 		for _, asEtcd := range []bool{false, true} {
 			s := launch(b, setup{nodes: r.nodes, asEtcd: asEtcd, binaries: &build.binaries}).connect(b)
 			trials = append(trials, &trial{row: r, load: &load{site: s}})
@@ -87,7 +92,11 @@ func measureRows(b *testing.B, build build) {
 	for _, x := range trials {
 		x.load = startLoad(b, x.site, rates{puts: 20, transfers: 10})
 	}
-	time.Sleep(settle)
+	time.Sleep(settle / 2)
+	for _, x := range trials {
+		x.site.spreadLeaders(b)
+	}
+	time.Sleep(settle / 2)
 	for _, x := range trials {
 		n := x.site.leaderFirst(b)
 		x.leads = x.site.countLeaders(b, n)
@@ -123,6 +132,29 @@ func measureRows(b *testing.B, build build) {
 	}
 	for _, x := range trials {
 		x.verify(b)
+	}
+}
+
+// spreadLeaders gives each node a share of the keyspace's leaders. The balancer also counts internal
+// partitions, and may leave a node without any, so that a fault would affect no request.
+func (s *site) spreadLeaders(b *testing.B) {
+	all, err := s.Partitions(b)
+	check(b, err)
+	leads := map[kv.NodeID]int{}
+	for _, p := range all {
+		if p.Keyspace != keyspace {
+			continue
+		}
+		to := p.Leader
+		for _, r := range p.Replicas {
+			if to == 0 || leads[r.Node] < leads[to] {
+				to = r.Node
+			}
+		}
+		leads[to]++
+		if to != p.Leader {
+			s.MoveLeader(b, fmt.Sprint(p.ID), s.Nodes[slices.IndexFunc(s.Nodes, func(n *cluster.Node) bool { return n.ID == to })])
+		}
 	}
 }
 
