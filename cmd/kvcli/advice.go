@@ -10,7 +10,7 @@ import (
 
 const (
 	adviceRecover = "only if a majority of a partition's replicas is permanently lost: see kvd recover --help"
-	adviceWait    = "a majority of every partition is running: repair any broken links, and the cluster resumes by itself"
+	adviceWait    = "every partition has a majority of its nodes running: repair any broken links, and check the nodes' logs"
 )
 
 // adviceOn returns suggested commands for the problems in a status. It never treats a node as lost
