@@ -130,7 +130,7 @@ func (k *claim) unblocked() {}
 // reject responds with err. It is not expected to run, because a claim has nothing to evaluate.
 func (k *claim) reject(err *kv.Error) { k.in.requests.Answer(&k.ticket, nil, err) }
 
-func (k *claim) rejectOnValue(_ kv.Key, err *kv.Error) { k.reject(err) }
+func (k *claim) rejectOnValue(f *failure) { k.reject(f.err) }
 
 // end releases a claim and unblocks the requests behind it.
 func (k *claim) end() {

@@ -193,24 +193,29 @@ func (c *commit) unblocked() {}
 
 func (c *commit) reject(err *kv.Error) { c.in.abort(c, err) }
 
-// rejectOnValue aborts a commit because of a key's value. The error reveals that value, so it is
-// served like a strong read of the key: after the version is applied, and under the lease.
-func (c *commit) rejectOnValue(key kv.Key, err *kv.Error) {
-	err.Partition = c.in.id
-	err = c.addTiming(err)
-	known := &view.Result{Err: err}
-	keys := []kv.Key{key}
-	for t := c.in.markAborted(c); t != nil; {
-		next := t.Copy
-		c.in.requests.Remove(t)
+// rejectOnValue aborts a commit because of a key's value.
+func (c *commit) rejectOnValue(f *failure) {
+	f.err.Partition = c.in.id
+	if c.coordination != nil {
+		c.coordination.refuse(f)
+		return
+	}
+	err := c.addTiming(f.err)
+	for t := c.in.markAborted(c); t != nil; t = t.Copy {
 		if t.Outcome {
 			c.in.outcomes.respondAborted(t, err)
 		} else {
-			r := &read{in: c.in.reads, keys: keys, at: txn.Strong, task: view.Task{Known: known}}
-			c.in.reads.await(r, t.ID)
+			c.in.reveal(t, err)
 		}
-		t = next
 	}
+}
+
+// reveal responds with an error that reveals a key's value. It is served like a strong read of the
+// key: after the version is applied, and under the lease.
+func (cs *commits) reveal(t *lead.Ticket, err *kv.Error) {
+	cs.requests.Remove(t)
+	r := &read{in: cs.reads, keys: []kv.Key{err.Key}, at: txn.Strong, task: view.Task{Known: &view.Result{Err: err}}}
+	cs.reads.await(r, t.ID)
 }
 
 // awaited is called when waiter starts waiting for the commit's locks. It aborts the commit if it

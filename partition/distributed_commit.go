@@ -137,8 +137,17 @@ func (o *distributedCommit) handleResponse(i int, resp *kv.Response, err *kv.Err
 	case err.Kind == kv.WrongPartition && o.participants[i].Partition == o.in.id:
 		o.in.commits.abort(c, o.in.aborted(c.req.ID)) // so that the ID is not sent to another partition
 	case c.phase < phaseQueued:
-		o.in.commits.abort(c, err)
+		o.rejectedBy(i, err)
 	}
+}
+
+// rejectedBy aborts the commit because participant i has rejected its Prepare.
+func (o *distributedCommit) rejectedBy(i int, err *kv.Error) {
+	if f := failureOf(o.c.req.Parts[i].Writes, err); f != nil {
+		o.in.refuse(o.c, f, false)
+		return
+	}
+	o.in.commits.abort(o.c, err)
 }
 
 // retry resends the Prepare to participant i, unless it is no longer needed.

@@ -250,9 +250,9 @@ func (p *prepared) reject(err *kv.Error) {
 // rejectOnValue rejects a Prepare because of a key's value. The error reveals that value, so it
 // waits for a new barrier entry, which proves that the version is applied and that this node is
 // still the leader.
-func (p *prepared) rejectOnValue(_ kv.Key, err *kv.Error) {
-	p.addTiming(err)
-	p.in.proposals.Add(&barrierEntry{in: p.in, tickets: p.in.dropPrepare(p), err: err})
+func (p *prepared) rejectOnValue(f *failure) {
+	p.addTiming(f.err)
+	p.in.proposals.Add(&barrierEntry{in: p.in, tickets: p.in.dropPrepare(p), err: f.err})
 }
 
 // dropPrepare discards a Prepare that is not proposed. It returns the list of tickets that still

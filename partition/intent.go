@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/kvd-db/kvd/internal/precedence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -42,7 +43,7 @@ type intentOwner interface {
 	// reject is called when the intent fails.
 	reject(err *kv.Error)
 	// rejectOnValue is called when the intent fails because of a key's current value.
-	rejectOnValue(key kv.Key, err *kv.Error)
+	rejectOnValue(f *failure)
 	// transaction returns the transaction's ID, or zero for a claim.
 	transaction() kv.TxID
 	// blocked is called before the intent waits for another. It reports whether the owner has given
@@ -66,9 +67,16 @@ type declared struct {
 
 // evaluation holds the results of evaluating an intent's writes under its latches.
 type evaluation struct {
-	newest kv.Timestamp        // newest version timestamp seen during evaluation
-	values []command.Value     // evaluated values; nil if the request's values apply
-	bases  []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
+	newest  kv.Timestamp        // newest version timestamp seen during evaluation
+	values  []command.Value     // evaluated values; nil if the request's values apply
+	bases   []view.FoundVersion // for each write with a txn.Add latch, the newest version of its key
+	failure *failure            // of the writes that have failed, the first in precedence; or nil
+}
+
+// failure is the error of a write that a stored value has caused.
+type failure struct {
+	rank precedence.Rank
+	err  *kv.Error
 }
 
 // spansLatchedMax limits the number of span latches of a commit. Beyond it, neighboring spans share

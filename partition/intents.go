@@ -5,6 +5,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/kvd-db/kvd/internal/precedence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/partition/command"
 	"github.com/kvd-db/kvd/partition/limits"
@@ -89,6 +90,7 @@ func (in *intents) evaluate(x *intent) {
 		x.owner.reject(in.conflict(x, key, in.pendingWriter(key)))
 		return
 	}
+	x.evaluation.failure = nil
 	ev := &view.Evaluation{Start: x.req.Start, Keys: x.req.Reads, Spans: x.req.Spans}
 	for i := range x.req.Writes {
 		w := &x.req.Writes[i]
@@ -101,13 +103,10 @@ func (in *intents) evaluate(x *intent) {
 			continue
 		}
 		v := view.FoundVersion{Timestamp: p.Timestamp, Value: p.Value, Tombstone: p.Tombstone}
-		if err := x.resolve(i, &v); err != nil {
-			x.owner.rejectOnValue(w.Key, err)
-			return
-		}
+		x.evaluateWrite(i, &v)
 	}
 	if len(ev.Newest) == 0 && len(ev.Keys) == 0 && len(ev.Spans) == 0 {
-		in.finishEvaluation(x)
+		in.conclude(x)
 		return
 	}
 	x.in = in
@@ -145,14 +144,32 @@ func (x *intent) evaluated(t *view.Task, r *view.Result) {
 		if next == len(r.Versions) || !bytes.Equal(t.Evaluation.Newest[next], w.Key) {
 			continue
 		}
-		v := &r.Versions[next]
+		x.evaluateWrite(i, &r.Versions[next])
 		next++
-		if err := x.resolve(i, v); err != nil {
-			x.owner.rejectOnValue(w.Key, err)
-			return
-		}
 	}
-	x.in.finishEvaluation(x)
+	x.in.conclude(x)
+}
+
+// evaluateWrite resolves write i, and records its failure unless another takes precedence.
+func (x *intent) evaluateWrite(i int, v *view.FoundVersion) {
+	err := x.resolve(i, v)
+	if err == nil {
+		return
+	}
+	rank := precedence.Of(&x.req.Writes[i], err)
+	if f := x.evaluation.failure; f == nil || rank.Precedes(f.rank) {
+		x.evaluation.failure = &failure{rank, err}
+	}
+}
+
+// conclude continues once the reads are validated and all writes are evaluated. Only then may a
+// write's failure be reported, because a conflict or another failure may take precedence (rule C8).
+func (in *intents) conclude(x *intent) {
+	if f := x.evaluation.failure; f != nil {
+		x.owner.rejectOnValue(f)
+		return
+	}
+	in.finishEvaluation(x)
 }
 
 // pendingConflict returns a key in the read set that has a pending version above the read

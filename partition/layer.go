@@ -60,6 +60,8 @@ type coordination interface {
 	// committed is called when the entry is committed. It reports whether a request is waiting for
 	// the entry to be applied.
 	committed() (waits bool)
+	// refuse aborts the commit because a write of the local part has failed.
+	refuse(f *failure)
 	// aborted is called when the commit is aborted before it is proposed.
 	aborted()
 	// handleOutcomeQuery is called for a query about the proposed commit. It reports whether it has

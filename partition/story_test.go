@@ -56,8 +56,8 @@ import (
 // Completions of the partition's effects:
 //
 //	drawn #N TS           the oracle responds to timestamp request N
-//	answered #N [ok | never | committed=TS | aborted | undecided | KIND]
-//	                      another partition responds to call N
+//	answered #N [ok | never | committed=TS | aborted | undecided | unmet=K [p=8] | KIND]
+//	                      another partition responds to call N; with unmet, K's condition fails
 //	take [max=BYTES]      hand the next entry to the log
 //	commit-entry          commit the oldest entry in flight
 //	apply                 apply all committed entries

@@ -445,6 +445,7 @@ func (w *World) judge() {
 	}
 	h := &w.hist.ops
 	findings := check.Serial(h, l)
+	findings = append(findings, check.Refusals(h, l)...)
 	findings = append(findings, check.Collected(h, l.Complete)...)
 	findings = append(findings, check.Zones(h)...)
 	findings = append(findings, check.Fixed(h)...)

@@ -42,6 +42,7 @@ func (w *World) refused(op *check.Op, err *kv.Error) {
 		return
 	}
 	op.Result, op.Return = check.Refused, w.now
+	w.noteFailure(op, err)
 	if err.Kind != kv.Expectation {
 		return
 	}

@@ -39,6 +39,7 @@ func Mutants() []MutantCase {
 	all = append(all, additionMutants()...)
 	all = append(all, progressMutants()...)
 	all = append(all, validationMutants()...)
+	all = append(all, refusalMutants()...)
 	all = append(all, gapMutants()...)
 	all = append(all, lastingMutants()...)
 	return append(append(all, revisedMutants()...), append(importMutants(), expiringMutants()...)...)

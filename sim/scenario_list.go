@@ -34,6 +34,7 @@ func scenarios() []*Scenario {
 	all = append(all, additionScenarios()...)
 	all = append(all, progressScenarios()...)
 	all = append(all, validationScenarios()...)
+	all = append(all, refusalScenarios()...)
 	all = append(all, usersScenario(), thinLink())
 	all = append(all, lastingScenarios()...)
 	return append(append(append(all, crossings()...), callScenarios()...), append(append(parallelScenarios(), aheadScenarios()...), append(append(revisedScenarios(), feedScenarios()...), expiringScenarios()...)...)...)

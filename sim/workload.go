@@ -84,6 +84,7 @@ var workloads = map[string]workload{
 	"long-scan": slowScan(longWork),
 
 	"consult": consult,
+	"derive":  derive,
 
 	"objects": objects,
 	"revise":  revise,

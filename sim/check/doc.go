@@ -4,6 +4,7 @@
 //	clients ──► History ──┬──► Serial   replays every read in timestamp order against the versions
 //	                      │             that the replicas hold (the Ledger), and checks that
 //	replicas ─► Ledger ───┘             timestamps agree with real time across all keys
+//	                      ├──► Refusals justifies failed conditions, bounds and sums in that order
 //	                      ├──► Zones    registers with unique values; exact, n log n, no timestamps
 //	                      ├──► Linear   linearizability of each key, using porcupine; no timestamps
 //	                      ├──► Counters, Sets, Totals, Bank, Twins, Ring, Predicates, Sideband:

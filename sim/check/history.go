@@ -74,6 +74,8 @@ type Change struct {
 	Start  kv.Timestamp // the timestamp of Reads and Scanned, or 0 if there are none
 	Writes []kv.Write
 	Sums   []int64 // results of the adds, in order, if Done
+	// Failure is the commit's error, if a stored value has caused it.
+	Failure *kv.Error
 }
 
 // History holds all operations in the order in which they were recorded.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/memory"
+	"github.com/kvd-db/kvd/internal/precedence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -272,18 +273,31 @@ func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
 func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
 	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
 	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
+	var first kv.Key // the full key of the failure that takes precedence
 	for i, p := range pairs {
 		if holds(conditional[i].Expect, p) {
 			continue
 		}
-		failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
-		if p.Version != 0 {
-			failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
-			failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
+		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].Keyspace))
+		if missing != nil {
+			return missing
 		}
-		return failed
+		if key := ks.FullKey(p.Key); first == nil || precedence.CompareKeys(key, first) < 0 {
+			first = key
+			err = unmet(p)
+		}
 	}
 	return err
+}
+
+// unmet returns the error for a condition that p does not meet.
+func unmet(p client.Pair) *kv.Error {
+	failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
+	if p.Version != 0 {
+		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
+		failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
+	}
+	return failed
 }
 
 func holds(e *apipb.Expect, p client.Pair) bool {

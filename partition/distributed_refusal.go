@@ -1,0 +1,240 @@
+package partition
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kvd-db/kvd/internal/precedence"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/partition/lead"
+)
+
+// recheckRetryPeriod is how long a refusal retries a partition that cannot respond. It covers a
+// transfer of leadership. After that, the client is told the partition, and its deadline decides.
+const recheckRetryPeriod = time.Second
+
+// refusal holds back the response to a commit over several partitions that a stored value has
+// aborted. The commit may have derived the failed write from an outdated read in another partition,
+// or may have a failure there that takes precedence. The refusal therefore rechecks the parts, and
+// does so again whenever it finds such a failure (rules C9, C10).
+type refusal struct {
+	in      *coordinator
+	attempt kv.Attempt
+	start   kv.Timestamp
+	parts   []kv.Part // including the anchor's own
+	tickets []*lead.Ticket
+	timing  *kv.Timing
+
+	failure *failure // the first in precedence so far
+	// local is true if the failure comes from the commit's own evaluation at this leader, which may
+	// have seen a version that is not committed yet.
+	local bool
+}
+
+// recheck is one round of a refusal. It sends Prepares under an ID that no coordinator runs, so they
+// cannot commit, and no response can stem from an evaluation that preceded the failure.
+type recheck struct {
+	*refusal
+	id       kv.TxID
+	of       *failure      // the failure that this round has to confirm
+	requests []*kv.Request // by part; nil if the part has nothing to check
+	left     int           // requests without a final response
+	until    kv.Instant    // no request is retried after this time
+}
+
+// failureOf returns the failure that err reports for one of the writes, or nil if err is not caused
+// by a stored value.
+func failureOf(writes []kv.Write, err *kv.Error) *failure {
+	if err.Kind != kv.Expectation && err.Kind != kv.Invalid {
+		return nil
+	}
+	i := slices.IndexFunc(writes, func(w kv.Write) bool { return bytes.Equal(w.Key, err.Key) })
+	if i < 0 || err.Kind == kv.Invalid && writes[i].Kind != kv.WriteAdd {
+		return nil
+	}
+	return &failure{precedence.Of(&writes[i], err), err}
+}
+
+func (o *distributedCommit) refuse(f *failure) { o.in.refuse(o.c, f, true) }
+
+// refuse aborts a commit because of f, and responds once the reason is certain.
+func (co *coordinator) refuse(c *commit, f *failure, local bool) {
+	q := c.req
+	own := kv.Part{Partition: co.id, Reads: q.Reads, Spans: q.Spans, Writes: q.Writes}
+	r := &refusal{
+		in:      co,
+		attempt: distributedOf(c).attempt,
+		start:   q.Start,
+		parts:   append(slices.Clip(q.Parts), own),
+		timing:  c.addTiming(f.err).Timing,
+		failure: f,
+		local:   local,
+	}
+	for t := co.commits.markAborted(c); t != nil; t = t.Copy {
+		if t.Outcome {
+			co.outcomes.respondAborted(t, nil)
+			continue
+		}
+		t.Work = r
+		r.tickets = append(r.tickets, t)
+	}
+	r.recheck(r.attempt.ID)
+}
+
+// recheck starts a round. previous is the ID of the last round, or of the commit.
+func (r *refusal) recheck(previous kv.TxID) {
+	k := &recheck{
+		refusal:  r,
+		id:       nextID(previous),
+		of:       r.failure,
+		requests: make([]*kv.Request, len(r.parts)),
+		until:    r.in.sink.Now().Add(recheckRetryPeriod),
+	}
+	for i := range r.parts {
+		if q := k.prepareFor(&r.parts[i]); q != nil {
+			k.requests[i] = &kv.Request{Partition: r.parts[i].Partition, Generation: r.parts[i].Generation, Prepare: q}
+			k.left++
+			k.retry(i)
+		}
+	}
+	if k.left == 0 {
+		r.report()
+	}
+}
+
+// nextID derives an ID from another. It hashes, because clients may number their IDs consecutively.
+func nextID(id kv.TxID) kv.TxID {
+	sum := sha256.Sum256(id[:])
+	return kv.TxID(sum[:len(id)])
+}
+
+// prepareFor returns the Prepare that validates the reads of a part, and evaluates the writes whose
+// failure would take precedence. It returns nil if there are none.
+func (k *recheck) prepareFor(p *kv.Part) *kv.Prepare {
+	q := &kv.Prepare{Attempt: k.attempt, Start: k.start}
+	q.ID = k.id
+	if p.Partition != k.of.err.Partition { // that partition validated its reads when the write failed
+		q.Reads = p.Reads
+		q.Spans = p.Spans
+	}
+	for _, w := range p.Writes {
+		switch {
+		case w.Kind == kv.WriteAdd && precedence.Rank{Class: precedence.Sum, Key: w.Key}.Precedes(k.of.rank):
+			q.Writes = append(q.Writes, w)
+		case w.Expect.Kind == kv.ExpectNothing || !precedence.OfExpectation(&w).Precedes(k.of.rank):
+		case w.Expect.Kind == kv.ExpectBetween: // without the delta, which could overflow
+			q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteAdd, Key: w.Key, Expect: w.Expect})
+		default: // without the value, which may be large
+			q.Writes = append(q.Writes, kv.Write{Kind: kv.WriteDelete, Key: w.Key, Expect: w.Expect})
+		}
+	}
+	if len(q.Reads)+len(q.Spans)+len(q.Writes) == 0 {
+		return nil
+	}
+	return q
+}
+
+func (k *recheck) retry(i int) {
+	if k.awaited() {
+		k.in.remote.send(k.requests[i], k, i)
+	}
+}
+
+// handleResponse handles the response of part i. An acknowledgment proves that the part's reads
+// were still valid after the failure, so its locks are released at once.
+func (k *recheck) handleResponse(i int, _ *kv.Response, err *kv.Error) {
+	co, p := k.in, &k.parts[i]
+	if err == nil {
+		co.remote.send(&kv.Request{Partition: p.Partition, Resolve: &kv.Resolve{ID: k.id}}, nil, i)
+	}
+	if !k.awaited() {
+		return
+	}
+	if err != nil {
+		f := failureOf(p.Writes, err)
+		switch {
+		case f == nil && retryable(err) && co.sink.Now() < k.until:
+			co.remote.retryLater(k, i)
+			return
+		case f == nil:
+			k.respond(k.commitError(p.Partition, err))
+			return
+		case f.rank.Precedes(k.failure.rank):
+			k.failure = f
+			k.local = false
+		}
+	}
+	k.left--
+	switch {
+	case k.left > 0:
+	case k.failure != k.of:
+		k.recheck(k.id)
+	default:
+		k.report()
+	}
+}
+
+// commitError converts the error that a partition returned for the round into one for the commit.
+func (k *recheck) commitError(from kv.PartitionID, err *kv.Error) *kv.Error {
+	co := k.in
+	switch {
+	case retryable(err):
+		e := kv.Errorf(kv.Unavailable,
+			"commit %v wrote nothing, and partition %d is unavailable to check its reads and conditions: %s",
+			k.attempt.ID, from, err.Message)
+		e.Partition = from
+		return e
+	case err.Kind == kv.WrongPartition && from == co.id:
+		return co.aborted(k.attempt.ID) // so that the ID is not sent to another partition
+	}
+	e := *err
+	e.Message = strings.ReplaceAll(e.Message, k.id.String(), k.attempt.ID.String())
+	return &e
+}
+
+// awaited reports whether a request still waits for the response.
+func (r *refusal) awaited() bool { return len(r.tickets) > 0 }
+
+// report responds with the failure.
+func (r *refusal) report() {
+	if !r.local {
+		r.respond(r.failure.err)
+		return
+	}
+	err := r.timed(r.failure.err)
+	for _, t := range r.tickets {
+		r.in.commits.reveal(t, err)
+	}
+	r.tickets = nil
+}
+
+func (r *refusal) respond(err *kv.Error) {
+	err = r.timed(err)
+	for _, t := range r.tickets {
+		r.in.requests.Answer(t, nil, err)
+	}
+	r.tickets = nil
+}
+
+// timed returns a copy of err with the timing of the commit, up to its abort.
+func (r *refusal) timed(err *kv.Error) *kv.Error {
+	e := *err
+	e.Timing = r.timing
+	return &e
+}
+
+func (r *refusal) Canceled(t *lead.Ticket) {
+	r.tickets = slices.DeleteFunc(r.tickets, func(x *lead.Ticket) bool { return x == t })
+}
+
+func (r *refusal) Expired(t *lead.Ticket) {
+	r.Canceled(t)
+	r.in.sink.Reply(t.ID, nil, r.in.waitedTooLong())
+}
+
+func (r *refusal) Deposed(_ *lead.Ticket, leader kv.NodeID, term kv.Term) *kv.Error {
+	return r.in.partition.notLeader(leader, term)
+}
