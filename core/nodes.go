@@ -32,6 +32,8 @@ type nodeState struct {
 	logged   kv.Liveness // liveness last recorded in the event log; 0 means live
 	findings Findings
 
+	writePending time.Duration // age of the write in flight on its log's disk, as last reported
+
 	ability               Ability // set if the node supports a newer cluster version
 	reportsWithoutAbility int     // reports since the last Ability message
 
@@ -52,6 +54,16 @@ func (nt *nodeTable) node(n kv.NodeID) *nodeState {
 		nt.byID[n] = ns
 	}
 	return ns
+}
+
+// WritePending records how long another node has been waiting for a write to its log (L83).
+func (m *Machine) WritePending(from kv.NodeID, d time.Duration) {
+	if m.lead == nil {
+		return
+	}
+	if ns := m.lead.nodes.byID[from]; ns != nil {
+		ns.writePending = d
+	}
 }
 
 // liveness classifies a node by the time since its last report. Unregistered and replaced nodes are

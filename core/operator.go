@@ -256,6 +256,9 @@ func (ops *operators) fail(o *operator, why string) {
 		f.until = now.Add(ops.env.opts.OperatorPause << min(f.count, doublings))
 		f.count++
 		f.optional = o.optional()
+		if o.add != 0 && !slices.Contains(f.targets, o.add) {
+			f.targets = append(slices.Clone(f.targets), o.add)
+		}
 	}
 	ops.events.add(kv.Event{
 		Kind:      eventGivenUp,

@@ -101,6 +101,9 @@ type failure struct {
 	count    int        // number of consecutive failed operators
 	quiet    bool       // the status does not report the failure as a problem
 	optional bool       // the backoff does not apply to repairs
+	// targets are the nodes on which a new replica has failed since the last one succeeded. A running
+	// plan may be reading the slice.
+	targets []kv.NodeID
 }
 
 // note records an error that did not come from an operator.

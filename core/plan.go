@@ -139,6 +139,8 @@ func (nt *nodeTable) view(n kv.NodeInfo) placement.Node {
 		Unsteady: !nt.steady(ns) || nt.hasDisplacedAddress(n),
 		Full:     ns.full(),
 		Resting:  ns.resting(),
+		Slow:     ns.slow(),
+		Hung:     ns.writePending >= nt.env.opts.DeadAfter,
 		Disk:     ns.usableDisk(),
 		Load:     nt.estimatedLoad(n.ID, ns),
 	}
@@ -209,6 +211,7 @@ func (t *PlanTask) partitionView(k keyspaceRecord, d *kv.Descriptor, ps *partiti
 		Bytes:      ps.size.bytes,
 		Damaged:    ps.damaged,
 		Unready:    ps.place.refusedBy(t.now),
+		Failed:     ps.failure.targets,
 		Load:       ps.place.load(t.now),
 		Busy:       ps.busy(d, t.now),
 		Paused:     t.now < ps.failure.until,

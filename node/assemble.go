@@ -208,6 +208,7 @@ func (n *Node) assembleLifecycle() {
 		creations:   &n.lifecycle.creations,
 		tombstones:  &n.lifecycle.tombstones,
 		leaderships: &n.leading.terms,
+		locator:     &n.core.locator,
 		missing:     map[kv.PartitionID]missing{},
 		outvoted:    map[string]bool{},
 	}

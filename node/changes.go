@@ -31,6 +31,13 @@ type replicaChange struct {
 	outdated  bool        // the log was truncated past a snapshot in flight
 }
 
+// unfitTarget is the node of a new replica that has been unable to store it for some time. It
+// outlasts the change, so that the core's retries fail at once.
+type unfitTarget struct {
+	node  kv.NodeID
+	since kv.Instant
+}
+
 // replicaChanges drives the membership changes of the partitions that this loop leads.
 type replicaChanges struct {
 	loop      *loop
@@ -48,6 +55,9 @@ type changeRequester struct {
 
 const (
 	changeTimeout = kv.Instant(10 * time.Minute) // a change fails after this long without progress
+	// unfitMax is how long a change waits for a target that cannot store its replica. It allows for a
+	// restart. A longer wait would delay the repair of the partition, which needs the same slot.
+	unfitMax      = kv.Instant(10 * time.Second)
 	joinInterval  = kv.Instant(500 * time.Millisecond)
 	learnerLagMax = 1024 // entries that a learner may be behind when it is promoted
 )
@@ -124,6 +134,14 @@ func (m *replicaChanges) tick(r *replica) {
 			r.group.Partition(), c.add, time.Duration(changeTimeout)))
 		return
 	}
+	if m.targetIsUnfit(c) {
+		r.change = nil
+		m.report(r.group.Partition(), c.requester, kv.Errorf(kv.Unavailable,
+			"partition %d: node %d cannot store the new replica, because the leader does not reach it, "+
+				"or its disk is full or stalled; repair the node or choose another one",
+			r.group.Partition(), c.add))
+		return
+	}
 	d := r.group.Descriptor()
 	added, have := d.ReplicaOn(c.add)
 	removed, still := d.ReplicaOn(c.remove)
@@ -145,6 +163,22 @@ func (m *replicaChanges) tick(r *replica) {
 		m.report(r.group.Partition(), c.requester, nil)
 		m.reports.changed(r)
 	}
+}
+
+// targetIsUnfit reports whether the change has waited too long for a learner whose node cannot store
+// it (L117).
+func (m *replicaChanges) targetIsUnfit(c *replicaChange) bool {
+	g, unfit := c.rep.group, &c.rep.unfit
+	switch {
+	case c.learner || roleOn(g.Descriptor(), c.add) != kv.RoleLearner:
+	case m.loop.groups.Stores(c.add, g.Partition()):
+		*unfit = unfitTarget{}
+	case unfit.node != c.add:
+		*unfit = unfitTarget{c.add, m.loop.now}
+	default:
+		return m.loop.now >= unfit.since+unfitMax
+	}
+	return false
 }
 
 func (c *replicaChange) addLearner(d *kv.Descriptor) {

@@ -255,6 +255,12 @@ func (o *coreLocator) leader() kv.NodeID {
 	return o.presumed
 }
 
+// reachable reports whether this node exchanges messages with the core's presumed leader.
+func (o *coreLocator) reachable() bool {
+	l := o.leader()
+	return l == o.loop.id.Node || o.loop.groups.Supported(l, kv.SystemPartition)
+}
+
 // coreTerm returns the core's term, or 0 if it is unknown on this node.
 func (o *coreLocator) coreTerm() kv.Term {
 	if g := o.loop.groups.Group(kv.SystemPartition); g != nil {

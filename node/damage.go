@@ -18,6 +18,7 @@ type damage struct {
 	creations   *creations
 	tombstones  *tombstones
 	leaderships *leaderships
+	locator     *coreLocator
 	replicas    []*mvcc.ReplicaState
 	missing     map[kv.PartitionID]missing
 	handovers   []*handover

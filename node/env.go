@@ -38,6 +38,9 @@ func (e env) SendHealth(to kv.NodeID, h replication.Health) {
 	if e.n.loop.id.Speaks >= kv.VersionHealth {
 		e.n.space.report(&h)
 		h.Pressure = e.n.throttle.engines[e.n.loop.id.Node]
+		if e.n.loop.id.Version() < kv.VersionRoutes { // older nodes must still get the other fields
+			h.Reach = replication.Reach{}
+		}
 		e.n.loop.send(to, Message{Health: &h})
 	}
 }

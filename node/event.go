@@ -92,6 +92,7 @@ func (n *Node) Receive(now kv.Instant, from kv.NodeID, m Message) {
 		n.loop.groups.PeerHealth(from, *m.Health)
 		n.space.reported(from, m.Health)
 		n.throttle.reported(from, m.Health.Pressure)
+		n.core.replica.machine.WritePending(from, m.Health.Disk.Pending)
 	case m.ClockQuery != nil:
 		n.core.replica.machine.ClockQuery(n.loop.now, from, *m.ClockQuery)
 	case m.ClockReply != nil:

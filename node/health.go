@@ -30,9 +30,9 @@ func (h *health) fault(p kv.PartitionID, err error) {
 // reportedDelayMax bounds the delays in a health report, so that sums of them cannot overflow.
 const reportedDelayMax = time.Hour
 
-// appendHealth encodes a health report: one byte of flags, four latencies in microseconds, and the
-// free space if it is known. The pressure is in the top three flags, which releases before 0.5.0
-// ignore.
+// appendHealth encodes a health report: one byte of flags, four latencies in microseconds, the free
+// space if it is known, and from version 12 the node's reach. The pressure is in the top three
+// flags, which releases before 0.5.0 ignore.
 func appendHealth(b []byte, h *replication.Health) []byte {
 	flags := flag(h.Blocked) | flag(h.Resting)<<1 | flag(h.RoomKnown)<<2 | flag(h.Stopping)<<3 | flag(h.Lagging)<<4
 	b = append(b, flags|byte(h.Pressure)<<5)
@@ -41,6 +41,9 @@ func appendHealth(b []byte, h *replication.Health) []byte {
 	}
 	if h.RoomKnown {
 		b = words(b, uint64(h.Room))
+	}
+	if h.Reach != (replication.Reach{}) {
+		b = words(b, uint64(h.Reach.Steady), uint64(h.Reach.Recent))
 	}
 	return b
 }
@@ -60,6 +63,12 @@ func decodeHealth(d *kv.Decoder) *replication.Health {
 	}
 	if h.RoomKnown {
 		h.Room = int64(d.Uvarint(unlimitedRoom))
+	}
+	if d.More() {
+		h.Reach = replication.Reach{Steady: int(d.Uvarint(replication.ReachMax)), Recent: int(d.Uvarint(replication.ReachMax))}
+		if h.Reach.Recent == 0 {
+			d.Fail("the node does not reach itself")
+		}
 	}
 	return h
 }

@@ -18,8 +18,8 @@ type missing struct {
 
 const (
 	// missingAfter is how long a node waits for the order to create a replica that a leader is
-	// already sending messages to. Orders are repeated twice per second, but the core may be
-	// unreachable for a while.
+	// already sending messages to. Orders are repeated twice per second. The time counts only while
+	// the core's leader is reachable (L116).
 	missingAfter = kv.Instant(20 * time.Second)
 	// missingPause is the gap between a leader's heartbeats that restarts the missingAfter timer,
 	// because this node itself may have been paused.
@@ -40,7 +40,7 @@ func (d *damage) lookForMissing(f *replication.Frame) {
 		return
 	}
 	x := d.missing[p]
-	if x.replica != id || d.loop.now-x.last > missingPause {
+	if x.replica != id || d.loop.now-x.last > missingPause || !d.locator.reachable() {
 		x = missing{replica: id, since: d.loop.now}
 	}
 	x.last = d.loop.now

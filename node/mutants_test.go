@@ -34,6 +34,7 @@ var shownHere = map[invariant.Mutant]func(testing.TB){
 	invariant.SumNeedsLeader:     checksumGoesToTheRequester,
 	invariant.DrawsOutliveTerm:   timestampRequestsStayBounded,
 	invariant.TimeRequestsPileUp: timestampRequestsStayBounded,
+	invariant.MissingWithoutCore: missingNeedsTheCore,
 }
 
 // shownByStories lists the planted bugs that the scripted tests of package partition catch.

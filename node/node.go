@@ -155,6 +155,7 @@ func (n *Node) TickEvery() time.Duration {
 // Tick runs the node's timers. wallMillis is the wall clock in milliseconds since the Unix epoch.
 func (n *Node) Tick(now kv.Instant, wallMillis int64) {
 	n.at(now)
+	n.loop.groups.OracleResponds(n.timestamps.served())
 	n.loop.groups.Tick()
 	n.timestamps.tick()
 	n.remote.outbound.tick()

@@ -42,7 +42,8 @@ type leadership struct {
 	term       kv.Term
 	waiting    waitingList    // requests waiting for an election or for the new leader to be ready
 	change     *replicaChange // membership change in progress
-	split      *split         // split in progress
+	unfit      unfitTarget
+	split      *split // split in progress
 	demand     demand
 	rebuilding rebuilding
 

@@ -77,6 +77,13 @@ func (t *timestampRequests) requestCurrentTime() {
 
 func (t *timestampRequests) idle() bool { return len(t.waiting)+len(t.batches) == 0 }
 
+// served reports whether the oracle responds, as far as this loop can tell. Loop 0 always can,
+// because it requests a timestamp even when it is idle.
+func (t *timestampRequests) served() bool {
+	recently := t.receivedAt != 0 && t.loop.now-t.receivedAt < timestampIdleEvery*3/2
+	return recently || t.loop.id.Loop != 0 && t.idle()
+}
+
 // paused reports whether timestamp requests are waiting for the end of a pause between batches.
 func (t *timestampRequests) paused() bool {
 	return len(t.waiting) > 0 && t.loop.now < t.sentAt.Add(t.pause)

@@ -129,6 +129,10 @@ func parseNode(t *testing.T, f []string) Node {
 			n.Avoid = true
 		case "resting":
 			n.Resting = true
+		case "slow":
+			n.Slow = true
+		case "hung":
+			n.Hung = true
 		case "full":
 			n.Full = true
 		case "overloaded":
@@ -185,6 +189,8 @@ func parsePartition(t *testing.T, f []string) Partition {
 			p.Load.Rests = true
 		case "damaged":
 			p.Damaged = append(p.Damaged, kv.ReplicaID(number(t, value)))
+		case "failed":
+			p.Failed = append(p.Failed, kv.NodeID(number(t, value)))
 		case "unready":
 			p.Unready = append(p.Unready, kv.NodeID(number(t, value)))
 		case "replicas":

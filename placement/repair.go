@@ -85,6 +85,8 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		case part.lost(r, n):
 			return remove(r.Node, ForSurplus, p.whyLost(part, r)), true
 		case n.Liveness != kv.NodeLive:
+		case present < part.Want && p.hasBetterTarget(part, n):
+			return remove(r.Node, ForRepair, fmt.Sprintf("replica %d has failed to catch up, and another node is available", r.ID)), true
 		case present < part.Want:
 			return p.add(part, r.Node, fmt.Sprintf("replica %d is still a learner, and only %d of %d voters are present", r.ID, present, part.Want)), true
 		case part.leaving() != nil && part.liveVoters == part.members() && part.changeable() && n.eligible() && !n.Full:
@@ -94,6 +96,16 @@ func (p *planner) learnerStep(part *partition) (Operator, bool) {
 		}
 	}
 	return Operator{}, false
+}
+
+// hasBetterTarget reports whether a new replica has failed on node n, and another node has yet to
+// be tried (Z14).
+func (p *planner) hasBetterTarget(part *partition, n *Node) bool {
+	if !slices.Contains(part.Failed, n.Node) {
+		return false
+	}
+	to := p.target(part, nil, ForRepair)
+	return to != nil && !slices.Contains(part.Failed, to.Node)
 }
 
 // add returns an operator that adds a voter on node n. If the partition has a lost voter, the same
@@ -147,6 +159,8 @@ func (p *planner) whyLost(part *partition, r kv.Replica) string {
 		return fmt.Sprintf("replica %d is on node %d, which was declared lost", r.ID, r.Node)
 	case n.Replaced:
 		return fmt.Sprintf("replica %d is on node %d, which restarted with an empty data directory", r.ID, r.Node)
+	case n.Hung && n.Liveness != kv.NodeDead:
+		return fmt.Sprintf("replica %d is on node %d, whose disk is stalled", r.ID, r.Node)
 	case slices.Contains(part.Damaged, r.ID):
 		return fmt.Sprintf("replica %d on node %d is damaged", r.ID, r.Node)
 	}

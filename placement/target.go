@@ -2,6 +2,7 @@ package placement
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/kvd-db/kvd/kv"
 )
@@ -13,6 +14,8 @@ const (
 	// reserveMax caps the reserve in bytes. The reserve is the tenth of a disk that replica moves
 	// leave free.
 	reserveMax = 16 << 30
+	// failedBefore outweighs every score of crowding.
+	failedBefore = 1 << 63
 )
 
 func reserve(d kv.DiskSpace) int64 { return min(d.Total/10, reserveMax) }
@@ -38,7 +41,7 @@ func (n *Node) Takes(part *Partition, cause Cause) bool {
 		return false
 	}
 	if cause == ForBalance {
-		return !n.Unsteady && n.spare(part) >= 0
+		return !n.Unsteady && !n.Slow && n.spare(part) >= 0
 	}
 	return n.spare(part) >= -reserve(n.Disk)/2
 }
@@ -87,20 +90,24 @@ func (part *partition) crowding(n, without *Node) uint64 {
 }
 
 // target returns the best node for a new replica, or nil if no node can take it. old is the node
-// whose replica is replaced, or nil. The criteria are, in order: failure domains, free disk space,
-// and load. The result may be saturated for the given cause, in which case the move waits. Only a
-// node that is saturated even for repairs, or occupied during an evacuation, is passed over in favor
-// of a more loaded node.
+// whose replica is replaced, or nil. The criteria are, in order: earlier failures of a repair,
+// failure domains, the disk's speed and free space, and load. The result may be saturated for the
+// given cause, in which case the move waits. Only a node that is saturated even for repairs, or
+// occupied during an evacuation, is passed over in favor of a more loaded node.
 func (p *planner) target(part *partition, old *Node, cause Cause) (best *Node) {
 	var least uint64
 	for i := range p.nodes {
 		n := &p.nodes[i]
 		c := part.crowding(n, old)
+		if cause == ForRepair && slices.Contains(part.Failed, n.Node) {
+			c |= failedBefore
+		}
 		if best != nil && c > least || !n.Takes(part.Partition, cause) {
 			continue
 		}
 		if best == nil || cmp.Or(
 			cmp.Compare(c, least),
+			compareFlags(n.Slow, best.Slow),
 			compareFlags(n.spare(part.Partition) < 0, best.spare(part.Partition) < 0),
 			compareFlags(p.saturated(n, ForRepair), p.saturated(best, ForRepair)),
 			compareFlags(cause == ForLeaving && n.occupied(), cause == ForLeaving && best.occupied()),

@@ -58,14 +58,16 @@ type Node struct {
 	Unsteady bool // it only recently became live, so balancing moves no replicas to it
 	Full     bool // its disk is full, so it cannot lead or receive replicas
 	Resting  bool // the node was slow recently, so it gets leaders only as a drain's last resort
+	Slow     bool // its disk is slow, so it gets replicas only as a last resort
+	Hung     bool // its disk has stalled for so long that its replicas count as lost
 	Disk     kv.DiskSpace
 	Load     NodeLoad
 	tally
 }
 
-func (n *Node) lost() bool { return n.Replaced || n.Liveness == kv.NodeDead }
+func (n *Node) lost() bool { return n.Replaced || n.Liveness == kv.NodeDead || n.Hung }
 func (n *Node) eligible() bool {
-	return !n.Replaced && n.Liveness == kv.NodeLive && !n.Draining && !n.Leaving
+	return !n.lost() && n.Liveness == kv.NodeLive && !n.Draining && !n.Leaving
 }
 
 // Partition describes a partition and its state.
@@ -80,6 +82,7 @@ type Partition struct {
 	Split      SplitRights
 	Damaged    []kv.ReplicaID // replicas whose data cannot be trusted
 	Unready    []kv.NodeID    // nodes that recently failed to take over leadership
+	Failed     []kv.NodeID    // nodes on which a new replica has failed since the last one succeeded
 	Load       PartitionLoad
 }
 

@@ -21,6 +21,11 @@ type election struct {
 	reason string     // the cause of this election, for the node's log
 	led    kv.Term    // latest term in which this replica stepped down as leader
 
+	// hasLed is set once the replica has led, so that followers may still be bound to it. calledAt is
+	// when it last lost its leader or sent requests that release those followers (L115).
+	hasLed   bool
+	calledAt kv.Instant
+
 	silent   silentLeader // unresponsive leader that caused the campaign; may be given extra time (L87)
 	voting   bool         // a vote is in progress, so the next campaign waits longer for slow disks (L86)
 	deferred int          // campaigns skipped for healthier voters since the last known leader (L84)
@@ -56,7 +61,10 @@ func (e *election) noteStatus(was, now raftStatus) {
 		e.voting = false
 		e.deferred = 0
 		e.reason = ""
+	} else if was.leader != 0 {
+		e.calledAt = s.env.Now()
 	}
+	e.hasLed = e.hasLed || now.wonSince(was)
 	switch {
 	case now.lostSince(was) && now.role == Follower && now.leader == 0:
 		// The pre-vote of this campaign frees our former followers to vote again (L33). If a vote
@@ -214,6 +222,7 @@ func (s *Set) campaigns() {
 	kept := s.lists.campaigns[:0]
 	for _, g := range s.lists.campaigns {
 		if g.elect.at != 0 && !g.stopped {
+			g.elect.releaseIfPostponed()
 			kept = append(kept, g)
 		} else {
 			g.elect.listed = false
@@ -221,6 +230,17 @@ func (s *Set) campaigns() {
 	}
 	clear(s.lists.campaigns[len(kept):])
 	s.lists.campaigns = kept
+}
+
+// releaseIfPostponed releases the followers of a former leader whose campaign is still not due. The
+// candidates that keep postponing it may need the votes of those very followers (L115).
+func (e *election) releaseIfPostponed() {
+	g := e.group
+	now := g.set.env.Now()
+	if e.hasLed && g.status.role == Follower && g.status.leader == 0 && now >= e.calledAt.Add(g.set.params.SupportDuration) {
+		e.calledAt = now
+		g.releaseFollowers()
+	}
 }
 
 func (e *election) class() int {
@@ -276,6 +296,7 @@ func (e *election) campaign() {
 	e.wanted = false
 	e.silent = silentLeader{}
 	e.voting = false
+	e.calledAt = env.Now()
 	if g.isVoter(g.replica) && !e.defers() {
 		_ = g.rn.Campaign()
 	} else {

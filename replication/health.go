@@ -20,7 +20,8 @@ type Health struct {
 	// Blocked is set while the node cannot lead: its disk is full, or an event loop is stalled.
 	Blocked bool
 	// Resting is set while the node should not be given leaderships: it is slower than most of its
-	// peers, it recently had to give up a leadership, or it observes irregular heartbeats (L85).
+	// peers, it recently had to give up a leadership, it observes irregular heartbeats (L85), or a
+	// peer is better connected (L118).
 	Resting bool
 	// Stopping is set once the node has begun to shut down (L91).
 	Stopping bool
@@ -32,6 +33,8 @@ type Health struct {
 	Lagging bool
 	// Pressure is how far the node's storage engine is behind, from 0 to 7. The Set ignores it.
 	Pressure int
+	// Reach is how well the node is connected. Nodes before version 12 do not report it.
+	Reach Reach
 }
 
 // HealthEnv is an Env that can send health reports. With any other Env, the Set sends none.
@@ -125,9 +128,19 @@ func (s *Set) Health() Health {
 	h := &s.health
 	return Health{
 		Disk: h.disk, Blocked: h.diskBlocked || h.loopStalled, Stopping: h.stopping,
-		Resting: h.outlier || s.env.Now() < h.restUntil || s.jitter.grace > 0,
-		Lagging: s.backlog.lags(s.env.Now()),
+		Resting: h.outlier || s.env.Now() < h.restUntil || s.jitter.grace > 0 || s.reach.outranked,
+		Lagging: s.backlog.lags(s.env.Now()), Reach: s.reach.score,
 	}
+}
+
+// Stores reports whether another node can currently store the log of partition p: it responds, and
+// its disk is neither full nor stalled.
+func (s *Set) Stores(n kv.NodeID, p kv.PartitionID) bool {
+	if !s.Supported(n, p) {
+		return false
+	}
+	h := &s.support.pair(n).health.report
+	return !h.Blocked && h.Disk.Pending <= stallMax
 }
 
 // DiskDegraded reports whether the disk has been slow for long enough to warn an operator.
@@ -201,6 +214,7 @@ func (s *Set) advantageOf(now kv.Instant, p *peerHealth) advantage {
 	case peer.Pending > max(peerPendingMax, 2*peer.Median):
 	case s.stalled(own, peer):
 		return workingDisk
+	case s.reach.score.outranks(p.report.Reach): // it would hand the leadership back (L118)
 	case p.slowerSince != 0 && now >= p.slowerSince.Add(slowFor):
 		return fasterDisk
 	}

@@ -25,6 +25,7 @@ type Set struct {
 	lists   lists
 	timers  timers
 	health  ownHealth
+	reach   reach
 	jitter  jitter
 	backlog backlog
 	logger  raft.Logger

@@ -43,6 +43,12 @@ func (t *transfer) checkSuccessor(to kv.ReplicaID) *kv.Error {
 				"repair it or choose another node",
 			node, g.id)
 	}
+	if g.set.reach.score.outranks(g.healthOf(to).report.Reach) {
+		return kv.Errorf(kv.Unavailable,
+			"node %d cannot lead partition %d now because it does not reach some nodes that the leader reaches; "+
+				"repair its network or choose another node",
+			node, g.id)
+	}
 	var f FollowerLog
 	g.FollowerLogs(func(x FollowerLog) {
 		if x.Replica == to {

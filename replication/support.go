@@ -43,6 +43,7 @@ type pair struct {
 	// These fields affect only when elections and leadership transfers start.
 	health   peerHealth
 	arrivals arrivals
+	contact  contact
 }
 
 // promising reports whether any event loop of the peer currently supports this node.

@@ -20,6 +20,7 @@ func (s *Set) Tick() {
 	if now-s.timers.heartbeatAt >= kv.Instant(s.params.HeartbeatInterval) {
 		s.timers.heartbeatAt = now
 		s.measureGrace(now)
+		s.compareReach(now)
 		s.sendHeartbeats(now)
 	}
 	s.sendDeferred()
@@ -138,6 +139,7 @@ func (g *Group) tickLeader() {
 	case g.shouldYield():
 		g.lead.transfer.yield(g.whyYield())
 	case g.lead.transfer.transferIfLagging(now):
+	case g.lead.transfer.transferIfCutOff(now):
 	case g.stuck() && g.awaitsBareQuorum():
 		g.lead.pendingSince = now
 	case g.stuck():

@@ -20,6 +20,8 @@ type transfer struct {
 	// noTransferUntil is the time before which a lagging applier causes no further transfer. It
 	// outlasts the leadership.
 	noTransferUntil kv.Instant
+	// reconnectAt is the same for transfers to a better connected voter.
+	reconnectAt kv.Instant
 }
 
 func (t *transfer) end() {

@@ -142,8 +142,7 @@ func (w *World) endure() {
 	}
 	x.begin()
 	steady := steadyFor
-	// A lossy link can work for minutes and then fail, so it allows no promise for the long period.
-	if w.rng.IntN(longEvery) == 0 && !x.damage.has(linkLossy) {
+	if w.rng.IntN(longEvery) == 0 && !x.damage.sporadic {
 		steady = steadyLong
 	}
 	w.run(w.now + recoveryMax)
@@ -225,17 +224,17 @@ func (x *lasting) changed(format string, args ...any) {
 	x.changedAt, x.change = x.w.now, fmt.Sprintf(format, args...)
 }
 
-// unrepaired describes a covered partition that has a replica on an absent node although a healthy
-// node could take it. It returns "" if there is none.
+// unrepaired describes a covered partition that has a replica on an absent node or a hung disk,
+// although a healthy node could take it. It returns "" if there is none.
 func (x *lasting) unrepaired() string {
 	for _, d := range x.partitions() {
-		absent := slices.IndexFunc(d.Replicas, func(r kv.Replica) bool { return x.damage.absent(r.Node) })
+		absent := slices.IndexFunc(d.Replicas, func(r kv.Replica) bool { return x.damage.absent(r.Node) || x.damage.nodes[r.Node] == diskHung })
 		spare := slices.IndexFunc(x.damage.healthy, func(id kv.NodeID) bool {
 			r, has := d.ReplicaOn(id)
 			return !has || r.Role != kv.RoleVoter
 		})
 		if absent >= 0 && spare >= 0 && x.isCovered(d.Partition) {
-			return fmt.Sprintf("partition %d has the replicas %v, although node %d is absent and node %d is spare",
+			return fmt.Sprintf("partition %d has the replicas %v, although node %d is lost and node %d is spare",
 				d.Partition, d.Replicas, d.Replicas[absent].Node, x.damage.healthy[spare])
 		}
 	}

@@ -19,6 +19,11 @@
 // docs/internals/testing.md follows a bug from its seed to its cause, and shows how to add a
 // scenario.
 //
+// Most scenarios heal all faults before they ask for progress. Those with LastingFaults first make
+// faults permanent, except for what a set of nodes with the core's majority needs (fault_lasting.go).
+// All work on that set's partitions must then progress, and leaders must stop changing
+// (check_lasting.go). Their links are connections that can go through a relay (machine_links.go).
+//
 // The prefix of a file's name gives its role:
 //
 //	machine_   the simulated hardware (clock, CPU, disk, network), and the stand-ins for the

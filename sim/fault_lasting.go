@@ -45,6 +45,9 @@ type damage struct {
 	rhythm    flapping      // of all flapping links; by default, each node has its own
 	healthy   []kv.NodeID   // sorted
 	over      bool
+	// sporadic is set if a link is lossy, or flaps for less than the support duration. Such a link can
+	// work for minutes and then fail, like a new fault.
+	sporadic bool
 }
 
 // renewEvery is the interval at which faults that have an end are extended.
@@ -240,8 +243,10 @@ func (d *damage) impose() {
 				l.walled = never
 			case linkLossy:
 				l.loss = pick(w, 0.02, 0.1, 0.3, 0.6)
+				d.sporadic = true
 			case linkFlaps:
 				d.flap(l, flaps)
+				d.sporadic = d.sporadic || flaps.down < ns(w.params().SupportDuration)
 			}
 		}
 	}

@@ -57,7 +57,7 @@ func (x *sweeper) run(t *script) {
 	var led []*sweptShard
 	for rounds := 0; t.sleep(sweepEvery) && !x.p.w.phase.swept; rounds++ {
 		if rounds%askEvery == 0 {
-			if !t.wait(func(answered func()) { x.c.refresh(kv.KeyspaceExpiry, 0, func(*kv.Error) { answered() }) }) {
+			if !x.refresh(t) {
 				return
 			}
 			led = x.led()
@@ -80,6 +80,16 @@ func (x *sweeper) run(t *script) {
 			}
 		}
 	}
+}
+
+// refresh fetches the leaders of the shards, and reports whether the process still runs. A random
+// node rarely knows them in a larger cluster, so scenarios with routes ask the core, as a router does.
+func (x *sweeper) refresh(t *script) bool {
+	if x.p.w.cfg.Routes {
+		_, err := sweeps{x, t}.Keyspaces()
+		return err == nil
+	}
+	return t.wait(func(answered func()) { x.c.refresh(kv.KeyspaceExpiry, 0, func(*kv.Error) { answered() }) })
 }
 
 func (x *sweeper) sweep(t *script, s *sweptShard) {

@@ -17,7 +17,8 @@ func lastingScenarios() []*Scenario {
 	seven := lastingOn(7, "lasting-seven", "the scenario lasting on seven nodes, two of which are outside the core")
 	return []*Scenario{
 		lastingOn(3, "lasting", "faults of all kinds become permanent, and all work that has its majorities must progress"),
-		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(), routedLeases(), routedUpgrade(),
+		five, bare, seven, lastingStopped(), lastingFlapping(), lastingRefused(),
+		lastingCutOff(), lastingCable(), lastingSpares(), lastingMove(), liveHungLeader(), routedLeases(), routedUpgrade(),
 	}
 }
 
@@ -106,6 +107,78 @@ func lastingRefused() *Scenario {
 	return c
 }
 
+// lastingCutOff leaves one node that reaches both others, and does not relay for them. It must lead
+// all partitions, even if it is drained (L118).
+func lastingCutOff() *Scenario {
+	c := lastingScripted(3, "lasting-cutoff", "two nodes cannot reach each other even through a relay, so the third must lead")
+	c.Lasting.script = func(d *damage) {
+		a, b := d.w.pair()
+		hub := 1 + 2 + 3 - a - b
+		d.links[a][b], d.noTunnels[hub] = linkCut, true
+		d.healthy = without([]kv.NodeID{1, 2, 3}, b)
+		if d.w.rng.IntN(2) == 0 {
+			d.w.after(recoveryMax, func() { d.w.askCore(&kv.AdminRequest{SetDuty: &kv.SetDuty{Node: hub, Duty: kv.DutyDrained}}) })
+		}
+	}
+	return c
+}
+
+// lastingCable has a node that is never gone for long enough to be suspected (L119).
+func lastingCable() *Scenario {
+	c := lastingScripted(3, "lasting-cable", "all links of a node keep failing for a second, and it must not attract leaders")
+	c.Lasting.script = func(d *damage) {
+		a, _ := d.w.pair()
+		d.healthy, d.rhythm = without([]kv.NodeID{1, 2, 3}, a), flapping{down: s, up: 3 * s}
+		for _, b := range d.healthy {
+			d.links[a][b] = linkFlaps
+		}
+	}
+	return c
+}
+
+// lastingSpares has a repair choose between a spare node that works and one that does not (Z14, Z15).
+func lastingSpares() *Scenario {
+	c := lastingScripted(5, "lasting-spares", "a node dies or its disk hangs, and the disk of a spare node is full")
+	c.Lasting.script = func(d *damage) {
+		a, b := d.w.pair()
+		d.nodes[a], d.nodes[b] = pick(d.w, nodeDead, diskHung), pick(d.w, engineRoom, disksFull)
+	}
+	return c
+}
+
+// lastingMove starts a move that cannot finish, in a partition that also needs a repair (L117).
+func lastingMove() *Scenario {
+	c := lastingScripted(5, "lasting-move", "an administrator moves a replica off a node that dies, to another node that dies")
+	c.Lasting.script = func(d *damage) {
+		id := d.w.traps.partitions[0]
+		p, _ := d.w.leader(id)
+		if p == nil {
+			return
+		}
+		move := &kv.ChangeReplicas{Partition: id}
+		for _, m := range d.w.machines {
+			if _, has := d.w.lasting.descriptors[id].ReplicaOn(m.id); !has {
+				move.Add = m.id
+			} else if m != p.m {
+				move.Remove = m.id
+			}
+		}
+		p.admin(&kv.AdminRequest{ChangeReplicas: move}, ignoreAnswer)
+		d.nodes[move.Add], d.nodes[move.Remove] = nodeDead, nodeDead
+	}
+	return c
+}
+
+// liveHungLeader loses the vote request of a transfer on its way to the third voter, which stays bound
+// to a former leader that can neither vote nor campaign (L115).
+func liveHungLeader() *Scenario {
+	return stage("live-hung", "a leader's disk hangs while its followers briefly cannot reach each other", 3*time.Second, func(w *World, _ kv.PartitionID, x kv.NodeID) {
+		followers := without([]kv.NodeID{1, 2, 3}, x)
+		w.machine(x).stall(8 * s)
+		w.net.cutBoth(followers[0], followers[1], s, false)
+	})
+}
+
 func lastingMutants() []MutantCase {
 	three, flapping, stopped, refused := []string{"lasting"}, []string{"lasting-flapping"}, []string{"lasting-stopped"}, []string{"lasting-refused"}
 	return []MutantCase{
@@ -118,5 +191,12 @@ func lastingMutants() []MutantCase {
 		{Mutant: invariant.QueriesStayEager, Scenarios: stopped, Seeds: 2},
 		{Mutant: invariant.RelayNotShunned, Scenarios: refused, Seeds: 10},
 		{Mutant: invariant.RelayKept, Scenarios: refused, Seeds: 10},
+		{Mutant: invariant.ReleasePostponed, Scenarios: []string{"live-hung"}, Seeds: 5},
+		{Mutant: invariant.UnfitAwaited, Scenarios: []string{"lasting-move"}, Seeds: 3},
+		{Mutant: invariant.CutOffLeads, Scenarios: []string{"lasting-cutoff"}, Seeds: 5},
+		{Mutant: invariant.ToTheCutOff, Scenarios: []string{"lasting-cutoff"}, Seeds: 10},
+		{Mutant: invariant.FlappingLeads, Scenarios: []string{"lasting-cable"}, Seeds: 5},
+		{Mutant: invariant.FailedTargetKept, Scenarios: []string{"lasting-spares"}, Seeds: 10},
+		{Mutant: invariant.HungKeepsReplicas, Scenarios: []string{"lasting-spares"}, Seeds: 10},
 	}
 }

@@ -188,7 +188,7 @@ func mustPass(t *testing.T, c Config) *Result {
 
 func TestScriptedScenarios(t *testing.T) {
 	skipIfShort(t)
-	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "members", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
+	for _, name := range []string{"frame", "jointunion", "live-unheard", "live-back", "live-deaf", "live-silent", "live-restarted", "live-stopping", "live-idle", "live-loop", "live-core", "live-outside", "live-removed", "live-stranger", "live-demoted", "live-large", "live-behind", "live-hung", "lasting-cutoff", "lasting-cable", "lasting-spares", "lasting-move", "members", "five-replicas", "merge-lagging", "merge-unflushed", "merge-behind", "merge-thresholds", "merge-awaited"} {
 		if v := mustRun(t, Config{Seed: 1, Scenario: Find(name)}).Violation; v != nil {
 			t.Errorf("%s: %s", name, v)
 		}

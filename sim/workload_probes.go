@@ -225,14 +225,23 @@ func (x *lasting) splitTask(k kv.Key) task {
 // collectionTask overwrites a key, lets the retention pass, and waits until no healthy node has the
 // old version.
 func (x *lasting) collectionTask(k kv.Key) task {
-	w := x.w
+	var old kv.Timestamp
+	// Each attempt lets time pass again, because a new leader of the core first waits for holds.
+	await := func(done func(bool)) {
+		for _, m := range x.w.machines {
+			m.clock.wall += ns(kv.OutcomeHorizon + time.Minute)
+		}
+		x.poll(collectionMax/3, func(gone func(bool)) { gone(!x.isStored(k, old)) }, done)
+	}
 	return task{name: x.named("the garbage collection", k), within: collectionMax, needs: []kv.Span{x.partitionOf(k).Span}, try: func(c *client, done func(bool)) {
-		c.put(k, done, func(old *check.Op) {
+		if old != 0 {
+			await(done)
+			return
+		}
+		c.put(k, done, func(first *check.Op) {
 			c.put(k, done, func(*check.Op) {
-				for _, m := range w.machines {
-					m.clock.wall += ns(kv.OutcomeHorizon + time.Minute)
-				}
-				x.poll(collectionMax/4, func(gone func(bool)) { gone(!x.isStored(k, old.Timestamp)) }, done)
+				old = first.Timestamp
+				await(done)
 			})
 		})
 	}}
