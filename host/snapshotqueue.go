@@ -89,6 +89,7 @@ type idleTimeout struct {
 	cancel context.CancelCauseFunc
 	timer  *time.Timer
 	limit  time.Duration
+	group  sync.WaitGroup
 }
 
 func withIdleTimeout(ctx context.Context, limit time.Duration) *idleTimeout {
@@ -104,9 +105,30 @@ func withIdleTimeout(ctx context.Context, limit time.Duration) *idleTimeout {
 func (w *idleTimeout) moved() { w.timer.Reset(w.limit) }
 func (w *idleTimeout) pause() { w.timer.Stop() }
 
+// drains restarts the timeout after the last of the given bytes was sent. Up to a window of them may
+// still be in buffers, and the sender sees no further progress. Each step of them gets its own limit.
+func (w *idleTimeout) drains(sent int64) {
+	const stepBytes = 2 << 20
+	w.timer.Reset(w.limit * time.Duration(1+min(sent, streamWindowBytes)/stepBytes))
+}
+
+// requireLink cancels the context if up returns false twice in a row, which a reconnection does not cause.
+func (w *idleTimeout) requireLink(up func() bool) {
+	w.group.Go(func() {
+		for was := true; sleep(w.ctx, time.Second); {
+			is := up()
+			if !was && !is {
+				w.cancel(kv.Errorf(kv.Unavailable, "the link to the receiver of the snapshot is down"))
+			}
+			was = is
+		}
+	})
+}
+
 func (w *idleTimeout) end() {
 	w.timer.Stop()
 	w.cancel(nil)
+	w.group.Wait()
 }
 
 // why returns the cause of the context's cancellation in place of a non-nil err, if the context is

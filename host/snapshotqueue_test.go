@@ -2,7 +2,9 @@ package host
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -108,4 +110,23 @@ func TestOneCopyAtATime(t *testing.T) {
 	if _, err := c.begin(header(2, 7)); err != nil {
 		t.Errorf("after the first one: %v", err)
 	}
+}
+
+func TestTransferOutlastsBuffersButNotItsLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var down atomic.Bool
+		w := withIdleTimeout(t.Context(), snapshotSilenceMax)
+		defer w.end()
+		w.requireLink(func() bool { return !down.Load() })
+		w.drains(1 << 30)
+		time.Sleep(4 * snapshotSilenceMax)
+		if err := w.ctx.Err(); err != nil {
+			t.Fatalf("while the buffers drain: %v", w.why(err))
+		}
+		down.Store(true)
+		<-w.ctx.Done()
+		if err := w.why(w.ctx.Err()); kv.KindOf(err) != kv.Unavailable {
+			t.Errorf("without a link: %v", err)
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -43,7 +44,7 @@ type snapshots struct {
 	sent      func(s node.SendSnapshot, ok bool)
 	received  func(from kv.NodeID, s *node.Snapshot)
 	damaged   func(p kv.PartitionID, err error) // reports a replica that is too corrupt to send
-	dial      func(address string) (*grpc.ClientConn, error)
+	dial      func(address string, more ...grpc.DialOption) (*grpc.ClientConn, error)
 	limit     *limiter
 	pacing    *pace.Controller
 	logger    hclog.Logger
@@ -131,13 +132,15 @@ func (s *snapshots) transfer(ctx context.Context, x *node.SendSnapshot) (bytes i
 	if err != nil {
 		return 0, err
 	}
-	conn, err := s.dial(to.State().Address)
+	// On a thin link, a ping would time out behind the data. The peer's link shows whether it is alive.
+	conn, err := s.dial(to.State().Address, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour, Timeout: snapshotSilenceMax}))
 	if err != nil {
 		return 0, err
 	}
 	defer conn.Close()
 	w := withIdleTimeout(ctx, snapshotSilenceMax)
 	defer w.end()
+	w.requireLink(func() bool { return to.State().Up })
 	stream, err := peerpb.NewPeerClient(conn).Bulk(w.ctx)
 	if err != nil {
 		return 0, err
@@ -193,7 +196,7 @@ func (s *snapshots) pump(w *idleTimeout, x *node.SendSnapshot, stream grpc.Clien
 		bytes += int64(len(data))
 		s.metrics.moved("sent", len(data))
 	}
-	w.moved()
+	w.drains(bytes)
 	if errors.Is(err, io.EOF) { // the receiver closed the stream; fetch its error
 		if _, why := stream.CloseAndRecv(); why != nil {
 			return bytes, why

@@ -38,8 +38,9 @@ func (h *Host) routedOptions(address string) (credentials.TransportCredentials, 
 }
 
 // dialRouted is like dialPeer, but follows the route to the node.
-func (h *Host) dialRouted(address string) (*grpc.ClientConn, error) {
+func (h *Host) dialRouted(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
 	transport, options := h.routedOptions(address)
+	options = append(options, more...)
 	return grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(transport))...)
 }
 

@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -57,6 +59,33 @@ func TestCatchUpOverAThinLink(t *testing.T) {
 		t.Errorf("the term has risen from %d to %d", term, after)
 	}
 }
+
+// TestSnapshotOverAThinLink sends a snapshot that waits in buffers for longer than a ping may take.
+func TestSnapshotOverAThinLink(t *testing.T) {
+	t.Parallel()
+	c := cluster.NewBehindProxies(t, 3, "--support-duration", "1500ms")
+	c.Restart(t)
+	c.WaitHealthy(t)
+	behind, db, value := c.Nodes[2], c.Client(t), make([]byte, 100_000)
+	behind.Stop(t)
+	for i := range 20 {
+		_, _ = rand.Read(value)
+		if _, err := db.Put(t.Context(), fmt.Append(nil, "key", i), value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	behind.Wipe(t)
+	c.Network.Throttle(100_000, cluster.Way{From: cluster.Clients, To: behind.Index}) // snapshots count as calls
+	behind.Launch(t)
+	c.Eventually(t, "the snapshot has arrived", func() error {
+		if !largeSnapshot.MatchString(behind.Log()) {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+}
+
+var largeSnapshot = regexp.MustCompile(`received a snapshot: .* bytes=\d{7}`)
 
 // defaultPartition returns the ID and the term of the only partition of the default keyspace.
 func defaultPartition(t *testing.T, c *cluster.Cluster) (id string, term uint64) {
