@@ -78,6 +78,9 @@ func translate(key []byte, err error) error {
 		e.Kind, e.ID, e.Key = kv.Ambiguous, ambiguous.ID, key
 		return &AmbiguousError{Cause: &e, Token: ambiguous.Token}
 	case errors.As(err, &expectation):
+		if key == nil { // a commit, any of whose keys may have failed
+			key = expectation.Key
+		}
 		e := *kv.AsError(err)
 		e.Key, e.Actual, e.Message = key, nil, "the key is absent"
 		if expectation.Found {
