@@ -4,13 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"math"
 	"slices"
 
 	"github.com/kvd-db/kvd/client"
 	"github.com/kvd-db/kvd/internal/memory"
-	"github.com/kvd-db/kvd/internal/precedence"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/proto/apipb"
 )
@@ -23,6 +21,7 @@ type transaction struct {
 	renews  bool                    // the only write has just a key and its new TTL, which Commit does not accept
 	retry   retryToken              // zero if the request has none
 	last    *client.Tx              // the latest attempt
+	unmet   error                   // the condition that failed in the latest attempt, or nil
 	// items and spanBytes measure the commit. A range of a hash keyspace has a span in each bucket,
 	// so a small request can stand for a very large commit.
 	items, spanBytes int
@@ -216,8 +215,13 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	}
 	attempt := func(ctx context.Context, tx *client.Tx) error {
 		t.last = tx
+		t.unmet = nil
 		for _, step := range []func(context.Context, *client.Tx) error{t.pinKeyspaces, t.noteReads, t.checkExpectations, t.passFences, t.write, t.checkOwners} {
-			if err := step(ctx, tx); err != nil {
+			err := step(ctx, tx)
+			if t.unmet != nil && t.request.ReadTimestamp != 0 && t.validateOnly(tx) {
+				return nil
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -230,6 +234,9 @@ func (t *transaction) run(ctx context.Context, extra func(*client.Tx)) (client.T
 	// was written, and the keyspaces that the caller has read stay pinned.
 	if t.request.ReadTimestamp != 0 && kv.KindOf(err) == kv.NotFound && t.router.Refresh(ctx, "") == nil {
 		done, err = c.Update(ctx, attempt, options...)
+	}
+	if t.unmet != nil {
+		err = afterValidation(t.unmet, err)
 	}
 	// A transaction that yields to an older one reports its anchor, which may be the record of its
 	// idempotency key or an entry of the expiry index.
@@ -266,48 +273,6 @@ func (t *transaction) noteReads(_ context.Context, tx *client.Tx) error {
 		t.delegate.NoteRange(tx.In(t.keyspaceOf(m.Keyspace)), r)
 	}
 	return nil
-}
-
-// checkExpectations evaluates the conditions as reads of the transaction, which the commit then
-// validates. It leaves bounds to the keys' leaders.
-func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
-	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
-	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
-	var first kv.Key // the full key of the failure that takes precedence
-	for i, p := range pairs {
-		if holds(conditional[i].Expect, p) {
-			continue
-		}
-		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].Keyspace))
-		if missing != nil {
-			return missing
-		}
-		if key := ks.FullKey(p.Key); first == nil || precedence.CompareKeys(key, first) < 0 {
-			first = key
-			err = unmet(p)
-		}
-	}
-	return err
-}
-
-// unmet returns the error for a condition that p does not meet.
-func unmet(p client.Pair) *kv.Error {
-	failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
-	if p.Version != 0 {
-		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
-		failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
-	}
-	return failed
-}
-
-func holds(e *apipb.Expect, p client.Pair) bool {
-	switch is := e.Is.(type) {
-	case *apipb.Expect_Exists:
-		return is.Exists == (p.Version != 0)
-	case *apipb.Expect_Version:
-		return is.Version == uint64(p.Version)
-	}
-	return p.Version != 0 && bytes.Equal(e.GetValue(), p.Value)
 }
 
 func (t *transaction) passFences(ctx context.Context, tx *client.Tx) error {

@@ -1,0 +1,79 @@
+package api
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/kvd-db/kvd/client"
+	"github.com/kvd-db/kvd/internal/precedence"
+	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/apipb"
+)
+
+// checkExpectations evaluates the conditions as reads of the transaction, which the commit then
+// validates. It leaves bounds to the keys' leaders.
+func (t *transaction) checkExpectations(ctx context.Context, tx *client.Tx) error {
+	conditional := slices.DeleteFunc(slices.Clone(t.request.Writes), func(w *apipb.Write) bool { return w.Expect == nil || w.Expect.GetBetween() != nil })
+	pairs, err := readAll(ctx, conditional, t.request.Keyspace, tx.In)
+	var first kv.Key // the full key of the failure that takes precedence
+	for i, p := range pairs {
+		if holds(conditional[i].Expect, p) {
+			continue
+		}
+		ks, missing := t.keyspace(ctx, t.keyspaceOf(conditional[i].Keyspace))
+		if missing != nil {
+			return missing
+		}
+		if key := ks.FullKey(p.Key); first == nil || precedence.CompareKeys(key, first) < 0 {
+			first = key
+			t.unmet = unmet(p)
+		}
+	}
+	return cmp.Or(t.unmet, err)
+}
+
+// unmet returns the error for a condition that p does not meet.
+func unmet(p client.Pair) *kv.Error {
+	failed := &kv.Error{Kind: kv.Expectation, Key: p.Key, Message: fmt.Sprintf("key %q does not exist; nothing was written", p.Key)}
+	if p.Version != 0 {
+		failed.Actual = &kv.Row{Key: p.Key, Value: p.Value, Version: p.Version}
+		failed.Message = fmt.Sprintf("key %q has version %d; nothing was written", p.Key, uint64(p.Version))
+	}
+	return failed
+}
+
+func holds(e *apipb.Expect, p client.Pair) bool {
+	switch is := e.Is.(type) {
+	case *apipb.Expect_Exists:
+		return is.Exists == (p.Version != 0)
+	case *apipb.Expect_Version:
+		return is.Version == uint64(p.Version)
+	}
+	return p.Version != 0 && bytes.Equal(e.GetValue(), p.Value)
+}
+
+// validateOnly makes a transaction that has buffered no writes validate its reads, and then fail.
+// It gives one of the request's written keys a condition that no version meets. It returns false if
+// the request writes no single key, because the caller may then lack the grant for any.
+func (t *transaction) validateOnly(tx *client.Tx) bool {
+	i := slices.IndexFunc(t.request.Writes, func(w *apipb.Write) bool { return w.Op != nil && w.GetDeleteRange() == nil })
+	if i < 0 {
+		return false
+	}
+	w := t.request.Writes[i]
+	tx.In(t.keyspaceOf(w.Keyspace)).Put(w.Key, nil, client.If(client.VersionIs(math.MaxUint64)))
+	return true
+}
+
+// afterValidation returns the error for a condition that failed at the caller's read timestamp,
+// given the result of validateOnly. An outdated read takes precedence (rule C8).
+func afterValidation(unmet, validation error) error {
+	if kind := kv.KindOf(validation); kind == kv.Conflict || kind == kv.Unavailable {
+		return validation
+	}
+	return unmet
+}
