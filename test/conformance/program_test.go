@@ -136,13 +136,21 @@ func (p *program) must(err error) {
 }
 
 // run returns the first finding, or nil.
-func (p *program) run() (found *finding) {
+func (p *program) run() *finding { return findingOf(p.runActions) }
+
+// findingOf returns the finding that ends f, or nil.
+func findingOf(f func()) (found *finding) {
 	defer func() {
 		r := recover()
 		if found, _ = r.(*finding); r != nil && found == nil {
 			panic(r)
 		}
 	}()
+	f()
+	return nil
+}
+
+func (p *program) runActions() {
 	defer p.disconnect()
 	p.random, p.authors = rand.New(rand.NewPCG(p.seed, 0)), map[uint64]string{}
 	p.connect()
@@ -165,7 +173,6 @@ func (p *program) run() (found *finding) {
 		p.audit(s)
 		p.checkAuditLog(s)
 	}
-	return nil
 }
 
 // via chooses one of the interfaces that are available.
