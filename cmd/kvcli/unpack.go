@@ -63,6 +63,12 @@ func isTar(block []byte) bool {
 	return bytes.HasPrefix(block[magicAt:], []byte("ustar\x0000")) || bytes.HasPrefix(block[magicAt:], []byte("ustar  \x00"))
 }
 
+// isSkippableFrame reports whether head begins with one of the sixteen magic numbers of zstd's
+// skippable frames.
+func isSkippableFrame(head []byte) bool {
+	return len(head) > 0 && head[0]&0xf0 == 0x50 && bytes.HasPrefix(head[1:], []byte("\x2a\x4d\x18"))
+}
+
 func (u *unpacker) Read(b []byte) (n int, err error) {
 	if u.err != nil {
 		return 0, u.err
@@ -74,7 +80,7 @@ func (u *unpacker) Read(b []byte) (n int, err error) {
 		n, err = u.out.Read(b)
 	}
 	switch {
-	case errors.Is(err, zstd.ErrWindowSizeExceeded):
+	case errors.Is(err, zstd.ErrWindowSizeExceeded), errors.Is(err, zstd.ErrDecoderSizeExceeded): // the latter for a single segment
 		err = kv.Errorf(kv.Invalid, "cannot unpack the zstd file, because it is damaged or needs more than %s of memory: pipe the output of zstd -dc --long=31", kv.FormatBytes(zstdWindowMax))
 	case err != nil && err != io.EOF && u.format != "":
 		err = kv.Errorf(kv.Invalid, "cannot unpack the %s file, which may be truncated or damaged: %v", u.format, err)
@@ -93,7 +99,7 @@ func (u *unpacker) open() (err error) {
 	switch {
 	case bytes.HasPrefix(head, []byte(gzipMagic)):
 		u.format, u.out, err = "gzip", &gzipMembers{in: u.in}, nil
-	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")), bytes.HasPrefix(head, []byte("\x50\x2a\x4d\x18")): // pzstd starts with a skippable frame
+	case bytes.HasPrefix(head, []byte("\x28\xb5\x2f\xfd")), isSkippableFrame(head): // pzstd starts with one
 		u.format = "zstd"
 		u.out, err = zstd.NewReader(u.in, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(zstdWindowMax)) // starts no goroutine
 	case err == nil, err == io.EOF:

@@ -166,3 +166,21 @@ func gunzip(file []byte) ([]byte, error) {
 	}
 	return io.ReadAll(z)
 }
+
+func TestZstdAfterEverySkippableFrame(t *testing.T) {
+	z, _ := zstd.NewWriter(nil)
+	for low := range byte(16) {
+		file := z.EncodeAll([]byte("rows"), []byte{0x50 | low, 0x2a, 0x4d, 0x18, 1, 0, 0, 0, 0xff})
+		if got, err := io.ReadAll(unpacked(bytes.NewReader(file))); err != nil || string(got) != "rows" {
+			t.Errorf("after the magic number %#x: %q, %v", file[:4], got, err)
+		}
+	}
+}
+
+// The window of a single segment is its content size, here 140 MiB.
+func TestLargeZstdSegmentNamesTheRemedy(t *testing.T) {
+	_, err := io.ReadAll(unpacked(strings.NewReader("\x28\xb5\x2f\xfd\xa0\x00\x00\xc0\x08\x01\x00\x00")))
+	if err == nil || !strings.Contains(err.Error(), "--long=31") {
+		t.Errorf("got %v", err)
+	}
+}
