@@ -115,6 +115,10 @@ func (v *values) discovery() error {
 	return nil
 }
 
+// revisionModePeriod is the interval at which etcd compacts in revision mode. Keeping that much
+// history as well gives paged listings and resumed watches at least the time that etcd gives them.
+const revisionModePeriod = 5 * time.Minute
+
 func (v *values) compaction() (keep kv.AutoCompaction) {
 	const name = "auto-compaction-retention"
 	n, notNumber := strconv.ParseInt(v.text(name), 10, 64)
@@ -126,8 +130,8 @@ func (v *values) compaction() (keep kv.AutoCompaction) {
 		if v.duration(name) != 0 {
 			v.warn("--%s %s is not a number of revisions, so nothing is compacted; use --auto-compaction-mode periodic", name, v.text(name))
 		}
-	case mode == "revision":
-		keep.Revisions = n
+	case mode == "revision" && n > 0:
+		keep = kv.AutoCompaction{Age: revisionModePeriod, Revisions: n}
 	case notNumber != nil:
 		keep.Age = v.duration(name)
 	default:

@@ -90,7 +90,7 @@ func TestMilvus(t *testing.T) {
 	c := parse(t, "-advertise-client-urls=http://etcd:2379 -listen-client-urls http://0.0.0.0:2379 --data-dir /etcd",
 		"ETCD_AUTO_COMPACTION_MODE=revision", "ETCD_AUTO_COMPACTION_RETENTION=1000", "ETCD_QUOTA_BACKEND_BYTES=4294967296", "ETCD_DATA_DIR=/other")
 	equal(t, "the directory", c.DataDir, "/etcd")
-	equal(t, "the compaction", c.Compaction, kv.AutoCompaction{Revisions: 1000})
+	equal(t, "the compaction", c.Compaction, kv.AutoCompaction{Age: 5 * time.Minute, Revisions: 1000})
 	equal(t, "the quota", c.QuotaBytes, 4<<30)
 	equal(t, "the services", c.Services, []Service{{Keyspace, []URL{{"http://0.0.0.0:2379", "tcp", "0.0.0.0:2379", false}}, []URL{{"http://etcd:2379", "tcp", "etcd:2379", false}}}})
 }
@@ -139,6 +139,7 @@ func TestDefaults(t *testing.T) {
 	equal(t, "the quota", c.QuotaBytes, 2<<30)
 	equal(t, "the compaction", c.Compaction.Off(), true)
 	equal(t, "a disabled quota", parse(t, "--quota-backend-bytes=-1").QuotaBytes, 0)
+	equal(t, "no revisions in revision mode", parse(t, "--auto-compaction-mode revision").Compaction.Off(), true)
 	equal(t, "a duration in revision mode", parse(t, "--auto-compaction-mode revision --auto-compaction-retention 5m").Compaction.Off(), true)
 	if _, err := Parse([]string{"--version"}, nil); !errors.Is(err, ErrVersion) {
 		t.Errorf("--version: %v", err)
