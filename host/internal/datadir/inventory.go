@@ -66,6 +66,10 @@ func (v *Inventory) refresh(path string, before, now fs.FileInfo) {
 // Check examines the next checkFilesMax files. It fails if one is gone, is another file, or is shorter
 // than when it was last seen: neither the log nor the engine shortens a file. Repeated calls cover
 // all files, and must not overlap.
+//
+// Some FUSE and CIFS mounts renumber the inodes of closed files, which Check takes for a replacement.
+// That loses nothing, because the node exits and starts again on the same files. Accepting a file of
+// the same size instead could lose writes: segments are preallocated, so a stale copy has that size.
 func (v *Inventory) Check() error { return v.check(checkFilesMax) }
 
 // CheckFew is Check for an idle node, whose CPU time must not grow with its data.
@@ -87,6 +91,9 @@ func (v *Inventory) check(files int) error {
 		now, err := os.Stat(path)
 		lost := errors.Is(err, fs.ErrNotExist) || err == nil && (!os.SameFile(before, now) || now.Size() < before.Size())
 		if lost && v.lookUp(path) == before { // otherwise the node has just removed the file itself
+			if err == nil && now.Size() >= before.Size() {
+				return kv.Errorf(kv.Denied, "%s; if nothing touched it, the filesystem renumbers inodes, so move the directory to a local one", kv.AsError(takenError(path)).Message)
+			}
 			return takenError(path)
 		}
 		if err == nil && now.Size() > before.Size() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/kvd-db/kvd/kv"
@@ -91,5 +92,18 @@ func TestInventoryFollowsGrowth(t *testing.T) {
 	}
 	if err := v.Check(); kv.KindOf(err) != kv.Denied {
 		t.Fatalf("a file that has grown and was then shortened: %v", err)
+	}
+}
+
+func TestRenumberedInodeIsNamed(t *testing.T) {
+	var v Inventory
+	path := filepath.Join(t.TempDir(), "000001.sst")
+	err := WriteDurably(path, []byte("keys"))
+	v.Track(path, true)
+	if err := errors.Join(err, WriteDurably(path, []byte("keys"))); err != nil {
+		t.Fatal(err)
+	}
+	if err := v.Check(); err == nil || !strings.Contains(err.Error(), "renumbers inodes") {
+		t.Errorf("got %v", err)
 	}
 }
