@@ -2,6 +2,10 @@ module github.com/kvd-db/kvd
 
 go 1.26.0
 
+// Earlier patch releases have security advisories, also in TLS. This line binds only builds of this
+// module itself, so programs that import it choose their own release.
+toolchain go1.26.8
+
 require (
 	filippo.io/age v1.3.2
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
