@@ -6,13 +6,13 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"net"
-	"runtime"
 	"sync"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/peer"
 
+	"github.com/kvd-db/kvd/internal/cgroup"
 	"github.com/kvd-db/kvd/kv"
 )
 
@@ -28,7 +28,7 @@ const (
 )
 
 // processPasswords is shared by all servers of the process, because they share its CPUs.
-var processPasswords = newPasswords(max(runtime.GOMAXPROCS(0)/2, 1), passwordsWaitingMax)
+var processPasswords = newPasswords(max(cgroup.Procs()/2, 1), passwordsWaitingMax)
 
 // passwords computes bcrypt hashes, each of which takes tens of milliseconds of CPU time, for
 // callers that are not authenticated yet. It limits how many run at once, and takes turns among

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/kvd-db/kvd/core"
 	"github.com/kvd-db/kvd/internal/cadence"
+	"github.com/kvd-db/kvd/internal/cgroup"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
@@ -59,7 +59,7 @@ func startApplier(a *applier, loops int) {
 	}
 	a.group.Go(a.planner)
 	a.group.Go(a.flusher)
-	for range sizing.ForCPUs(runtime.GOMAXPROCS(0)).Collectors {
+	for range sizing.ForCPUs(cgroup.Procs()).Collectors {
 		q := newQueue[*node.CollectTask]()
 		a.collects = append(a.collects, q)
 		a.group.Go(func() { a.collector(q) })

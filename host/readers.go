@@ -2,10 +2,10 @@ package host
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
 
+	"github.com/kvd-db/kvd/internal/cgroup"
 	"github.com/kvd-db/kvd/internal/memory"
 	"github.com/kvd-db/kvd/internal/pace"
 	"github.com/kvd-db/kvd/internal/sizing"
@@ -91,7 +91,7 @@ func startReaders(r *readers) {
 		r.filled[l].L = &r.mu
 	}
 	r.ending, r.end = context.WithCancel(context.Background())
-	n := sizing.ForCPUs(runtime.GOMAXPROCS(0))
+	n := sizing.ForCPUs(cgroup.Procs())
 	for l, workers := range map[lane]int{laneShort: n.DiskReaders, laneLong: n.Readers} {
 		for range workers {
 			w := &worker{lane: l}

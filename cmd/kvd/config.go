@@ -227,7 +227,7 @@ func unknown(key, where string) error {
 
 // build converts the merged settings into a validated config.
 func (l *layers) build() (*config, error) {
-	c := &config{}
+	c := &config{memorySource: l.source[memoryLimit]}
 	for _, s := range settings {
 		if err := s.apply(c, l.merged.String(s.key)); err != nil {
 			e := kv.AsError(err)

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"os"
 	"runtime/debug"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -25,34 +27,53 @@ const (
 	// programBytes is the part of memoryBase that the Go runtime does not account for, which is the
 	// executable's own pages.
 	programBytes = 32 << 20
-	// fromMachine is the source of a setting that is derived from the machine's memory.
-	fromMachine = "machine"
+	// heapPlanMin is the least memory for which GOMEMLIMIT sizes the caches. A node needs that much.
+	heapPlanMin = 160 << 20
 )
+
+// The sources of settings that are derived from the process's surroundings.
+const (
+	fromMachine = "machine"
+	fromGroup   = "cgroup"
+	fromParent  = "parent cgroup"
+	fromHeap    = "GOMEMLIMIT"
+)
+
+// heapLimit is GOMEMLIMIT as the runtime has parsed it, or math.MaxInt64. It is read before
+// tuneMemory can change it.
+var heapLimit = debug.SetMemoryLimit(-1)
 
 // requestBytesMin is enough for the largest commit plus some small requests.
 const requestBytesMin = kv.CommitBytesMax + 32<<20
 
 // deriveSizes fits the settings that were not set explicitly to the memory limit, which defaults to that of
-// the cgroup. Without a limit, it fits them to the machine. It may be called again after further settings
-// have been loaded.
+// the cgroup. Without a limit, it fits them to the machine. GOMEMLIMIT can only shrink the caches. It may
+// be called again after further settings have been loaded.
 func (l *layers) deriveSizes() error {
 	own := cgroup.Self()
 	if n := own.Memory(); n > 0 && l.source[memoryLimit] == "default" {
-		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, "cgroup"); err != nil {
+		source := fromGroup
+		if own.MemoryShared() {
+			source = fromParent
+		}
+		if err := l.load(map[string]any{memoryLimit: kv.FormatBytes(n)}, source); err != nil {
 			return err
 		}
 	}
-	return l.deriveSizesOn(own.MachineMemory())
+	return l.deriveSizesOn(own.MachineMemory(), heapLimit)
 }
 
-func (l *layers) deriveSizesOn(machine int64) error {
+func (l *layers) deriveSizesOn(machine, heap int64) error {
 	limit, err := units.ParseBytes(l.merged.String(memoryLimit))
 	if err != nil {
 		return nil // an invalid limit is reported later, by layers.build
 	}
 	memory, source := min(limit, machine), memoryLimit
-	if limit == 0 {
-		memory, source = sizing.Unlimited(machine, hostname.OnLoopback(l.merged.String("listen"))), fromMachine
+	if limit == 0 || l.source[memoryLimit] == fromParent { // nothing has promised this memory to the node
+		memory, source = sizing.Unlimited(cmp.Or(memory, machine), hostname.OnLoopback(l.merged.String("listen"))), fromMachine
+	}
+	if heap = max(heap, heapPlanMin); heap < memory {
+		memory, source = heap, fromHeap
 	}
 	c := sizing.Server(memory)
 	sizes := map[string]int64{"cache-bytes": c.Engine, "memtable-bytes": c.MemTable, "entry-cache-bytes": c.Entries, "log-segment-bytes": c.LogSegment}
@@ -62,7 +83,7 @@ func (l *layers) deriveSizesOn(machine int64) error {
 	derived := map[string]any{}
 	for key, size := range sizes {
 		current, err := units.ParseBytes(l.merged.String(key))
-		free := l.source[key] == "default" || l.source[key] == source || err == nil && current == 0
+		free := slices.Contains([]string{"default", memoryLimit, fromMachine, fromHeap}, l.source[key]) || err == nil && current == 0
 		if free && size != current {
 			derived[key] = kv.FormatBytes(size)
 		}
@@ -86,13 +107,17 @@ func ownBytes(c *config) int64 {
 
 // budgetBytes returns the size of the memory budget: the memory limit, minus the caches and a tenth
 // for garbage. It is at least an eighth of the limit, and always enough for the largest value.
-// Without a limit it is half of the machine's memory.
+// Without a limit it is half of the machine's memory, and it takes no more of a parent cgroup's.
 func budgetBytes(c *config) int64 {
 	const oneValue = 64 << 20
 	if c.memoryLimit == 0 {
 		return max(cgroup.Self().MachineMemory()/2, 2*sizing.BudgetMin)
 	}
-	return max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
+	budget := max(c.memoryLimit-c.memoryLimit/10-ownBytes(c)-engineBytes(c), c.memoryLimit/8, oneValue)
+	if c.memorySource == fromParent {
+		return min(budget, max(c.memoryLimit/2, 2*sizing.BudgetMin))
+	}
+	return budget
 }
 
 // gcPercent returns the value for debug.SetGCPercent. Blocks and memtables cause the collector little
@@ -112,18 +137,35 @@ func tuneMemory(c *config, log hclog.Logger) {
 	if os.Getenv("GOGC") == "" && c.gcPercent > 0 {
 		debug.SetGCPercent(gcPercent(c))
 	}
-	if os.Getenv("GOMEMLIMIT") != "" || c.memoryLimit == 0 {
-		return
+	name, limit, need := memoryLimit, c.memoryLimit, ownBytes(c)+engineBytes(c)
+	if heapLimit < collectorLimit(c, 0) {
+		name, limit = fromHeap, heapLimit
 	}
-	need := ownBytes(c) + engineBytes(c)
-	if c.memoryLimit < need {
+	if limit > 0 && limit < need {
 		s := &c.host.Storage
-		log.Warn("memory-limit is less than the node needs with full caches; raise it, or reduce the cache sizes", memoryLimit, kv.FormatBytes(c.memoryLimit),
+		log.Warn(name+" is less than the node needs with full caches; raise it, or reduce the cache sizes", name, kv.FormatBytes(limit),
 			"takes", kv.FormatBytes(need), "cache-bytes", kv.FormatBytes(s.CacheBytes), "memtable-bytes", kv.FormatBytes(s.MemTableBytes), "entry-cache-bytes", kv.FormatBytes(s.EntryCacheBytes))
 	}
-	heap := max(c.memoryLimit, need) - programBytes
+	limitCollector(c, c.memoryLimit)
+}
+
+// collectorLimit returns the part of a memory limit that the Go runtime accounts for, but at least
+// what it needs with full caches.
+func collectorLimit(c *config, limit int64) int64 {
+	heap := max(limit, ownBytes(c)+engineBytes(c)) - programBytes
 	if engineOffHeap {
 		heap -= engineBytes(c)
 	}
-	debug.SetMemoryLimit(heap)
+	return heap
+}
+
+// limitCollector applies a memory limit, or 0 for none, unless GOMEMLIMIT overrides it.
+func limitCollector(c *config, limit int64) {
+	switch {
+	case os.Getenv("GOMEMLIMIT") != "":
+	case limit == 0:
+		debug.SetMemoryLimit(math.MaxInt64)
+	default:
+		debug.SetMemoryLimit(collectorLimit(c, limit))
+	}
 }

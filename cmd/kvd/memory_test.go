@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"errors"
+	"math"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -14,7 +16,7 @@ func configOn(t *testing.T, machine int64, args ...string) *config {
 	t.Helper()
 	l, err := layersOf(t, "", nil, append([]string{"--data", "d", "--insecure"}, args...)...)
 	if err == nil {
-		err = l.deriveSizesOn(machine)
+		err = l.deriveSizesOn(machine, math.MaxInt64)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -91,5 +93,79 @@ func TestMemoryLimitTooSmall(t *testing.T) {
 	}
 	if got := debug.SetMemoryLimit(-1); got != want {
 		t.Errorf("the collector's limit is %d, not %d", got, want)
+	}
+}
+
+func TestCachesFitUnderGOMEMLIMIT(t *testing.T) {
+	for _, limit := range []string{"0", "8GiB"} {
+		for _, heap := range []int64{1 << 20, 400 << 20, 1 << 30, 1 << 40} {
+			l, err := layersOf(t, "", nil, "--data", "d", "--memory-limit", limit)
+			if err := errors.Join(err, l.deriveSizesOn(64<<30, heap)); err != nil {
+				t.Fatal(err)
+			}
+			c, err := l.build()
+			if err != nil {
+				t.Fatal(err)
+			}
+			without := configOn(t, 64<<30, "--memory-limit", limit)
+			if collectorLimit(c, 0) > max(heap*3/4, heapPlanMin) || engineBytes(c) > engineBytes(without) || budgetBytes(c) < budgetBytes(without) {
+				t.Errorf("a limit of %s and GOMEMLIMIT=%d give a budget of %d, and %+v", limit, heap, budgetBytes(c), c.host.Storage)
+			}
+		}
+	}
+}
+
+func TestCachesAboveGOMEMLIMITAreReported(t *testing.T) {
+	defer func(n int64) { heapLimit = n }(heapLimit)
+	heapLimit = 200 << 20
+	t.Setenv("GOGC", "100")
+	t.Setenv("GOMEMLIMIT", "200MiB")
+	c := configOn(t, 64<<30, "--cache-bytes", "4GiB")
+	var said bytes.Buffer
+	tuneMemory(c, newLogger(c, &said))
+	if !strings.Contains(said.String(), "GOMEMLIMIT is less than the node needs") {
+		t.Errorf("the log says %q", said.String())
+	}
+}
+
+func TestParentsLimitGivesNoMoreThanTheMachine(t *testing.T) {
+	const machine = 64 << 30
+	l, err := layersOf(t, "", nil, "--data", "d", "--insecure", "--listen", "192.0.2.1:7411")
+	if err := errors.Join(err, l.load(map[string]any{memoryLimit: "62GiB"}, fromParent), l.deriveSizesOn(machine, math.MaxInt64)); err != nil {
+		t.Fatal(err)
+	}
+	c, err := l.build()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if c.host.Storage.CacheBytes > machine/8 || budgetBytes(c) > machine/2 {
+		t.Errorf("the budget is %d, with %+v", budgetBytes(c), c.host.Storage)
+	}
+}
+
+func TestResizedGroupIsFollowed(t *testing.T) {
+	t.Setenv("GOMEMLIMIT", "")
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
+	c := configOn(t, 64<<30, "--memory-limit", "4GiB")
+	var said bytes.Buffer
+	g := &groupLimit{config: c, log: newLogger(c, &said)}
+	g.current.Store(c.memoryLimit)
+	for _, step := range []struct {
+		limit, collector int64
+		problems         int
+	}{
+		{3 << 30, collectorLimit(c, 3<<30), 1},
+		{1 << 20, collectorLimit(c, 0), 1},
+		{8 << 30, collectorLimit(c, 8<<30), 0},
+		{0, math.MaxInt64, 0},
+	} {
+		g.observe(step.limit)
+		g.observe(step.limit)
+		if got := debug.SetMemoryLimit(-1); got != step.collector || len(g.problems()) != step.problems {
+			t.Errorf("%+v: the collector's limit is %d, with the problems %v", step, got, g.problems())
+		}
+	}
+	if n := strings.Count(said.String(), "memory limit changed"); n != 4 {
+		t.Errorf("four changes were logged as %q", said.String())
 	}
 }

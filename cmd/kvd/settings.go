@@ -29,6 +29,7 @@ type config struct {
 	consoleData  console.DataAccess
 	gcPercent    int
 	memoryLimit  int64
+	memorySource string // the source of memoryLimit
 	listeners    listeners
 	certsWarning string // explains why KVD_CERTS is ignored; empty if it is not
 

@@ -116,6 +116,7 @@ func start(cfg *config, out *logWriter) error {
 	}
 	n.host = n.node.Host
 	n.host.AddMetrics(buildInfo())
+	defer followGroupLimit(cfg, n.host, log)()
 	n.console = newConsole(n.host, cfg)
 	go func() {
 		for range hangups {

@@ -11,8 +11,10 @@ import (
 	"os"
 	"path"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 )
 
 // assumedMemory is the size in bytes of a machine that does not report its memory.
@@ -46,6 +48,14 @@ func find(root fs.FS, physical int64) *Limits {
 func (l *Limits) CPUs() float64 {
 	return min(float64(min(runtime.GOMAXPROCS(0), runtime.NumCPU())), l.quota())
 }
+
+// Procs returns the number of CPUs by which to size a pool of workers. It is GOMAXPROCS, as Go would
+// choose it if it heeded the limits of parent groups. Those are read once, like the sizes of the pools.
+func Procs() int { return procs(runtime.GOMAXPROCS(0), firstQuota()) }
+
+var firstQuota = sync.OnceValue(func() float64 { return Self().quota() })
+
+func procs(most int, quota float64) int { return int(min(float64(most), max(math.Ceil(quota), 2))) }
 
 // quota returns the lowest CPU limit, or infinity.
 func (l *Limits) quota() float64 {
@@ -87,18 +97,35 @@ func (l *Limits) Memory() int64 {
 		lowest = machine // LXC sets the limit on a parent group that the container cannot see
 	}
 	for _, dir := range l.memory {
-		for _, text := range []string{
-			l.read(dir, "memory.max"),
-			l.read(dir, "memory.high"), // the kernel stalls a process that stays above it
-			l.read(dir, "memory.limit_in_bytes"),
-			field(l.read(dir, "memory.stat"), "hierarchical_memory_limit"), // includes hidden parents
-		} {
-			if n := positive(text); n > 0 && n <= cmp.Or(lowest, machine) {
+		inherited := positive(field(l.read(dir, "memory.stat"), "hierarchical_memory_limit")) // includes hidden parents
+		for _, n := range append(l.memoryLimits(dir), inherited) {
+			if n > 0 && n <= cmp.Or(lowest, machine) {
 				lowest = n
 			}
 		}
 	}
 	return lowest
+}
+
+// memoryLimits returns the limits that a group itself sets, with 0 for those that it does not.
+func (l *Limits) memoryLimits(dir string) []int64 {
+	return []int64{
+		positive(l.read(dir, "memory.max")),
+		positive(l.read(dir, "memory.high")), // the kernel stalls a process that stays above it
+		positive(l.read(dir, "memory.limit_in_bytes")),
+	}
+}
+
+// MemoryShared reports whether a parent group sets the limit that Memory returns. The process then
+// shares that memory with the parent's other groups, as it would share a machine.
+func (l *Limits) MemoryShared() bool {
+	limit := l.Memory()
+	for _, dir := range l.memory {
+		if _, err := fs.Stat(l.root, strings.TrimPrefix(dir, "/")); err == nil { // the innermost visible group
+			return limit > 0 && !slices.Contains(l.memoryLimits(dir), limit)
+		}
+	}
+	return limit > 0
 }
 
 // MachineMemory returns the memory of the machine in bytes, or that of the container under LXCFS.

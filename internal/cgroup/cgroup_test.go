@@ -124,3 +124,19 @@ func TestThrottlingIsThatOfTheLowestLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheMemoryOfAParentIsShared(t *testing.T) {
+	for name, c := range layouts {
+		if got := find(tree(c.groups, c.mounts, c.files), physical).MemoryShared(); got != strings.HasSuffix(name, "parent") {
+			t.Errorf("%s: shared is %v", name, got)
+		}
+	}
+}
+
+func TestWorkersFollowTheQuota(t *testing.T) {
+	for quota, want := range map[float64]int{0.5: 2, 2.5: 3, 8: 8, 100: 64, math.Inf(1): 64} {
+		if got, single := procs(64, quota), procs(1, quota); got != want || single != 1 {
+			t.Errorf("a quota of %v gives %d of 64 CPUs, and %d of one", quota, got, single)
+		}
+	}
+}

@@ -55,7 +55,7 @@ var floors = []struct {
 	{1, "internal/relay", []string{"certs", "internal/identity", "kv", "proto/wire"}, false},
 	{1, "access", []string{"certs", "kv", "proto/kvpb", "proto/peerpb", "proto/wire"}, false},
 	{1, "wal", []string{"kv", "kv/codec", "invariant"}, false},
-	{1, "mvcc", []string{"internal/sizing", "internal/interleave", "kv", "kv/codec", "invariant"}, false},
+	{1, "mvcc", []string{"internal/cgroup", "internal/sizing", "internal/interleave", "kv", "kv/codec", "invariant"}, false},
 	{2, "replication", []string{"internal/delay", "internal/overtake", "kv", "invariant", "wal"}, true},
 	{2, "txn", []string{"kv", "invariant"}, true},
 	{2, "placement", []string{"kv", "invariant"}, true},
@@ -100,8 +100,8 @@ var floors = []struct {
 	{0, "etcdfile", []string{"kv"}, false},
 	{0, "internal/etcdimport", []string{"etcdfile", "kv"}, false},
 	{0, "etcdapi/recipespb", nil, false},
-	{6, "etcdapi", []string{"internal/usage", "internal/backoff", "internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
-	{6, "cmd/kvd/internal/etcdport", []string{"internal/dial", "certs", "host/logging", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                  // optional: only cmd/kvd/etcd.go imports it
+	{6, "etcdapi", []string{"internal/cgroup", "internal/usage", "internal/backoff", "internal/pace", "internal/admission", "internal/hold", "internal/hostname", "internal/memory", "internal/origin", "access", "certs", "etcdapi/recipespb", "etcdfile", "host/mux", "kv", "proto/wire"}, false}, // optional: only cmd/kvd/internal/etcdport imports it
+	{6, "cmd/kvd/internal/etcdport", []string{"internal/dial", "certs", "host/logging", "host/mux", "client/router", "etcdapi", "host", "kv", "server"}, false},                                                                                                                                     // optional: only cmd/kvd/etcd.go imports it
 	{6, "cmd/kvd/internal/etcdmove", []string{"internal/dial", "client/router", "etcdfile", "internal/durable", "internal/etcdimport", "kv"}, false},
 	{6, "internal/assembly", []string{"certs", "client/router", "expiry", "host", "host/logging", "host/mux", "kv", "server"}, false},
 	{7, "embedded", []string{"internal/sizing", "certs", "client", "host", "internal/assembly", "internal/nodeonly", "internal/target", "internal/units", "kv"}, false},
