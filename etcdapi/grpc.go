@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"math"
-	"runtime"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,6 +14,7 @@ import (
 	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/mux"
 	"github.com/kvd-db/kvd/internal/admission"
+	"github.com/kvd-db/kvd/internal/cgroup"
 	"github.com/kvd-db/kvd/proto/wire"
 )
 
@@ -39,6 +39,11 @@ const workersPerCPU = 16
 // buffers before it is charged to the memory budget. It is fixed, because an adaptive window costs
 // a ping per read.
 const windowBytes = 128 << 10
+
+// idleMax is how long a connection without calls stays open, so that abandoned clients do not use up
+// the port's connections. etcd has no such limit, but no call fails: an open watch or keep-alive
+// stream is a call, and GOAWAY makes the client reconnect for its next one, with the same token.
+const idleMax = 5 * time.Minute
 
 // waitingMethods are the methods whose calls may stay open indefinitely.
 var waitingMethods = map[string]bool{
@@ -69,7 +74,7 @@ func (o *Options) admissionPort() *admission.Port {
 	exempt[pb.Auth_Authenticate_FullMethodName] = true // its own queue is bounded, and must not fill the budget
 	return &admission.Port{
 		Budget: o.Memory, MessageBytes: o.messageBytesMax(), WindowBytes: windowBytes, Status: status,
-		Exempt: exempt, Inspect: inspectRequest,
+		Exempt: exempt, Inspect: inspectRequest, Gzip: true,
 		Pages: map[string]int64{pb.KV_RangeStream_FullMethodName: pages},
 	}
 }
@@ -84,13 +89,15 @@ func (o *Options) grpcOptions() []grpc.ServerOption {
 		grpc.ConnectionTimeout(mux.PrefaceTimeout),
 		grpc.MaxHeaderListSize(64<<10),
 		grpc.MaxRecvMsgSize(o.messageBytesMax()),
+		//lint:ignore SA1019 Its successor applies to all servers of the process, and compresses responses outside the budget.
+		grpc.RPCDecompressor(grpc.NewGZIPDecompressor()),
 		grpc.MaxSendMsgSize(math.MaxInt32),
 		grpc.MaxConcurrentStreams(math.MaxUint32),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: o.KeepaliveMinTime, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepaliveInterval, Timeout: o.KeepaliveTimeout, MaxConnectionIdle: 5 * time.Minute}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: o.KeepaliveInterval, Timeout: o.KeepaliveTimeout, MaxConnectionIdle: idleMax}),
 		grpc.InitialWindowSize(windowBytes), grpc.InitialConnWindowSize(4<<20),
 		grpc.WriteBufferSize(writeBytes), grpc.ReadBufferSize(readBytes),
 		grpc.WaitForHandlers(true),
-		grpc.NumStreamWorkers(uint32(workersPerCPU*runtime.GOMAXPROCS(0))),
+		grpc.NumStreamWorkers(uint32(workersPerCPU*cgroup.Procs())),
 	)
 }

@@ -55,6 +55,10 @@ func ProtocolsOf(server func() *Server) mux.Protocols {
 const httpTimeout = 30 * time.Second
 
 // newHTTP returns the HTTP server. Its requests are canceled when ctx is done.
+//
+// Three of etcd's paths are left out, and no client library uses them. /debug/vars shows the command
+// line to anyone, and /metrics has its figures. /version and /members on a peer URL serve etcd's
+// members when they join, and a cluster never mixes those with kvd's.
 func (s *Server) newHTTP(ctx context.Context, g *gateway) *mux.HTTPServer {
 	m := http.NewServeMux()
 	m.Handle("/", s.Monitoring())

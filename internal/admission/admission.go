@@ -48,6 +48,9 @@ type Port struct {
 	// Inspect, if set, sees each encoded request. It returns the memory that decoding needs beyond
 	// the charge for the request's size, which is then charged until the call ends.
 	Inspect func(request any, data mem.BufferSlice) (int64, *kv.Error)
+	// Gzip allows compressed requests, which are limited and charged by their decompressed size. The
+	// server must accept that encoding.
+	Gzip bool
 }
 
 // Registrar wraps r so that the calls of all services registered through it are charged to the
@@ -74,7 +77,7 @@ func (r registrar) RegisterService(desc *grpc.ServiceDesc, service any) {
 		d.Methods = append(d.Methods, m)
 	}
 	for _, s := range desc.Streams {
-		s.Handler = limitQueue(r.port.Stream("/"+d.ServiceName+"/"+s.StreamName, s.Handler))
+		s.Handler = limitQueue(r.port.Stream("/"+d.ServiceName+"/"+s.StreamName, r.port.chargeGzip(s.Handler)))
 		d.Streams = append(d.Streams, s)
 	}
 	r.next.RegisterService(&d, service)

@@ -23,6 +23,7 @@ import (
 type rawStream interface {
 	ReadMessageHeader(header []byte) error
 	Read(n int) (mem.BufferSlice, error)
+	RecvCompress() string
 }
 
 // Receive reads the next message of a call, in place of RecvMsg. Before reading the body, it passes
@@ -38,22 +39,19 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 		return err
 	}
 	n := int(binary.BigEndian.Uint32(header[1:]))
+	compressed := header[0] != 0
 	switch {
-	case header[0] != 0:
+	case compressed && (!p.Gzip || s.RecvCompress() != gzipEncoding):
 		return status.Error(codes.Unimplemented, "grpc: compressed messages are not supported")
 	case n > p.MessageBytes:
 		return status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", n, p.MessageBytes)
 	}
-	if err := admit(n); err != nil {
-		return p.Status(err)
+	read := p.readPlain
+	if compressed {
+		read = p.readGzip
 	}
-	if n > memory.LongBodyBytes {
-		defer p.watch(ctx, int64(n), nil)()
-	}
-	data, err := s.Read(n)
-	if err == io.EOF || err == io.ErrUnexpectedEOF {
-		return status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
-	} else if err != nil {
+	data, err := read(ctx, s, n, admit)
+	if err != nil {
 		return err
 	}
 	defer data.Free()
@@ -67,6 +65,21 @@ func (p *Port) Receive(ctx context.Context, message any, admit func(bytes int) *
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	return nil
+}
+
+// readPlain reads a body of n bytes, once admit has accepted that size.
+func (p *Port) readPlain(ctx context.Context, s rawStream, n int, admit func(bytes int) *kv.Error) (mem.BufferSlice, error) {
+	if err := admit(n); err != nil {
+		return nil, p.Status(err)
+	}
+	if n > memory.LongBodyBytes {
+		defer p.watch(ctx, int64(n), nil)()
+	}
+	data, err := s.Read(n)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return nil, status.Error(codes.Internal, io.ErrUnexpectedEOF.Error())
+	}
+	return data, err
 }
 
 // inspect charges the memory that Port.Inspect reports, until ctx is done.
