@@ -70,6 +70,7 @@ test-long: ## run the remaining tests: upgrades, faults, slow and full disks, fu
 	$(TEST) -p $(JOBS) -count=1 -timeout 30m $(WAITING)
 	$(TEST) -count=1 -timeout 20m $(HEAVY)
 	$(TEST) -count=1 -timeout 30m -run '$(LONG)' ./sim $(LONG_PACKAGES)
+	$(GO) test -vet=off -run InsideARangeDeletion ./mvcc
 
 # These packages start processes, or do nothing under -short.
 PROCESSES = /kvd/(test/|cmd/kvd$$|host/child$$|bench/lab$$)

@@ -156,7 +156,7 @@ func (c *changeScan) find() error {
 				return err
 			}
 		case ts <= c.after:
-			c.it.NextPrefix()
+			c.r.nextPrefix(c.it)
 		default:
 			if err := c.take(k, ts); err != nil {
 				return err

@@ -43,7 +43,7 @@ func (r *Reader) count(s kv.Span, ts kv.Timestamp, most int) (n int64, all bool,
 	a := ScanArgs{Span: s, Timestamp: ts, CountOnly: true, Keys: math.MaxInt, Bytes: math.MaxInt}
 	c := scan{it: r.it, a: a, left: most, yield: r.yield, yieldAt: most - yieldEvery}
 	r.setBounds(spanBounds(kindData, s))
-	if err := c.forward(); err != nil {
+	if err := c.forward(r); err != nil {
 		return 0, false, err
 	}
 	return c.count, c.resume == nil, wrapError("counting keys", r.it.Error())

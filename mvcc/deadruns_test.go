@@ -35,7 +35,7 @@ func compareWithPlainScan(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timesta
 	rows, resume, _, err := r.Scan(a)
 	a.Newest = &want
 	plain := scan{it: r.it, a: a, left: ScanExaminedMax}
-	if bad := plain.pass(&Reader{e: &Engine{caches: caches{versionCache: &versionCache{}}}, it: r.it}, nil); bad != nil {
+	if bad := plain.pass(&Reader{e: &Engine{health: r.e.health, caches: caches{versionCache: &versionCache{}}}, it: r.it}, nil); bad != nil {
 		t.Error(bad)
 	}
 	r.bounded = true

@@ -81,7 +81,7 @@ func (h *headReader) valueAt(versions *pebble.Iterator) (stored []byte, err erro
 // seek moves to the head at h.key, and reports whether it exists. In a forward scan it is usually
 // that of the next key, and a step is cheaper than a seek.
 func (h *headReader) seek() bool {
-	return h.it.Valid() && h.it.NextPrefix() && bytes.Equal(h.it.Key(), h.key) ||
+	return h.it.Valid() && h.r.nextPrefix(h.it) && bytes.Equal(h.it.Key(), h.key) ||
 		h.it.Error() == nil && h.it.SeekGE(h.key) && bytes.Equal(h.it.Key(), h.key)
 }
 

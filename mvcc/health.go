@@ -27,6 +27,8 @@ type health struct {
 	written writtenBytes
 	large   writtenBytes // the part of written in large batches (see Engine.isLarge)
 
+	failedReads atomic.Uint64 // counted before the read returns, for Reader.nextPrefix
+
 	mu       sync.Mutex
 	ended    error               // result of the most recent flush
 	failure  chan struct{}       // closed when the next flush fails
@@ -74,6 +76,7 @@ func (h *health) listener(log Logger) *pebble.EventListener {
 			}
 		},
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
+			h.failedReads.Add(1)
 			if h.firstReport(i.Path) {
 				log.Errorf("storage corruption detected: %v", i)
 			} else if h.barrier == nil {

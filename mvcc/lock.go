@@ -126,7 +126,7 @@ func (r *Reader) ExclusiveLocksPage(s kv.Span, limit int, fn func(*Lock) error) 
 		}
 		found++
 		return true, fn(l)
-	}, r.it.NextPrefix)
+	}, func() bool { return r.nextPrefix(r.it) })
 	return more, err
 }
 

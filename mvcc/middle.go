@@ -34,7 +34,7 @@ func (r *Reader) walkToMiddle() (middle, lone kv.Key, err error) {
 	const growth = 32
 	var stones []milestone
 	var total, next int64
-	for ok := r.it.First(); ok; ok = r.it.NextPrefix() {
+	for ok := r.it.First(); ok; ok = r.nextPrefix(r.it) {
 		k, _, err := splitDataKey(r.it.Key())
 		if err != nil {
 			return nil, nil, err

@@ -31,7 +31,7 @@ func (r *Reader) newestIn(s kv.Span, after kv.Timestamp) (kv.Key, kv.Timestamp, 
 		return nil, 0, false, err
 	}
 	defer func() { _ = it.Close() }()
-	for ok := it.First(); ok; ok = it.NextPrefix() {
+	for ok := it.First(); ok; ok = r.nextPrefix(it) {
 		// The filter hides only versions at or below after. So either this is the key's newest
 		// version, or the key has no version newer than after.
 		k, ts, err := splitDataKey(it.Key())

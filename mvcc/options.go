@@ -1,13 +1,13 @@
 package mvcc
 
 import (
-	"runtime"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/kvd-db/kvd/internal/cgroup"
 	"github.com/kvd-db/kvd/internal/interleave"
 	"github.com/kvd-db/kvd/internal/sizing"
 	"github.com/kvd-db/kvd/kv"
@@ -168,8 +168,7 @@ const pebbleFormat = pebble.FormatValueSeparation
 // them.
 func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 	h.waits = o.Waits
-	cpus := runtime.GOMAXPROCS(0)
-	workers := sizing.ForCPUs(cpus)
+	workers := sizing.ForCPUs(cgroup.Procs())
 	p := &pebble.Options{
 		Cache:                       pebble.NewCache(o.pebbleCacheBytes()),
 		Comparer:                    &comparer,
@@ -184,7 +183,7 @@ func (o *Options) pebbleOptions(h *health, pc *pace) *pebble.Options {
 		EventListener:               h.listener(o.Logger),
 		Logger:                      o.Logger,
 		MaxOpenFiles:                o.FilesMax,
-		FS:                          fullDiskFS{checkedFS{o.FS, h}, h, pc},
+		FS:                          fullDiskFS{checkedFS{markerFS{o.FS}, h}, h, pc},
 	}
 	for i := range p.Levels {
 		p.Levels[i].BlockSize = o.BlockBytes
@@ -235,7 +234,7 @@ func (o *Options) sizeLevels(p *pebble.Options) {
 // results.
 func (o *Options) makeDeterministic(p *pebble.Options, h *health) {
 	h.barrier = newFlushBarrier()
-	p.FS = steppedFS{checkedFS{o.FS, h}, h.barrier}
+	p.FS = steppedFS{checkedFS{markerFS{o.FS}, h}, h.barrier}
 	p.DisableAutomaticCompactions = true
 	p.CompactionConcurrencyRange = func() (int, int) { return 1, 1 }
 	p.DisableTableStats = true

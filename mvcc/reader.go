@@ -81,6 +81,21 @@ func (r *Reader) seekPrefix() bool {
 	return r.it.SeekPrefixGE(r.key)
 }
 
+// nextPrefix replaces it.NextPrefix for the iterators of r, and overwrites r.key. If a block inside a
+// range deletion of its own table is unreadable, NextPrefix skips that table's keys up to the end of
+// the deletion before it fails (v2.1.7, pebble#5032). A read that stops earlier would miss them. So
+// if any read of the store failed meanwhile, a seek repeats the step, and fails at once.
+func (r *Reader) nextPrefix(it *pebble.Iterator) bool {
+	from := it.Key()
+	r.key = append(append(r.key[:0], from[:splitKey(from)]...), sentinel) // the immediate successor
+	failed := r.e.health.failedReads.Load()
+	ok := it.NextPrefix()
+	if it.Error() == nil && r.e.health.failedReads.Load() != failed {
+		return it.SeekGE(r.key)
+	}
+	return ok
+}
+
 // Get returns the newest version of k at or below ts, which may be a tombstone, or false if there
 // is none. Pass MaxTimestamp to read the newest version.
 func (r *Reader) Get(k kv.Key, ts kv.Timestamp) (Version, bool, error) { return r.lookup(k, ts, false) }

@@ -133,7 +133,7 @@ func (s *scan) pass(r *Reader, runs *deadRuns) (err error) {
 	if s.a.Reverse {
 		err = s.reverse()
 	} else {
-		err = s.forward()
+		err = s.forward(r)
 	}
 	if err == nil {
 		err = wrapError("scanning", s.it.Error())
@@ -178,7 +178,7 @@ func (s *scan) maybeYield() {
 	}
 }
 
-func (s *scan) forward() error {
+func (s *scan) forward(r *Reader) error {
 	for ok := s.it.First(); ok; {
 		k, ts, err := splitDataKey(s.it.Key())
 		if err != nil {
@@ -213,7 +213,7 @@ func (s *scan) forward() error {
 			s.resume = slices.Clone(k)
 			return nil
 		}
-		ok = s.it.NextPrefix()
+		ok = r.nextPrefix(s.it)
 	}
 	return nil
 }

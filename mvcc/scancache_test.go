@@ -40,7 +40,7 @@ func scanBothWays(t testing.TB, r *Reader, rng *rand.Rand, ts kv.Timestamp) (sta
 	hit, a.Newest = !r.bounded, &want
 	plain := scan{it: r.it, a: a, left: ScanExaminedMax}
 	r.setBounds(spanBounds(kindData, a.Span))
-	if bad := plain.forward(); err != nil || bad != nil || got != want || !reflect.DeepEqual(rows, plain.rows) || !bytes.Equal(resume, plain.resume) {
+	if bad := plain.forward(r); err != nil || bad != nil || got != want || !reflect.DeepEqual(rows, plain.rows) || !bytes.Equal(resume, plain.resume) {
 		t.Errorf("%+v: %d rows up to %q, newest %d, %v; want %d up to %q, newest %d, %v", a, len(rows), resume, got, err, len(plain.rows), plain.resume, want, bad)
 	}
 	return a.Span.Start, hit

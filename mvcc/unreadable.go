@@ -103,6 +103,7 @@ func (f checkedFile) ReadAt(p []byte, off int64) (n int, err error) {
 		err = checkBlobBlock(p, off)
 	}
 	if err != nil {
+		f.health.failedReads.Add(1)
 		err = f.asCorruption(err)
 	}
 	return n, err
