@@ -346,6 +346,7 @@ test-runbooks: ## follow etcd's runbooks on etcd and on kvd, and compare the out
 test-kubernetes: build ## run the tests of the Kubernetes storage layer against three kvd nodes; ARGS="-run TestWatch"
 	$(if $(filter etcd,$(KVD_TEST_STORE)),$(GO) build -C bench/etcd -o "$(CURDIR)/$(BIN)/" ./etcdnode)
 	$(OUTSIDE) $(GO) run -C test/kubernetes ./storagetests $(ARGS)
+	$(OUTSIDE) $(GO) test -C test/kubernetes -count=1 $(ARGS) ./controlplane
 
 control-plane: build ## store pods in three kvd nodes through the Kubernetes storage layer, and kill the leader under load; KUBE=DIR runs the real control plane in DIR instead
 ifdef KUBE

@@ -1,6 +1,7 @@
 // Package kubernetes contains no code. Its subdirectories run the Kubernetes storage layer on kvd.
 //
-//	make test-kubernetes    the unmodified tests of k8s.io/apiserver/pkg/storage/etcd3
+//	make test-kubernetes    the unmodified tests of k8s.io/apiserver/pkg/storage/etcd3, and the
+//	                        manual's steps for a resource in its own keyspace
 //	make control-plane      a program that acts like an API server while leaders are killed
 //
 // The Kubernetes tests start etcd through the etcd server's package embed. This module replaces

@@ -56,7 +56,7 @@ func run(ctx context.Context) error {
 	}
 	defer members.Stop()
 	say("three nodes of %s serve etcd's API; Kubernetes' storage layer keeps pods in them", kind)
-	p, err := openPlane(members)
+	p, err := openPlane(members, members.Endpoints())
 	if err != nil {
 		return err
 	}

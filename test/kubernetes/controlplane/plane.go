@@ -51,8 +51,8 @@ type plane struct {
 	told    [writers][pods]int // last acknowledged counter, by writer and pod
 }
 
-// openPlane sets up the storage layer as an API server does.
-func openPlane(members *store.Store) (*plane, error) {
+// openPlane sets up the storage layer on the given endpoints of members, as an API server does.
+func openPlane(members *store.Store, endpoints []string) (*plane, error) {
 	scheme := runtime.NewScheme()
 	if err := corev1.AddToScheme(scheme); err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func openPlane(members *store.Store) (*plane, error) {
 	codecs, version := serializer.NewCodecFactory(scheme), corev1.SchemeGroupVersion
 	info, _ := runtime.SerializerInfoForMediaType(codecs.SupportedMediaTypes(), runtime.ContentTypeProtobuf)
 	codec := codecs.CodecForVersions(info.Serializer, codecs.UniversalDeserializer(), version, version)
-	client, err := kubernetes.New(clientv3.Config{Endpoints: members.Endpoints(), Logger: zap.NewNop()})
+	client, err := kubernetes.New(clientv3.Config{Endpoints: endpoints, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}

@@ -215,7 +215,7 @@ func (p *plane) separateKeyspaces(ctx context.Context) error {
 	}
 	p.stopComponents()
 	p.apiFlags = []string{"--etcd-servers-overrides=/events#" + strings.Join(events, ";") + ",coordination.k8s.io/leases#" + strings.Join(leases, ";")}
-	if err := p.etcdctls(ctx, "del --prefix /registry/events/", "del --prefix /registry/leases/"); err != nil {
+	if err := errors.Join(p.moveResource(ctx, "events", events[0]), p.moveResource(ctx, "leases", leases[0])); err != nil {
 		return err
 	}
 	if err := inOrder(ctx, p.startComponents, p.rollOut); err != nil {
@@ -234,4 +234,33 @@ func (p *plane) separateKeyspaces(ctx context.Context) error {
 		say("the keyspace %s has %d keys, and the main keyspace has no %[1]s", k.name, len(strings.Fields(own)))
 	}
 	return nil
+}
+
+// moveResource moves a resource into the keyspace of the same name, which is served at url.
+func (p *plane) moveResource(ctx context.Context, name, url string) error {
+	h, certs, prefix := p.hosts[0], filepath.Join(p.dir, name+"-certs"), "/registry/"+name
+	err := errors.Join(os.Mkdir(certs, 0o700), p.saveSnapshot(ctx))
+	for from, to := range map[string]string{"ca.crt": "peer-ca.crt", "peer.crt": "tls.crt", "peer.key": "tls.key"} {
+		err = errors.Join(err, os.Symlink(h.path("etc/kubernetes/pki/etcd/"+from), filepath.Join(certs, to)))
+	}
+	if err != nil {
+		return err
+	}
+	_, err = output(ctx, filepath.Join(p.kvdDir, "kvcli"), "--certs", certs, "--target", h.ip+":2380",
+		"import", "--etcd-snapshot", p.snapshotFile(), "--keyspace", name, "--revisions", "compact")
+	if err != nil {
+		return err
+	}
+	var last string
+	for _, command := range []string{"del / " + prefix + "/", "del --from-key " + prefix + "0", "put moved " + prefix + "/ -w fields"} {
+		if last, err = p.etcdctl(ctx, url, command); err != nil {
+			return err
+		}
+	}
+	_, revision, _ := strings.Cut(last, `"Revision" : `)
+	revision, _, _ = strings.Cut(revision, "\n")
+	if _, err := p.etcdctl(ctx, url, "compact "+revision); err != nil {
+		return err
+	}
+	return p.etcdctls(ctx, "del --prefix "+prefix+"/")
 }
