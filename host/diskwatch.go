@@ -5,6 +5,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/kvd-db/kvd/host/logging"
 	"github.com/kvd-db/kvd/internal/cadence"
 	"github.com/kvd-db/kvd/internal/delay"
 	"github.com/kvd-db/kvd/kv"
@@ -148,7 +151,8 @@ func (h *diskHealth) watchPause(now time.Duration) time.Duration {
 
 // watch logs stalled writes, and probes an idle disk so that its latency figures stay current.
 func (d *disk) watch() {
-	var hung *writing // stalled write that was logged, or nil
+	var hung *writing             // stalled write that was logged, or nil
+	log := logging.Rare(d.logger) // a disk that stays slow stalls again and again
 	asked := d.health.now()
 	for {
 		if d.lull.portless {
@@ -161,7 +165,7 @@ func (d *disk) watch() {
 		}
 		w, took := d.health.hanging()
 		if (w != nil) != (hung != nil) {
-			d.logHanging(w, hung, took)
+			d.logHanging(log, w, hung, took)
 			hung = w
 		}
 		now := d.health.now()
@@ -173,11 +177,11 @@ func (d *disk) watch() {
 }
 
 // logHanging logs that w is stalled or, if w is nil, that the stall of hung has ended.
-func (d *disk) logHanging(w, hung *writing, took time.Duration) {
+func (d *disk) logHanging(log hclog.Logger, w, hung *writing, took time.Duration) {
 	if w != nil {
-		d.logger.Warn("disk write stalled", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
+		log.Warn("disk write stalled", "hangs", true, "for", took.Round(time.Millisecond), "bytes", w.bytes, "allowed", w.slow.Round(time.Millisecond))
 	} else {
 		took = d.health.now() - hung.since // accurate to one or two watch intervals
-		d.logger.Warn("disk write no longer stalled", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
+		log.Warn("disk write no longer stalled", "hangs", false, "after", took.Round(diskWatchEvery), "bytes", hung.bytes)
 	}
 }
