@@ -91,6 +91,10 @@ func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error
 	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
 		l, err = p.open(on.ctx, x, connect, laneMain, protocolFixed, timeout)
 	}
+	if err == nil && on.relay != nil {
+		// A tunnel confirms no candidate address, so the probe and snapshots use the announced one.
+		p.locate(x)
+	}
 	return l, err
 }
 

@@ -224,6 +224,26 @@ func TestLinksAreRelayedAndReturn(t *testing.T) {
 	})
 }
 
+// TestRelayedLinkLearnsTheAddress: a tunnel opens whichever candidate address is next, but the probe and
+// snapshots need the right one.
+func TestRelayedLinkLearnsTheAddress(t *testing.T) {
+	withMesh(t, 3, func(t *testing.T, m *mesh) {
+		p := m.nodes[1].peers
+		p.addresses.Suggest(2, "9") // where node 2 was before it moved
+		p.addresses.notFound(2, "2")
+		m.blocked.Store(leg{1, 9}, true)
+		m.blocked.Store(leg{1, 2}, true)
+		time.Sleep(10 * time.Second)
+		m.expectRoute(t, 1, 2, 3)
+		if address := p.Get(2).State().Address; p.at(address) != p.Get(2) {
+			t.Errorf("connections to the link's address %q do not follow its route", address)
+		}
+		m.blocked.Delete(leg{1, 2})
+		time.Sleep(time.Minute)
+		m.expectRoute(t, 1, 2, route.Direct)
+	})
+}
+
 func TestADeadNodeCausesNoTunnels(t *testing.T) {
 	withMesh(t, 4, func(t *testing.T, m *mesh) {
 		for id := range m.nodes {
