@@ -6,9 +6,11 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
+	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 // errForked refuses a link without ErrRolledBack, which would make the peer give up its writes.
@@ -64,8 +66,8 @@ func (c *continuity) opposes(peer kv.NodeID) bool {
 // checkWitness returns an error unless the process at an address may refuse this node as a duplicate
 // or as rolled back (rule L99). A cluster that has grown from a copy knows another node by this ID,
 // and its refusal can precede every survey.
-func (h *Host) checkWitness(ctx context.Context, peer kv.NodeID, address string) error {
-	in := h.bootstrap.helloAll(ctx, []string{address}, aloneSurveyTimeout)[0]
+func (h *Host) checkWitness(ctx context.Context, peer kv.NodeID, address string, tunnel certs.Connect) error {
+	in := h.helloWitness(ctx, address, tunnel)
 	if kv.NodeID(in.GetNodeId()) != peer {
 		return kv.Errorf(kv.Unavailable, "node %d has refused this node, but has not stated its own history yet", peer)
 	}
@@ -76,6 +78,23 @@ func (h *Host) checkWitness(ctx context.Context, peer kv.NodeID, address string)
 		return errForked
 	}
 	return nil
+}
+
+// helloWitness returns the introduction of the process that has refused a link, or nil if it does not
+// respond. It takes the tunnel of that link, if there is one, because the direct path is then broken.
+func (h *Host) helloWitness(ctx context.Context, address string, tunnel certs.Connect) *introduction {
+	if tunnel == nil {
+		return h.bootstrap.helloAt(ctx, address, aloneSurveyTimeout)
+	}
+	conn, err := h.dialThrough(address, tunnel)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	ctx, cancel := context.WithTimeout(ctx, aloneSurveyTimeout)
+	defer cancel()
+	r, _ := peerpb.NewPeerClient(conn).Hello(ctx, &peerpb.HelloRequest{From: h.bootstrap.introduce(nil)}) // the next refusal retries
+	return r.GetFrom()
 }
 
 // obey acts on the ruling of a survey of all addresses.

@@ -94,6 +94,6 @@ func (h *Host) DialNode(address string) (*grpc.ClientConn, error) {
 	if h.ClusterID() == 0 { // the nodes that it waits for have no cluster either
 		return h.dialRouted(address)
 	}
-	transport, options := h.routedOptions(address)
+	transport, options := h.optionsThrough(address, h.Route(connectPeer))
 	return identity.Within(h, transport).NewClient(address, options...)
 }

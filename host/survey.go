@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kvd-db/kvd/internal/dial"
+	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/internal/witness"
 	"github.com/kvd-db/kvd/kv"
 )
@@ -124,10 +125,11 @@ func (h *Host) surveyAddresses() []string {
 }
 
 // unlinkedAddresses omits from surveyAddresses those at which a link has verified a registered node.
+// A relayed link verifies no address.
 func (h *Host) unlinkedAddresses(r *running) []string {
 	linked := map[string]bool{}
 	for id, x := range r.peers.All() {
-		if state := x.State(); state.Up && h.isRegistered(id) {
+		if state := x.State(); state.Up && state.Via == route.Direct && h.isRegistered(id) {
 			linked[state.Address] = true
 		}
 	}

@@ -31,15 +31,19 @@ func (h *Host) Route(direct certs.Connect) certs.Connect {
 	}
 }
 
-// routedOptions returns the settings of a gRPC connection that follows the route to a node.
-func (h *Host) routedOptions(address string) (credentials.TransportCredentials, []grpc.DialOption) {
-	connect := h.Route(connectPeer)
+// optionsThrough returns the settings of a gRPC connection to a node whose sockets connect opens.
+func (h *Host) optionsThrough(address string, connect certs.Connect) (credentials.TransportCredentials, []grpc.DialOption) {
 	return h.options.Network.Dialer().Through(connect).Credentials(address, nil), append(peerOptions(), grpc.WithContextDialer(connect))
 }
 
 // dialRouted is like dialPeer, but follows the route to the node.
 func (h *Host) dialRouted(address string, more ...grpc.DialOption) (*grpc.ClientConn, error) {
-	transport, options := h.routedOptions(address)
+	return h.dialThrough(address, h.Route(connectPeer), more...)
+}
+
+// dialThrough is like dialPeer, but opens its sockets with connect.
+func (h *Host) dialThrough(address string, connect certs.Connect, more ...grpc.DialOption) (*grpc.ClientConn, error) {
+	transport, options := h.optionsThrough(address, connect)
 	options = append(options, more...)
 	return grpc.NewClient("passthrough:///"+address, append(options, grpc.WithTransportCredentials(transport))...)
 }

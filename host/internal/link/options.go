@@ -65,8 +65,9 @@ type Options struct {
 	// RolledBack reports that a peer has refused this node with ErrRolledBack. It may be nil.
 	RolledBack func(by kv.NodeID)
 	// CheckWitness is called when a peer has refused this node as a duplicate or as rolled back. An
-	// error replaces that refusal, so the node only reconnects. It may block, and may be nil.
-	CheckWitness func(ctx context.Context, peer kv.NodeID, address string) error
+	// error replaces that refusal, so the node only reconnects. It may block, and may be nil. tunnel
+	// connects to the peer through the relay of the refused link, and is nil if that link is direct.
+	CheckWitness func(ctx context.Context, peer kv.NodeID, address string, tunnel certs.Connect) error
 }
 
 func (o *Options) setDefaults() {
@@ -89,7 +90,7 @@ func (o *Options) setDefaults() {
 		o.RolledBack = func(kv.NodeID) {}
 	}
 	if o.CheckWitness == nil {
-		o.CheckWitness = func(context.Context, kv.NodeID, string) error { return nil }
+		o.CheckWitness = func(context.Context, kv.NodeID, string, certs.Connect) error { return nil }
 	}
 	if o.Offer == nil {
 		o.Offer = func([]kv.NodeID) []kv.NodeID { return nil }

@@ -37,7 +37,7 @@ type Peers struct {
 	lost       func(kv.NodeID)
 	screen     func(*Handshake) error
 	rolledBack func(by kv.NodeID)
-	witness    func(context.Context, kv.NodeID, string) error // see Options.CheckWitness
+	witness    func(context.Context, kv.NodeID, string, certs.Connect) error // see Options.CheckWitness
 	roundTrip  func(kv.NodeID, time.Duration)
 	log        hclog.Logger
 	pacing     *pace.Controller

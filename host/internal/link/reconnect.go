@@ -86,10 +86,9 @@ func isPermanent(err error) bool {
 // openMain opens the main connection of a link, at the newest version that the peer supports.
 func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error) {
 	p.locate(x)
-	connect := p.connector(x, on, p.dial)
-	l, err := p.open(on.ctx, x, connect, laneMain, Protocol, timeout)
+	l, err := p.open(on.ctx, x, on, laneMain, Protocol, timeout)
 	if r := (*refusedError)(nil); errors.As(err, &r) && r.older && p.self().Oldest == protocolFixed {
-		l, err = p.open(on.ctx, x, connect, laneMain, protocolFixed, timeout)
+		l, err = p.open(on.ctx, x, on, laneMain, protocolFixed, timeout)
 	}
 	if err == nil && on.relay != nil {
 		// A tunnel confirms no candidate address, so the probe and snapshots use the announced one.
@@ -100,10 +99,10 @@ func (p *Peers) openMain(x *Peer, on *path, timeout time.Duration) (*link, error
 
 // open dials a peer, offers the given protocol version, and verifies the peer's identity. The peer
 // may choose an older version.
-func (p *Peers) open(ctx context.Context, x *Peer, connect certs.Connect, lane lane, protocol uint32, timeout time.Duration) (*link, error) {
+func (p *Peers) open(ctx context.Context, x *Peer, on *path, lane lane, protocol uint32, timeout time.Duration) (*link, error) {
 	dialing, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := p.dialer.Dial(dialing, connect, *x.address.Load(), certs.ProtocolKVD)
+	conn, err := p.dialer.Dial(dialing, p.connector(x, on, p.dial), *x.address.Load(), certs.ProtocolKVD)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +113,7 @@ func (p *Peers) open(ctx context.Context, x *Peer, connect certs.Connect, lane l
 	_ = conn.SetDeadline(time.Now().Add(timeout))
 	back, err := l.greet(&h)
 	if err == ErrRolledBack || errors.As(err, new(*duplicateError)) {
-		err = cmp.Or(p.witness(ctx, x.id, *x.address.Load()), err)
+		err = cmp.Or(p.witness(ctx, x.id, *x.address.Load(), p.connector(x, on, nil)), err)
 	}
 	switch {
 	case err == ErrRolledBack:

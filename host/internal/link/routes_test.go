@@ -20,6 +20,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/kvd-db/kvd/certs"
 	"github.com/kvd-db/kvd/internal/route"
 	"github.com/kvd-db/kvd/kv"
 	"github.com/kvd-db/kvd/node"
@@ -70,6 +71,11 @@ func (l *lines) count(part string) int {
 }
 
 func withMesh(t *testing.T, nodes int, test func(t *testing.T, m *mesh)) {
+	withMeshOf(t, nodes, func(*Options) {}, test)
+}
+
+// withMeshOf is like withMesh, but passes the options of each node to configure.
+func withMeshOf(t *testing.T, nodes int, configure func(*Options), test func(t *testing.T, m *mesh)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		m := &mesh{ctx: ctx, nodes: map[kv.NodeID]*meshNode{}}
@@ -77,7 +83,7 @@ func withMesh(t *testing.T, nodes int, test func(t *testing.T, m *mesh)) {
 		defer cancel()
 		var registry []kv.NodeInfo
 		for id := kv.NodeID(1); int(id) <= nodes; id++ {
-			m.nodes[id] = m.newNode(id)
+			m.nodes[id] = m.newNode(id, configure)
 			registry = append(registry, kv.NodeInfo{ID: id, Address: fmt.Sprint(id)})
 		}
 		for _, n := range m.nodes {
@@ -90,7 +96,7 @@ func withMesh(t *testing.T, nodes int, test func(t *testing.T, m *mesh)) {
 	})
 }
 
-func (m *mesh) newNode(id kv.NodeID) *meshNode {
+func (m *mesh) newNode(id kv.NodeID, configure func(*Options)) *meshNode {
 	n := &meshNode{heard: map[kv.NodeID]time.Time{}, gap: map[kv.NodeID]time.Duration{}}
 	idAt := func(address string) kv.NodeID {
 		id, _ := strconv.Atoi(address)
@@ -107,6 +113,7 @@ func (m *mesh) newNode(id kv.NodeID) *meshNode {
 			return m.connect(leg{id, idAt(relay)}, leg{idAt(relay), to})
 		},
 	}
+	configure(&o)
 	n.peers = NewPeers(o)
 	o.Offer = n.peers.Offer
 	n.receiver = NewReceiver(o)
@@ -241,6 +248,37 @@ func TestRelayedLinkLearnsTheAddress(t *testing.T) {
 		m.blocked.Delete(leg{1, 2})
 		time.Sleep(time.Minute)
 		m.expectRoute(t, 1, 2, route.Direct)
+	})
+}
+
+func TestARefusalIsCheckedThroughItsRelay(t *testing.T) {
+	var refuses, gaveUp atomic.Bool
+	configure := func(o *Options) {
+		o.RolledBack = func(kv.NodeID) { gaveUp.Store(true) }
+		o.Verify = func(*Handshake) error {
+			if refuses.Load() {
+				return ErrRolledBack
+			}
+			return nil
+		}
+		o.CheckWitness = func(ctx context.Context, _ kv.NodeID, address string, tunnel certs.Connect) error {
+			if tunnel == nil {
+				return errors.New("i/o timeout")
+			}
+			conn, err := tunnel(ctx, address)
+			if err == nil {
+				_ = conn.Close()
+			}
+			return err
+		}
+	}
+	withMeshOf(t, 3, configure, func(t *testing.T, m *mesh) {
+		refuses.Store(true)
+		m.blocked.Store(leg{1, 2}, true)
+		time.Sleep(10 * time.Second)
+		if !gaveUp.Load() {
+			t.Error("the node has ignored the witness behind the relay")
+		}
 	})
 }
 

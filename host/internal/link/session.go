@@ -124,7 +124,7 @@ func (s *session) openSide(on *path, lane lane) *link {
 	p, next := s.peers, firstAttempts()
 	for s.ctx.Err() == nil {
 		begun := time.Now()
-		l, err := p.open(s.ctx, s.peer, p.connector(s.peer, on, p.dial), lane, Protocol, next.timeout)
+		l, err := p.open(s.ctx, s.peer, on, lane, Protocol, next.timeout)
 		if err == nil {
 			return l
 		}

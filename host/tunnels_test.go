@@ -1,0 +1,42 @@
+package host
+
+import (
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"testing"
+
+	"github.com/kvd-db/kvd/internal/route"
+)
+
+func TestIdentityChecksOfARelayedLink(t *testing.T) {
+	c := newCluster(t, 3)
+	c.stop(0)
+	c.open(0, c.list[0])
+	h, relay, far := c.hosts[0], c.list[1], c.list[2]
+	h.options.Network.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if address == far {
+			return nil, errors.New("no route to host")
+		}
+		return connectPeer(ctx, address)
+	}
+	c.start(0)
+	r, peer := h.running.Load(), c.hosts[2].Info().ID
+
+	eventually(t, "the link is relayed", func() (bool, error) {
+		if !h.isRegistered(peer) || r.peers.Get(peer).State().Via == route.Direct {
+			return false, errors.New("no relay")
+		}
+		return true, nil
+	})
+	if !slices.Contains(h.unlinkedAddresses(r), far) {
+		t.Errorf("the survey omits %s, which no link has verified", far)
+	}
+
+	// The address leads to another node, so only the tunnel can reach the witness.
+	tunnel := func(ctx context.Context, _ string) (net.Conn, error) { return h.tunnelTo(ctx, relay, peer) }
+	eventually(t, "the witness states its history", func() (bool, error) {
+		return true, h.checkWitness(t.Context(), peer, relay, tunnel)
+	})
+}
