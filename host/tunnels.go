@@ -33,7 +33,9 @@ func (h *Host) Route(direct certs.Connect) certs.Connect {
 
 // optionsThrough returns the settings of a gRPC connection to a node whose sockets connect opens.
 func (h *Host) optionsThrough(address string, connect certs.Connect) (credentials.TransportCredentials, []grpc.DialOption) {
-	return h.options.Network.Dialer().Through(connect).Credentials(address, nil), append(peerOptions(), grpc.WithContextDialer(connect))
+	// With TLS, a tunnel takes six round trips on each leg. A dead machine still fails at connect's own timeout.
+	options := append(peerOptions(), grpc.WithContextDialer(connect), connectWithin(relay.Timeout))
+	return h.options.Network.Dialer().Through(connect).Credentials(address, nil), options
 }
 
 // dialRouted is like dialPeer, but follows the route to the node.

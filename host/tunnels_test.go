@@ -7,7 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/kvd-db/kvd/host/internal/link"
 	"github.com/kvd-db/kvd/internal/route"
+	"github.com/kvd-db/kvd/proto/peerpb"
 )
 
 func TestIdentityChecksOfARelayedLink(t *testing.T) {
@@ -39,4 +41,21 @@ func TestIdentityChecksOfARelayedLink(t *testing.T) {
 	eventually(t, "the witness states its history", func() (bool, error) {
 		return true, h.checkWitness(t.Context(), peer, relay, tunnel)
 	})
+}
+
+// TestCallsWaitForASlowTunnel: with TLS, a tunnel and the connection inside it take six round trips on
+// each leg.
+func TestCallsWaitForASlowTunnel(t *testing.T) {
+	h := newCluster(t, 1).hosts[0]
+	conn, err := h.dialThrough(h.Address(), func(ctx context.Context, address string) (net.Conn, error) {
+		sleep(ctx, 3*link.ConnectTimeout/2)
+		return connectPeer(ctx, address)
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if _, err := peerpb.NewPeerClient(conn).Hello(t.Context(), &peerpb.HelloRequest{From: h.bootstrap.introduce(nil)}); err != nil {
+		t.Error(err)
+	}
 }

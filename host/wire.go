@@ -54,11 +54,16 @@ func peerOptions() []grpc.DialOption {
 		grpc.WithUserAgent("kvd"),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(PeerMessageBytesMax), grpc.MaxCallSendMsgSize(PeerMessageBytesMax)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: peerSilenceMax}),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff:           backoff.Config{BaseDelay: link.ReconnectMin, Multiplier: 2, MaxDelay: link.ReconnectMax},
-			MinConnectTimeout: link.ConnectTimeout,
-		}),
+		connectWithin(link.ConnectTimeout),
 	}
+}
+
+// connectWithin limits each attempt to connect, including its handshakes.
+func connectWithin(timeout time.Duration) grpc.DialOption {
+	return grpc.WithConnectParams(grpc.ConnectParams{
+		Backoff:           backoff.Config{BaseDelay: link.ReconnectMin, Multiplier: 2, MaxDelay: link.ReconnectMax},
+		MinConnectTimeout: timeout,
+	})
 }
 
 // newServer returns the node's gRPC server, which serves both peers and clients.
