@@ -47,8 +47,9 @@ type peer struct {
 	via kv.NodeID
 
 	open     bool   // a link is open on the route
+	opening  bool   // evidence has chosen the route, and its first link has neither opened nor failed
 	relaying bool   // the node's release takes part in relaying, according to its newest link
-	link     pulses // of the link; last is also set when a route is chosen
+	link     pulses // of the link
 	probe    pulses
 	rounds   int // queries since the route was last heard
 
@@ -144,6 +145,7 @@ func (t *Table) on(id, via kv.NodeID) *peer {
 func (t *Table) Opened(now kv.Instant, id, via kv.NodeID, version kv.Version) {
 	if p := t.on(id, via); p != nil {
 		p.open = true
+		p.opening = false
 		p.relaying = version >= kv.VersionRoutes
 		p.link = pulses{last: now}
 		p.tried = p.tried || via == Direct
@@ -166,6 +168,7 @@ func (t *Table) Failed(now kv.Instant, id, via kv.NodeID) {
 		return
 	}
 	p.open = false
+	p.opening = false
 	if via != Direct {
 		t.blame(now, p)
 		t.move(p, Direct)
@@ -187,9 +190,9 @@ func (t *Table) Probed(now kv.Instant, id kv.NodeID) {
 		return
 	}
 	p.direct.last = now // a relapse is recent, however long the fault has lasted
-	p.link.last = now   // the new link gets time to open
 	p.tried = true
 	t.move(p, Direct)
+	p.opening = true
 }
 
 // Tick returns the queries to send for the peers whose routes are silent.
@@ -264,8 +267,8 @@ func (t *Table) Offered(now kv.Instant, relay kv.NodeID, targets []kv.NodeID) {
 			continue
 		}
 		t.blame(now, p)
-		p.link.last = now // the tunnel gets time to open
 		t.move(p, relay)
+		p.opening = true
 	}
 }
 
@@ -274,14 +277,17 @@ func (t *Table) isLeg(now kv.Instant, p *peer) bool {
 	return p.via == Direct && p.open && p.relaying && p.link.isSteady(now, t.timing) && now >= p.link.since.Add(t.timing.settled())
 }
 
-// isSilent reports whether the route to a peer has failed. A tunnel that is being opened has not, as
-// long as its relay responds: its handshakes take several round trips, and the driver limits them.
+// isSilent reports whether the route to a peer has failed. One that is opening has not, unless its
+// relay has: the handshakes take several round trips, and the driver limits them.
 func (t *Table) isSilent(now kv.Instant, p *peer) bool {
-	if p.via != Direct && !p.open {
-		relay := t.peer(p.via)
-		return now > relay.link.last.Add(t.timing.silent()) || relay.via != Direct
+	switch {
+	case !p.opening:
+		return now > p.link.last.Add(t.timing.silent())
+	case p.via == Direct:
+		return false
 	}
-	return now > p.link.last.Add(t.timing.silent())
+	relay := t.peer(p.via)
+	return now > relay.link.last.Add(t.timing.silent()) || relay.via != Direct
 }
 
 // shuns reports whether a relay is the peer's current one, or has failed it too recently.
@@ -313,6 +319,7 @@ func (t *Table) move(p *peer, via kv.NodeID) {
 	}
 	p.via = via
 	p.open = false
+	p.opening = false
 	p.link.steady = false
 	t.moved(p.id, via)
 }

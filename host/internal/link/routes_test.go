@@ -37,6 +37,8 @@ type mesh struct {
 	blocked sync.Map     // the legs whose connections carry nothing
 	pace    atomic.Int64 // bytes per second of each connection; 0 means no limit
 	tunnels atomic.Int64 // attempts
+
+	connectTime atomic.Int64 // in nanoseconds
 }
 
 // leg is the connections that one node opens to another.
@@ -159,6 +161,7 @@ func (m *mesh) connect(legs ...leg) (net.Conn, error) {
 		time.Sleep(ConnectTimeout)
 		return nil, errors.New("i/o timeout")
 	}
+	time.Sleep(time.Duration(m.connectTime.Load()))
 	near, in := net.Pipe()
 	out, far := net.Pipe()
 	for _, way := range [][2]net.Conn{{in, out}, {out, in}} {
@@ -279,6 +282,18 @@ func TestARefusalIsCheckedThroughItsRelay(t *testing.T) {
 		if !gaveUp.Load() {
 			t.Error("the node has ignored the witness behind the relay")
 		}
+	})
+}
+
+// TestADistantLinkReturns has connects that outlast the time after which an open link is silent.
+func TestADistantLinkReturns(t *testing.T) {
+	withMesh(t, 3, func(t *testing.T, m *mesh) {
+		m.blocked.Store(leg{1, 2}, true)
+		time.Sleep(10 * time.Second)
+		m.connectTime.Store(int64(3 * meshSupport / 2))
+		m.blocked.Clear()
+		time.Sleep(20 * time.Second)
+		m.expectRoute(t, 1, 2, route.Direct)
 	})
 }
 
