@@ -46,6 +46,7 @@ func (h *Host) startMeter() error {
 	}
 	h.meter.Audit, h.meter.AuditReads = log, o.Reads
 	h.AddCheck(auditCheck(log))
+	h.AddCheck(auditSizeCheck(log))
 	return nil
 }
 
@@ -62,11 +63,27 @@ func auditCheck(log *audit.Log) func() []kv.Problem {
 		}
 		why := "its file is too slow, or callers are denied too often: kvcli clients shows the load"
 		if err := log.Err(); err != nil {
-			why = fmt.Sprintf("%v: check that the directory of --audit-log exists and has room", err)
+			why = fmt.Sprintf("%v: check that the directory of --audit-log exists and has room, or that its reader runs", err)
 		}
 		return []kv.Problem{{Sort: kv.ProblemBacklogs, Text: fmt.Sprintf("the audit log has dropped %d records; %s", dropped, why)}}
 	}
 }
+
+// auditSizeCheck returns a health check that fails while the log is larger than its limit.
+func auditSizeCheck(log *audit.Log) func() []kv.Problem {
+	return func() []kv.Problem {
+		err := log.Overgrown()
+		if err == nil {
+			return nil
+		}
+		return []kv.Problem{{Sort: kv.ProblemNodes, Text: fmt.Sprintf(
+			"its audit log exceeds --audit-log-bytes, because it cannot rotate (%v); copy and truncate the file, or put it in a directory that the node may write", err)}}
+	}
+}
+
+// auditLossLasts is how long the metrics report a loss. A counter alone would hide one that precedes
+// the first scrape.
+const auditLossLasts = time.Hour
 
 // clientSeriesMax limits the series of each metric of clients.
 const clientSeriesMax = 100
@@ -84,6 +101,7 @@ var (
 	clientConnectionsDesc = clientDesc("kvd_client_connections", "Open connections of a client. Only those of etcd ports have a keyspace.")
 	auditRecordsDesc      = prometheus.NewDesc("kvd_audit_records_total", "Records written to the audit log. It stays 0 without --audit-log.", nil, nil)
 	auditDroppedDesc      = prometheus.NewDesc("kvd_audit_dropped_total", "Records that the audit log could not write.", nil, nil)
+	auditLossDesc         = prometheus.NewDesc("kvd_audit_loss_recent", "1 if the audit log dropped a record or started after an unclean end within the last hour, otherwise 0.", nil, nil)
 )
 
 // clientCollector exports the counts of a meter.
@@ -93,6 +111,7 @@ type clientCollector struct{ meter *usage.Meter }
 func (clientCollector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{
 		clientRequestsDesc, clientErrorsDesc, clientLimitedDesc, clientReadDesc, clientWrittenDesc, clientConnectionsDesc, auditRecordsDesc, auditDroppedDesc,
+		auditLossDesc,
 	} {
 		out <- d
 	}
@@ -114,9 +133,14 @@ func (c clientCollector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(clientConnectionsDesc, prometheus.GaugeValue, float64(u.Connections), labels...)
 	}
 	var written, dropped int64
+	var lost float64
 	if log := c.meter.Audit; log != nil {
 		written, dropped = log.Written(), log.Dropped()
+		if log.LostWithin(auditLossLasts) {
+			lost = 1
+		}
 	}
 	counter(auditRecordsDesc, written)
 	counter(auditDroppedDesc, dropped)
+	out <- prometheus.MustNewConstMetric(auditLossDesc, prometheus.GaugeValue, lost)
 }

@@ -79,6 +79,12 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Compactions, garbage collection, expiry or a rebuild in {{ or $labels.app_kubernetes_io_name $labels.cluster $labels.job }}{{ with $labels.namespace }} in {{ . }}{{ end }} cannot keep up. See kvcli status."}
+      - alert: KvdAuditRecordsLost
+        # The counter keeps the alert on if the node restarts.
+        expr: kvd_audit_loss_recent > 0 or increase(kvd_audit_dropped_total[1h]) > 0
+        for: 0m
+        labels: {severity: warning}
+        annotations: {summary: "The audit log of {{ $labels.instance }} dropped records within the last hour, or may have lost some in a crash. Look for dropped and unclean in the log."}
       - alert: KvdWatchBehind
         expr: kvd_feed_lag_seconds > 300
         for: 15m

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"sync/atomic"
 	"syscall"
+	"time"
 )
 
 const (
@@ -14,22 +16,35 @@ const (
 	filesKept = 8
 	// tailBytes holds a torn line and the end of the line before it, even if JSON escapes every byte.
 	tailBytes = 4 * lineKeyBytes
+	// rotateRetry is the pause after a failed rotation, whose renames collectors may notice.
+	rotateRetry = time.Minute
 )
 
 // lineStart begins every line, and so tells an audit log from a file that was named by mistake.
 const lineStart = `{"time":"`
 
 // file is the destination of a Log. A regular file holds only whole lines, and rotates. Anything else,
-// such as a pipe or a link to one, is only appended to.
+// such as a pipe, a socket, a link or the standard output, is only appended to.
 type file struct {
 	path     string
 	bytesMax int64
 	handle   *os.File    // nil if it could not be reopened
 	regular  fs.FileInfo // nil unless the path named a regular file
+	torn     bool        // a stream ends in the middle of a line
+
+	rotateAfter time.Time
+	rotateErr   error                 // of the last rotation
+	overgrown   atomic.Pointer[error] // rotateErr, while the file exceeds the limit of all files
 }
 
 // open opens the file, and reports whether the log ends without a clean stop.
 func (f *file) open() (unclean bool, err error) {
+	if f.handle, err = openStream(f.path); f.handle != nil || err != nil {
+		return false, err
+	}
+	if previous, err := os.Stat(f.name(1)); err == nil && previous.Mode().IsRegular() {
+		_ = createLike(f.path, previous) // a crash may have interrupted a rotation; a private file also serves
+	}
 	// Unlike O_WRONLY, O_RDWR does not wait for the reader of a pipe.
 	if f.handle, err = os.OpenFile(f.path, os.O_RDWR|os.O_APPEND|os.O_CREATE, 0o600); err != nil {
 		return false, err
@@ -98,7 +113,10 @@ func (f *file) write(lines []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.handle.Write(lines); err != nil && f.regular != nil {
+	if f.regular == nil {
+		return f.writeStream(lines)
+	}
+	if _, err = f.handle.Write(lines); err != nil {
 		_ = f.handle.Truncate(size) // the error of the write says more
 	}
 	return err
@@ -108,13 +126,13 @@ func (f *file) write(lines []byte) error {
 // It returns the size of a regular file.
 func (f *file) prepare(adding int64) (size int64, _ error) {
 	if f.regular != nil {
-		if now, err := os.Lstat(f.path); err == nil && os.SameFile(now, f.regular) {
-			if now.Size() == 0 || now.Size()+adding <= f.bytesMax {
-				return now.Size(), nil
+		now, err := os.Lstat(f.path)
+		if err != nil || !os.SameFile(now, f.regular) {
+			if moved, err := f.handle.Stat(); err == nil {
+				_ = createLike(f.path, moved) // otherwise open creates a private file, or reports the cause
 			}
-			if err := f.rotate(); err != nil {
-				return 0, err
-			}
+		} else if !f.rotateIfFull(now, adding) {
+			return now.Size(), nil
 		}
 		f.close()
 	}
@@ -130,23 +148,28 @@ func (f *file) prepare(adding int64) (size int64, _ error) {
 	return info.Size(), nil
 }
 
-func (f *file) rotate() error {
-	for age := filesKept - 1; age > 0; age-- {
-		if err := os.Rename(f.name(age-1), f.name(age)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+// rotateIfFull reports whether it has rotated the file. One that cannot rotate, such as a mount point,
+// keeps growing, because the alternative is to lose records.
+func (f *file) rotateIfFull(current fs.FileInfo, adding int64) (rotated bool) {
+	size := current.Size()
+	if size > 0 && size+adding > f.bytesMax && time.Now().After(f.rotateAfter) {
+		f.rotateErr = f.rotate(current)
+		rotated = f.rotateErr == nil
+		if !rotated {
+			f.rotateAfter = time.Now().Add(rotateRetry)
 		}
 	}
-	return nil
-}
-
-func (f *file) name(age int) string {
-	if age == 0 {
-		return f.path
+	if err := f.rotateErr; err != nil && size+adding > filesKept*f.bytesMax {
+		f.overgrown.Store(&err)
+	} else {
+		f.overgrown.Store(nil)
 	}
-	return fmt.Sprintf("%s.%d", f.path, age)
+	return rotated
 }
 
 func (f *file) close() {
-	_, _ = f.handle.Sync(), f.handle.Close() // a pipe cannot be synced, and a nil handle only returns errors
+	if f.handle != os.Stderr && f.handle != os.Stdout {
+		_, _ = f.handle.Sync(), f.handle.Close() // a pipe cannot be synced, and a nil handle only returns errors
+	}
 	f.handle, f.regular = nil, nil
 }

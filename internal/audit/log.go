@@ -48,7 +48,8 @@ type Log struct {
 	closing, closed  chan struct{}
 	beginClose       sync.Once
 	written, dropped atomic.Int64
-	failure          atomic.Pointer[error] // the cause of the last loss; nil unless a write failed
+	failure          atomic.Pointer[error]     // the cause of the last loss; nil unless a write failed
+	lostAt           atomic.Pointer[time.Time] // nil until the first loss
 
 	mu          sync.Mutex
 	queue       []*Record
@@ -71,6 +72,9 @@ func Open(o Options) (*Log, error) {
 		return nil, kv.Errorf(kv.Invalid, "cannot open the audit log: %v; give each node a writable file of its own with --audit-log", err)
 	}
 	l := &Log{keyspace: o.Keyspace, file: f, wake: make(chan struct{}, 1), closing: make(chan struct{}), closed: make(chan struct{})}
+	if unclean {
+		l.lostAt.Store(new(time.Now()))
+	}
 	l.Add(&Record{Op: opStart, Unclean: unclean})
 	go l.run()
 	return l, nil
@@ -81,8 +85,7 @@ func (l *Log) Add(r *Record) {
 	r.Time = time.Now()
 	l.mu.Lock()
 	if l.queueBytes+r.size() > queueBytesMax || r.Result == kv.Denied.String() && !l.allowDenial(r.Time) {
-		l.failure.Store(nil)
-		l.dropped.Add(1)
+		l.drop(1, nil)
 	} else {
 		l.queue = append(l.queue, r)
 		l.queueBytes += r.size()
@@ -92,6 +95,13 @@ func (l *Log) Add(r *Record) {
 	case l.wake <- struct{}{}:
 	default:
 	}
+}
+
+// drop counts lost records. cause is nil unless a write failed.
+func (l *Log) drop(records int64, cause error) {
+	l.failure.Store(&cause)
+	l.lostAt.Store(new(time.Now()))
+	l.dropped.Add(records)
 }
 
 func (l *Log) allowDenial(now time.Time) bool {
@@ -111,6 +121,21 @@ func (l *Log) Dropped() int64 { return l.dropped.Load() }
 // Err returns the error of the write that caused the last loss, or nil if that had another cause.
 func (l *Log) Err() error {
 	if err := l.failure.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// LostWithin reports whether the log has recently dropped a record, or found that the previous run
+// ended without writing all of its own.
+func (l *Log) LostWithin(d time.Duration) bool {
+	at := l.lostAt.Load()
+	return at != nil && time.Since(*at) < d
+}
+
+// Overgrown returns the reason why the file cannot rotate, if it has outgrown Options.BytesMax.
+func (l *Log) Overgrown() error {
+	if err := l.file.overgrown.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -187,8 +212,7 @@ func (l *Log) flush() {
 		l.written.Add(l.buffered)
 		l.reported = dropped
 	} else {
-		l.failure.Store(&err)
-		l.dropped.Add(l.buffered)
+		l.drop(l.buffered, err)
 	}
 	l.lines.Reset()
 	l.buffered = 0
