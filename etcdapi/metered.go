@@ -1,7 +1,9 @@
 package etcdapi
 
 import (
+	"bytes"
 	"context"
+	"strconv"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -43,10 +45,28 @@ func unmetered(ctx context.Context) context.Context { return (*usage.Caller)(nil
 // metered sends an authorized request to the wrapped Store, within the limits of its caller.
 func (s guardedStore) metered(ctx context.Context, q *kv.Revised) (*kv.Response, *kv.Error) {
 	client, request := usage.FromContext(ctx), &kv.Request{Revised: q}
-	if err := client.Wait(ctx, s.keyspace, request); err != nil {
-		return nil, err
+	if !client.Limited() || !s.unlocks(ctx, q.Transaction) {
+		if err := client.Wait(ctx, s.keyspace, request); err != nil {
+			return nil, err
+		}
 	}
 	a, err := s.Store.Ask(ctx, q)
 	client.Done(s.keyspace, request, a, err)
 	return a, err
+}
+
+// unlocks reports whether t only deletes the entry of an etcd lock or election, which no limit may
+// delay (rule U14). Clients do that with an ordinary request. An entry ends in a slash and a lease ID
+// in hexadecimal, as many other keys do, but it is also attached to that lease.
+func (s guardedStore) unlocks(ctx context.Context, t *kv.Transaction) bool {
+	if t == nil || len(t.Then) != 1 || len(t.Else) > 0 || t.Then[0].Delete == nil || len(t.Then[0].Delete.End) > 0 {
+		return false
+	}
+	keys := t.Then[0].Delete.Keys
+	lease, err := strconv.ParseInt(string(keys.Key[bytes.LastIndexByte(keys.Key, '/')+1:]), 16, 64)
+	if err != nil || lease == 0 {
+		return false
+	}
+	a, failure := s.Store.Ask(unmetered(ctx), &kv.Revised{Range: &kv.Range{Keys: keys, KeysOnly: true}})
+	return failure == nil && len(a.Revised.Result.Rows) == 1 && a.Revised.Result.Rows[0].Lease == kv.LeaseID(lease)
 }

@@ -127,6 +127,15 @@ func (c *Caller) limiters(keyspace kv.KeyspaceID, q *kv.Request) (user, port *li
 	return p.limiters[c.account], p.limiters[c.port]
 }
 
+// Limited reports whether a limit on rates applies to the caller.
+func (c *Caller) Limited() bool {
+	if c == nil {
+		return false
+	}
+	user, port := c.limiters(0, nil)
+	return user.delays() || port.delays()
+}
+
 var errPrepareDeclined = kv.Errorf(kv.Unavailable, "the Prepare was declined, because a limit may delay its commit; the commit proceeds without it")
 
 // Reserve returns how long a request must wait before it is submitted. Done must follow, unless Reserve

@@ -1,7 +1,6 @@
 package usage
 
 import (
-	"bytes"
 	"math"
 
 	"github.com/kvd-db/kvd/kv"
@@ -22,7 +21,7 @@ func exempt(keyspace string, q *kv.Request) bool {
 	case keyspace == kv.KeyspaceLeases:
 		return r.Transaction == nil || !puts(r.Transaction)
 	default:
-		return r.Transaction != nil && unlocks(r.Transaction)
+		return false
 	}
 }
 
@@ -50,20 +49,6 @@ func puts(t *kv.Transaction) bool {
 		}
 	}
 	return false
-}
-
-// unlocks reports whether t only deletes the key of an etcd lock or election. Clients do that with an
-// ordinary request, so only the key tells: it ends in a slash and a random lease ID in hexadecimal. A
-// decimal number is far more likely to be a time.
-func unlocks(t *kv.Transaction) bool {
-	const digitsMin, digitsMax = 12, 16
-	if len(t.Then) != 1 || len(t.Else) > 0 || t.Then[0].Delete == nil || len(t.Then[0].Delete.End) > 0 {
-		return false
-	}
-	key := t.Then[0].Delete.Key
-	name := bytes.TrimRight(key, "0123456789abcdef")
-	id := key[len(name):]
-	return bytes.HasSuffix(name, []byte("/")) && len(id) >= digitsMin && len(id) <= digitsMax && bytes.ContainsAny(id, "abcdef")
 }
 
 // requestsOf returns how many requests q counts as. A watch polls each partition even while nothing

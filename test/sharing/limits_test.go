@@ -87,7 +87,8 @@ func debtorKeepsItsLocks(w world) {
 	etcd, leases := pb.NewKVClient(conn), pb.NewLeaseClient(conn)
 	lease, err := leases.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: 600})
 	w.must(err)
-	entry := []byte("job/694d7a1c03b2e805")
+	entry, device := fmt.Appendf(nil, "job/%x", lease.ID), []byte("devices/001a2b00002f")
+	w.must(errOf(etcd.Put(ctx, &pb.PutRequest{Key: device, Lease: lease.ID})))
 	w.must(errOf(etcd.Put(ctx, &pb.PutRequest{Key: entry, Lease: lease.ID})))
 	w.cli("user", "limit", "debtor", "--bytes", "1KiB")
 	w.must(errOf(c.Put(ctx, []byte("large"), make([]byte, 1<<20))))
@@ -106,7 +107,9 @@ func debtorKeepsItsLocks(w world) {
 	}
 	w.refused(errOf(w.admin.Get(ctx, []byte("refused"))), client.ErrNotFound.Error())
 
-	w.refused(errOf(etcd.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte("events/1767431564107")})), "limit")
+	for _, key := range []string{"events/1767431564107", "absent/694d7a1c03b2e805", string(device)} {
+		w.refused(errOf(etcd.DeleteRange(ctx, &pb.DeleteRangeRequest{Key: []byte(key)})), "limit")
+	}
 	w.must(errOf(keys.Outcome(ctx, &apipb.OutcomeRequest{Of: &apipb.OutcomeRequest_IdempotencyKey{IdempotencyKey: "a-write-that-was-never-sent"}})))
 	w.cli("user", "limit", "debtor", "--connections", "1")
 	w.must(errOf(apipb.NewLeasesClient(w.grpc("debtor", w.cluster.Nodes[0].Address)).RenewLease(ctx, &apipb.LeaseRequest{Id: int64(lock.Lease().ID())})))
