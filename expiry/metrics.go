@@ -13,14 +13,18 @@ type metrics struct{ late prometheus.Histogram }
 
 func newMetrics() *metrics {
 	return &metrics{late: prometheus.NewHistogram(prometheus.HistogramOpts{
-		Name: "kvd_expired_late_seconds", Help: "Delay between the expiration of a key and its deletion by this node. The count is the number of deleted keys.",
+		Name: "kvd_expired_late_seconds", Help: "Delay between the expiration of a key and its deletion by this node. The count is the number of deleted keys. Keys of leases count without a delay.",
 		Buckets: prometheus.ExponentialBuckets(0.125, 2, 14),
 	})}
 }
 
 func (m *metrics) removed(entries []kv.Expiry, now kv.Timestamp) {
 	for i := range entries {
-		m.late.Observe(float64(now.UnixMillis()-entries[i].End().UnixMillis()) / 1000)
+		var lateMillis int64
+		if e := &entries[i]; e.Lease == 0 { // the end of a lease is not recorded
+			lateMillis = max(now.UnixMillis()-e.End().UnixMillis(), 0)
+		}
+		m.late.Observe(float64(lateMillis) / 1000)
 	}
 }
 

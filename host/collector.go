@@ -47,8 +47,27 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 	gauge("kvd_replicas_damaged", "Replicas stopped because of corruption since the process started.", sum(func(s *published) int64 { return s.faulty.Load() }))
 	gauge("kvd_log_queue", "Log writes waiting for the disk.", float64(r.disk.work.len()))
 	gauge("kvd_apply_queue", "Runs of committed entries waiting to be applied to the storage engine.", float64(r.applier.queued()))
+	c.peers(r, out)
+	b := r.lastBacklogs()
+	gauge("kvd_stored_bytes", "Size of the keys and values of all versions on this node.", float64(b.StoredBytes))
+	gauge("kvd_garbage_due_bytes", "Old versions that have been counted and are no longer retained, but are not collected yet.", float64(b.GarbageBytes))
+	gauge("kvd_write_pressure", "Highest level, from 0 to 7, at which writes to a partition that this node leads are slowed down.", float64(b.Pressure))
+	total("kvd_writes_delayed_total", "Writes that were delayed because storage engines, an applier or a rebuild were behind.", float64(b.DelayedWrites))
+	gauge("kvd_feed_lag_seconds", "Longest lag of a watch or backup that reads from this node, as of its last page. A page counts until the next one is read, or for ten minutes.", c.host.metrics.requests.lags.longest(stopwatch()).Seconds())
+	c.storage(r, out)
+	c.replicas(r, out)
+}
+
+// peers reports all series that name another node, so that they end together when it is removed.
+func (c collector) peers(r *running, out scrape) {
+	gauge, total := out.gauge, out.total
 	self := peerLabel(c.host.Info().ID)
+	registry, received := c.host.addresses.registry.Load(), r.receiver.Received()
 	for id, peer := range r.peers.All() {
+		// A node that was away during a removal only finds the entry missing, and keeps the link.
+		if registry != nil && addressIn(*registry, id) == "" {
+			continue
+		}
 		p, up := peer.State(), 0.0
 		if p.Up {
 			up = 1
@@ -63,18 +82,9 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		total("kvd_peer_drops_total", "Event-loop iterations that dropped messages to the peer.", float64(p.Drops), label...)
 		total("kvd_peer_messages_total", "Messages for the peer, including unsent ones.", float64(p.Messages), label...)
 		total("kvd_peer_unsent_messages_total", "Messages dropped because the link to the peer was down or its queue was full.", float64(p.Unsent), label...)
+		total("kvd_peer_received_bytes_total", "Bytes received from the peer.", float64(received[id]), label...)
+		c.host.metrics.roundTrip.WithLabelValues(peerLabel(id)).(prometheus.Histogram).Collect(out)
 	}
-	for id, bytes := range r.receiver.Received() {
-		total("kvd_peer_received_bytes_total", "Bytes received from the peer.", float64(bytes), "peer", peerLabel(id))
-	}
-	b := r.lastBacklogs()
-	gauge("kvd_stored_bytes", "Size of the keys and values of all versions on this node.", float64(b.StoredBytes))
-	gauge("kvd_garbage_due_bytes", "Old versions that have been counted and are no longer retained, but are not collected yet.", float64(b.GarbageBytes))
-	gauge("kvd_write_pressure", "Highest level, from 0 to 7, at which writes to a partition that this node leads are slowed down.", float64(b.Pressure))
-	total("kvd_writes_delayed_total", "Writes that were delayed because storage engines, an applier or a rebuild were behind.", float64(b.DelayedWrites))
-	gauge("kvd_feed_lag_seconds", "Longest lag of a watch or backup that has recently read changes from this node.", c.host.checks.feeds.longestLag().Seconds())
-	c.storage(r, out)
-	c.replicas(r, out)
 }
 
 func (c collector) storage(r *running, out scrape) {

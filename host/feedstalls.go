@@ -18,8 +18,6 @@ const (
 	feedRetryMax = kv.Instant(partition.WaitMaxDefault + 5*time.Second)
 	// feedStallsMax limits the number of tracked feeds. One feed is enough to report its partition.
 	feedStallsMax = 1024
-	// feedLagPeriod exceeds the time between two responses to a feed that is being read.
-	feedLagPeriod = 2 * kv.FeedWaitMax
 )
 
 // feedStalls detects watches that make no progress. A node keeps no state per watch, so it
@@ -29,9 +27,6 @@ type feedStalls struct {
 	mu       sync.Mutex
 	failing  map[feedPosition]feedFailures
 	searched map[kv.PartitionID]kv.Instant // when a feed last had to search the engine
-	// lag is the longest lag of a response, in the current and the previous period of feedLagPeriod.
-	lag   [2]time.Duration
-	lagAt kv.Instant // the start of the current period
 }
 
 type feedPosition struct {
@@ -76,29 +71,6 @@ func (f *feedStalls) answered(s *kv.Submission, err *kv.Error, clock func() kv.I
 	f.tracked.Store(len(f.failing) > 0)
 }
 
-// served records how far a response leaves its feed behind. The readers report that for revisioned
-// keyspaces, whose responses have no timestamps.
-func (f *feedStalls) served(q *kv.Request, a *kv.Response) {
-	if q.Scan != nil && a != nil && a.Timestamp != 0 {
-		f.reached(a.Timestamp, a.Heard)
-	}
-}
-
-// reached records that a feed has read the changes up to at.
-func (f *feedStalls) reached(at, now kv.Timestamp) {
-	if lag := time.Duration(now.UnixMillis()-at.UnixMillis()) * time.Millisecond; lag >= time.Second {
-		f.mu.Lock()
-		defer f.mu.Unlock()
-		f.lag[0] = max(f.lag[0], lag)
-	}
-}
-
-func (f *feedStalls) longestLag() time.Duration {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return max(f.lag[0], f.lag[1])
-}
-
 // searching records that a feed has got past the leader and the locks, and searches the engine.
 func (f *feedStalls) searching(p kv.PartitionID) {
 	f.mu.Lock()
@@ -114,9 +86,6 @@ func (f *feedStalls) searching(p kv.PartitionID) {
 func (f *feedStalls) stalled(now kv.Instant) (found []kv.Problem) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if now > f.lagAt.Add(feedLagPeriod) {
-		f.lag, f.lagAt = [2]time.Duration{0, f.lag[0]}, now
-	}
 	maps.DeleteFunc(f.searched, func(_ kv.PartitionID, at kv.Instant) bool { return now-at > 2*feedRetryMax })
 	longest := map[kv.PartitionID]feedFailures{}
 	for at, x := range f.failing {

@@ -59,7 +59,7 @@ type metrics struct {
 	snapshots snapshotMetrics
 	requests  requestMetrics
 	refused   *prometheus.CounterVec   // connections, by port, kind and reason
-	roundTrip *prometheus.HistogramVec // by peer
+	roundTrip *prometheus.HistogramVec // by peer; collector.peers exports it
 
 	connections connections
 }
@@ -80,7 +80,7 @@ func newMetrics() *metrics {
 		Name: "kvd_peer_round_trip_seconds", Help: "Smoothed round-trip time of the TCP connection to the peer, sampled every second on Linux.",
 		Buckets: prometheus.ExponentialBuckets(100e-6, 2, 16),
 	}, []string{"peer"})
-	m.registry.MustRegister(m.refused, m.roundTrip, &m.connections)
+	m.registry.MustRegister(m.refused, &m.connections)
 	counter := func(name, help string) prometheus.Counter {
 		c := prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
 		m.registry.MustRegister(c)

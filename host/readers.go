@@ -39,8 +39,8 @@ type readers struct {
 	done      func([]readDone)
 	comparer  *comparer
 	pacing    *pace.Controller
-	searching func(kv.PartitionID) // called for each read that enters laneFeed
-	reached   func(kv.Timestamp)   // called with each view.Result.Reached that is set
+	searching func(kv.PartitionID)             // called for each read that enters laneFeed
+	reached   func(feedPosition, kv.Timestamp) // called with each view.Result.Reached that is set
 
 	mu       sync.Mutex
 	queues   [lanes][]readWork
@@ -284,7 +284,7 @@ func (w *worker) run(r *readers) {
 			continue
 		}
 		if result := x.read.Result; result != nil && result.Reached != 0 {
-			r.reached(result.Reached)
+			r.reached(feedPosition{x.read.Task.Partition, uint64(result.Response.Revised.Revision)}, result.Reached)
 		}
 		d := readDone{read: x.read, request: x.request, charge: x.charge, back: true}
 		if x.request != nil {

@@ -72,6 +72,7 @@ type requestMetrics struct {
 	slow    slowLog
 	keys    heat.Sampler
 	feeds   feedStalls
+	lags    feedLags
 	trend   activity.Trend
 	watches activity.Watches
 }
@@ -102,6 +103,12 @@ func (m *requestMetrics) refuse(s *kv.Submission, err *kv.Error) {
 	s.Caller.Answer(nil, err)
 }
 
+// wasClosed reports whether a canceled request belongs to a watch that its client has ended. The node is
+// not told the reason, but no client gives up on a watch request before its longest wait is over.
+func wasClosed(s *kv.Submission) bool {
+	return s.Request.IsWatch() && stopwatch() <= s.Arrived.Add(kv.FeedWaitMax)
+}
+
 // answer records and delivers the response to an admitted request. It strips the timing breakdown
 // unless the request asked for a trace.
 func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Error) {
@@ -115,6 +122,9 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		failed, timing = min(err.Kind, kv.KindMax), err.Timing
 	} else if resp != nil {
 		timing = resp.Timing
+	}
+	if failed == kv.Timeout && wasClosed(s) {
+		failed = kv.Canceled
 	}
 	m.byError[failed].Inc()
 	if kind := kindOf(s.Request); kind != kindWatch {
@@ -134,7 +144,7 @@ func (m *requestMetrics) answer(s *kv.Submission, resp *kv.Response, err *kv.Err
 		}
 	} else {
 		m.feeds.answered(s, err, stopwatch)
-		m.feeds.served(s.Request, resp)
+		m.lags.served(s.Request, resp, stopwatch)
 		m.watches.End(s.Request)
 	}
 	switch {

@@ -286,7 +286,9 @@ func (h *Host) connectParts(r *running, self func() link.Handshake) {
 	r.readers = &readers{
 		engine: r.engine, memory: h.memory, now: r.clock.Now, done: ls.readsDone,
 		comparer: comparer, pacing: h.pacing, searching: h.checks.feeds.searching,
-		reached: func(at kv.Timestamp) { h.checks.feeds.reached(at, h.Observed()) },
+		reached: func(at feedPosition, written kv.Timestamp) {
+			h.metrics.requests.lags.reached(at, lagBetween(written, h.Observed()), feedPageMax, stopwatch)
+		},
 	}
 	links := link.Options{
 		Self: self, Addresses: h.addresses.book, Log: log.Named("peers"), Screen: h.continuity.screen, Verify: h.continuity.admit, RolledBack: h.continuity.rolledBack,
